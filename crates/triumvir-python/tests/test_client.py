@@ -11,7 +11,7 @@ import psycopg2
 import pytest
 from conftest import kill_leader, run
 
-from triumvir import NotPrepared, Refused, Triumvir, Unavailable
+from triumvir import NotPrepared, Refused, Triumvir, Unavailable, Unknown
 
 pytestmark = pytest.mark.usefixtures("triumvir_cluster")
 triumvir = Triumvir()
@@ -76,6 +76,13 @@ def test_an_aborted_transaction_is_done_again(shop, triumvir_cluster, caplog):
     assert (len(ids), shop.orders()) == (2, [1])
     assert triumvir.abort(ids[1]) == "committed"
     assert "doing the work again" in caplog.text
+
+
+def test_an_expired_transaction_may_be_committed():
+    with pytest.raises(Unknown, match="TV0004") as raised, triumvir.begin() as transaction:
+        transaction.id = "016f5e66-e800-7000-8000-000000000000"  # Drawn in 2020.
+        transaction.add("keys", operations=[{"put": {"key": "1", "value": "book"}}])
+    assert triumvir.abort(raised.value.id) == "expired"
 
 
 def test_a_lock_is_waited_for_and_the_work_done_again(shop):

@@ -12,6 +12,7 @@ from triumvir.exchange import Answer, Branches, Cluster, NoAnswer, Pause
 from triumvir.streams import read
 
 COMMITTED = {"results": {}, "applying": []}
+FORBIDDEN = {"retry": "no", "applied": "not-applied"}
 
 
 def commit(patience=60.0):
@@ -44,7 +45,12 @@ def test_the_same_request_goes_to_the_next_replica_until_the_answer_is_final():
     [
         (answer(409, {"retry": "new-transaction", "detail": "a lock"}), Conflict),
         (answer(409, {"retry": "no", "detail": "no money"}), Refused),
-        (answer(410, {"retry": "no", "detail": "too old"}), Refused),
+        # It is aborted. What the application may have committed by itself is no part of the transaction.
+        (answer(409, {"retry": "no", "applied": "unknown", "detail": "not prepared"}), Refused),
+        (answer(410, {"retry": "no", "applied": "unknown", "detail": "too old"}), Unknown),
+        (answer(500, {"retry": "no", "applied": "unknown", "detail": "ended by hand"}), Unknown),
+        (answer(500, {"retry": "no", "applied": "applied", "detail": "unreadable results"}), Unknown),
+        (answer(403, FORBIDDEN), Refused),
         (Answer(404, b"<html>"), Refused),
     ],
 )
@@ -59,8 +65,27 @@ def test_other_answers_are_errors(given, error):
 def test_without_an_answer_the_outcome_is_unknown():
     steps = commit(patience=-1)
     next(steps)
-    with pytest.raises(Unknown, match=r"a:1, b:2 .* a:1 has not answered \(gone\)"):
+    with pytest.raises(Unknown, match=r"a:1, b:2 .* a:1 has not answered \(gone\)") as raised:
         steps.throw(NoAnswer("gone"))
+    assert raised.value.id == "new"
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "error"),
+    [
+        (Answer(502, b"<html>"), answer(403, FORBIDDEN), Unknown),
+        (Answer(502, b"<html>"), Answer(404, b"<html>"), Unknown),
+        (Answer(502, b"<html>"), answer(409, {"retry": "new-transaction"}), Conflict),
+        (answer(504, {"retry": "same-request", "applied": "unknown"}), answer(403, FORBIDDEN), Unknown),
+        (answer(503, {"retry": "same-request", "applied": "not-applied"}), answer(403, FORBIDDEN), Refused),
+    ],
+)
+def test_a_refusal_says_nothing_about_the_request_before_it(first, second, error):
+    steps = commit()
+    next(steps)
+    steps.send(first)
+    with pytest.raises(error):
+        steps.send(second)
 
 
 def test_the_commit_belongs_to_the_trace_of_the_application():

@@ -53,6 +53,15 @@ def test_each_step_can_fail(orders, triumvir_fake, step, error, rows):
     assert placed(orders) == rows
 
 
+@pytest.mark.parametrize(("step", "outcome"), [("commit", "aborted"), ("answer", "committed")])
+def test_an_unknown_outcome_has_its_id_and_is_never_done_again(triumvir_fake, step, outcome):
+    ids = []
+    triumvir_fake.fail(step, Unknown("no answer"))
+    with pytest.raises(Unknown) as raised:
+        Triumvir(retry_on=[Exception]).transact(lambda transaction: ids.append(transaction.id))
+    assert (ids, triumvir.abort(raised.value.id)) == ([raised.value.id], outcome)
+
+
 def test_the_work_is_done_again_as_with_a_cluster(orders, triumvir_fake):
     triumvir_fake.fail("commit", Conflict("a lock"))
     triumvir_fake.fail("prepare", ConnectionError("lost"), at="stock")

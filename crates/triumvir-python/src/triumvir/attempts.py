@@ -8,7 +8,7 @@ import re
 import time
 from collections.abc import Iterator, Sequence
 
-from .errors import Conflict
+from .errors import Conflict, Unknown
 from .exchange import PAUSE, PAUSE_MAX
 
 log = logging.getLogger("triumvir")
@@ -34,6 +34,9 @@ class Attempts:
 
     def pause_after(self, error: Exception) -> float:
         """The seconds to wait before the next attempt. Raises `error` if there is none."""
+        if isinstance(error, Unknown):
+            # Even if `retry_on` includes it: the work could be applied twice.
+            raise error
         if time.monotonic() > self._until or not (isinstance(error, self._retry_on) or may_pass(error)):
             raise error
         log.warning("doing the work again: %s", error)

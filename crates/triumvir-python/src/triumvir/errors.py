@@ -19,14 +19,25 @@ class Unavailable(Error):
 
 
 class Unknown(Error):
-    """No replica has said in time whether the transaction is committed.
+    """The transaction may be committed: no replica has answered in time, or the answer leaves it open.
 
-    Before you do the same work again, ask `Triumvir.abort` how the transaction ended.
+    Before you do the same work again, ask `Triumvir.abort(error.id)` how the transaction ended.
     """
+
+    def __init__(self, message: str = "", answer: Mapping[str, Any] | None = None, *, id: str = "") -> None:
+        super().__init__(message)
+        self.id = id
+        """The id of the transaction."""
+        self.answer: Mapping[str, Any] = answer or {}
+        """The final answer of the cluster. It is empty if none came."""
+
+    def __str__(self) -> str:
+        message = super().__str__()
+        return f"transaction {self.id} may be committed: {message}" if self.id else message
 
 
 class Refused(Error):
-    """The cluster does not confirm the commit, and the same work would be refused again."""
+    """The cluster refuses the request, and would refuse the same work again."""
 
     def __init__(self, message: str, answer: Mapping[str, Any] | None = None) -> None:
         super().__init__(message)

@@ -22,9 +22,12 @@ from .errors import Conflict, Refused, Unavailable, Unknown
 
 T = TypeVar("T")
 
+Call = Literal["begin", "commit", "abort"]
 Outcome = Literal["aborted", "committed", "expired"]
 # What the status of the answer to an abort says.
 OUTCOMES: dict[int, Outcome] = {200: "aborted", 409: "committed", 410: "expired"}
+# The statuses with which the answer to a commit states the outcome.
+DECIDED = (200, 202, 409)
 
 log = logging.getLogger("triumvir")
 
@@ -132,7 +135,7 @@ class Cluster:
             return
         parts = [{"at": name, **part} for name, part in work.parts.items()]
         body = {"parts": parts, "first_attempt": work.first_attempt}
-        status, answer = yield from self._exchange(f"/{work.id}/commit", body, self.patience, trace_context())
+        status, answer = yield from self._exchange(work.id, "commit", body, self.patience, trace_context())
         if status >= 300:
             error = Conflict if answer.get("retry") == "new-transaction" else Refused
             raise error(explain(answer), answer)
@@ -143,14 +146,16 @@ class Cluster:
     def abort(self, txn: str, participants: Sequence[str], patience: float) -> Steps[Outcome]:
         """Aborts a transaction unless it is committed. Returns which of the two it is."""
         body = {"participants": list(participants)}
-        status, answer = yield from self._exchange(f"/{txn}/abort", body, patience)
+        status, answer = yield from self._exchange(txn, "abort", body, patience)
         if status not in OUTCOMES:
+            if maybe_applied(answer):
+                raise Unknown(explain(answer), answer, id=txn)
             raise Refused(explain(answer), answer)
         return OUTCOMES[status]
 
     def _begin(self, body: object) -> Steps[dict[str, Any]]:
         try:
-            status, answer = yield from self._exchange("", body, min(self.patience, BEGIN_PATIENCE))
+            status, answer = yield from self._exchange("", "begin", body, min(self.patience, BEGIN_PATIENCE))
         except Unknown as error:
             raise Unavailable(str(error)) from None
         if status != 200:
@@ -158,7 +163,7 @@ class Cluster:
         return answer
 
     def _exchange(
-        self, path: str, body: object, patience: float, headers: Mapping[str, str] | None = None
+        self, txn: str, call: Call, body: object, patience: float, headers: Mapping[str, str] | None = None
     ) -> Steps[tuple[int, dict[str, Any]]]:
         """Sends a request to one replica after another until the answer is final.
 
@@ -168,20 +173,31 @@ class Cluster:
         until, pause, tries = time.monotonic() + patience, PAUSE, 0
         data = json.dumps(body).encode()
         headers = {"Content-Type": "application/json", **(headers or {})}
+        path = "/v1/transactions" if call == "begin" else f"/v1/transactions/{txn}/{call}"
+        # Whether one of the requests may have been applied. A refusal says nothing about the requests before it.
+        in_doubt = False
         while True:
             replica = replicas[self._working % len(replicas)]
             try:
-                answer = yield Request(replica, f"/v1/transactions{path}", data, headers)
+                answer = yield Request(replica, path, data, headers)
                 status, content = answer.status, read(answer)
+                in_doubt = in_doubt or maybe_applied(content)
                 if content.get("retry") != "same-request":
+                    if call == "commit" and in_doubt and status not in DECIDED:
+                        raise Unknown(explain(content), content, id=txn)
                     return status, content
                 reason = explain(content)
+            except Refused as error:
+                if call == "commit" and in_doubt:
+                    raise Unknown(str(error), id=txn) from None
+                raise
             except NoAnswer as error:
                 # A replica that has crashed may have forwarded the request before.
+                in_doubt = True
                 reason = f"{replica} has not answered ({error})"
             tries += 1
             if time.monotonic() > until:
-                raise Unknown(f"none of the replicas {', '.join(replicas)} could answer in time: {reason}")
+                raise Unknown(f"none of the replicas {', '.join(replicas)} could answer in time: {reason}", id=txn)
             # The first one tells that something is wrong. The others come several times a second.
             log.log(logging.WARNING if tries == 1 else logging.INFO, "asking another replica: %s", reason)
             # Another thread may have moved on already.
@@ -215,6 +231,11 @@ def read(answer: Answer) -> dict[str, Any]:
         # From a proxy that does not reach the replica.
         raise NoAnswer(text)
     raise Refused(f"{text}: is this the HTTP address of a replica?")
+
+
+def maybe_applied(answer: Mapping[str, Any]) -> bool:
+    """Whether this error says that the transaction is applied, or may be."""
+    return answer.get("applied") in ("applied", "unknown")
 
 
 def explain(answer: Mapping[str, Any]) -> str:

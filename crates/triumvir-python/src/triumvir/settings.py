@@ -42,4 +42,5 @@ class Client:
 
 def to_undo(transaction: Branches, error: BaseException) -> list[str]:
     """The participants that must be told to undo their work. The cluster itself tells them after a `Conflict`."""
-    return [] if isinstance(error, (Conflict, Unknown, GeneratorExit)) else transaction.prepared()
+    unanswered = isinstance(error, Unknown) and not error.answer
+    return [] if unanswered or isinstance(error, (Conflict, GeneratorExit)) else transaction.prepared()

@@ -19,6 +19,7 @@ from unittest import mock
 
 from ..aio import AsyncTriumvir
 from ..client import Triumvir
+from ..errors import Unknown
 from ..exchange import Branches, Outcome
 
 C = TypeVar("C")
@@ -64,11 +65,13 @@ class Fake:
     ) -> None:
         self._patches.close()
 
-    def reach(self, step: Step, participant: str | None = None) -> None:
+    def reach(self, step: Step, participant: str | None = None, txn: str = "") -> None:
         """Fails if a test has asked for it."""
         for failure in self._failures:
             if failure[0] == step and failure[1] in (None, participant):
                 self._failures.remove(failure)
+                if isinstance(failure[2], Unknown):
+                    failure[2].id = txn
                 raise failure[2]
 
     def hold(self, transaction: Branches, participant: str, connection: Any, block: Any) -> None:
@@ -82,7 +85,7 @@ class Fake:
 
     def end(self, transaction: Branches) -> None:
         self.committed.append(transaction)
-        self.reach("answer")
+        self.reach("answer", txn=transaction.id)
 
     def outcome(self, txn: str) -> Outcome:
         return "committed" if any(one.id == txn for one in self.committed) else "aborted"
@@ -107,7 +110,7 @@ class Threads:
             self._fake.hold(transaction, participant, opened, block)
 
     def commit(self, transaction: Branches) -> None:
-        self._fake.reach("commit")
+        self._fake.reach("commit", txn=transaction.id)
         for connection, block in self._fake.release(transaction):
             if hasattr(connection, "commit"):
                 connection.commit()
@@ -146,7 +149,7 @@ class Tasks:
             self._fake.hold(transaction, participant, opened, block)
 
     async def commit(self, transaction: Branches) -> None:
-        self._fake.reach("commit")
+        self._fake.reach("commit", txn=transaction.id)
         for connection, block in self._fake.release(transaction):
             if hasattr(connection, "commit") and inspect.isawaitable(committing := connection.commit()):
                 await committing
