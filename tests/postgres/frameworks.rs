@@ -79,7 +79,8 @@ async fn the_example_of_each_framework_works() -> anyhow::Result<()> {
 
 /// Proves, for the file that applications copy in each language: it commits prepared work together
 /// with a part of a participant that does its work itself. If the commit request is refused, the
-/// prepared work is undone, although the database would wait an hour for another request.
+/// prepared work is undone, although the database would wait an hour for another request. A
+/// transaction that may be committed is reported as unknown, not as refused.
 #[tokio::test(flavor = "multi_thread")]
 async fn each_language_can_commit_at_other_participants_too() -> anyhow::Result<()> {
     let server = Shop::server(&[]).await?;
@@ -113,6 +114,13 @@ async fn each_language_can_commit_at_other_participants_too() -> anyhow::Result<
             "order {number} is not at the other participant"
         );
     }
+
+    let checker = python("tests/postgres/others/unknown.py")?;
+    let check = |program: &Program| {
+        let line = [checker.as_slice(), program].concat();
+        complete(application(&shop, &line, ProcessSlot::http_address))
+    };
+    try_join_all(programs.iter().map(check)).await?;
     Ok(())
 }
 

@@ -41,8 +41,8 @@ var (
 	ErrRefused = errors.New("refused")
 	// ErrConflict means that the transaction is aborted. The same work may succeed in a new one.
 	ErrConflict = errors.New("aborted by a conflict")
-	// ErrUnknown means that no replica has said in time whether the transaction is committed. Before
-	// you do the same work again, ask Abort how the transaction ended.
+	// ErrUnknown means that the transaction may be committed: no answer came in time, or it leaves
+	// this open. Before you do the same work again, ask Abort about the last id that it was given.
 	ErrUnknown = errors.New("the outcome is unknown")
 )
 
@@ -88,6 +88,7 @@ type answer struct {
 	status       int
 	ID           string `json:"id"`
 	Participants []struct{ Name, Prepare string }
+	Applied      string
 	Retry        string
 	Detail       string
 	Next         string
@@ -180,12 +181,15 @@ func (t *Triumvir) Commit(
 	switch {
 	case err != nil:
 		return err
+	case got.status == http.StatusOK || got.status == http.StatusAccepted:
+		return nil
+	// 409 means that the transaction is aborted.
+	case got.status != http.StatusConflict && got.Applied != "not-applied":
+		return got.as(ErrUnknown)
 	case got.Retry == "new-transaction":
 		return got.as(ErrConflict)
-	case got.status != http.StatusOK && got.status != http.StatusAccepted:
-		return got.as(ErrRefused)
 	}
-	return nil
+	return got.as(ErrRefused)
 }
 
 // Abort aborts a transaction unless it is committed. It returns "aborted" or "committed". Triumvir
@@ -213,7 +217,7 @@ func (t *Triumvir) post(ctx context.Context, path string, body any) (answer, err
 	if err != nil {
 		return answer{}, err
 	}
-	wait := pause
+	wait, inDoubt := pause, false
 	for {
 		current := t.current.Load()
 		replica := t.replicas[int(current)%len(t.replicas)]
@@ -227,9 +231,14 @@ func (t *Triumvir) post(ctx context.Context, path string, body any) (answer, err
 			// A replica that has crashed may have forwarded the request before.
 			got = answer{Retry: "same-request", Detail: err.Error()}
 		}
+		// A refusal says nothing about the requests before it.
+		if inDoubt {
+			got.Applied = "unknown"
+		}
 		if got.Retry != "same-request" {
 			return got, nil
 		}
+		inDoubt = got.Applied != "not-applied"
 		log.Printf("asking another replica than %s: %s", replica, got.Detail)
 		t.current.CompareAndSwap(current, current+1)
 		if !sleep(ctx, &wait) {

@@ -1,5 +1,6 @@
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
+import com.fasterxml.jackson.databind.node.ObjectNode;
 import java.io.IOException;
 import java.net.URI;
 import java.net.http.HttpClient;
@@ -73,8 +74,8 @@ public final class Triumvir {
     }
 
     /**
-     * No replica has said in time whether the transaction is committed. Before you do the same work
-     * again, ask {@link #abort} how the transaction ended.
+     * The transaction may be committed: no answer came in time, or it leaves this open. Before you
+     * do the same work again, ask {@link #abort} about the last id that your work was given.
      */
     public static final class Unknown extends Exception {
         Unknown(JsonNode answer) {
@@ -88,6 +89,10 @@ public final class Triumvir {
     private record Answer(int status, JsonNode body) {
         boolean asksFor(String retry) {
             return body.path("retry").asText().equals(retry);
+        }
+
+        boolean maybeApplied() {
+            return !body.path("applied").asText().equals("not-applied");
         }
     }
 
@@ -213,6 +218,10 @@ public final class Triumvir {
         participants.forEach(name -> parts.add(Map.of("at", name, "prepared", true)));
         var body = Map.of("parts", parts, "first_attempt", firstAttempt);
         Answer answer = post("/" + id + "/commit", body);
+        // 409 means that the transaction is aborted.
+        if (!List.of(200, 202, 409).contains(answer.status()) && answer.maybeApplied()) {
+            throw new Unknown(answer.body());
+        }
         if (answer.asksFor("new-transaction")) {
             throw new Conflict(answer.body());
         }
@@ -237,6 +246,7 @@ public final class Triumvir {
      * applies a request once, however often it is sent.
      */
     private Answer post(String path, Object body) throws Exception {
+        boolean inDoubt = false;
         Instant giveUp = Instant.now().plus(patience);
         for (long pause = PAUSE; ; pause = Math.min(2 * pause, PAUSE_MAX)) {
             Answer answer;
@@ -248,9 +258,14 @@ public final class Triumvir {
                 var problem = Map.of("retry", "same-request", "detail", error.toString());
                 answer = new Answer(0, JSON.valueToTree(problem));
             }
+            // A refusal says nothing about the requests before it.
+            if (inDoubt && answer.status() != 409 && answer.body() instanceof ObjectNode problem) {
+                problem.put("applied", "unknown");
+            }
             if (!answer.asksFor("same-request")) {
                 return answer;
             }
+            inDoubt = answer.maybeApplied();
             if (Instant.now().isAfter(giveUp)) {
                 throw new Unknown(answer.body());
             }

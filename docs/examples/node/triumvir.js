@@ -31,8 +31,8 @@ class Refused extends Error {}
 class Conflict extends Refused {}
 
 /**
- * No replica has said in time whether the transaction is committed. Before you do the same work
- * again, ask `Triumvir.abort` how the transaction ended.
+ * The transaction may be committed: no answer came in time, or it leaves this open. Before you do
+ * the same work again, ask `Triumvir.abort` about the last id that your work was given.
  */
 class Unknown extends Error {}
 
@@ -106,6 +106,10 @@ class Triumvir {
     const parts = participants.map((name) => ({ at: name, prepared: true }));
     const body = { parts: [...parts, ...others], first_attempt: firstAttempt };
     const [status, answer] = await this.#post(`/${id}/commit`, body);
+    // 409 means that the transaction is aborted.
+    if (![200, 202, 409].includes(status) && answer.applied !== "not-applied") {
+      throw new Unknown(JSON.stringify(answer));
+    }
     if (answer.retry === "new-transaction") throw new Conflict(JSON.stringify(answer));
     if (status !== 200 && status !== 202) throw new Refused(JSON.stringify(answer));
   }
@@ -126,6 +130,7 @@ class Triumvir {
    * applies a request once, however often it is sent.
    */
   async #post(path, body) {
+    let inDoubt = false;
     const giveUp = Date.now() + this.patience;
     for (let wait = PAUSE; ; wait = Math.min(2 * wait, PAUSE_MAX)) {
       let status, answer;
@@ -137,7 +142,10 @@ class Triumvir {
         // A replica that has crashed may have forwarded the request before.
         answer = { retry: "same-request", detail: String(error) };
       }
+      // A refusal says nothing about the requests before it.
+      if (inDoubt && status !== 409) answer.applied = "unknown";
       if (answer.retry !== "same-request") return [status, answer];
+      inDoubt = answer.applied !== "not-applied";
       if (Date.now() > giveUp) throw new Unknown(JSON.stringify(answer));
       console.warn(`asking another replica than ${this.replicas[0]}: ${answer.detail}`);
       this.replicas.push(this.replicas.shift());

@@ -49,9 +49,10 @@ class Conflict(Refused):
 
 
 class Unknown(Exception):
-    """No replica has said in time whether the transaction is committed.
+    """The transaction may be committed: no answer came in time, or it leaves this open.
 
     Before you do the same work again, ask `Triumvir.abort` how the transaction ended.
+    Its id is the last one that your work was given.
     """
 
 
@@ -147,6 +148,9 @@ class Triumvir:
         parts = [{"at": name, "prepared": True} for name in participants]
         body = {"parts": [*parts, *others], "first_attempt": first_attempt}
         status, answer = self._post(f"/{txn}/commit", body)
+        # 409 means that the transaction is aborted.
+        if status not in (200, 202, 409) and answer.get("applied") != "not-applied":
+            raise Unknown(answer)
         if answer.get("retry") == "new-transaction":
             raise Conflict(answer)
         if status not in (200, 202):
@@ -175,6 +179,7 @@ class Triumvir:
         That is safe: Triumvir applies a request once, however often it is sent.
         """
         give_up, pause = time.monotonic() + self._patience, PAUSE
+        in_doubt = False
         while True:
             try:
                 status, answer = self._post_to(self._replicas[0], path, body)
@@ -185,7 +190,11 @@ class Triumvir:
                 # A replica that has crashed may have forwarded the request before.
                 status, answer = 0, {"retry": "same-request", "detail": repr(error)}
             if answer.get("retry") != "same-request":
+                # A refusal says nothing about the requests before it.
+                if in_doubt and status != 409:
+                    answer["applied"] = "unknown"
                 return status, answer
+            in_doubt = in_doubt or answer.get("applied") != "not-applied"
             if time.monotonic() > give_up:
                 raise Unknown(answer)
             log.warning("asking another replica than %s: %s", self._replicas[0], answer["detail"])
