@@ -7,7 +7,7 @@ mod steps;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use triumvir_client::{Code, Mode, Outcome};
 use triumvir_testkit::{Faults, ProcessName};
 use triumvir_tests::{FIRST, Left, PARTICIPANTS, Setup, System, replicas, stock};
@@ -193,33 +193,40 @@ async fn key_value_data_is_read_from_a_folder() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Proves: the certificate of a replica is enough to save the state of an encrypted cluster, as the timer of the package
-/// does it.
+/// Proves: the command of the package's timer saves the state of an encrypted cluster with the certificate of a replica,
+/// whether its folder or its files were copied into /etc/triumvir/tls.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_may_save_the_state() -> anyhow::Result<()> {
     let system = System::start().await?;
     let address = system.cluster.slot(&FIRST)?.address().to_string();
-    let (tls, file) = (
-        system
-            .cluster
-            .folder()
-            .join("tls/replica-1")
-            .display()
-            .to_string(),
-        system.cluster.folder().join("backup").display().to_string(),
-    );
-    let line = [
-        "backup",
-        "save",
-        &file,
-        "--replicas",
-        &address,
-        "--tls",
-        &tls,
-    ];
-    let saved = triumvir_tests::run(&line).await?;
-    ensure!(saved.status == Some(0), "{saved:?}");
-    let shown = triumvir_tests::run(&["backup", "inspect", &file]).await?;
-    ensure!(shown.stdout.contains("stock"), "{shown:?}");
+    let folder = system.cluster.folder().display();
+    let file = format!("{folder}/backup");
+    let unit = triumvir_tests::path("deploy/systemd/triumvir-backup.service");
+    let unit = std::fs::read_to_string(unit)?.replace("\\\n", " ");
+    let line = unit
+        .lines()
+        .find_map(|line| line.strip_prefix("ExecStart="));
+    let line = line
+        .context("no command")?
+        .replace("$$", "$")
+        .replace(
+            "/usr/bin/triumvir",
+            &triumvir_tests::binary().to_string_lossy(),
+        )
+        .replace("/var/lib/triumvir/cluster.backup", &file)
+        .replace("127.0.0.1:7401", &address);
+    // A machine of a replica has no other certificate.
+    std::fs::create_dir(format!("{folder}/own"))?;
+    let certificate = format!("{folder}/tls/replica-1");
+    std::os::unix::fs::symlink(certificate, format!("{folder}/own/replica-1"))?;
+    for tls in ["own", "own/replica-1"] {
+        let line = line.replace("/etc/triumvir/tls", &format!("{folder}/{tls}"));
+        let mut shell = tokio::process::Command::new("/bin/sh");
+        let saved = shell.env_clear().args(["-c", &line]).output().await?;
+        ensure!(saved.status.success(), "{saved:?}");
+        let shown = triumvir_tests::run(&["backup", "inspect", &file]).await?;
+        ensure!(shown.stdout.contains("stock"), "{shown:?}");
+        std::fs::remove_file(&file)?;
+    }
     Ok(())
 }
