@@ -1,12 +1,11 @@
 //! Writers that change two PostgreSQL databases on two servers, each its own account in both. If a reader finds two
 //! different numbers in an account, it has seen half of a transaction.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use futures::future::try_join_all;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use triumvir_client::{Client, CommitError, Failure, draw_txn, prepare_statement, prepared};
 use triumvir_postgres::Console;
@@ -22,7 +21,8 @@ pub(crate) struct Accounts {
     pub(crate) system: System,
     pub(crate) servers: [Postgres; 2],
     writers: JoinSet<anyhow::Result<()>>,
-    committed: Arc<AtomicU64>,
+    /// By writer: how long each of its commits took.
+    commits: Vec<watch::Receiver<Vec<Duration>>>,
 }
 
 impl Accounts {
@@ -40,19 +40,21 @@ impl Accounts {
         let urls = urls.map(|(name, server)| (name.to_owned(), server.url("postgres")));
         // On a busy machine, a second can be too short.
         let setup = Setup::new().replicas_with(&["--hold-max", "10s"]);
+        let setup = setup.environment("TRIUMVIR_LOG", "info,triumvir_replica::owner::holds=debug");
         let mut accounts = Self {
             system: System::start_with(setup.databases(urls)).await?,
             servers,
             writers: JoinSet::new(),
-            committed: Arc::default(),
+            commits: Vec::new(),
         };
         for id in 1..=writers {
             let (client, consoles) = (accounts.system.client.clone(), accounts.consoles().await?);
-            let committed = accounts.committed.clone();
+            let (times, commits) = watch::channel(Vec::new());
+            accounts.commits.push(commits);
             accounts.writers.spawn(async move {
                 loop {
-                    write(&client, &consoles, id).await?;
-                    committed.fetch_add(1, Ordering::Relaxed);
+                    let took = write(&client, &consoles, id).await?;
+                    times.send_modify(|times| times.extend(took));
                 }
             });
         }
@@ -69,46 +71,79 @@ impl Accounts {
     }
 
     /// Runs a command with `--at` for both databases. On a busy machine, it repeats the command as its status demands.
-    pub(crate) async fn run(&self, line: &[&str], rest: &[&str]) -> anyhow::Result<String> {
+    pub(crate) fn run(
+        &self,
+        line: &[&str],
+        rest: &[&str],
+    ) -> impl Future<Output = anyhow::Result<String>> + use<> {
+        let options = self.system.cluster.command_options();
+        let mut line: Vec<_> = line.iter().map(ToString::to_string).collect();
         let at = PARTICIPANTS.iter().zip(&self.servers);
-        let at = at.map(|(name, server)| format!("--at={name}={}", server.url("postgres")));
-        let at: Vec<_> = at.collect();
-        let at: Vec<_> = at.iter().map(String::as_str).collect();
-        loop {
-            let ran = self.system.run(&[line, &at, rest].concat()).await?;
-            match ran.status {
-                Some(0) => return Ok(ran.stdout),
-                Some(6) => {}
-                _ => anyhow::bail!("{ran:?}"),
+        line.extend(at.map(|(name, server)| format!("--at={name}={}", server.url("postgres"))));
+        line.extend(rest.iter().map(ToString::to_string));
+        async move {
+            let options = options?;
+            let line: Vec<_> = options.iter().chain(&line).map(String::as_str).collect();
+            loop {
+                let ran = triumvir_tests::run(&line).await?;
+                match ran.status {
+                    Some(0) => return Ok(ran.stdout),
+                    Some(6) => {}
+                    _ => anyhow::bail!("{ran:?}"),
+                }
             }
         }
     }
 
-    /// Waits until the writers have committed some more transactions.
+    /// Waits until every writer has committed some more transactions.
     pub(crate) async fn wait_progress(&mut self) -> anyhow::Result<()> {
-        let target = self.committed.load(Ordering::Relaxed) + 50;
-        let Self {
-            system,
-            writers,
-            committed,
-            ..
-        } = self;
-        let probe = async |_: &mut Cluster| match committed.load(Ordering::Relaxed) {
-            count if count >= target => Ok(()),
-            count => Err(format!(
-                "{count} of {target}; a writer: {:?}",
-                writers.try_join_next()
-            )),
+        let counts = || self.commits.iter().map(|times| times.borrow().len());
+        let before: Vec<_> = counts().collect();
+        let probe = async |_: &mut Cluster| {
+            let now: Vec<_> = counts().collect();
+            if now.iter().zip(&before).all(|(now, was)| *now >= was + 3) {
+                return Ok(());
+            }
+            Err(format!("commits: {before:?}, then {now:?}"))
         };
-        Ok(system
-            .cluster
-            .wait_until("the writers to go on", probe)
-            .await?)
+        let cluster = &mut self.system.cluster;
+        tokio::select! {
+            waited = cluster.wait_until("the writers to go on", probe) => Ok(waited?),
+            ended = self.writers.join_next() => anyhow::bail!("a writer has ended: {ended:?}"),
+        }
+    }
+
+    /// How long each successful commit request of the writers took.
+    pub(crate) fn commits(&self) -> Vec<Duration> {
+        let writers = self.commits.iter();
+        writers.flat_map(|times| times.borrow().clone()).collect()
+    }
+
+    /// How long each hold has held commits back, according to the logs of the leaders.
+    pub(crate) fn pauses(&self) -> anyhow::Result<Vec<Duration>> {
+        let mut pauses = Vec::new();
+        for replica in self.system.cluster.replicas() {
+            for line in std::fs::read_to_string(replica.log())?.lines() {
+                if let Some((_, took)) = line.split_once("commits were held back took=") {
+                    pauses.push(duration(took).with_context(|| format!("no time in {line}"))?);
+                }
+            }
+        }
+        Ok(pauses)
     }
 }
 
-/// Adds 1 to the account `id` in both databases.
-async fn write(client: &Client, consoles: &[Console], id: u32) -> anyhow::Result<()> {
+/// Parses a duration as `Debug` writes it.
+fn duration(text: &str) -> Option<Duration> {
+    let units = [("ns", 1e-9), ("µs", 1e-6), ("ms", 1e-3), ("s", 1.0)];
+    units.into_iter().find_map(|(unit, seconds)| {
+        let count: f64 = text.strip_suffix(unit)?.parse().ok()?;
+        Some(Duration::from_secs_f64(count * seconds))
+    })
+}
+
+/// Adds 1 to the account `id` in both databases. Returns how long the commit request took, unless it was aborted.
+async fn write(client: &Client, consoles: &[Console], id: u32) -> anyhow::Result<Option<Duration>> {
     let txn = draw_txn();
     for (name, console) in PARTICIPANTS.iter().zip(consoles) {
         let prepare = prepare_statement(name, txn, "");
@@ -116,8 +151,10 @@ async fn write(client: &Client, consoles: &[Console], id: u32) -> anyhow::Result
         console.run(&work).await.map_err(anyhow::Error::msg)?;
     }
     let transaction = client.transaction().id(txn).at("orders", prepared());
+    let asked = Instant::now();
     match transaction.at("stock", prepared()).commit().await {
-        Ok(_) | Err(CommitError::Aborted { .. }) => Ok(()),
+        Ok(_) => Ok(Some(asked.elapsed())),
+        Err(CommitError::Aborted { .. }) => Ok(None),
         Err(error) => Err(error).context("a commit"),
     }
 }
