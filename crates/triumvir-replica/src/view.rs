@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-use triumvir_protocol::{Decisions, Epoch, ParticipantId, ParticipantKind};
+use triumvir_protocol::{Decisions, Epoch, Horizon, ParticipantId, ParticipantKind};
 use triumvir_wire::v1;
 
 /// The published state of this replica.
@@ -36,6 +36,8 @@ impl View {
 pub(crate) struct Directory {
     /// Grows with every change.
     pub(crate) version: u64,
+    /// The bound of the last restore. Transactions at or below it may have had participants that are unknown here.
+    pub(crate) restored: Horizon,
     ids: BTreeMap<Arc<str>, ParticipantId>,
     names: BTreeMap<ParticipantId, Arc<str>>,
     kinds: BTreeMap<ParticipantId, ParticipantKind>,
@@ -67,6 +69,7 @@ impl Directory {
         let current = participants.iter().filter(|(_, known)| known.is_current());
         Self {
             version,
+            restored: decisions.past().restored,
             // Several participants may have had the same name, one after the other. The name then refers
             // to the latest one.
             ids: participants

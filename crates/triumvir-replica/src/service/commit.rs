@@ -99,6 +99,8 @@ impl Checked {
                     .map_err(|error| Failure::new(Code::Malformed, format!("{name:?}: {error}")))?;
                 Ok((id, payload.clone()))
             }
+            // The lost cluster may have committed it, so the error must not say "not applied".
+            None if directory.restored.covers(self.txn) => Err(Failure::from(Code::IdExpired)),
             None => Err(Failure::new(Code::UnknownParticipant, format!("{name:?}"))),
         };
         let parts = self.parts.iter().map(find).collect::<Result<Vec<_>, _>>()?;
