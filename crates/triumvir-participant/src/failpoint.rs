@@ -6,7 +6,8 @@
 //!
 //! A point is configured with fail-rs's `return` and one of these words: `kill` and `stop` send
 //! SIGKILL or SIGSTOP to this process, `drop` drops the message. For example, `1*off->return(kill)`
-//! kills the process when it reaches the point for the second time.
+//! kills the process when it reaches the point for the second time. The name of a failpoint of the
+//! storage makes the disk fail there from now on, as in `return(storage::after-force)`.
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -35,6 +36,9 @@ pub fn reach(point: &str) -> bool {
         },
         "stop" => signal(point, Signal::SIGSTOP),
         "drop" => return false,
+        disk if disk.starts_with("storage::") => {
+            fail::cfg(disk, "return(5)").expect("the action is valid");
+        }
         _ => panic!("failpoint {point}: unknown word {word:?}"),
     }
     true
@@ -78,6 +82,7 @@ pub(crate) fn sending(messages: &mut Vec<(Target, Envelope)>) {
             Message::Answer(Answer::Ack { .. }) => "participant::before-ack-sent",
             Message::Answer(Answer::Committed { .. }) => "participant::before-committed-sent",
             Message::Visible => "participant::before-visible-sent",
+            Message::Inquiry(_) => "participant::before-inquiry-sent",
             _ => return true,
         };
         reach(point)

@@ -91,7 +91,7 @@ pub(crate) struct Reports {
     /// Why the store cannot be used now. Reported in the first frame and after each change.
     pub(crate) trouble: watch::Receiver<String>,
     /// Answers to the replica's questions.
-    pub(crate) unclaimed: mpsc::Receiver<v1::Unclaimed>,
+    pub(crate) answers: mpsc::Receiver<v1::ParticipantFrame>,
 }
 
 /// The frames of a session with a replica. The first frame contains the hello message.
@@ -106,7 +106,7 @@ pub(crate) fn participant_frames(
         let Reports {
             drained,
             trouble,
-            unclaimed,
+            answers,
         } = &mut reports;
         let mut frame = v1::ParticipantFrame::default();
         if hello.is_some() {
@@ -122,7 +122,7 @@ pub(crate) fn participant_frames(
                 Ok(()) = trouble.changed() => {
                     frame.trouble = Some(trouble.borrow_and_update().clone());
                 }
-                Some(found) = unclaimed.recv() => frame.unclaimed.push(found),
+                Some(answer) = answers.recv() => frame = answer,
             }
         }
         Some((frame, (None, gather, reports)))

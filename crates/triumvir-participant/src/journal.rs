@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use prost::Message as _;
 use redb::{ReadableTable, TableDefinition};
-use triumvir_protocol::{Branch, Horizon, Incarnation, ParticipantId, TxnId};
+use triumvir_protocol::{Branch, Horizon, Incarnation, Joined, ParticipantId, TxnId};
 use triumvir_storage::{Database, StorageError, WriteBatch, existing};
 use triumvir_wire::stored::decode_branch;
 use triumvir_wire::v1;
@@ -24,6 +24,8 @@ const NONCE: &str = "nonce";
 const DRAINED: &str = "drained";
 const DRAIN_ORDER: &str = "drain-order";
 const RESTORED: &str = "restored";
+/// Followed by the id of a participant.
+const REMOVED: &str = "removed-";
 
 /// One change of the journal.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -65,8 +67,8 @@ pub(crate) struct Journal {
     pub drained: bool,
     /// The index of the last order of this kind that came from the cluster. 0 if none did.
     pub drain_order: u64,
-    /// The bound with which the cluster was restored last, or zero.
-    pub restored: Horizon,
+    /// What this participant knows about the last restore of the cluster.
+    pub joined: Joined,
     /// Last known addresses of the other participants.
     pub directory: BTreeMap<ParticipantId, v1::DirectoryEntry>,
     /// Last known list of replicas.
@@ -88,7 +90,13 @@ impl Journal {
                 Ok(table.get(name)?.map(|value| value.value()))
             };
             journal.horizon = Horizon(TxnId::from_u128(mark(HORIZON)?.unwrap_or_default()));
-            journal.restored = Horizon(TxnId::from_u128(mark(RESTORED)?.unwrap_or_default()));
+            journal.joined.bound = Horizon(TxnId::from_u128(mark(RESTORED)?.unwrap_or_default()));
+            for entry in table.iter()? {
+                if let Some(id) = entry?.0.value().strip_prefix(REMOVED) {
+                    let id = id.parse().map_err(|_| corrupted(REMOVED))?;
+                    journal.joined.removed.insert(ParticipantId(id));
+                }
+            }
             journal.nonce = mark(NONCE)?;
             let since = mark(NAME_SINCE)?.map(u64::try_from).transpose();
             journal.name_since_millis = since.map_err(|_| corrupted(NAME_SINCE))?;
@@ -217,16 +225,19 @@ impl Journal {
         }
     }
 
-    /// Stores the bound with which the cluster was restored.
+    /// Stores what this participant knows about the last restore.
     ///
     /// # Errors
     ///
     /// When the database fails.
-    pub(crate) fn put_restored(
+    pub(crate) fn put_joined(
         write: &mut WriteBatch<'_>,
-        restored: Horizon,
+        joined: &Joined,
     ) -> Result<(), StorageError> {
-        write.insert(MARKS, RESTORED, restored.0.as_u128())
+        for id in &joined.removed {
+            write.insert(MARKS, format!("{REMOVED}{}", id.0).as_str(), 1)?;
+        }
+        write.insert(MARKS, RESTORED, joined.bound.0.as_u128())
     }
 
     /// Stores the address of a participant.

@@ -7,14 +7,14 @@ use std::sync::atomic::AtomicU64;
 use tokio::sync::{mpsc, oneshot, watch};
 use triumvir_protocol::TxnId;
 use triumvir_protocol::{
-    Digest, DiskId, Epoch, Horizon, HorizonNotice, Incarnation, Message, ParticipantId,
+    Digest, DiskId, Epoch, Horizon, HorizonNotice, Incarnation, Message, NotJoined, ParticipantId,
     ParticipantKind, ReplicaId, Request,
 };
 use triumvir_transport::Credentials;
+use triumvir_wire::v1;
 
 use crate::Config;
 use crate::directory::Directory;
-use crate::driver::NotJoined;
 use crate::outbox::Outbox;
 use crate::replicas::Replicas;
 use crate::resource::{Refusal, Unfinished};
@@ -57,6 +57,8 @@ pub(crate) enum Input {
         since: Horizon,
         reply: oneshot::Sender<Result<(), NotJoined>>,
     },
+    /// A question about the time before a restore.
+    Lost(Box<LostQuestion>),
     /// A frame from a replica.
     Coordinator {
         replica: ReplicaId,
@@ -75,6 +77,16 @@ pub(crate) enum Input {
         from: ParticipantId,
         messages: Vec<(TxnId, Digest, Message)>,
     },
+}
+
+/// A question of a replica about the time before a restore.
+#[derive(Debug)]
+pub(crate) struct LostQuestion {
+    pub(crate) replica: ReplicaId,
+    /// As in the replica's [`Input::Join`].
+    pub(crate) since: Horizon,
+    pub(crate) question: v1::LostQuestion,
+    pub(crate) reply: mpsc::Sender<v1::ParticipantFrame>,
 }
 
 /// Shared by all sessions and exchanges.

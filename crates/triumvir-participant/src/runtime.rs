@@ -296,7 +296,7 @@ impl<R: Resource> Runtime<R> {
             inbox,
             context.drained.clone(),
         )
-        .restored(journal.restored);
+        .joined(journal.joined);
         let Running {
             stop,
             tasks,

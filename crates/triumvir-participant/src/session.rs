@@ -11,22 +11,21 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::Streaming;
-use triumvir_protocol::{Epoch, Horizon, Participant, ReplicaId};
+use triumvir_protocol::{Epoch, Horizon, NotJoined, Participant, ReplicaId};
 use triumvir_transport::{Expected, Identity, Role};
 use triumvir_wire::limits::FRAME_BYTES_MAX;
 use triumvir_wire::v1::participants_client::ParticipantsClient;
 use triumvir_wire::versions::Versions;
 use triumvir_wire::{Code, Failure, ids, v1};
 
-use crate::driver::NotJoined;
 use crate::error::RunError;
-use crate::member::{Context, Input, Registration};
+use crate::member::{Context, Input, LostQuestion, Registration};
 use crate::outbox::Remaining;
 use crate::resource::Refusal;
 use crate::{dial, frames, register, store};
 
-/// How many answers about unclaimed work may wait for the next frame of a session.
-const UNCLAIMED_MAX: usize = 64;
+/// How many answers to a replica's questions may wait for the next frame of a session.
+const ANSWERS_MAX: usize = 64;
 
 /// Keeps a session with every replica in
 /// [`Replicas::addresses`](crate::replicas::Replicas::addresses). Returns only when this process
@@ -174,7 +173,7 @@ async fn run(
     was_up: &mut bool,
 ) -> End {
     let (queue, outgoing) = mpsc::channel(context.config.limits.session_queue_max);
-    let (unclaimed, found) = mpsc::channel(UNCLAIMED_MAX);
+    let (answers, found) = mpsc::channel(ANSWERS_MAX);
     if removed.is_cancelled() {
         return End::Removed;
     }
@@ -190,7 +189,7 @@ async fn run(
     let end = tokio::select! {
         () = ended.cancelled() => End::Dropped,
         () = removed.cancelled() => End::Removed,
-        end = receive(context, (replica, since, address), first, &mut incoming, &unclaimed) => end,
+        end = receive(context, (replica, since, address), first, &mut incoming, &answers) => end,
     };
     match context.outbox.close(replica, &ended) {
         Remaining::Replacement if !end.is_final() => return End::Replaced,
@@ -207,9 +206,9 @@ async fn open(
     context: &Context,
     registration: Registration,
     address: &str,
-    (outgoing, unclaimed): (
+    (outgoing, answers): (
         mpsc::Receiver<frames::Envelope>,
-        mpsc::Receiver<v1::Unclaimed>,
+        mpsc::Receiver<v1::ParticipantFrame>,
     ),
 ) -> Result<
     (
@@ -240,7 +239,7 @@ async fn open(
     let reports = frames::Reports {
         drained: context.drained.subscribe(),
         trouble: context.trouble.subscribe(),
-        unclaimed,
+        answers,
     };
     let frames = frames::participant_frames(hello, outgoing, reports);
     let session = timeout(network.connect_timeout, client.session(frames)).await??;
@@ -292,14 +291,25 @@ async fn receive(
     from: (ReplicaId, Horizon, &str),
     first: v1::CoordinatorFrame,
     incoming: &mut Streaming<v1::CoordinatorFrame>,
-    unclaimed: &mpsc::Sender<v1::Unclaimed>,
+    answers: &mpsc::Sender<v1::ParticipantFrame>,
 ) -> End {
     if context.inbox.send(Input::Connected).await.is_err() {
         return End::Stopping;
     }
     let mut frame = first;
     loop {
-        store::answer(context, &frame.unclaimed, unclaimed);
+        store::answer(context, &frame.unclaimed, answers);
+        for question in std::mem::take(&mut frame.lost) {
+            let asked = Input::Lost(Box::new(LostQuestion {
+                replica: from.0,
+                since: from.1,
+                question,
+                reply: answers.clone(),
+            }));
+            if context.inbox.send(asked).await.is_err() {
+                return End::Stopping;
+            }
+        }
         if let Err(end) = take(context, from, frame).await {
             return end;
         }

@@ -76,7 +76,7 @@ pub(crate) async fn watch(context: Arc<Context>) {
 pub(crate) fn answer(
     context: &Context,
     txns: &[impl AsRef<[u8]>],
-    to: &mpsc::Sender<v1::Unclaimed>,
+    to: &mpsc::Sender<v1::ParticipantFrame>,
 ) {
     let valid = txns
         .iter()
@@ -85,8 +85,12 @@ pub(crate) fn answer(
         let (asked, to) = (context.store.unclaimed(txn), to.clone());
         tokio::spawn(async move {
             let (names, txn) = (asked.await, ids::txn_bytes(txn));
+            let frame = v1::ParticipantFrame {
+                unclaimed: vec![v1::Unclaimed { txn, names }],
+                ..v1::ParticipantFrame::default()
+            };
             // The session may have ended.
-            let _ = to.send(v1::Unclaimed { txn, names }).await;
+            let _ = to.send(frame).await;
         });
     }
 }

@@ -76,6 +76,7 @@ mod id;
 mod message;
 mod participant;
 mod record;
+mod restore;
 mod rules;
 mod terms;
 
@@ -94,9 +95,10 @@ pub use horizon::{Horizon, HorizonNotice};
 pub use id::{DiskId, Epoch, Incarnation, ParticipantId, ReplicaId, TxnId};
 pub use message::{Answer, Inquiry, NoReason, Request};
 pub use participant::{
-    Action, Alarm, Branch, BranchState, Force, Message, Participant, ParticipantOutputs,
-    ParticipantTimer, PrepareResult, Source, Target,
+    Action, Alarm, Branch, BranchState, Force, Joined, Message, NotJoined, Participant,
+    ParticipantOutputs, ParticipantTimer, PrepareResult, Source, Target,
 };
 pub use record::{AbortReason, AuditEntry, Failed, ParticipantKind, Record, RecordError, Register};
+pub use restore::{LostPoll, NotClosed, NotDecided, Polled, close_restore};
 pub use rules::Rules;
 pub use terms::{Digest, Mode, Payload, Terms, TermsError};

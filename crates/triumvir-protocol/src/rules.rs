@@ -139,6 +139,22 @@ rules! {
     lost_is_aborted,
     /// 30: a READ voter waits for an outcome also if all others have voted READ.
     read_waits,
+    /// 31: a participant that has joined a restored cluster still listens to the lost one.
+    hear_old_cluster,
+    /// 31: a participant joins although it has voted on a transaction above the bound.
+    join_unsettled,
+    /// 31: a participant that joins goes on with its work for the lost cluster, and votes.
+    join_working,
+    /// 32: an operator decides a lost transaction before all its participants have answered.
+    decide_unasked,
+    /// 32: an operator decides to commit a lost transaction in three-phase mode.
+    decide_commit,
+    /// 32: a participant still listens to a removed one without which an operator decides.
+    hear_removed,
+    /// 33: a restore is closed while a participant has an older branch in doubt.
+    close_in_doubt,
+    /// 33: a restore is closed before every participant has joined and answered.
+    close_unjoined,
 }
 
 #[cfg(feature = "mutants")]

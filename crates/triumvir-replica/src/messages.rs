@@ -132,7 +132,7 @@ pub(crate) enum LostAction {
     Decide {
         txn: TxnId,
         outcome: Decision,
-        /// Participants that do not answer are lost for good.
+        /// Its participants that are not connected are lost for good, and are removed first.
         without_missing: bool,
     },
     Close {
@@ -233,6 +233,8 @@ pub(crate) enum Report {
     Trouble(String),
     /// What applications have prepared for this transaction without a vote.
     Unclaimed(TxnId, Vec<String>),
+    /// Its answer to a question about the time before a restore.
+    Lost(Box<v1::LostReport>),
 }
 
 /// Which transactions to list.

@@ -1,52 +1,69 @@
-//! Which cluster this participant listens to, if an operator has restored a lost one.
+//! Joins a cluster that an operator has restored, and answers its questions about the time before.
 //!
 //! A restored cluster says with which bound it was restored: every transaction of the lost cluster is at or below it.
 //! From then on, the participant does not listen to replicas of the lost cluster any more, should one come back.
 
-use triumvir_protocol::{Branch, BranchState, Horizon, TxnId};
+use triumvir_protocol::{
+    Epoch, Horizon, NotJoined, ParticipantId, ParticipantOutputs, Request, Source,
+};
+use triumvir_wire::v1;
 
 use super::Driver;
 use crate::Write;
 use crate::journal::Journal;
+use crate::member::LostQuestion;
 use crate::resource::Resource;
-
-/// Why this participant does not listen to a replica.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub(crate) enum NotJoined {
-    #[error(
-        "the replica belongs to a lost cluster that was restored without it: it must never run again. If this is the \
-         cluster that was restored last, restore it again, with a longer --ids-ahead than the time before"
-    )]
-    Lost,
-    #[error(
-        "this participant has voted on {0}, which is newer than all that the restored cluster leaves alone: a clock \
-         was wrong when the cluster was restored; restore it again, with a longer --ids-ahead"
-    )]
-    TooEarly(TxnId),
-}
 
 impl<R: Resource> Driver<R> {
     /// Listens to replicas that were restored with the bound `since`, if that is possible.
     pub(super) fn join(&mut self, since: Horizon) -> Result<(), NotJoined> {
-        if since < self.restored {
-            return Err(NotJoined::Lost);
+        let mut out = ParticipantOutputs::default();
+        if self.participant.join(&mut self.joined, since, &mut out)? {
+            tracing::warn!(
+                "the cluster was restored after a loss: its former replicas are ignored from now on"
+            );
+            self.absorb(out, Some(self.write_joined()));
         }
-        if since == self.restored {
-            return Ok(());
-        }
-        // The restored cluster would take such a transaction for new, and could abort it.
-        let counts = |branch: &Branch| branch.is_live() || branch.state == BranchState::Committed;
-        let mut newer = self.participant.branches().range(since.0.after()..);
-        if let Some((txn, _)) = newer.find(|(_, branch)| counts(branch)) {
-            return Err(NotJoined::TooEarly(*txn));
-        }
-        tracing::warn!(
-            "the cluster was restored after a loss: its former replicas are ignored from now on"
-        );
-        self.restored = since;
-        self.batch.write(Write::new(64, move |write| {
-            Journal::put_restored(write, since)
-        }));
         Ok(())
+    }
+
+    /// Answers the leader as soon as everything that the answer says is durable.
+    pub(super) fn answer_lost(&mut self, asked: LostQuestion) {
+        let LostQuestion {
+            replica,
+            since,
+            question,
+            reply,
+        } = asked;
+        if !self.participant.hears_replica(&self.joined, since) {
+            return;
+        }
+        let removed = question.removed.into_iter().map(ParticipantId);
+        self.joined.removed.extend(removed);
+        let mut out = ParticipantOutputs::default();
+        if let Some(Ok((txn, digest, Request::Poll))) = question.poll.map(TryInto::try_into) {
+            let source = Source::Replica(replica, Epoch::default());
+            self.participant
+                .handle_request(source, txn, digest, Request::Poll, &mut out);
+        }
+        let answer = out.send.pop();
+        let answer =
+            answer.and_then(|(_, txn, digest, answer)| (txn, digest, answer).try_into().ok());
+        let frame = v1::ParticipantFrame {
+            lost: Some(v1::LostReport {
+                number: question.number,
+                in_doubt: self.participant.in_doubt_before(&self.joined),
+                answer,
+            }),
+            ..v1::ParticipantFrame::default()
+        };
+        // Without the answer, the leader refuses the operator's call.
+        let send = move || drop(reply.try_send(frame));
+        self.absorb(out, Some(self.write_joined().on_durable(send)));
+    }
+
+    fn write_joined(&self) -> Write {
+        let joined = self.joined.clone();
+        Write::new(64, move |write| Journal::put_joined(write, &joined))
     }
 }

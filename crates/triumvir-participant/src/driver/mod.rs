@@ -24,8 +24,8 @@ use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 use triumvir_protocol::{
-    Action, Branch, BranchState, Force, Horizon, Message, Participant, ParticipantOutputs,
-    ParticipantTimer, PrepareResult, ReplicaId, Source, Target, TxnId,
+    Action, Branch, BranchState, Force, Joined, Message, Participant, ParticipantId,
+    ParticipantOutputs, ParticipantTimer, PrepareResult, ReplicaId, Source, Target, TxnId,
 };
 use triumvir_storage::Writer;
 use triumvir_wire::RandomState;
@@ -33,12 +33,12 @@ use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
 
 use self::batch::{Batch, Expired, Submitter};
 use self::calls::{Calls, Done};
-pub(crate) use self::join::NotJoined;
 use self::memory::Memory;
 use self::timers::TimerQueue;
 use self::watch::Watch;
 use crate::Write;
 use crate::config::Config;
+use crate::frames::Envelope;
 use crate::member::Input;
 use crate::outbox::Outbox;
 use crate::resource::{Prepared, Refusal, Resource};
@@ -70,8 +70,8 @@ pub(crate) struct Driver<R> {
     /// Whether the cluster has accepted this start. It does so only if the data folder is not an old
     /// copy.
     registered: bool,
-    /// The bound with which the cluster was restored last: see [`join`](Self::join).
-    restored: Horizon,
+    /// Whom this participant listens to after a restore: see [`join`](Self::join).
+    joined: Joined,
     /// Transactions whose client waits until the commit is applied, each with the replica that will
     /// answer the client.
     awaited: HashMap<TxnId, ReplicaId, RandomState>,
@@ -109,16 +109,16 @@ impl<R: Resource> Driver<R> {
             confirmations,
             inbox,
             registered: false,
-            restored: Horizon::default(),
+            joined: Joined::default(),
             awaited: HashMap::default(),
             drained,
             forbidden: HashMap::default(),
         }
     }
 
-    /// The journal's mark of the cluster's last restore.
-    pub(crate) fn restored(self, restored: Horizon) -> Self {
-        Self { restored, ..self }
+    /// The journal's marks of the cluster's last restore.
+    pub(crate) fn joined(self, joined: Joined) -> Self {
+        Self { joined, ..self }
     }
 
     /// Runs until `stop`. Submitted batches may still be in the writer then.
@@ -218,7 +218,9 @@ impl<R: Resource> Driver<R> {
         let mut out = ParticipantOutputs::default();
         match input {
             Input::Join { since, reply } => drop(reply.send(self.join(since))),
-            Input::Coordinator { since, .. } if since < self.restored => {}
+            Input::Lost(question) => self.answer_lost(*question),
+            Input::Coordinator { since, .. }
+                if !self.participant.hears_replica(&self.joined, since) => {}
             Input::Coordinator {
                 replica,
                 epoch,
@@ -263,28 +265,35 @@ impl<R: Resource> Driver<R> {
                 .timers
                 .expire_within(ParticipantTimer::Inquire, RECONNECTED_MAX),
             Input::Disconnected => self.timers.restart_all(ParticipantTimer::Inquire),
-            Input::Peer { from, messages } => {
-                for (txn, digest, message) in messages {
-                    if !self.may_answer(txn) {
-                        continue;
-                    }
-                    let participant = &mut self.participant;
-                    match message {
-                        Message::Request(request) => {
-                            let source = Source::Peer(from);
-                            participant.handle_request(source, txn, digest, request, &mut out);
-                        }
-                        Message::Answer(answer) => {
-                            participant.handle_answer(from, txn, digest, answer, &mut out);
-                        }
-                        // Peers send neither of these: both are for replicas.
-                        Message::Inquiry(_) | Message::Visible => {}
-                    }
-                }
-            }
+            Input::Peer { from, messages } => self.on_peer(from, messages, &mut out),
         }
         self.absorb(out, None);
         self.forbidden.clear();
+    }
+
+    fn on_peer(
+        &mut self,
+        from: ParticipantId,
+        messages: Vec<Envelope>,
+        out: &mut ParticipantOutputs,
+    ) {
+        for (txn, digest, message) in messages {
+            if !self.may_answer(txn) || !self.participant.hears_peer(&self.joined, from, txn) {
+                continue;
+            }
+            let participant = &mut self.participant;
+            match message {
+                Message::Request(request) => {
+                    let source = Source::Peer(from);
+                    participant.handle_request(source, txn, digest, request, out);
+                }
+                Message::Answer(answer) => {
+                    participant.handle_answer(from, txn, digest, answer, out);
+                }
+                // Peers send neither of these: both are for replicas.
+                Message::Inquiry(_) | Message::Visible => {}
+            }
+        }
     }
 
     /// The refusal of a new branch with a payload of `bytes`, if there is a reason.

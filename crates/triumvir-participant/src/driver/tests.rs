@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use triumvir_protocol::{Ballot, Digest, Epoch, Horizon, Mode, ParticipantId, Rules, Terms};
+use triumvir_protocol::{Ballot, Digest, Epoch, Horizon, Mode, NotJoined, Request, Rules, Terms};
 use triumvir_storage::{Database, Limits, Options};
+use triumvir_wire::v1;
 
 use super::*;
+use crate::journal::Journal;
+use crate::member::LostQuestion;
 use crate::resource::{BranchId, Recovered, ResourceError};
 
 /// A resource that must not be called.
@@ -123,5 +126,100 @@ async fn frames_wait_while_too_much_waits_for_the_disk() {
     driver.submitter.wait_for_submission().await;
     driver.gather().await;
     assert_eq!(driver.inbox.len(), 0);
+    writer.shutdown();
+}
+
+const PREPARED: TxnId = TxnId::from_u128(5);
+const DIGEST: Digest = Digest([7; 32]);
+
+/// The driver of participant 1, which has prepared a transaction with participant 2.
+fn prepared(writer: &Writer) -> Driver<Unasked> {
+    let ids = [1, 2].map(ParticipantId);
+    let state = BranchState::Prepared {
+        terms: Terms::from_parts(Mode::ThreePhase, DIGEST, ids).unwrap(),
+        age: PREPARED,
+        promised: Ballot::ZERO,
+        accepted: None,
+    };
+    let branch = Branch {
+        digest: DIGEST,
+        state,
+        results: [].into(),
+    };
+    let branches = BTreeMap::from([(PREPARED, branch)]);
+    Driver::new(
+        Participant::restore(Rules::default(), ids[0], Horizon::default(), branches),
+        Arc::new(Unasked),
+        &Config::default(),
+        writer.clone(),
+        Arc::new(Outbox::new(mpsc::channel(1).0)),
+        mpsc::channel(1).1,
+        tokio::sync::watch::Sender::new(false),
+    )
+}
+
+#[tokio::test]
+async fn neither_a_bound_below_a_vote_nor_a_lost_cluster_is_joined() {
+    let folder = tempfile::tempdir().unwrap();
+    let database = Database::open(folder.path(), &Options::default()).unwrap();
+    let writer = Writer::start(&database, Limits::default());
+    let mut driver = prepared(&writer);
+    let (never, bound) = (Horizon::default(), Horizon(PREPARED));
+    let low = Horizon(PREPARED.before());
+    assert_eq!(driver.join(low), Err(NotJoined::TooEarly(PREPARED)));
+    assert_eq!(driver.join(never), Ok(()));
+    assert_eq!(driver.join(bound), Ok(()));
+    assert_eq!(driver.join(never), Err(NotJoined::Lost));
+    // A session with the lost cluster is still open.
+    driver.on_input(Input::Coordinator {
+        replica: ReplicaId(1),
+        epoch: Epoch(1),
+        since: never,
+        horizon: None,
+        requests: vec![(PREPARED, DIGEST, Request::Abort)],
+        awaited: Vec::new(),
+        forbidden: Vec::new(),
+    });
+    assert_eq!(driver.calls.len(), 0);
+    driver.submit();
+    writer.shutdown();
+    let journal = Journal::load(&database).unwrap();
+    assert_eq!((journal.joined.bound, journal.horizon), (bound, bound));
+}
+
+#[tokio::test]
+async fn a_removed_peer_is_ignored_for_good_before_the_leader_gets_its_answer() {
+    let folder = tempfile::tempdir().unwrap();
+    let database = Database::open(folder.path(), &Options::default()).unwrap();
+    let writer = Writer::start(&database, Limits::default());
+    let mut driver = prepared(&writer);
+    let since = Horizon(PREPARED);
+    driver.join(since).unwrap();
+    let (reply, mut frames) = mpsc::channel(1);
+    let question = v1::LostQuestion {
+        number: 3,
+        removed: vec![2],
+        poll: Some((PREPARED, DIGEST, Request::Poll).into()),
+    };
+    driver.answer_lost(LostQuestion {
+        replica: ReplicaId(4),
+        since,
+        question,
+        reply,
+    });
+    assert!(frames.is_empty(), "nothing is durable yet");
+    driver.submit();
+    let report = frames.recv().await.unwrap().lost.unwrap();
+    assert_eq!((report.number, report.in_doubt), (3, 1));
+    assert!(report.answer.is_some());
+
+    let restarted = prepared(&writer).joined(Journal::load(&database).unwrap().joined);
+    for mut driver in [driver, restarted] {
+        driver.on_input(Input::Peer {
+            from: ParticipantId(2),
+            messages: vec![(PREPARED, DIGEST, Message::Request(Request::DoCommit))],
+        });
+        assert_eq!(driver.calls.len(), 0);
+    }
     writer.shutdown();
 }

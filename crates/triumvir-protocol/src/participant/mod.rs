@@ -2,6 +2,7 @@
 
 mod branch;
 mod fence;
+mod joined;
 mod outputs;
 mod requests;
 
@@ -9,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use branch::{Branch, BranchState};
 use fence::Round;
+pub use joined::{Joined, NotJoined};
 pub use outputs::{
     Action, Alarm, Force, Message, ParticipantOutputs, ParticipantTimer, PrepareResult, Source,
     Target,

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 use triumvir_protocol::{
-    Decision, Digest, Horizon, Incarnation, ParticipantId, Record, RecordState, Reply, Request,
-    Submission, Terms, TxnId,
+    Decision, Digest, Horizon, Incarnation, ParticipantId, Record, RecordState,
+    RegistrationRefused, Reply, Request, Submission, Terms, TxnId,
 };
 use triumvir_wire::versions::Versions;
 use triumvir_wire::{ids, v1};
@@ -102,6 +102,7 @@ impl Owner {
             Report::Drained(drained) => self.sessions.drained(participant, drained),
             Report::Trouble(why) => self.sessions.report_trouble(participant, why),
             Report::Unclaimed(txn, names) => self.on_unclaimed(participant, txn, &names),
+            Report::Lost(report) => self.on_lost_report(participant, *report),
         }
     }
 
@@ -352,6 +353,15 @@ impl Owner {
         let known = self.decisions.participants();
         let restored = self.decisions.past().bound > Horizon::default();
         register.id = register.id.filter(|_| restored);
+        // The registry lacks the folder of a participant that was removed before it came back.
+        if let Some(id) = register.id
+            && known.get(&id).is_some_and(|known| known.removed)
+        {
+            let disk = register.disk;
+            let removed = RegistrationRefused::Removed { id, disk };
+            let _ = reply.send(Err(RegistrationError::Refused(removed)));
+            return;
+        }
         if register.previous > Incarnation(0)
             && !restored
             && !known.values().any(|known| known.disk == register.disk)

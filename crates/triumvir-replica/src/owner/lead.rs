@@ -182,6 +182,7 @@ impl Owner {
         self.removing.clear();
         self.draining.clear();
         self.holds.clear();
+        self.lost.drop_calls();
         self.questions.clear();
     }
 

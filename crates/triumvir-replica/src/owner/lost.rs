@@ -5,10 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 use triumvir_protocol::{
-    Answer, Decision, Digest, Horizon, Mode, ParticipantId, Record, Registration, Request, Terms,
-    TxnId,
+    Answer, Decision, Digest, DiskId, Incarnation, LostPoll, Message, NotClosed, NotDecided,
+    ParticipantId, ParticipantKind, Polled, Record, Register, Request, Terms, TxnId, close_restore,
 };
 use triumvir_wire::{Code, Failure, ids, v1};
 
@@ -30,60 +31,40 @@ pub(super) struct Lost {
     /// All participants of which others have told.
     participants: BTreeMap<ParticipantId, String>,
     calls: Vec<Pending>,
+    /// Calls that start again when the removal of missing participants is applied.
+    removing: Vec<(LostCall, oneshot::Receiver<()>)>,
+    /// The number of the last call.
+    number: u64,
 }
 
 /// A call that waits until participants have said how far they are.
 #[derive(Debug)]
 struct Pending {
     call: LostCall,
-    found: BTreeMap<TxnId, (Terms, States)>,
-    waiting: BTreeSet<(TxnId, ParticipantId)>,
+    number: u64,
+    found: BTreeMap<TxnId, LostPoll>,
+    /// How many older branches each participant has reported to be in doubt.
+    in_doubt: BTreeMap<ParticipantId, u64>,
+    /// The polls without an answer.
+    polled: BTreeSet<(TxnId, ParticipantId)>,
+    /// Who has not answered the [`v1::LostQuestion`] yet.
+    asked: BTreeSet<ParticipantId>,
     until: Instant,
 }
 
-/// What participants have answered.
-type States = BTreeMap<ParticipantId, State>;
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum State {
-    Prepared,
-    Read,
-    Ended(Decision),
-}
-
-impl State {
-    fn of(answer: &Answer) -> Self {
-        match answer {
-            Answer::Read { .. } => Self::Read,
-            Answer::Decided | Answer::Committed { .. } => Self::Ended(Decision::Commit),
-            Answer::Aborted | Answer::No { .. } | Answer::Forgotten { .. } => {
-                Self::Ended(Decision::Abort)
-            }
-            _ => Self::Prepared,
-        }
-    }
-
-    fn text(self) -> &'static str {
-        match self {
-            Self::Prepared => "prepared",
-            Self::Read => "has only read",
-            Self::Ended(Decision::Commit) => "committed",
-            Self::Ended(Decision::Abort) => "aborted",
-        }
-    }
-}
-
-/// Whether the participants cannot end this transaction among themselves.
-fn is_stuck(terms: &Terms, states: &States) -> bool {
-    let ended = states
-        .values()
-        .any(|state| matches!(state, State::Ended(_)));
-    let all = states.len() == terms.participants.len();
-    let prepared = states.values().any(|state| *state == State::Prepared);
-    !ended && prepared && (terms.mode == Mode::TwoPhase || !all)
+/// What a call needs next.
+enum Step {
+    Propose(Record),
+    Remove(Vec<ParticipantId>),
 }
 
 impl Lost {
+    /// This replica no longer leads.
+    pub(super) fn drop_calls(&mut self) {
+        self.calls.clear();
+        self.removing.clear();
+    }
+
     /// A participant has told which others it has ever known.
     pub(super) fn remember(&mut self, peers: &[(ParticipantId, String)]) {
         self.participants.extend(peers.iter().cloned());
@@ -115,32 +96,84 @@ impl Owner {
         }
         let decisions = &self.decisions;
         self.lost.known.retain(|txn, _| decisions.is_lost(*txn));
-        let only = match call.action {
-            LostAction::Decide { txn, .. } => Some(txn),
-            LostAction::List | LostAction::Close { .. } => None,
+        let action = call.action;
+        let known = self.lost.known.iter().filter(|(known, _)| match action {
+            LostAction::List => true,
+            LostAction::Decide { txn, .. } => txn == **known,
+            LostAction::Close { .. } => false,
+        });
+        let found = known.map(|(txn, (terms, _))| (*txn, LostPoll::new(decisions, terms.clone())));
+        self.lost.number += 1;
+        let mut pending = Pending {
+            call,
+            number: self.lost.number,
+            found: found.collect(),
+            in_doubt: BTreeMap::new(),
+            polled: BTreeSet::new(),
+            asked: BTreeSet::new(),
+            until: Instant::now() + PATIENCE,
         };
-        let known = self.lost.known.iter();
-        let known = known.filter(|(txn, _)| only.is_none_or(|only| only == **txn));
-        let found: BTreeMap<_, _> = known
-            .map(|(txn, (terms, _))| (*txn, (terms.clone(), States::new())))
-            .collect();
-        let mut waiting = BTreeSet::new();
-        for (txn, (terms, _)) in &found {
+        match action {
+            LostAction::Close { .. } => self.ask_in_doubt(&mut pending),
+            LostAction::List | LostAction::Decide { .. } => self.poll_lost(&mut pending),
+        }
+        self.lost.calls.push(pending);
+        self.finish_lost_calls();
+    }
+
+    /// Asks every participant what it has in doubt. Inquiries do not tell that: they may be late or lost.
+    fn ask_in_doubt(&mut self, pending: &mut Pending) {
+        let known = self.decisions.participants().keys().copied();
+        pending.asked = known.filter(|id| self.sessions.is_up(*id)).collect();
+        for participant in &pending.asked {
+            let question = v1::LostQuestion {
+                number: pending.number,
+                ..v1::LostQuestion::default()
+            };
+            self.sessions.ask_lost(*participant, question);
+        }
+    }
+
+    fn poll_lost(&mut self, pending: &mut Pending) {
+        let decides = matches!(pending.call.action, LostAction::Decide { .. });
+        for (txn, LostPoll { terms, removed, .. }) in &pending.found {
             for participant in terms.participants.iter().copied() {
-                if self.sessions.is_up(participant) {
-                    let poll = (*txn, terms.digest, Request::Poll);
+                if !self.sessions.is_up(participant) {
+                    continue;
+                }
+                let poll = (*txn, terms.digest, Request::Poll);
+                if decides && !removed.is_empty() {
+                    // The answer to a plain poll may be from a time when it still listened to the removed ones.
+                    let question = v1::LostQuestion {
+                        number: pending.number,
+                        removed: removed.iter().map(|id| id.0).collect(),
+                        poll: Some(poll.into()),
+                    };
+                    self.sessions.ask_lost(participant, question);
+                    pending.asked.insert(participant);
+                } else {
                     self.sessions.send(participant, poll.into());
-                    waiting.insert((*txn, participant));
+                    pending.polled.insert((*txn, participant));
                 }
             }
         }
-        self.lost.calls.push(Pending {
-            call,
-            found,
-            waiting,
-            until: Instant::now() + PATIENCE,
-        });
-        self.finish_lost_calls();
+    }
+
+    /// A participant has answered a [`v1::LostQuestion`].
+    pub(super) fn on_lost_report(&mut self, from: ParticipantId, report: v1::LostReport) {
+        let mut calls = self.lost.calls.iter_mut();
+        if let Some(pending) = calls.find(|pending| pending.number == report.number)
+            && pending.asked.remove(&from)
+        {
+            pending.in_doubt.insert(from, report.in_doubt);
+            let answer = report.answer.map(<(TxnId, Digest, Message)>::try_from);
+            if let Some(Ok((txn, _, Message::Answer(answer)))) = answer
+                && let Some(poll) = pending.found.get_mut(&txn)
+            {
+                poll.answers.insert(from, Polled::from(&answer));
+            }
+            self.finish_lost_calls();
+        }
     }
 
     /// A participant has answered a leader, perhaps because of such a call.
@@ -155,11 +188,11 @@ impl Owner {
             return;
         }
         for pending in &mut self.lost.calls {
-            if let Some((terms, states)) = pending.found.get_mut(&txn)
-                && terms.digest == digest
-                && pending.waiting.remove(&(txn, from))
+            if let Some(poll) = pending.found.get_mut(&txn)
+                && poll.terms.digest == digest
+                && pending.polled.remove(&(txn, from))
             {
-                states.insert(from, State::of(answer));
+                poll.answers.insert(from, Polled::from(answer));
             }
         }
         self.finish_lost_calls();
@@ -168,89 +201,152 @@ impl Owner {
     /// Carries out the calls whose participants have all answered, or did not answer in time.
     pub(super) fn finish_lost_calls(&mut self) {
         let now = Instant::now();
-        let ready = |one: &mut Pending| one.waiting.is_empty() || one.until <= now;
+        let ready =
+            |one: &mut Pending| one.polled.is_empty() && one.asked.is_empty() || one.until <= now;
         let ready: Vec<_> = self.lost.calls.extract_if(.., ready).collect();
-        for Pending { call, found, .. } in ready {
-            let done = match call.action {
-                LostAction::List => Ok(()),
+        for pending in ready {
+            let (call, found) = (pending.call, pending.found);
+            let step = match call.action {
+                LostAction::List => {
+                    let _ = call.reply.send(Ok(self.describe_lost(&found)));
+                    continue;
+                }
                 LostAction::Decide {
                     txn,
                     outcome,
                     without_missing,
                 } => self.decide_lost(txn, outcome, without_missing, found.get(&txn)),
                 LostAction::Close { without_missing } => {
-                    self.close_restore(&found, without_missing)
+                    self.close_restore(&pending.in_doubt, without_missing)
                 }
             };
-            let answer = match (done, &call.action) {
-                (Err(why), _) => Err(Failure::new(Code::RestoreUndecided, why)),
-                (Ok(()), LostAction::List) => Ok(self.describe_lost(&found)),
-                (Ok(()), _) => {
-                    let entry = self.record_action(&call.by, &call.text);
-                    let reply = call.reply;
-                    let (recorded, applied) = tokio::sync::oneshot::channel();
-                    self.auditing.entry(entry).or_default().push(recorded);
+            match step {
+                Ok(Step::Propose(record)) => {
+                    self.proposals.extend([record]);
+                    let applied = self.audit_lost(&call.by, &call.text);
                     tokio::spawn(async move {
                         if applied.await.is_ok() {
-                            let _ = reply.send(Ok(v1::LostResponse::default()));
+                            let _ = call.reply.send(Ok(v1::LostResponse::default()));
                         }
                     });
-                    continue;
                 }
-            };
-            let _ = call.reply.send(answer);
+                Ok(Step::Remove(missing)) => self.remove_missing(call, &missing),
+                Err(why) => {
+                    let refusal = Failure::new(Code::RestoreUndecided, why);
+                    let _ = call.reply.send(Err(refusal));
+                }
+            }
         }
+    }
+
+    /// Records an action. The receiver tells when it is applied, and so all that was proposed before.
+    fn audit_lost(&mut self, by: &str, action: &str) -> oneshot::Receiver<()> {
+        let entry = self.record_action(by, action);
+        let (recorded, applied) = oneshot::channel();
+        self.auditing.entry(entry).or_default().push(recorded);
+        applied
     }
 
     fn decide_lost(
-        &mut self,
+        &self,
         txn: TxnId,
         outcome: Decision,
         without_missing: bool,
-        found: Option<&(Terms, States)>,
-    ) -> Result<(), String> {
-        let Some((terms, states)) = found else {
+        poll: Option<&LostPoll>,
+    ) -> Result<Step, String> {
+        let Some(poll) = poll else {
             return Err(format!("no participant waits for the outcome of {txn}"));
         };
-        if !is_stuck(terms, states) {
-            return Err("its participants end it among themselves within seconds".to_owned());
+        let mut listed = poll.terms.participants.iter().copied();
+        let silent = listed.find(|id| self.sessions.is_up(*id) && !poll.answers.contains_key(id));
+        match (poll.decide(self.rules, txn, outcome), silent) {
+            (Ok(record), _) => Ok(Step::Propose(record)),
+            (Err(_), Some(id)) => Err(self.why_silent(id)),
+            (Err(NotDecided::NotStuck), _) => {
+                Err("its participants end it among themselves within seconds".to_owned())
+            }
+            (Err(NotDecided::OnlyAbort), _) => {
+                Err("without all its participants, it can only be aborted".to_owned())
+            }
+            (Err(NotDecided::Missing(missing)), _) if without_missing => {
+                self.check_nobody_registers()?;
+                Ok(Step::Remove(missing))
+            }
+            (Err(NotDecided::Missing(missing)), _) => Err(format!(
+                "{} does not answer, and may know the outcome: start it",
+                self.lost_names(&missing)
+            )),
         }
-        let missing = terms
-            .participants
-            .iter()
-            .filter(|id| !states.contains_key(id));
-        let missing: Vec<_> = missing.map(|id| self.directory.name(*id)).collect();
-        if !missing.is_empty() && !without_missing {
-            let missing = missing.join(", ");
-            return Err(format!(
-                "{missing} does not answer, and may know the outcome: start it"
-            ));
+    }
+
+    /// Removes participants for good. `call` then starts again, and its poll names them to the others.
+    fn remove_missing(&mut self, mut call: LostCall, missing: &[ParticipantId]) {
+        for &participant in missing {
+            if !self.decisions.participants().contains_key(&participant) {
+                let register = self.stand_in(participant);
+                self.proposals.extend([Record::Register(register)]);
+            }
+            self.proposals.extend([Record::Remove { participant }]);
         }
-        if terms.mode == Mode::ThreePhase && outcome == Decision::Commit {
-            return Err("without all its participants, it can only be aborted".to_owned());
+        let action = format!("remove {} to {}", self.lost_names(missing), call.text);
+        let applied = self.audit_lost(&call.by, &action);
+        // Who has answered this poll and misses the next one is not lost.
+        if let LostAction::Decide {
+            without_missing, ..
+        } = &mut call.action
+        {
+            *without_missing = false;
         }
-        let digest = terms.digest;
-        self.proposals.extend([Record::Decide {
-            txn,
-            digest,
-            outcome,
-        }]);
-        Ok(())
+        self.lost.removing.push((call, applied));
+    }
+
+    /// The registration of a participant that has not come back. Only a registered participant can be removed.
+    fn stand_in(&self, id: ParticipantId) -> Register {
+        let is_free = |name: &String| {
+            (1..=Record::NAME_MAX).contains(&name.len())
+                && self.decisions.participant(name).is_none()
+        };
+        let name = self.lost.participants.get(&id).cloned().filter(is_free);
+        Register {
+            name: name.unwrap_or_else(|| format!("lost-{id}")).into(),
+            // Nobody knows its folder. Real ones have random ids.
+            disk: DiskId(id.0.into()),
+            previous: Incarnation(0),
+            nonce: id.0.into(),
+            address: "unknown".into(),
+            replace: false,
+            kind: ParticipantKind::default(),
+            at_millis: self.clock.millis(),
+            id: Some(id),
+        }
+    }
+
+    /// Starts the calls again whose missing participants are removed now.
+    pub(super) fn resume_lost_calls(&mut self) {
+        let removing = &mut self.lost.removing;
+        let ready = removing.extract_if(.., |(_, applied)| applied.try_recv().is_ok());
+        for (call, _) in ready.collect::<Vec<_>>() {
+            self.on_lost(call);
+        }
     }
 
     fn close_restore(
-        &mut self,
-        found: &BTreeMap<TxnId, (Terms, States)>,
+        &self,
+        in_doubt: &BTreeMap<ParticipantId, u64>,
         without_missing: bool,
-    ) -> Result<(), String> {
-        if self.decisions.past().bound == Horizon::default() {
-            return Err("the cluster was not restored, or this is closed already".to_owned());
-        }
-        let known = self.decisions.participants().iter();
-        let mut away = known.filter(|(id, known)| known.is_current() && !self.sessions.is_up(**id));
-        if let Some((_, Registration { name, .. })) = away.next() {
-            return Err(format!("{name} is not connected: start it, or remove it"));
-        }
+    ) -> Result<Step, String> {
+        let record = close_restore(self.rules, &self.decisions, in_doubt);
+        let record = record.map_err(|why| match why {
+            NotClosed::NotOpen => {
+                "the cluster was not restored, or this is closed already".to_owned()
+            }
+            NotClosed::Missing(id) => self.why_silent(id),
+            NotClosed::InDoubt(id, count) => {
+                let name = self.lost_name(id);
+                format!("transactions are still prepared: {count} at {name}")
+            }
+        })?;
+        self.check_nobody_registers()?;
         let known = self.decisions.participants();
         if known.is_empty() && !without_missing {
             return Err("no participant has come back yet".to_owned());
@@ -264,35 +360,59 @@ impl Owner {
                  --without-missing"
             ));
         }
-        let waits =
-            |(_, states): &&(Terms, States)| states.values().any(|state| *state == State::Prepared);
-        match found.values().filter(waits).count() {
-            0 => {
-                self.proposals.extend([Record::Close]);
-                Ok(())
-            }
-            count => Err(format!("{count} transactions are still prepared")),
+        Ok(Step::Propose(record))
+    }
+
+    /// A registration that is proposed would be applied first, and nobody has asked that participant.
+    fn check_nobody_registers(&self) -> Result<(), String> {
+        match self.registering.is_empty() {
+            true => Ok(()),
+            false => Err("a participant is just coming back: try again".to_owned()),
         }
     }
 
-    fn describe_lost(&self, found: &BTreeMap<TxnId, (Terms, States)>) -> v1::LostResponse {
-        let stuck = found
-            .iter()
-            .filter(|(_, (terms, states))| is_stuck(terms, states));
-        let branch = |id: ParticipantId, states: &States| v1::LostBranch {
-            participant: self.directory.name(id),
-            state: states
-                .get(&id)
-                .map_or("does not answer", |state| state.text())
-                .to_owned(),
+    fn why_silent(&self, id: ParticipantId) -> String {
+        let name = self.lost_name(id);
+        match self.sessions.is_up(id) {
+            true => format!(
+                "{name} is connected, but has not answered: try again. If its version is older than that of the \
+                 replicas, upgrade it"
+            ),
+            false => format!("{name} is not connected: start it, or remove it"),
+        }
+    }
+
+    /// The name of a participant, also if only the others remember it.
+    fn lost_name(&self, id: ParticipantId) -> String {
+        let remembered = self.lost.participants.get(&id).cloned();
+        remembered.unwrap_or_else(|| self.directory.name(id))
+    }
+
+    fn lost_names(&self, ids: &[ParticipantId]) -> String {
+        let names: Vec<_> = ids.iter().map(|id| self.lost_name(*id)).collect();
+        names.join(", ")
+    }
+
+    fn describe_lost(&self, found: &BTreeMap<TxnId, LostPoll>) -> v1::LostResponse {
+        let branch = |id: ParticipantId, poll: &LostPoll| v1::LostBranch {
+            participant: self.lost_name(id),
+            state: match poll.answers.get(&id) {
+                Some(Polled::Prepared) => "prepared",
+                Some(Polled::Read) => "has only read",
+                Some(Polled::Ended(Decision::Commit)) => "committed",
+                Some(Polled::Ended(Decision::Abort)) => "aborted",
+                None if poll.removed.contains(&id) => "removed",
+                None => "does not answer",
+            }
+            .to_owned(),
         };
-        let transactions = stuck.map(|(txn, (terms, states))| v1::LostTransaction {
-            txn: ids::txn_bytes(*txn),
-            branches: terms
-                .participants
-                .iter()
-                .map(|id| branch(*id, states))
-                .collect(),
+        let stuck = found.iter().filter(|(_, poll)| poll.is_stuck());
+        let transactions = stuck.map(|(txn, poll)| {
+            let listed = poll.terms.participants.iter();
+            v1::LostTransaction {
+                txn: ids::txn_bytes(*txn),
+                branches: listed.map(|id| branch(*id, poll)).collect(),
+            }
         });
         v1::LostResponse {
             transactions: transactions.collect(),

@@ -37,7 +37,8 @@ use sessions::{FrameHeader, Sessions};
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::time::{Interval, MissedTickBehavior};
 use triumvir_protocol::{
-    AuditEntry, CoordinatorTimer, Decisions, Epoch, ParticipantId, Record, ReplicaId, Rules, TxnId,
+    AuditEntry, CoordinatorTimer, Decisions, Epoch, Horizon, ParticipantId, Record, ReplicaId,
+    Rules, TxnId,
 };
 use triumvir_replication::{Leadership, MachineEvent, ReplicatedLog};
 use triumvir_wire::{MemoryBudget, v1};
@@ -354,15 +355,18 @@ impl Owner {
         }
         self.forget_cancelled_removals();
         self.answer_questions();
+        self.resume_lost_calls();
         self.finish_lost_calls();
         self.give_up_votes();
         if let Role::Leading(leading) = &self.role {
             let is_open = |txn: &TxnId| leading.coordinator.phase(*txn).is_some();
             self.limited_clients.retain(|txn, _| is_open(txn));
         }
+        // Who closes a restore must know all registrations that are on their way.
+        let restoring = self.decisions.past().bound > Horizon::default();
         self.registering.retain(|_, pending| {
             pending.replies.retain(|reply| !reply.is_closed());
-            !pending.replies.is_empty()
+            restoring || !pending.replies.is_empty()
         });
         if self.ticks.is_multiple_of(4) {
             self.update_metrics();

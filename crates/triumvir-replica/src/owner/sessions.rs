@@ -47,6 +47,8 @@ struct Session {
     queue: Vec<Outgoing>,
     /// Transactions about whose unclaimed work the next frame asks.
     unclaimed: Vec<TxnId>,
+    /// Questions for the next frame about the time before a restore.
+    lost: Vec<v1::LostQuestion>,
 }
 
 /// A request to a participant.
@@ -148,11 +150,11 @@ impl Sessions {
         greeting: v1::CoordinatorHello,
     ) -> Result<Opened, SessionRefused> {
         let known = registration.ok_or(SessionRefused::Unknown)?;
-        if known.disk != hello.disk {
-            return Err(SessionRefused::OtherDisk);
-        }
         if known.removed {
             return Err(SessionRefused::Removed);
+        }
+        if known.disk != hello.disk {
+            return Err(SessionRefused::OtherDisk);
         }
         if known.replaced {
             return Err(SessionRefused::Replaced);
@@ -188,6 +190,7 @@ impl Sessions {
             horizon: None,
             queue: Vec::new(),
             unclaimed: Vec::new(),
+            lost: Vec::new(),
         };
         self.sessions.insert(participant, session);
         self.due.insert(participant);
@@ -246,6 +249,14 @@ impl Sessions {
         session.unclaimed.push(txn);
         self.due.insert(participant);
         true
+    }
+
+    /// Asks the participant about the time before a restore, if it is connected.
+    pub(super) fn ask_lost(&mut self, participant: ParticipantId, question: v1::LostQuestion) {
+        if let Some(session) = self.sessions.get_mut(&participant) {
+            session.lost.push(question);
+            self.due.insert(participant);
+        }
     }
 
     /// Whether `participant` is connected here and drained.
@@ -380,6 +391,7 @@ impl Session {
             hello: self.greeting.take(),
             epoch: header.epoch.0,
             unclaimed: self.unclaimed.drain(..).map(ids::txn_bytes).collect(),
+            lost: std::mem::take(&mut self.lost),
             ..v1::CoordinatorFrame::default()
         };
         let lost = header.decisions.past().bound;

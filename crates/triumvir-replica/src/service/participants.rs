@@ -295,7 +295,9 @@ impl ParticipantsService {
         });
         let drained = frame.drained.map(Report::Drained);
         let trouble = frame.trouble.map(Report::Trouble);
-        for report in drained.into_iter().chain(trouble).chain(unclaimed) {
+        let lost = frame.lost.map(Box::new).map(Report::Lost);
+        let reports = [drained, trouble, lost].into_iter().flatten();
+        for report in reports.chain(unclaimed) {
             let input = Input::Report {
                 participant,
                 serial,
