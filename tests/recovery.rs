@@ -1,6 +1,8 @@
 //! All replicas are lost, and `triumvir backup restore` makes a new cluster. Participants finish what the lost one had
 //! promised.
 
+#[path = "recovery/decide.rs"]
+mod decide;
 #[path = "recovery/steps.rs"]
 mod steps;
 
@@ -10,7 +12,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use triumvir_client::{Code, Mode, Outcome};
 use triumvir_testkit::{Faults, ProcessName};
-use triumvir_tests::{FIRST, Left, PARTICIPANTS, Setup, System, replicas, stock};
+use triumvir_tests::{FIRST, Left, PARTICIPANTS, Setup, System, check_promise, replicas, stock};
 
 /// Between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -114,7 +116,7 @@ async fn a_person_decides_what_participants_cannot() -> anyhow::Result<()> {
     }
     system.wait_unlocked().await?;
     ensure!(!system.is_applied(pending.txn).await? && !listed(&system).await?);
-    system.run_ok(&close).await?;
+    decide::accepted(&system, &close).await?;
     let hold = system.client.hold(PARTICIPANTS, Duration::MAX).await?;
     hold.end().await?;
     let audit = system.run_ok(&["cluster", "audit"]).await?.stdout;
@@ -128,14 +130,19 @@ async fn a_person_decides_what_participants_cannot() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Proves: a restore from nothing is not closed while a participant is missing that only the others remember.
+/// Proves: a restore from nothing is not closed while a participant is missing that only the others remember. A client
+/// that repeats a commit at this participant hears that the id has expired, not that nothing was applied.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_stays_open_until_all_are_back() -> anyhow::Result<()> {
     let setup = Setup::short_timers().without_encryption().default_name();
     let mut system = System::start_with(setup).await?;
+    let mut pending = system.begin();
+    (&mut pending.answer).await??;
+    system.wait_settled().await?;
     let all = [&replicas()[..], &[stock()]].concat();
     system.cluster.kill_all(&all).await?;
     system.restore(Left::Nothing, Path::new("")).await?;
+    check_promise(&system.repeat(pending).answer.await?, true)?;
     let close = ["backup", "close", "--because", "a test"];
     loop {
         let refused = system.run(&close).await?;

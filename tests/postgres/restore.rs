@@ -13,7 +13,7 @@ async fn lost_at(
     left: Left,
 ) -> anyhow::Result<Postgres> {
     let setup = Setup::short_timers().without_encryption().default_name();
-    let setup = setup.failpoints(process.clone(), &format!("{point}=return(kill)"));
+    let setup = setup.failpoints(process.clone(), point);
     let mut shop = Shop::open_at(setup, server).await?;
     let backup = shop.system.cluster.folder().join("backup");
     shop.system
@@ -22,7 +22,7 @@ async fn lost_at(
     let txn = draw_txn();
     shop.prepare_both(txn).await?;
     let asked = shop.begin_commit(txn);
-    shop.system.wait_killed(process).await?;
+    shop.system.wait_step(process, point).await?;
     shop.system.lose_all(left, &backup).await?;
 
     shop.wait_nothing_prepared().await?;
@@ -41,7 +41,7 @@ async fn lost_at(
 async fn lost_at_each_step(left: Left) -> anyhow::Result<()> {
     let mut server = Shop::server(&[]).await?;
     for (process, point) in steps() {
-        let lost = lost_at(server, &process, point, left).await;
+        let lost = lost_at(server, &process, &point, left).await;
         server = lost.with_context(|| format!("{process} at {point}"))?;
     }
     Ok(())

@@ -7,14 +7,17 @@ use triumvir_tests::{Left, Setup, System, check_promise, steps};
 /// Loses everything when the process has reached the step, and checks all promises.
 async fn lost_at(process: &ProcessName, point: &str, left: Left) -> anyhow::Result<()> {
     let setup = Setup::short_timers().without_encryption().default_name();
-    let setup = setup.failpoints(process.clone(), &format!("{point}=return(kill)"));
+    let setup = setup.failpoints(process.clone(), point);
     let mut system = System::start_with(setup).await?;
     let backup = system.cluster.folder().join("backup");
     system
         .run_ok(&["backup", "save", &backup.display().to_string()])
         .await?;
-    let mut pending = system.begin();
-    system.wait_killed(process).await?;
+    let mut pending = match point.contains("visible") {
+        true => system.begin_awaited(),
+        false => system.begin(),
+    };
+    system.wait_step(process, point).await?;
     system.lose_all(left, &backup).await?;
 
     system.wait_unlocked().await?;
@@ -28,7 +31,7 @@ async fn lost_at(process: &ProcessName, point: &str, left: Left) -> anyhow::Resu
 
 async fn lost_at_each_step(left: Left) -> anyhow::Result<()> {
     for (process, point) in steps() {
-        let lost = lost_at(&process, point, left).await;
+        let lost = lost_at(&process, &point, left).await;
         lost.with_context(|| format!("{process} at {point}"))?;
     }
     Ok(())

@@ -4,7 +4,7 @@
 use anyhow::{Context as _, bail};
 use tokio::task::JoinHandle;
 use triumvir_client::{
-    Client, CommitError, Committed, Mode, Transaction, TxnId, add, draw_txn, put,
+    Client, CommitError, Committed, Mode, Transaction, TxnId, Wait, add, draw_txn, put,
 };
 use triumvir_testkit::ProcessName;
 
@@ -42,6 +42,13 @@ impl System {
     /// call until it learns the outcome.
     pub fn begin(&self) -> Pending {
         begin(&self.client, Mode::ThreePhase)
+    }
+
+    /// Like [`System::begin`], but the client waits until the order is applied.
+    pub fn begin_awaited(&self) -> Pending {
+        let (txn, mode) = (draw_txn(), Mode::ThreePhase);
+        let answer = tokio::spawn(order(&self.client, txn, mode).wait(Wait::Applied).commit());
+        Pending { txn, mode, answer }
     }
 
     /// Sends the same order again, from a client that knows only `replica`.

@@ -25,9 +25,13 @@ pub enum Left {
     Nothing,
 }
 
-/// The steps of a transaction at which a process can be killed, and the process. The first replica leads.
+/// The steps of a transaction at which a process can end: the process, and its failpoints. The first replica leads.
+///
+/// The other failpoints are not on the way of a transaction that meets no fault. They belong to inquiries, holds, changes
+/// of members, the first start, and a broker's outbox, which is emptied after the commit. `storage::before-checkpoint`
+/// needs a full write-ahead log or an orderly stop.
 #[must_use]
-pub fn steps() -> Vec<(ProcessName, &'static str)> {
+pub fn steps() -> Vec<(ProcessName, String)> {
     let leader = [
         "leader::before-can-commit",
         "leader::on-vote",
@@ -46,6 +50,7 @@ pub fn steps() -> Vec<(ProcessName, &'static str)> {
         "participant::before-vote-sent",
         "participant::before-pre-committed-forced",
         "participant::before-ack-sent",
+        "participant::before-visible-sent",
         "participant::before-committed-forced",
         "participant::before-committed-sent",
     ];
@@ -55,10 +60,17 @@ pub fn steps() -> Vec<(ProcessName, &'static str)> {
     );
     let leader = leader.map(|point| (FIRST, point)).into_iter();
     let participant = participant.map(|point| (stock(), point));
-    leader.chain(participant).chain([follower]).collect()
+    let killed = leader.chain(participant).chain([follower]);
+    let killed = killed.map(|(process, point)| (process, format!("{point}=return(kill)")));
+    // Every write passes these two. The disk fails at the one that can decide the commit.
+    let disk = ["storage::before-force", "storage::after-force"].map(|point| {
+        let points = format!("participant::before-pre-committed-forced=return({point})");
+        (stock(), points)
+    });
+    killed.chain(disk).collect()
 }
 
-/// Checks what a client was told. It may also have been told that nobody knows the outcome.
+/// Checks what a client was told. That is the true outcome, or that the id has expired.
 pub fn check_promise(
     told: &Result<Committed, CommitError>,
     is_applied: bool,
@@ -66,7 +78,8 @@ pub fn check_promise(
     let is_kept = match told {
         Ok(_) => is_applied,
         Err(CommitError::Aborted { .. }) => !is_applied,
-        Err(_) => true,
+        Err(CommitError::Unknown { last, .. }) => last.code == Code::IdExpired,
+        Err(_) => false,
     };
     ensure!(
         is_kept,
@@ -76,6 +89,15 @@ pub fn check_promise(
 }
 
 impl System {
+    /// Waits until a process has ended at one of the [`steps`].
+    pub async fn wait_step(&mut self, process: &ProcessName, points: &str) -> anyhow::Result<()> {
+        if !points.contains("storage::") {
+            return self.wait_killed(process).await;
+        }
+        self.cluster.wait_exit(process).await?;
+        self.wait_logged(process, Code::DiskFailed.as_str()).await
+    }
+
     /// Makes a new cluster and starts it at the address of the first replica, whose folder is gone. No replica runs.
     pub async fn restore(&mut self, left: Left, backup: &Path) -> anyhow::Result<()> {
         let slot = self.cluster.slot(&FIRST)?;
@@ -101,6 +123,9 @@ impl System {
         ];
         let output = run(&[&["backup", "restore"], &source[..], &new].concat()).await?;
         ensure!(output.status == Some(0), "{output:?}");
+        let given_up = ["given up:", "can never run again", "they are unknown"];
+        let is_said = |words| output.stderr.contains(words);
+        ensure!(given_up.into_iter().all(is_said), "{output:?}");
         let id = id.to_string();
         let command = [
             "server",
