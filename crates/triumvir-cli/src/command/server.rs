@@ -211,8 +211,8 @@ fn failure(error: ReplicaError) -> anyhow::Error {
             "use --data with the folder of this replica, or --replica with the id of the folder"
         }
         ReplicaError::WipedDisk { .. } => {
-            "restore the replica's data folder. If the folder is lost, remove the id with `triumvir \
-             cluster remove` and add a new replica"
+            "use --data with the folder of this replica, never with a copy. If the folder is lost, remove \
+             the id with `triumvir cluster remove` and add a new replica"
         }
         ReplicaError::JoinRefused { failure, .. } => failure.code.next(),
         ReplicaError::OldCopy(_) => triumvir_client::Code::OldCopy.next(),

@@ -223,7 +223,7 @@ table! {
     /// The data folder does not contain what was written to it.
     DataDamaged = "TV0036", DataLoss, NotApplied, stop,
         "the data folder is damaged",
-        "do not change the folder. Restore the disk, or replace the process under a new id";
+        "do not change the folder, and do not use an older copy. Replace the process under a new id";
     /// The id for a new replica belongs, or belonged, to a member.
     ReplicaIdUsed = "TV0037", AlreadyExists, NotApplied, stop,
         "the replica id was used before",

@@ -30,9 +30,9 @@ Example:
   triumvir backup decide 0198c1f0-7a55-7d2e-9c11-3f5b0a4e6c21 --as aborted --because 'told the customer'";
 
 pub(crate) const CLOSE_HELP: &str = "\
-Until then, participants remember the transactions of the last hour before the loss. That costs
-a little memory, so there is no hurry. The command is refused while a participant is away that
-took part before the loss, or while something is prepared.
+Until then, the cluster refuses holds, and so `triumvir backup point`. Participants also remember
+the transactions of the last hour before the loss. The command is refused until every participant
+is back, and has said that nothing from before the loss is still prepared.
 
 Example:
   triumvir backup close --because 'all orders are checked'";
@@ -49,7 +49,7 @@ pub(crate) struct DecideArgs {
     /// The reason, for the audit log
     #[arg(long, value_name = "TEXT")]
     because: String,
-    /// Participants that do not answer are lost for good, and can never come back
+    /// Remove its participants that are not connected. They can never come back
     #[arg(long)]
     without_missing: bool,
 }
