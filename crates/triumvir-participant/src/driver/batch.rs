@@ -7,17 +7,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::{Notify, mpsc};
-use triumvir_protocol::{BranchState, Force, ParticipantTimer, Target, TxnId};
+use triumvir_protocol::{BranchState, Force, Target, TxnId};
 use triumvir_storage::{Urgency, Writer};
 use triumvir_wire::stored::encode_branch;
 
+use super::expired::Expired;
 use crate::frames::Envelope;
 use crate::journal::{Journal, JournalEntry};
 use crate::outbox::Outbox;
 use crate::{Write, Writes};
-
-/// A branch's timer that has expired.
-pub(super) type Expired = (TxnId, ParticipantTimer);
 
 /// The records, resource writes and messages of one or more calls of the core.
 #[derive(Default)]
@@ -236,7 +234,7 @@ mod tests {
         );
         submitter.submit(earlier);
         let mut batch = Batch::default();
-        let expired = (TxnId::from_u128(1), ParticipantTimer::Finish);
+        let expired = Expired::Finish(TxnId::from_u128(1));
         batch.confirm(expired);
         submitter.submit(batch);
         assert!(confirmations.try_recv().is_err());

@@ -7,6 +7,7 @@
 
 mod batch;
 mod calls;
+mod expired;
 mod join;
 mod memory;
 #[cfg(test)]
@@ -31,8 +32,9 @@ use triumvir_storage::Writer;
 use triumvir_wire::RandomState;
 use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
 
-use self::batch::{Batch, Expired, Submitter};
+use self::batch::{Batch, Submitter};
 use self::calls::{Calls, Done};
+use self::expired::Expired;
 use self::memory::Memory;
 use self::timers::TimerQueue;
 use self::watch::Watch;
@@ -144,7 +146,7 @@ impl<R: Resource> Driver<R> {
                 (txn, timer) = std::future::poll_fn(|cx| self.timers.poll_expired(cx)) => {
                     self.on_timer(txn, timer);
                 }
-                Some((txn, timer)) = self.confirmations.recv() => self.on_confirmed(txn, timer),
+                Some(expired) = self.confirmations.recv() => self.on_confirmed(expired),
                 count = self.inbox.recv_many(&mut inputs, FRAMES_MAX), if !full => {
                     if count == 0 {
                         return; // All senders are gone.
@@ -189,7 +191,7 @@ impl<R: Resource> Driver<R> {
         }
         for _ in 0..GATHERED_MAX {
             match self.confirmations.try_recv() {
-                Ok((txn, timer)) => self.on_confirmed(txn, timer),
+                Ok(expired) => self.on_confirmed(expired),
                 Err(_) => break,
             }
         }
@@ -321,34 +323,6 @@ impl<R: Resource> Driver<R> {
             || self.participant.horizon().covers(txn)
     }
 
-    fn on_timer(&mut self, txn: TxnId, timer: ParticipantTimer) {
-        self.watch.expired(txn, timer);
-        let mut out = ParticipantOutputs::default();
-        match timer {
-            ParticipantTimer::Work => self.participant.on_work_timeout(txn, &mut out),
-            ParticipantTimer::Inquire => self.participant.on_inquire(txn, &mut out),
-            // What these two timers do depends on the recorded state of the branch. A crash could
-            // still lose a record that is not on disk. So the timers take effect only when all
-            // earlier records are durable.
-            ParticipantTimer::Fence | ParticipantTimer::Finish => self.batch.confirm((txn, timer)),
-        }
-        self.absorb(out, None);
-    }
-
-    /// Handles a confirmed timer.
-    fn on_confirmed(&mut self, txn: TxnId, timer: ParticipantTimer) {
-        let mut out = ParticipantOutputs::default();
-        match timer {
-            ParticipantTimer::Fence => self.participant.on_fence(txn, &mut out),
-            ParticipantTimer::Finish if self.awaited.contains_key(&txn) => {
-                self.participant.on_pre_committed(txn, &mut out);
-            }
-            ParticipantTimer::Finish => self.participant.on_finish(txn, &mut out),
-            ParticipantTimer::Work | ParticipantTimer::Inquire => {}
-        }
-        self.absorb(out, None);
-    }
-
     fn on_done(&mut self, txn: TxnId, done: Done) {
         let mut out = ParticipantOutputs::default();
         let write = match done {
@@ -420,7 +394,7 @@ impl<R: Resource> Driver<R> {
             {
                 // A client waits for this commit. So the branch does not wait for do-commit or for
                 // the timer, only until this record is durable. See `on_confirmed`.
-                self.batch.confirm((*txn, ParticipantTimer::Finish));
+                self.batch.confirm(Expired::Finish(*txn));
             }
         }
         self.memory

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use triumvir_protocol::{Ballot, Digest, Epoch, Horizon, Mode, NotJoined, Request, Rules, Terms};
+use triumvir_protocol::{
+    Answer, Ballot, Digest, Epoch, Horizon, Mode, NotJoined, Request, Rules, Terms,
+};
 use triumvir_storage::{Database, Limits, Options};
 use triumvir_wire::v1;
 
@@ -221,5 +223,38 @@ async fn a_removed_peer_is_ignored_for_good_before_the_leader_gets_its_answer() 
         });
         assert_eq!(driver.calls.len(), 0);
     }
+    writer.shutdown();
+}
+
+/// After a crash, the journal would say *prepared* about work that is undone, and a leader could commit it.
+#[tokio::test]
+async fn the_only_yes_voter_undoes_nothing_before_its_acceptance_is_durable() {
+    let folder = tempfile::tempdir().unwrap();
+    let database = Database::open(folder.path(), &Options::default()).unwrap();
+    let writer = Writer::start(&database, Limits::default());
+    let mut driver = prepared(&writer);
+    let answer = Message::Answer(Answer::Read { results: [].into() });
+    let read = || Input::Peer {
+        from: ParticipantId(2),
+        messages: vec![(PREPARED, DIGEST, answer.clone())],
+    };
+    let confirmed = async |driver: &mut Driver<Unasked>| {
+        driver.submit();
+        driver.confirmations.recv().await.unwrap()
+    };
+    // The peer answers a poll, and a fence round begins.
+    driver.on_input(read());
+    driver.on_timer(PREPARED, ParticipantTimer::Fence);
+    let expired = confirmed(&mut driver).await;
+    driver.on_confirmed(expired);
+    // It answers the fence while the next timer waits for the disk.
+    driver.on_timer(PREPARED, ParticipantTimer::Fence);
+    let expired = confirmed(&mut driver).await;
+    driver.on_input(read());
+    driver.on_confirmed(expired);
+    assert_eq!(driver.calls.len(), 0);
+    let expired = confirmed(&mut driver).await;
+    driver.on_confirmed(expired);
+    assert_eq!(driver.calls.len(), 1);
     writer.shutdown();
 }
