@@ -1,48 +1,43 @@
-//! The database transaction that all writes of one batch share.
+//! The changes that all writes of one batch make together.
 
-use std::any::TypeId;
 use std::borrow::Borrow;
 use std::fmt;
 
 use redb::{Key, Table, TableDefinition, TableHandle as _, Value, WriteTransaction};
 
 use crate::changes::{Action, Changes};
+use crate::database::Database;
 use crate::error::StorageError;
-use crate::rows::{self, Rows};
+use crate::rows;
 
-/// The database transaction of a batch.
+/// The changes of a batch. They become durable together.
 ///
-/// [`insert`](Self::insert) and [`remove`](Self::remove) leave their table open for the next writes
-/// of the batch, because opening a table takes as long as an insertion. If a batch uses nothing else, a small record of
-/// its changes is forced, and not the changed pages.
+/// [`insert`](Self::insert), [`remove`](Self::remove) and [`remove_range`](Self::remove_range) only note a change. If a
+/// batch uses nothing else, a small record of its changes is forced, and the database gets them later.
 pub struct WriteBatch<'t> {
-    transaction: &'t WriteTransaction,
-    open: Vec<OpenTable<'t>>,
-    /// `None` if the batch has changed something that cannot be recorded.
-    changes: Option<Changes>,
-}
-
-struct OpenTable<'t> {
-    /// The types of its keys and values.
-    types: TypeId,
-    rows: Box<dyn Rows + 't>,
-    /// Its kind, if its changes can be recorded.
-    kind: Option<u8>,
+    database: &'t Database,
+    /// What `transaction` does not have yet.
+    changes: Changes,
+    /// Set if the batch has changed something that cannot be recorded.
+    transaction: Option<WriteTransaction>,
 }
 
 impl<'t> WriteBatch<'t> {
-    /// Creates a batch without open tables.
-    pub(crate) fn new(transaction: &'t WriteTransaction) -> Self {
+    /// Creates a batch without changes.
+    pub(crate) fn new(database: &'t Database) -> Self {
         Self {
-            transaction,
-            open: Vec::new(),
-            changes: Some(Changes::default()),
+            database,
+            changes: Changes::default(),
+            transaction: None,
         }
     }
 
-    /// Ends the batch, and returns its changes if they are complete. Call this before committing the transaction.
-    pub(crate) fn finish(self) -> Option<Changes> {
-        self.changes
+    /// Makes all changes durable.
+    pub(crate) fn force(mut self) -> Result<(), StorageError> {
+        if self.transaction.is_none() && self.database.force_record(&self.changes)? {
+            return Ok(());
+        }
+        self.database.force(self.take_transaction()?)
     }
 
     /// Stores `value` under `key`, in place of an earlier value.
@@ -90,7 +85,7 @@ impl<'t> WriteBatch<'t> {
     }
 
     /// Opens a table, for everything that the other methods cannot do. The table is created if it does not exist. The
-    /// batch then takes longer to force.
+    /// batch then takes much longer to force, so do not call this for every transaction.
     ///
     /// # Errors
     ///
@@ -99,14 +94,21 @@ impl<'t> WriteBatch<'t> {
         &mut self,
         table: TableDefinition<'_, K, V>,
     ) -> Result<Table<'_, K, V>, StorageError> {
-        // Nobody knows what the caller will change.
-        self.changes = None;
-        // A table can be open only once.
-        self.open.retain(|open| open.rows.name() != table.name());
-        Ok(self.transaction.open_table(table)?)
+        let transaction = self.take_transaction()?;
+        Ok(self.transaction.insert(transaction).open_table(table)?)
     }
 
-    /// Changes a table, and records the change.
+    /// A transaction of the database with all changes so far.
+    fn take_transaction(&mut self) -> Result<WriteTransaction, StorageError> {
+        let transaction = match self.transaction.take() {
+            Some(transaction) => transaction,
+            None => self.database.begin_write()?,
+        };
+        std::mem::take(&mut self.changes).apply(&transaction)?;
+        Ok(transaction)
+    }
+
+    /// Notes a change, or makes it at once if no record can have it.
     fn change<K: Key, V: Value>(
         &mut self,
         table: TableDefinition<'_, K, V>,
@@ -114,24 +116,17 @@ impl<'t> WriteBatch<'t> {
         key: &[u8],
         value: &[u8],
     ) -> Result<(), StorageError> {
-        let types = TypeId::of::<(K, V)>();
-        let is_open =
-            |open: &OpenTable<'_>| open.types == types && open.rows.name() == table.name();
-        let at = match self.open.iter().position(is_open) {
-            Some(at) => at,
-            None => {
-                let rows = rows::open::<K, V>(self.transaction, table.name())?;
-                let kind = rows::kind::<K, V>();
-                self.open.push(OpenTable { types, rows, kind });
-                self.open.len() - 1
-            }
+        let Some(kind) = rows::kind::<K, V>() else {
+            return action.run(&mut self.open_table(table)?, key, value);
         };
-        let OpenTable { rows, kind, .. } = &mut self.open[at];
-        match (&mut self.changes, kind) {
-            (Some(changes), Some(kind)) => changes.push(action, *kind, table.name(), key, value),
-            _ => self.changes = None,
+        // A record for a table of other types could never be applied, and the folder would not open again.
+        let mut tables = self.database.checked_tables();
+        if tables.get(table.name()) != Some(&kind) {
+            self.open_table(table)?;
+            tables.insert(table.name().to_owned(), kind);
         }
-        action.run(&mut **rows, key, value)
+        self.changes.push(action, kind, table.name(), key, value);
+        Ok(())
     }
 }
 

@@ -1,5 +1,6 @@
 //! Opens a data folder: the redb file, its logs, the lock, and the format version.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
@@ -13,6 +14,7 @@ use redb::{
     TableDefinition, TableError, Value, WriteTransaction,
 };
 
+use self::forcing::Backlog;
 use crate::changes::ChangeLog;
 use crate::error::{OpenError, StorageError};
 use crate::steps::Steps;
@@ -84,6 +86,9 @@ struct Inner {
     cache_bytes: usize,
     /// `None` if every force writes to the database itself.
     changes: Mutex<Option<ChangeLog>>,
+    backlog: Mutex<Backlog>,
+    /// The tables that the writer has opened, each with its [kind](crate::rows::kind).
+    tables: Mutex<BTreeMap<String, u8>>,
     /// Set if a simulation writes instead of a thread.
     steps: OnceLock<Steps>,
     /// The lock on the data folder. This field must be dropped after `database`: as soon as the
@@ -220,6 +225,8 @@ impl Database {
             inner: Arc::new(Inner {
                 database,
                 changes: Mutex::new(changes),
+                backlog: Mutex::default(),
+                tables: Mutex::default(),
                 path: path.to_owned(),
                 cache_bytes: options.cache_bytes,
                 steps: OnceLock::new(),
@@ -297,12 +304,14 @@ impl Database {
     ///
     /// When an earlier operation of the database has failed.
     pub fn read(&self) -> Result<ReadTransaction, StorageError> {
+        self.catch_up_for_reader()?;
         Ok(self.inner.database.begin_read()?)
     }
 
     /// Starts a write transaction; blocks while another one is open. Only the
     /// [`Writer`](crate::Writer) and start-up code that runs before it may call this.
     pub(crate) fn begin_write(&self) -> Result<WriteTransaction, StorageError> {
+        self.catch_up(&mut self.backlog())?;
         Ok(self.inner.database.begin_write()?)
     }
 

@@ -2,13 +2,12 @@
 
 use std::any::TypeId;
 
-use redb::{Key, Table, TableDefinition, TableHandle, Value, WriteTransaction};
+use redb::{Key, Table, TableDefinition, Value, WriteTransaction};
 
 use crate::error::StorageError;
 
 /// An open table.
 pub(crate) trait Rows {
-    fn name(&self) -> &str;
     fn insert(&mut self, key: &[u8], value: &[u8]) -> Result<(), StorageError>;
     fn remove(&mut self, key: &[u8]) -> Result<(), StorageError>;
     /// Removes the keys from `first` to `last`, both included.
@@ -16,10 +15,6 @@ pub(crate) trait Rows {
 }
 
 impl<K: Key, V: Value> Rows for Table<'_, K, V> {
-    fn name(&self) -> &str {
-        TableHandle::name(self)
-    }
-
     fn insert(&mut self, key: &[u8], value: &[u8]) -> Result<(), StorageError> {
         Table::insert(self, K::from_bytes(key), V::from_bytes(value))?;
         Ok(())
@@ -38,7 +33,7 @@ impl<K: Key, V: Value> Rows for Table<'_, K, V> {
 }
 
 /// Opens the table with this name, and creates it if it is missing.
-pub(crate) fn open<'t, K: Key + 'static, V: Value + 'static>(
+fn open<'t, K: Key + 'static, V: Value + 'static>(
     transaction: &'t WriteTransaction,
     name: &str,
 ) -> Result<Box<dyn Rows + 't>, StorageError> {

@@ -374,8 +374,12 @@ impl WriterThread {
                 let mut items = batch.into_iter();
                 let mut callbacks = items.by_ref().filter_map(|item| item.done);
                 let answered = callbacks.all(|done| run_callback(done, Ok(())));
-                let reason = "a callback of a write panicked".to_owned();
-                (!answered).then(|| (items.collect(), StorageError::Corrupted(reason)))
+                let reason = "a callback of a write panicked";
+                let ready = match answered {
+                    true => without_panic(|| self.database.make_room()),
+                    false => Err(StorageError::Corrupted(reason.to_owned())),
+                };
+                ready.err().map(|error| (items.collect(), error))
             }
             Err(error) => Some((batch, error)),
         };
@@ -428,26 +432,20 @@ impl WriterThread {
         let count = writes.len();
         let bytes: usize = batch.iter().map(|item| item.size_bytes).sum();
         let started = Instant::now();
-        // After a panic in one write, the other submitters must still get an answer.
-        let committed = catch_unwind(AssertUnwindSafe(|| {
-            self.database.make_room()?;
-            let txn = self.database.begin_write()?;
-            let mut write_batch = WriteBatch::new(&txn);
+        let forced = without_panic(|| {
+            let mut write_batch = WriteBatch::new(&self.database);
             for write in writes {
                 write(&mut write_batch)?;
             }
-            let changes = write_batch.finish();
             let forcing = Instant::now();
             triumvir_faults::disk::before_write().map_err(redb::StorageError::Io)?;
             #[cfg(feature = "failpoints")]
             failpoint::reach("storage::before-force")?;
-            self.database.force(txn, changes)?;
+            write_batch.force()?;
             #[cfg(feature = "failpoints")]
             failpoint::reach("storage::after-force")?;
-            Ok::<_, StorageError>(forcing.elapsed())
-        }));
-        let forced = committed
-            .unwrap_or_else(|_| Err(StorageError::Corrupted("a write panicked".to_owned())))?;
+            Ok(forcing.elapsed())
+        })?;
         metrics::histogram!("triumvir_storage_fsync_seconds").record(forced.as_secs_f64());
         metrics::histogram!("triumvir_storage_commit_seconds")
             .record(started.elapsed().as_secs_f64());
@@ -478,6 +476,12 @@ impl WriterThread {
             run_callback(done, Err(error.clone()));
         }
     }
+}
+
+/// Turns a panic into an error, so that the other submitters still get an answer.
+fn without_panic<T>(write: impl FnOnce() -> Result<T, StorageError>) -> Result<T, StorageError> {
+    catch_unwind(AssertUnwindSafe(write))
+        .unwrap_or_else(|_| Err(StorageError::Corrupted("a write panicked".to_owned())))
 }
 
 /// Runs a callback. Returns false if it panicked; the panic must not end the thread, because other

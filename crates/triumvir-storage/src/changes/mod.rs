@@ -1,12 +1,14 @@
 //! What a batch has changed, as one small record, and the log of these records.
 //!
 //! A force of the database writes all pages that the batch has changed, and a small change touches many. So most batches
-//! force only their record, and are committed to the database in memory. From time to time, a batch forces the database
+//! force only their record, and reach the database in memory later. From time to time, a batch forces the database
 //! itself, with everything before it, and the log starts over. After a crash, recovery applies the records again.
 
 mod log;
 #[cfg(test)]
 mod tests;
+
+use std::collections::HashSet;
 
 use redb::WriteTransaction;
 
@@ -14,8 +16,8 @@ pub(crate) use self::log::ChangeLog;
 use crate::error::StorageError;
 use crate::rows::{self, Rows};
 
-/// The changes of one batch, in order.
-#[derive(Default)]
+/// The changes of one or more batches, in order.
+#[derive(Debug, Default)]
 pub(crate) struct Changes {
     bytes: Vec<u8>,
 }
@@ -49,6 +51,18 @@ impl Action {
 }
 
 impl Changes {
+    pub(crate) fn size_bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
+    pub(crate) fn extend(&mut self, later: &Self) {
+        self.bytes.extend(&later.bytes);
+    }
+
+    pub(crate) fn apply(&self, transaction: &WriteTransaction) -> Result<(), StorageError> {
+        apply(transaction, &self.bytes)
+    }
+
     pub(crate) fn push(&mut self, action: Action, kind: u8, table: &str, key: &[u8], value: &[u8]) {
         self.bytes.extend([action as u8, kind]);
         for part in [table.as_bytes(), key, value] {
@@ -60,30 +74,51 @@ impl Changes {
     }
 }
 
+/// One change in a record.
+struct Change<'r> {
+    action: Action,
+    kind: u8,
+    table: &'r str,
+    key: &'r [u8],
+    value: &'r [u8],
+}
+
 /// Applies the changes of a record.
 fn apply(transaction: &WriteTransaction, mut record: &[u8]) -> Result<(), StorageError> {
     let unknown = || StorageError::Corrupted("its log of changes is malformed".to_owned());
-    // Each table can be open only once.
-    let mut open: Option<(u8, Box<dyn Rows + '_>)> = None;
-    while let Some(([action, kind], rest)) = record.split_first_chunk() {
-        record = rest;
-        let [table, key, value] = [(); 3].map(|()| take_part(&mut record));
-        let table = table.and_then(|name| std::str::from_utf8(name).ok());
-        let (Some(table), Some(key), Some(value)) = (table, key, value) else {
-            return Err(unknown());
-        };
-        let rows = match &mut open {
-            Some((known, rows)) if known == kind && rows.name() == table => rows,
-            _ => {
-                open = None;
-                let rows = rows::open_kind(transaction, *kind, table).ok_or_else(unknown)??;
-                &mut open.insert((*kind, rows)).1
-            }
-        };
-        let action = Action::from_number(*action).ok_or_else(unknown)?;
-        action.run(&mut **rows, key, value)?;
+    let mut changes = Vec::new();
+    while !record.is_empty() {
+        changes.push(take_change(&mut record).ok_or_else(unknown)?);
+    }
+    // A transaction changes the same keys in each of its steps. Only the last change counts.
+    let mut keys = HashSet::with_capacity(changes.len());
+    changes.reverse();
+    changes.retain(|one| {
+        matches!(one.action, Action::RemoveRange) || keys.insert((one.table, one.key))
+    });
+    changes.reverse();
+    // To open a table takes as long as to change it.
+    changes.sort_by_key(|one| one.table);
+    for same in changes.chunk_by(|one, next| (one.table, one.kind) == (next.table, next.kind)) {
+        let mut rows =
+            rows::open_kind(transaction, same[0].kind, same[0].table).ok_or_else(unknown)??;
+        for change in same {
+            change.action.run(&mut *rows, change.key, change.value)?;
+        }
     }
     Ok(())
+}
+
+fn take_change<'r>(record: &mut &'r [u8]) -> Option<Change<'r>> {
+    let ([action, kind], rest) = record.split_first_chunk()?;
+    *record = rest;
+    Some(Change {
+        action: Action::from_number(*action)?,
+        kind: *kind,
+        table: std::str::from_utf8(take_part(record)?).ok()?,
+        key: take_part(record)?,
+        value: take_part(record)?,
+    })
 }
 
 fn take_part<'r>(record: &mut &'r [u8]) -> Option<&'r [u8]> {

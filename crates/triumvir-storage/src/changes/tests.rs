@@ -7,7 +7,9 @@ use std::sync::mpsc;
 use redb::{ReadableTable as _, TableDefinition};
 
 use crate::power_loss::{Disk, Power, Random};
-use crate::{Database, Limits, OpenError, Options, WriteBatch, WriteError, Writer, existing};
+use crate::{
+    Database, Limits, OpenError, Options, StorageError, WriteBatch, WriteError, Writer, existing,
+};
 
 const SEEDS: u64 = 150;
 const LIVES: u64 = 6;
@@ -32,15 +34,15 @@ fn open([main, log, other, changes]: Disks) -> Result<Database, OpenError> {
     Database::open_with_logs_on(main, [log, other], changes, LEN, &options)
 }
 
-fn numbers(database: &Database) -> Numbers {
-    match existing(&database.read().unwrap(), TABLE).unwrap() {
-        None => Numbers::new(),
-        Some(table) => {
-            let rows = table.iter().unwrap().map(|row| row.unwrap());
-            rows.map(|(key, value)| (key.value(), value.value()))
-                .collect()
+fn numbers(database: &Database) -> Result<Numbers, StorageError> {
+    let mut numbers = Numbers::new();
+    if let Some(table) = existing(&database.read()?, TABLE)? {
+        for row in table.iter()? {
+            let (key, value) = row?;
+            numbers.insert(key.value(), value.value());
         }
     }
+    Ok(numbers)
 }
 
 /// One change of the table and of the model.
@@ -106,7 +108,7 @@ fn answered_batches_survive_any_crashes() {
                 cut_short += 1;
                 continue;
             };
-            let found = numbers(&database);
+            let found = numbers(&database).unwrap();
             if found != forced {
                 assert_eq!(Some(&found), under_way.as_ref(), "seed {seed}, life {life}");
                 kept += 1;
@@ -124,7 +126,12 @@ fn answered_batches_survive_any_crashes() {
                     crashes += 1;
                     break;
                 }
-                assert_eq!(numbers(&database), model, "seed {seed}, life {life}");
+                // Without readers, the database gets the changes later. The power may be gone since the answer.
+                if random.below(12) == 0
+                    && let Ok(found) = numbers(&database)
+                {
+                    assert_eq!(found, model, "seed {seed}, life {life}");
+                }
                 forced.clone_from(&model);
             }
             if random.below(3) > 0 {
@@ -167,7 +174,7 @@ fn a_damaged_or_missing_log_of_changes_is_refused() {
     let power = Power::new(u64::MAX);
     let whole = with_changes(&power);
     let image = whole[3].platter(&mut Random::new(1));
-    assert_eq!(numbers(&open(whole).unwrap()).len(), 5);
+    assert_eq!(numbers(&open(whole).unwrap()).unwrap().len(), 5);
     let damage: [fn(&mut Vec<u8>); 4] = [
         |image| image[SECOND + 60] ^= 1,
         |image| image[SECOND..SECOND + 4096].fill(0),
@@ -204,4 +211,33 @@ fn a_force_writes_one_small_record() {
     put(3);
     writer.submit_lazy(0, |write: &mut WriteBatch<'_>| write.insert(TABLE, 4, 4));
     assert!(force(&writer).is_err());
+}
+
+#[test]
+fn readers_see_what_was_answered() {
+    let power = Power::new(u64::MAX);
+    let database = open([(); 4].map(|()| power.disk(Vec::new()))).unwrap();
+    let writer = Writer::start(&database, Limits::default());
+    let (mut model, mut random) = (Numbers::new(), Random::new(1));
+    for unread in 0..BATCHES {
+        for _ in 0..unread {
+            change(&writer, &mut model, &mut random);
+            force(&writer).unwrap();
+        }
+        assert_eq!(numbers(&database).unwrap(), model);
+    }
+}
+
+#[test]
+fn a_write_with_wrong_types_does_not_spoil_the_folder() {
+    let power = Power::new(u64::MAX);
+    let disks = with_changes(&power);
+    let writer = Writer::start(&open(disks.clone()).unwrap(), Limits::default());
+    writer.submit_lazy(0, |write| write.insert(TABLE, 5, 5));
+    force(&writer).unwrap();
+    let wrong = TableDefinition::<u128, ()>::new("numbers");
+    writer.submit_lazy(0, move |write| write.insert(wrong, 1, ()));
+    assert!(force(&writer).is_err());
+    writer.shutdown();
+    assert_eq!(numbers(&open(disks).unwrap()).unwrap().len(), 6);
 }

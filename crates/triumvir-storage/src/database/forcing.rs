@@ -1,12 +1,27 @@
 //! Makes commits durable: with a record in the log of changes, or by forcing the database itself.
 
+use std::collections::BTreeMap;
 use std::sync::{MutexGuard, PoisonError};
 
-use redb::{Durability, WriteTransaction};
+use redb::{Durability, ReadableDatabase as _, WriteTransaction};
 
 use super::{Database, FORMAT, FORMAT_KEY, FORMAT_VERSION, FORMAT_WITH_CHANGES};
 use crate::changes::{ChangeLog, Changes};
 use crate::error::StorageError;
+
+/// The size from which the writer commits the backlog.
+const BACKLOG_BYTES_MAX: usize = 32 << 10;
+/// After a read, the writer commits so many records at once. So readers that come all the time find no backlog.
+const EAGER_RECORDS: u32 = 8;
+
+/// Changes whose records are forced, and that the database does not have yet. One commit for many records takes much
+/// less time than one for each, and nobody waits for it.
+#[derive(Debug, Default)]
+pub(super) struct Backlog {
+    changes: Changes,
+    /// How many more records are committed at once.
+    eager: u32,
+}
 
 impl Database {
     /// Brings the log of changes into the database. Returns the format version of the folder after that.
@@ -21,9 +36,14 @@ impl Database {
         Ok(FORMAT_WITH_CHANGES)
     }
 
-    /// Gets the log of changes ready for the next batch. If it is nearly full, the database is forced, and nobody waits
-    /// for that.
+    /// Gets ready for the next batch. If the log of changes is nearly full, the database is forced, and nobody waits for
+    /// that.
     pub(crate) fn make_room(&self) -> Result<(), StorageError> {
+        let mut backlog = self.backlog();
+        if backlog.changes.size_bytes() >= BACKLOG_BYTES_MAX {
+            self.catch_up(&mut backlog)?;
+        }
+        drop(backlog);
         if let Some(log) = &mut *self.change_log()
             && log.is_nearly_full()
         {
@@ -36,23 +56,51 @@ impl Database {
         Ok(())
     }
 
-    /// Commits `txn` and makes it durable. `changes` are all its changes, if they are known.
-    pub(crate) fn force(
-        &self,
-        mut txn: WriteTransaction,
-        changes: Option<Changes>,
-    ) -> Result<(), StorageError> {
+    /// Makes `changes` durable with a record. Returns false if there is no room for it.
+    pub(crate) fn force_record(&self, changes: &Changes) -> Result<bool, StorageError> {
+        let appended = self
+            .change_log()
+            .as_mut()
+            .map_or(Ok(false), |log| log.append(changes));
+        if !appended.map_err(redb::StorageError::Io)? {
+            return Ok(false);
+        }
+        let mut backlog = self.backlog();
+        backlog.changes.extend(changes);
+        if backlog.eager > 0 {
+            backlog.eager -= 1;
+            self.catch_up(&mut backlog)?;
+        }
+        Ok(true)
+    }
+
+    /// A reader must see all that was answered.
+    pub(super) fn catch_up_for_reader(&self) -> Result<(), StorageError> {
+        let mut backlog = self.backlog();
+        backlog.eager = EAGER_RECORDS;
+        self.catch_up(&mut backlog)
+    }
+
+    /// Commits the backlog to the database in memory. This never waits for a force: while the writer has a transaction
+    /// open, the backlog is empty.
+    pub(super) fn catch_up(&self, backlog: &mut Backlog) -> Result<(), StorageError> {
+        if backlog.changes.size_bytes() > 0 {
+            let mut txn = self.inner.database.begin_write()?;
+            txn.set_durability(Durability::None)
+                .map_err(|error| StorageError::Corrupted(error.to_string()))?;
+            backlog.changes.apply(&txn)?;
+            txn.commit()?;
+            backlog.changes = Changes::default();
+        }
+        Ok(())
+    }
+
+    /// Commits `txn` and makes it durable, together with all records before it.
+    pub(crate) fn force(&self, txn: WriteTransaction) -> Result<(), StorageError> {
         let mut log = self.change_log();
         let Some(log) = &mut *log else {
             return self.force_database(txn);
         };
-        if let Some(changes) = changes
-            && log.append(&changes).map_err(redb::StorageError::Io)?
-        {
-            txn.set_durability(Durability::None)
-                .map_err(|error| StorageError::Corrupted(error.to_string()))?;
-            return Ok(txn.commit()?);
-        }
         log.start_half(&txn)?;
         txn.open_table(FORMAT)?
             .insert(FORMAT_KEY, FORMAT_WITH_CHANGES)?;
@@ -65,7 +113,7 @@ impl Database {
     fn force_database(&self, txn: WriteTransaction) -> Result<(), StorageError> {
         // This commit replaces pages of the old state. While a read transaction on that state is open, redb frees these
         // pages only in the next commit. Otherwise it would make a second commit now, just to free them.
-        let old_state = self.read()?;
+        let old_state = self.inner.database.begin_read()?;
         txn.commit()?;
         drop(old_state);
         Ok(())
@@ -80,6 +128,17 @@ impl Database {
             txn.commit()?;
         }
         Ok(())
+    }
+
+    /// The tables whose types are known to be right.
+    pub(crate) fn checked_tables(&self) -> MutexGuard<'_, BTreeMap<String, u8>> {
+        let tables = self.inner.tables.lock();
+        tables.unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn backlog(&self) -> MutexGuard<'_, Backlog> {
+        let backlog = self.inner.backlog.lock();
+        backlog.unwrap_or_else(PoisonError::into_inner)
     }
 
     fn change_log(&self) -> MutexGuard<'_, Option<ChangeLog>> {
