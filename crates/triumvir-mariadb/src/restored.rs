@@ -3,6 +3,7 @@
 //! The data folder remembers what was committed, and the database has a marker for it.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::SystemTime;
 
 use redb::{ReadableTable as _, TableDefinition, TableError};
@@ -12,8 +13,10 @@ use crate::marker;
 use crate::shared::Shared;
 
 const COMMITTED: TableDefinition<'_, u128, ()> = TableDefinition::new("mariadb_committed");
-/// A commit forgets up to this number of old ones.
-const FORGOTTEN_AT_ONCE: usize = 2;
+/// Only one in so many commits forgets old ones: a write that reads takes much longer to force.
+const FORGET_EVERY: usize = 256;
+/// It forgets up to this number.
+const FORGOTTEN_AT_ONCE: usize = 512;
 /// If the database has the latest transactions, it has the others, too.
 const LATEST: usize = 100;
 /// How many markers are read at once.
@@ -21,10 +24,14 @@ const AT_ONCE: usize = 1000;
 
 /// Remembers that a transaction was committed, for as long as its marker is kept.
 pub(crate) fn remember(txn: TxnId) -> Write {
+    static COMMITS: AtomicUsize = AtomicUsize::new(0);
     Write::new(64, move |write| {
+        write.insert(COMMITTED, txn.as_u128(), ())?;
+        if !COMMITS.fetch_add(1, Relaxed).is_multiple_of(FORGET_EVERY) {
+            return Ok(());
+        }
         let old = marker::oldest(SystemTime::now()).as_u128();
         let mut table = write.open_table(COMMITTED)?;
-        table.insert(txn.as_u128(), ())?;
         for _ in 0..FORGOTTEN_AT_ONCE {
             let first = table.first()?.map(|(txn, _)| txn.value());
             match first.filter(|first| *first < old) {

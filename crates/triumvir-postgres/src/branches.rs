@@ -26,8 +26,10 @@ const KEPT_TIME: Duration = Duration::from_secs(24 * 60 * 60);
 /// Maximum number of committed branches that are kept. If there are more, the oldest are removed
 /// before their time is over.
 const KEPT_MAX: u64 = 1_000_000;
-/// Maximum number of old branches that one commit removes.
-const REMOVED_AT_ONCE: usize = 4;
+/// Only one in so many commits removes old branches: a write that reads takes much longer to force.
+const REMOVE_EVERY: u64 = 256;
+/// Maximum number of old branches that it removes.
+const REMOVED_AT_ONCE: usize = 512;
 
 /// The live branches in memory, and all stored branches on disk.
 #[derive(Debug)]
@@ -35,6 +37,8 @@ pub(crate) struct Branches {
     pub(crate) database: Database,
     /// When this process has committed a branch last, in milliseconds since the Unix epoch.
     pub(crate) last_commit: AtomicU64,
+    /// How many branches this process has committed.
+    commits: AtomicU64,
     live: Mutex<HashMap<TxnId, Arc<PostgresBranch>>>,
 }
 
@@ -53,6 +57,7 @@ impl Branches {
         Self {
             database,
             last_commit: AtomicU64::new(0),
+            commits: AtomicU64::new(0),
             live: Mutex::default(),
         }
     }
@@ -80,7 +85,8 @@ impl Branches {
             committed_millis,
             ..(*branch).clone()
         };
-        Some(keep(txn, &branch))
+        let commits = self.commits.fetch_add(1, Relaxed);
+        Some(keep(txn, &branch, commits.is_multiple_of(REMOVE_EVERY)))
     }
 
     /// Removes an aborted branch.
@@ -187,13 +193,16 @@ pub(crate) fn put_complete(complete: Complete) -> Write {
     })
 }
 
-/// Stores a committed branch, and removes some branches that have been kept long enough.
-fn keep(txn: TxnId, branch: &PostgresBranch) -> Write {
+/// Stores a committed branch, and perhaps removes branches that have been kept long enough.
+fn keep(txn: TxnId, branch: &PostgresBranch, removes_old: bool) -> Write {
     let bytes = branch.encode_to_vec();
     Write::new(bytes.len() + 64, move |write| {
         write.remove(LIVE, txn.as_u128())?;
         write.insert(KEPT, txn.as_u128(), &*bytes)?;
-        remove_old(write)
+        if removes_old {
+            remove_old(write)?;
+        }
+        Ok(())
     })
 }
 

@@ -83,6 +83,11 @@ impl Ready {
             return Ok(ready);
         }
         let connection = session.facts.connect(None).await?;
+        // Otherwise the server plans the query for each list of ids, which takes longer than to run it.
+        let plan_once = "set plan_cache_mode = force_generic_plan";
+        connection
+            .run(connection.client.batch_execute(plan_once))
+            .await?;
         let statement = connection.run(connection.client.prepare(query)).await?;
         Ok(Self {
             session,

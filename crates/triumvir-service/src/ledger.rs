@@ -82,9 +82,8 @@ impl Ledger {
 /// Forgets transactions.
 pub(crate) fn remove(txns: Vec<TxnId>) -> Write {
     Write::new(txns.len() * 32, move |write| {
-        let mut table = write.open_table(BRANCHES)?;
         for txn in txns {
-            table.remove(txn.as_u128())?;
+            write.remove(BRANCHES, txn.as_u128())?;
         }
         Ok(())
     })
