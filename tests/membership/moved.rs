@@ -29,6 +29,11 @@ async fn wait_stored(system: &mut System) -> anyhow::Result<()> {
 async fn a_cluster_finds_itself_at_new_addresses() -> anyhow::Result<()> {
     let mut system = System::start().await?;
     let others = [orders(), stock()];
+    // A former follower still remembers its leader.
+    let first = match system.cluster.wait_leader().await? {
+        1 => ProcessName::Replica(3),
+        _ => FIRST,
+    };
     system
         .cluster
         .kill_all(&[&replicas()[..], &others].concat())
@@ -38,10 +43,10 @@ async fn a_cluster_finds_itself_at_new_addresses() -> anyhow::Result<()> {
     for replica in replicas() {
         system.cluster.set_address(&replica, PortLease::take()?)?;
     }
-    system.cluster.restart(&FIRST)?;
+    system.cluster.restart(&first)?;
     let new = system.cluster.slot(&second)?.address();
     let tried = format!("replica 2 at {old} and {new}");
-    system.wait_logged(&FIRST, &tried).await?;
+    system.wait_logged(&first, &tried).await?;
     system.restart_missing().await?;
     system.run_ok(&COMMIT).await?;
     wait_stored(&mut system).await

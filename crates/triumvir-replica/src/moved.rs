@@ -63,7 +63,8 @@ pub(crate) async fn run(shared: Arc<Shared>, log: ReplicatedLog) {
                 take(&shared, &log, replica, &members[&replica], address).await;
             }
         }
-        if shared.view().leader.is_some() {
+        // Raft also remembers a leader that does not answer.
+        if shared.health.borrow().no_leader().is_none() {
             alone_since = Instant::now();
         } else if alone_since.elapsed() >= LOG_EVERY {
             alone_since = Instant::now();

@@ -352,7 +352,10 @@ impl Owner {
             return Err("no participant has come back yet".to_owned());
         }
         let mut others = self.lost.participants.iter();
-        let missing = others.find(|(id, _)| !known.contains_key(id));
+        // Participants also remember those that were replaced. The successor has the same name and a higher id.
+        let missing = others.find(|(id, name)| {
+            !known.contains_key(id) && self.decisions.participant(name) < Some(**id)
+        });
         if let Some((_, name)) = missing.filter(|_| !without_missing) {
             return Err(format!(
                 "{name} took part before the loss, and has not come back. What it has prepared would end without regard \

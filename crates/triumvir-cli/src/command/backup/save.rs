@@ -23,7 +23,7 @@ An existing file is replaced when the new one is complete.
 
 Examples:
   triumvir backup save /backup/triumvir
-  triumvir backup save /backup/triumvir-$(date +%H) --tls /etc/triumvir/tls";
+  triumvir backup save /backup/triumvir-$(date +%H) --tls /etc/triumvir/tls/replica-1";
 
 /// Arguments of `triumvir backup save`.
 #[derive(Debug, clap::Args)]
