@@ -12,7 +12,9 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use triumvir_client::{Code, Mode, Outcome};
 use triumvir_testkit::{Faults, ProcessName};
-use triumvir_tests::{FIRST, Left, PARTICIPANTS, Setup, System, check_promise, replicas, stock};
+use triumvir_tests::{
+    FIRST, Left, PARTICIPANTS, Setup, System, check_promise, orders, replicas, stock,
+};
 
 /// Between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -234,6 +236,32 @@ async fn a_replica_may_save_the_state() -> anyhow::Result<()> {
         let shown = triumvir_tests::run(&["backup", "inspect", &file]).await?;
         ensure!(shown.stdout.contains("stock"), "{shown:?}");
         std::fs::remove_file(&file)?;
+    }
+    Ok(())
+}
+
+/// Proves: a participant that has replaced a lost folder counts as back, although the others remember its former id.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_waits_for_no_replaced_participant() -> anyhow::Result<()> {
+    let setup = Setup::short_timers().without_encryption().default_name();
+    let setup = setup.participants_with(&["--replace-lost-folder"]);
+    let mut system = System::start_with(setup).await?;
+    system.cluster.kill(&stock()).await?;
+    system.cluster.wipe(&stock())?;
+    system.cluster.restart(&stock())?;
+    system.cluster.wait_ready().await?;
+    system.cluster.kill_all(&replicas()).await?;
+    system.restore(Left::Nothing, Path::new("")).await?;
+    let close = ["backup", "close", "--because", "a test"];
+    // The first answers can come before both participants are back.
+    system
+        .wait_logged(&orders(), "the cluster was restored")
+        .await?;
+    system
+        .wait_logged(&stock(), "the cluster was restored")
+        .await?;
+    while system.run(&close).await?.status != Some(0) {
+        tokio::time::sleep(PAUSE).await;
     }
     Ok(())
 }
