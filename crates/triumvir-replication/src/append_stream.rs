@@ -29,6 +29,9 @@ const QUEUED_REQUESTS_MAX: usize = 16;
 /// The deadline while no request waits for an answer. When it expires, nothing happens.
 const IDLE: Duration = Duration::from_secs(3600);
 
+/// How long a request without entries waits for the next request.
+const NOTICE_DELAY: Duration = Duration::from_millis(5);
+
 type Item = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 /// Opens a stream with the request `first`, within `limit`, and sends `input` through it.
@@ -56,12 +59,30 @@ where
     };
     let pipe = AppendPipeline {
         peer,
-        input: Some(input),
+        input: Some(Box::pin(with_fewer_notices(input))),
         requests: Some(requests),
         responses,
         unanswered: VecDeque::from([sent_at]),
     };
     Ok(futures::stream::unfold(Some(pipe), AppendPipeline::next).boxed())
+}
+
+/// After each commit, openraft sends a request without entries, only to say what is committed. No client waits for that,
+/// and the next request says it, too. So such a notice is left out if another request follows soon. openraft takes the
+/// answer to a request for all earlier ones.
+fn with_fewer_notices(
+    input: impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
+) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>> {
+    futures::stream::unfold(input.fuse(), |mut input| async move {
+        let mut request = input.next().await?;
+        let until = Instant::now() + NOTICE_DELAY;
+        while request.entries.is_empty()
+            && let Ok(Some(next)) = tokio::time::timeout_at(until, input.next()).await
+        {
+            request = next;
+        }
+        Some((request, input))
+    })
 }
 
 /// Both directions of an open stream.
