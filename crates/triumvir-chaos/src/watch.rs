@@ -46,6 +46,10 @@ impl Watch {
         let workloads = Workloads::new(names.map(|one| one.name.clone()).collect(), Vec::new());
         let store = Store::new(&target, "watched");
         store.create(&workloads.initial()).await?;
+        // Otherwise all clients would wait for this while the caller breaks the cluster.
+        let lists = store.create_lists(&Workloads::lists(0)).await;
+        lists.map_err(|error| Failure::of(&error.into()))?;
+        workloads.use_lists(0);
         let args = RunArgs::watch(time, rate);
         Ok(Self {
             args,

@@ -4,13 +4,14 @@
 //! the message is dropped and the protocol repeats it.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use triumvir_protocol::{ParticipantId, ReplicaId, Target};
 
 use crate::frames::Envelope;
+use crate::simulation::Detour;
 
 /// A command to the hub, which owns the streams to and from peers.
 #[derive(Debug)]
@@ -28,6 +29,8 @@ pub(crate) enum PeerCommand {
 pub(crate) struct Outbox {
     sessions: Mutex<HashMap<ReplicaId, SessionLink>>,
     peers: mpsc::Sender<PeerCommand>,
+    /// Set only in simulations.
+    pub(crate) detour: OnceLock<Detour>,
 }
 
 #[derive(Debug)]
@@ -53,6 +56,7 @@ impl Outbox {
         Self {
             sessions: Mutex::default(),
             peers,
+            detour: OnceLock::new(),
         }
     }
 
@@ -98,6 +102,14 @@ impl Outbox {
 
     /// Sends messages, in order for each target. Their records must be durable.
     pub(crate) fn deliver(&self, messages: Vec<(Target, Envelope)>) {
+        match self.detour.get() {
+            Some(detour) => detour.send(messages),
+            None => self.route(messages),
+        }
+    }
+
+    /// Puts messages into the queues of their targets.
+    pub(crate) fn route(&self, messages: Vec<(Target, Envelope)>) {
         let mut sessions = self.lock();
         for (target, envelope) in messages {
             match target {

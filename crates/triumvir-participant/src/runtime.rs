@@ -49,14 +49,14 @@ pub struct Builder<R> {
 /// is open. It answers no request before [`run`](Self::run).
 #[derive(Debug)]
 pub struct Runtime<R> {
-    context: Arc<Context>,
+    pub(crate) context: Arc<Context>,
     resource: Arc<R>,
     folder: DataFolder,
     writer: Writer,
     listener: Listener,
     local: SocketAddr,
     services: server::Services,
-    inbox: mpsc::Receiver<Input>,
+    pub(crate) inbox: mpsc::Receiver<Input>,
     commands: mpsc::Receiver<PeerCommand>,
     hub: mpsc::Sender<PeerCommand>,
 }

@@ -1,13 +1,120 @@
-//! Runs a participant on the disk of a simulation.
+//! Runs a participant on the disk of a simulation, which also sees its messages and decides when they arrive.
 
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::fmt::Debug;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
-use triumvir_protocol::{Branch, Horizon, ParticipantId, TxnId};
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use triumvir_protocol::{
+    Branch, Digest, Horizon, HorizonNotice, Message, ParticipantId, Request, Target, TxnId,
+};
 use triumvir_storage::{Database, StorageError};
 
+use crate::frames::Envelope;
 use crate::journal::Journal;
+use crate::member::Input;
+use crate::outbox::Outbox;
 use crate::{Config, DataFolder, KvConfig, KvResource, Resource, Runtime};
+
+/// Sees the messages of one participant. Each method returns the delays of the copies that arrive: none if the message
+/// is lost.
+#[doc(hidden)]
+pub trait Post: Debug + Send + Sync {
+    /// The participant sends a message.
+    fn sent(&self, to: Target, txn: TxnId, digest: Digest, message: &Message) -> Vec<Duration>;
+    /// A replica sends a request to it.
+    fn asked(&self, txn: TxnId, digest: Digest, request: &Request) -> Vec<Duration>;
+    /// A replica reports the horizon to it.
+    fn notified(&self, notice: &HorizonNotice) -> Vec<Duration>;
+}
+
+/// Takes messages through a [`Post`].
+#[derive(Clone, Debug)]
+pub(crate) struct Detour {
+    post: Arc<dyn Post>,
+    outbox: Weak<Outbox>,
+    runtime: Handle,
+}
+
+impl Detour {
+    /// Passes on what the participant sends.
+    pub(crate) fn send(&self, messages: Vec<(Target, Envelope)>) {
+        let Some(outbox) = self.outbox.upgrade() else {
+            return;
+        };
+        let mut now = Vec::new();
+        for sent in messages {
+            let (to, (txn, digest, message)) = &sent;
+            let delays = self.post.sent(*to, *txn, *digest, message);
+            let copy = || {
+                let (outbox, sent) = (outbox.clone(), sent.clone());
+                async move { outbox.route(vec![sent]) }
+            };
+            if self.schedule(delays, copy) {
+                now.push(sent);
+            }
+        }
+        outbox.route(now);
+    }
+
+    /// Passes on what arrives for the owner task. What peers send has been through their own post.
+    async fn receive(self, mut inbox: mpsc::Receiver<Input>, owner: mpsc::Sender<Input>) {
+        while let Some(mut input) = inbox.recv().await {
+            if let Input::Coordinator {
+                replica,
+                epoch,
+                since,
+                horizon,
+                requests,
+                ..
+            } = &mut input
+            {
+                let frame = |horizon, requests| {
+                    let input = Input::Coordinator {
+                        replica: *replica,
+                        epoch: *epoch,
+                        since: *since,
+                        horizon,
+                        requests,
+                        awaited: Vec::new(),
+                        forbidden: Vec::new(),
+                    };
+                    let owner = owner.clone();
+                    async move { drop(owner.send(input).await) }
+                };
+                *horizon = horizon.take().filter(|notice| {
+                    let copy = || frame(Some(notice.clone()), Vec::new());
+                    self.schedule(self.post.notified(notice), copy)
+                });
+                requests.retain(|asked @ (txn, digest, request)| {
+                    let copy = || frame(None, vec![asked.clone()]);
+                    self.schedule(self.post.asked(*txn, *digest, request), copy)
+                });
+            }
+            if owner.send(input).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Delivers a `copy` after each delay. Returns whether the message itself arrives at once.
+    fn schedule<F>(&self, delays: Vec<Duration>, copy: impl Fn() -> F) -> bool
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        for delay in delays.iter().copied().filter(|delay| !delay.is_zero()) {
+            let copy = copy();
+            self.runtime.spawn(async move {
+                tokio::time::sleep(delay).await;
+                copy.await;
+            });
+        }
+        delays.contains(&Duration::ZERO)
+    }
+}
 
 /// Runs a key-value participant with a database that is open already, until `shutdown` or an error. `around` can wrap its
 /// store.
@@ -20,13 +127,24 @@ pub async fn run_in_simulation<R: Resource>(
     config: Config,
     database: Database,
     around: impl FnOnce(KvResource) -> R,
+    post: Arc<dyn Post>,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
     let folder = DataFolder::on(database, &config)?;
     let store = KvResource::new(&folder, KvConfig::default());
     let reads = store.service();
     let runtime = Runtime::builder(config, folder, around(store)).serve(reads);
-    runtime.build().await?.run(shutdown).await?;
+    let mut runtime = runtime.build().await?;
+    let outbox = &runtime.context.outbox;
+    let detour = outbox.detour.get_or_init(|| Detour {
+        post,
+        outbox: Arc::downgrade(outbox),
+        runtime: Handle::current(),
+    });
+    let (owner, inbox) = mpsc::channel(runtime.inbox.max_capacity());
+    let inbox = std::mem::replace(&mut runtime.inbox, inbox);
+    tokio::spawn(detour.clone().receive(inbox, owner));
+    runtime.run(shutdown).await?;
     Ok(())
 }
 

@@ -19,6 +19,10 @@ macro_rules! rules {
             $(#[$doc])* #[cfg(not(feature = "mutants"))]
             pub(crate) const fn $name(self) -> bool { false })*
 
+            /// The names of all switches.
+            #[doc(hidden)]
+            pub const NAMES: &[&str] = &[$(stringify!($name)),*];
+
             /// The rules with the one broken that has this name, such as `abort_alone`.
             #[cfg(feature = "mutants")]
             fn broken(name: &str) -> Option<Self> {

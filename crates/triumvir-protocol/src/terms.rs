@@ -73,7 +73,7 @@ impl Terms {
     /// The digest is SHA-256 over a version byte, the mode, and for each participant in ascending
     /// order its id and the SHA-256 of its payload.
     pub fn of(mode: Mode, parts: &[(ParticipantId, Payload)]) -> Result<Self, TermsError> {
-        Self::under(Rules::default(), mode, parts)
+        Self::under(Rules::of_this_process(), mode, parts)
     }
 
     /// [`Terms::of`] with some rules broken, for the model checker.

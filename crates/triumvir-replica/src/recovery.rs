@@ -11,6 +11,7 @@ use triumvir_protocol::{AuditEntry, Decisions, Horizon, Record, Rules, TxnId};
 use triumvir_replication::{Founder, Member, Position, SavedState, StartError};
 use triumvir_storage::{
     Database, Identity, IdentityError, Limits, OpenError, Options, Process, StorageError, Writer,
+    spawn_blocking,
 };
 use triumvir_wire::stored::{StoredError, decode_decisions, decode_records, encode_decisions};
 use triumvir_wire::versions::{RESTORE_LEVEL, feature_level_max};
@@ -109,18 +110,29 @@ impl LastState {
     /// See [`RecoveryError`].
     pub fn of_folder(folder: &Path, scratch: &Path) -> Result<Self, RecoveryError> {
         let database = Database::open_copy(folder, scratch, &Options::default())?;
+        let state = Self::of_database(&database)?;
+        state.ok_or_else(|| RecoveryError::NoReplica(folder.into()))
+    }
+
+    /// Reads the database of a stopped replica. `None` if it belongs to a participant, or to nobody.
+    ///
+    /// # Errors
+    ///
+    /// See [`RecoveryError`].
+    #[doc(hidden)]
+    pub fn of_database(database: &Database) -> Result<Option<Self>, RecoveryError> {
         let Some(Identity {
             cluster,
             process: Process::Replica { id },
             ..
-        }) = Identity::read(&database)?
+        }) = Identity::read(database)?
         else {
-            return Err(RecoveryError::NoReplica(folder.into()));
+            return Ok(None);
         };
-        let mut saved = SavedState::read(&database)?;
+        let mut saved = SavedState::read(database)?;
         saved.used.insert(id);
         let source = format!("the folder of replica {id}");
-        Self::new(cluster, source, None, saved)
+        Self::new(cluster, source, None, saved).map(Some)
     }
 
     /// Reads a file that `triumvir backup save` has written.
@@ -237,7 +249,32 @@ impl LastState {
     /// # Errors
     ///
     /// The folder cannot be written. It does not exist then, or is unchanged.
-    pub async fn restore(mut self, new: &NewReplica) -> Result<u64, RecoveryError> {
+    pub async fn restore(self, new: &NewReplica) -> Result<u64, RecoveryError> {
+        let cluster = self.cluster.clone();
+        let (until, founder) = self.founder(new);
+        write(founder, &cluster, &new.data).await?;
+        Ok(until)
+    }
+
+    /// Like [`Self::restore`], into an open and empty database, for simulations.
+    ///
+    /// # Errors
+    ///
+    /// It cannot be written.
+    #[doc(hidden)]
+    pub async fn restore_on(
+        self,
+        database: Database,
+        new: &NewReplica,
+    ) -> Result<u64, RecoveryError> {
+        let cluster = self.cluster.clone();
+        let (until, founder) = self.founder(new);
+        fill(database, founder, &cluster, &new.data).await?;
+        Ok(until)
+    }
+
+    /// The first replica, and the time up to which ids belong to the lost cluster.
+    fn founder(mut self, new: &NewReplica) -> (u64, Founder) {
         let now = own_millis();
         let ahead = u64::try_from(new.ids_ahead.as_millis()).unwrap_or(u64::MAX);
         let known = self.newest_millis().unwrap_or_default();
@@ -262,59 +299,65 @@ impl LastState {
         for record in [level, audit] {
             self.decisions.apply(index, record);
         }
-        let disk = rand::random();
         let founder = Founder {
             replica: new.replica,
             member: Member {
                 address: new.address.clone(),
-                disk,
+                disk: rand::random(),
             },
             term: self.saved.term.max(self.position().term) + 1,
             index,
             used: self.saved.used.into_iter().chain(1..=new.replica).collect(),
             state: encode_decisions(&self.decisions).into(),
         };
-        write(founder, &self.cluster, new, disk).await?;
-        Ok(until)
+        (until, founder)
     }
 }
 
 /// Writes into a folder beside the new one, and renames it when it is complete.
-async fn write(
-    founder: Founder,
-    cluster: &str,
-    new: &NewReplica,
-    disk: u128,
-) -> Result<(), RecoveryError> {
-    let mut partial = new.data.clone().into_os_string();
+async fn write(founder: Founder, cluster: &str, data: &Path) -> Result<(), RecoveryError> {
+    let mut partial = data.to_owned().into_os_string();
     partial.push(".partial");
     let partial = PathBuf::from(partial);
-    let failed = |path: &Path| {
-        let path = path.to_owned();
-        move |source| RecoveryError::Io { path, source }
-    };
     if partial.exists() {
         std::fs::remove_dir_all(&partial).map_err(failed(&partial))?;
     }
     let database = Database::open(&partial, &Options::default())?;
-    let process = Process::Replica { id: new.replica };
-    Identity::claim(&database, cluster, &process, disk)?;
-    let writer = Writer::start(&database, Limits::default());
-    let written = founder.write(&database, &writer).await;
-    drop(database);
-    let closed = tokio::task::spawn_blocking(move || writer.shutdown()).await;
-    written.map_err(failed(&partial))?;
-    closed.map_err(io::Error::other).map_err(failed(&partial))?;
+    fill(database, founder, cluster, &partial).await?;
     // An empty folder may be there, for example a mounted one: then its content is moved.
-    if !new.data.exists() {
-        return std::fs::rename(&partial, &new.data).map_err(failed(&new.data));
+    if !data.exists() {
+        return std::fs::rename(&partial, data).map_err(failed(data));
     }
     for file in std::fs::read_dir(&partial).map_err(failed(&partial))? {
         let file = file.map_err(failed(&partial))?;
-        let to = new.data.join(file.file_name());
+        let to = data.join(file.file_name());
         std::fs::rename(file.path(), &to).map_err(failed(&to))?;
     }
     std::fs::remove_dir(&partial).map_err(failed(&partial))
+}
+
+/// Writes the state of the new cluster into the empty database in `folder`.
+async fn fill(
+    database: Database,
+    founder: Founder,
+    cluster: &str,
+    folder: &Path,
+) -> Result<(), RecoveryError> {
+    let process = Process::Replica {
+        id: founder.replica,
+    };
+    Identity::claim(&database, cluster, &process, founder.member.disk)?;
+    let writer = Writer::start(&database, Limits::default());
+    let written = founder.write(&database, &writer).await;
+    drop(database);
+    let closed = spawn_blocking(move || writer.shutdown()).await;
+    written.map_err(failed(folder))?;
+    closed.map_err(io::Error::other).map_err(failed(folder))
+}
+
+fn failed(path: &Path) -> impl FnOnce(io::Error) -> RecoveryError {
+    let path = path.to_owned();
+    move |source| RecoveryError::Io { path, source }
 }
 
 /// The content of a backup file with this state.

@@ -1,13 +1,15 @@
 //! A whole cluster with its clients. Simulated time passes in ticks: in each one, data arrives, and then every process
 //! runs until it waits for something.
 
+mod absence;
+
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, ensure};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
@@ -17,12 +19,15 @@ use triumvir_chaos::history::History;
 use triumvir_chaos::target::Access;
 use triumvir_chaos::watch::Watch;
 use triumvir_client::Client;
+use triumvir_replica::recovery::LastState;
 
-use crate::disk::End;
-use crate::faults::{Fault, Kind, plan};
+use crate::disk::{End, Folder};
+use crate::faults::{Fault, Kind, has_storm, plan};
 use crate::judge::Judge;
+use crate::loss::lose_cluster;
 use crate::network::{Network, NodeId, set_running};
 use crate::node::{Node, Program, advance, runtime};
+use crate::post::{Post, Weather};
 use crate::setup::programs;
 use crate::trace::Trace;
 use crate::twins::Twins;
@@ -32,12 +37,6 @@ use crate::{host, operator, verdict};
 const TICK: Duration = Duration::from_millis(6);
 /// The cluster must be ready for the first transaction, and at rest after the last one, within this time.
 const PATIENCE: Duration = Duration::from_secs(180);
-
-/// How long all replicas are away in some simulations. The participants need about 20 seconds to end everything.
-const ABSENCE: Duration = Duration::from_secs(60);
-
-/// How long a participant has to run until it has surely told a replica about its start.
-const REGISTERED: Duration = Duration::from_secs(3);
 
 /// What to simulate.
 #[derive(Clone, Debug)]
@@ -51,8 +50,6 @@ pub(crate) struct Settings {
     pub(crate) rate: u32,
     /// Whether the participants' disks confirm what they have not stored.
     pub(crate) lies: bool,
-    /// Whether to check the invariants all the time, which takes a quarter longer.
-    pub(crate) watches: bool,
     /// An empty folder.
     pub(crate) folder: PathBuf,
 }
@@ -62,6 +59,7 @@ struct Cluster {
     random: StdRng,
     nodes: Vec<Node>,
     network: Network,
+    post: Post,
     judge: Judge,
     /// Where the clients run, and the operator.
     clients: Runtime,
@@ -69,13 +67,19 @@ struct Cluster {
     forgets: bool,
     /// The operator's work on the last replica that was lost.
     replacement: Option<JoinHandle<()>>,
+    /// Whether all replicas are lost in this simulation. Then nothing may happen that only a person can repair.
+    loses_all: bool,
+    backup: Option<LastState>,
     /// The highest id of a replica.
     last_replica: u64,
     /// The participants that have lost their data.
     lost: BTreeSet<String>,
-    /// Until when the replicas are away, if they are in this simulation.
-    alone: Option<Duration>,
-    is_left_alone: bool,
+    /// When the clients have sent their first transaction.
+    began: Duration,
+    /// Until when a storm lasts.
+    storm: Duration,
+    /// The weather at other times.
+    calm: Weather,
 }
 
 /// Simulates a cluster. Returns how the transactions ended.
@@ -85,46 +89,31 @@ struct Cluster {
 /// It did something wrong.
 pub(crate) fn simulate(settings: &Settings, trace: &Trace) -> anyhow::Result<String> {
     host::begin(settings.seed);
-    let mut cluster = Cluster::new(settings.seed, settings.watches, trace.clone())?;
+    let mut cluster = Cluster::new(settings.seed, trace.clone())?;
     if settings.lies {
         cluster.nodes.iter_mut().for_each(Node::lie);
     }
     let number = cluster.nodes.len();
+    let faults = plan(settings.seed, number, settings.time.mul_f64(0.8));
+    cluster.loses_all = faults.iter().any(|fault| fault.kind == Kind::LostCluster);
     let began = Arc::new(AtomicBool::new(false));
     let (access, twins) = (cluster.access(), cluster.twins()?);
     let clients = run_clients(settings.clone(), access, twins, began.clone());
     let clients = cluster.clients.spawn(clients);
-    let mut faults: Vec<_> = plan(settings.seed, number, settings.time.mul_f64(0.8))
-        .into_iter()
-        .enumerate()
-        .filter(|(number, _)| !settings.without.contains(number))
-        .collect();
-    faults.reverse();
-    let mut first = None;
-    let mut last = PATIENCE;
-    while !clients.is_finished() {
-        if cluster.now > last {
-            bail!("the clients are not done after {:?}", cluster.now);
-        }
-        cluster.tick()?;
-        if first.is_none() && began.load(Ordering::Relaxed) {
-            first = Some(cluster.now);
-            last = cluster.now + settings.time + PATIENCE;
-        }
-        while let Some(first) = first
-            && let Some((number, fault)) =
-                faults.pop_if(|(_, fault)| first + fault.at <= cluster.now)
-        {
+    let is_ready = || began.load(Ordering::Relaxed);
+    cluster.run_until("the cluster is ready", is_ready)?;
+    cluster.began = cluster.now;
+    for (number, fault) in faults.into_iter().enumerate() {
+        cluster.run_to(cluster.began + fault.at)?;
+        if !settings.without.contains(&number) {
             trace.note(cluster.now, || format!("fault {number}: {fault}"));
-            cluster.cause(fault);
-        }
-        if let Some(first) = first
-            && faults.is_empty()
-            && cluster.now >= first + settings.time.mul_f64(0.9)
-        {
-            cluster.leave_alone()?;
+            cluster.cause(fault)?;
         }
     }
+    cluster.run_to(cluster.began + settings.time.mul_f64(0.9))?;
+    cluster.stay_away()?;
+    cluster.run_to(cluster.began + settings.time)?;
+    cluster.run_until("the clients are done", || clients.is_finished())?;
     cluster.rest()?;
     let (history, twins) = cluster.clients.block_on(clients)??;
     twins.judge(&cluster.lost)?;
@@ -146,32 +135,37 @@ async fn run_clients(
         }
     };
     began.store(true, Ordering::Relaxed);
-    let (history, ()) = tokio::join!(watch.run(&settings.folder), twins.send(seed, time));
+    let (history, ()) = tokio::join!(
+        watch.run(&settings.folder),
+        twins.send(seed, time, settings.rate / 2)
+    );
     twins.read().await?;
     Ok((history?, twins))
 }
 
 impl Cluster {
-    fn new(seed: u64, watches: bool, trace: Trace) -> anyhow::Result<Self> {
+    fn new(seed: u64, trace: Trace) -> anyhow::Result<Self> {
         let mut random = StdRng::seed_from_u64(seed);
-        let replicas = [3, 3, 5][random.random_range(0..3)];
+        let replicas = if random.random_bool(0.8) { 3 } else { 5 };
         let participants = random.random_range(2..=4);
-        let latency = Duration::from_millis(random.random_range(1..=20));
+        let is_hasty = has_storm(seed) && random.random_bool(0.6);
+        let latency = if is_hasty { 5 } else { 20 };
+        let latency = Duration::from_millis(random.random_range(1..=latency));
         let latency = (Duration::from_millis(1), latency);
         let network = Network::new(random.random(), latency, trace.clone());
         triumvir_transport::simulate(Arc::new(network.clone()));
-        let programs = programs(replicas, participants, &mut random)?;
+        let programs = programs(replicas, participants, is_hasty, &mut random)?;
         let forgets = programs.iter().any(|(_, program)| {
             matches!(program, Program::Replica(config) if config.retention < PATIENCE)
         });
-        let is_left_alone = random.random_bool(0.25);
-        let judge = Judge::new(replicas, watches);
-        let shared = (network.clone(), trace.clone(), judge.clone());
+        let judge = Judge::default();
+        let post = Post::new(random.random(), judge.clone());
+        let shared = (network.clone(), post.clone(), trace.clone(), judge.clone());
         let mut force = |slowest| {
             let longest = [3, 10, slowest][random.random_range(0..3)];
             Duration::from_millis(longest)
         };
-        let forces = (force(100), force(300));
+        let forces = (force(150), force(if is_hasty { 3 } else { 300 }));
         let nodes = programs.into_iter().enumerate();
         let nodes = nodes.map(|(id, (name, program))| {
             let force = match program {
@@ -186,14 +180,18 @@ impl Cluster {
             random,
             nodes,
             network,
+            post,
             judge,
             clients: runtime(),
             forgets,
             replacement: None,
+            loses_all: false,
+            backup: None,
             last_replica: replicas,
             lost: BTreeSet::new(),
-            alone: None,
-            is_left_alone,
+            began: Duration::ZERO,
+            storm: Duration::ZERO,
+            calm: Weather::Fine,
         })
     }
 
@@ -211,18 +209,27 @@ impl Cluster {
 
     /// A faulty application.
     fn twins(&self) -> anyhow::Result<Twins> {
-        let client = Client::builder().replicas(self.access().replicas).build()?;
+        let mut replicas = self.access().replicas;
+        let clients = (0..replicas.len()).map(|_| {
+            replicas.rotate_left(1);
+            Client::builder().replicas(replicas.clone()).build()
+        });
+        let clients = clients.collect::<Result<_, _>>()?;
         let participants = self.nodes.iter().filter_map(|node| match &node.program {
             Program::Participant(config) => Some((config.name.clone(), config.listen.to_string())),
             Program::Replica(_) => None,
         });
-        Ok(Twins::new(client, participants.collect()))
+        Ok(Twins::new(clients, participants.collect(), !self.loses_all))
     }
 
     fn tick(&mut self) -> anyhow::Result<()> {
         self.now += TICK;
         host::set_time(self.now);
         self.network.deliver(self.now);
+        self.post.set_weather(match self.now < self.storm {
+            true => Weather::Storm,
+            false => self.calm,
+        });
         let mut order: Vec<_> = (0..self.nodes.len()).collect();
         order.shuffle(&mut self.random);
         for id in order {
@@ -240,40 +247,22 @@ impl Cluster {
         replacement.is_some_and(|replacement| !replacement.is_finished())
     }
 
-    /// In some simulations, no replica runs for a while after the last fault. The participants must end everything that
-    /// they have prepared among themselves.
-    ///
-    /// # Errors
-    ///
-    /// They have not.
-    fn leave_alone(&mut self) -> anyhow::Result<()> {
-        let Some(until) = self.alone else {
-            let until = self.now + ABSENCE;
-            self.alone = Some(until);
-            // A participant that has just started does not know yet whether it may speak about what it has not stored.
-            let registered = self.now.saturating_sub(REGISTERED);
-            let mut nodes = self.nodes.iter();
-            self.is_left_alone &= nodes.all(|node| node.has_run_since(registered))
-                && self.lost.is_empty()
-                && !self.is_replacing();
-            if self.is_left_alone {
-                let replicas = self.nodes.iter_mut();
-                let replicas = replicas.filter(|node| matches!(node.program, Program::Replica(_)));
-                replicas.for_each(|node| node.end(End::Killed, until));
-            }
-            return Ok(());
-        };
-        if self.is_left_alone && self.now + TICK >= until {
-            self.is_left_alone = false;
-            let began = until - ABSENCE;
-            if !self.nodes.iter().all(|node| node.has_run_since(began)) {
-                return Ok(());
-            }
-            for node in &self.nodes {
-                if let Some(one) = node.waiting()?.first() {
-                    bail!("without replicas, {} still waits for {one}", node.name);
-                }
-            }
+    fn run_to(&mut self, time: Duration) -> anyhow::Result<()> {
+        while self.now < time {
+            self.tick()?;
+        }
+        Ok(())
+    }
+
+    fn pass_a_moment(&mut self) -> anyhow::Result<()> {
+        self.run_to(self.now + 50 * TICK)
+    }
+
+    fn run_until(&mut self, what: &str, is_true: impl Fn() -> bool) -> anyhow::Result<()> {
+        let until = self.now + PATIENCE;
+        while !is_true() {
+            ensure!(self.now < until, "not true after {until:?}: {what}");
+            self.tick()?;
         }
         Ok(())
     }
@@ -283,39 +272,30 @@ impl Cluster {
         let until = self.now + PATIENCE;
         // With wrong clocks, transactions are remembered longer.
         self.nodes.iter_mut().for_each(|node| node.ahead = 0);
-        while let Some(open) = self.open()? {
-            if self.now > until {
-                bail!("after {:?}, {open}", self.now);
-            }
-            for _ in 0..50 {
-                self.tick()?;
-            }
+        while let Some(open) = self.open() {
+            ensure!(self.now < until, "after {until:?}, {open}");
+            self.pass_a_moment()?;
         }
         Ok(())
     }
 
     /// What is left to do.
-    fn open(&self) -> anyhow::Result<Option<String>> {
+    fn open(&self) -> Option<String> {
         if self.is_replacing() {
-            return Ok(Some("a lost replica is not replaced".to_owned()));
+            return Some("the operator is not done".to_owned());
         }
-        if !self.forgets {
-            return Ok(None);
-        }
-        for node in &self.nodes {
-            let (name, remembered) = (&node.name, node.remembered()?);
-            if remembered != Some(0) {
-                let open = format!("{name} remembers transactions: {remembered:?}");
-                return Ok(Some(open));
-            }
-        }
-        Ok(None)
+        self.nodes.iter().filter(|_| self.forgets).find_map(|node| {
+            let (name, remembered) = (&node.name, node.remembered());
+            (remembered != Some(0))
+                .then(|| format!("{name} remembers transactions: {remembered:?}"))
+        })
     }
 
     /// A process loses its data folder, and gets a new identity.
     fn lose_folder(&mut self, id: NodeId, starts: Duration) {
         let is_replacing = self.is_replacing();
         match &mut self.nodes[id].program {
+            Program::Participant(_) if self.loses_all => return,
             Program::Participant(config) => {
                 config.replace_lost_folder = true;
                 self.lost.insert(config.name.clone());
@@ -329,10 +309,22 @@ impl Cluster {
                 self.replacement = Some(self.clients.spawn(replaced));
             }
         }
-        self.nodes[id].lose_folder(starts);
+        self.nodes[id].end(End::Killed, starts);
+        self.nodes[id].change_folder(Folder::new());
     }
 
-    fn cause(&mut self, fault: Fault) {
+    /// All replicas are lost, and the operator makes a new cluster.
+    fn lose_cluster(&mut self, starts: Duration) -> anyhow::Result<()> {
+        if self.is_replacing() {
+            return Ok(());
+        }
+        let (backup, last) = (self.backup.take(), &mut self.last_replica);
+        let replicas = lose_cluster(&mut self.nodes, backup, starts, last, &mut self.random)?;
+        self.replacement = Some(self.clients.spawn(operator::complete(replicas)));
+        Ok(())
+    }
+
+    fn cause(&mut self, fault: Fault) -> anyhow::Result<()> {
         let until = self.now + fault.lasts;
         let others = |id: NodeId| (0..self.nodes.len()).filter(move |other| *other != id);
         let (id, other) = (fault.node, fault.other);
@@ -368,7 +360,7 @@ impl Cluster {
                 let participants_first = self.random.random_bool(0.5);
                 for node in &mut self.nodes {
                     let mut lasts = fault.lasts.mul_f64(self.random.random());
-                    if participants_first && matches!(node.program, Program::Participant(_)) {
+                    if participants_first && !node.is_replica() {
                         lasts = Duration::ZERO;
                     }
                     node.end(End::PowerLost, self.now + lasts);
@@ -380,6 +372,10 @@ impl Cluster {
                     node.upgrade(self.now + fault.lasts.mul_f64(self.random.random()));
                 }
             }
+            Kind::Storm => self.storm = until,
+            Kind::Backup => self.backup = self.nodes[0].last_state()?,
+            Kind::LostCluster => self.lose_cluster(until)?,
         }
+        Ok(())
     }
 }

@@ -46,8 +46,15 @@ pub(crate) enum Kind {
     LostFolder,
     /// The process is replaced by its next version.
     Upgrade,
+    /// The operator saves the state of the cluster. It will be too old when it is needed.
+    Backup,
+    /// All replicas are lost for good. A new cluster begins with what is left.
+    LostCluster,
+    /// Messages of the protocol are lost, late and repeated.
+    Storm,
 }
 
+/// What can happen in every simulation.
 const KINDS: [Kind; 17] = [
     Kind::Termination,
     Kind::Kill,
@@ -69,7 +76,10 @@ const KINDS: [Kind; 17] = [
 ];
 
 /// The maximum number of faults in one simulation.
-pub(crate) const FAULTS_MAX: usize = 12;
+pub(crate) const FAULTS_MAX: usize = 14;
+
+/// How many simulations lose their cluster.
+const LOSSES: f64 = 0.15;
 
 /// A fault.
 #[derive(Clone, Copy, Debug)]
@@ -111,10 +121,18 @@ impl Fault {
     }
 }
 
+/// Whether there is a storm while the clients send.
+pub(crate) fn has_storm(seed: u64) -> bool {
+    seed % 2 == 1
+}
+
 /// The faults of a simulation, in the order of their beginning.
 pub(crate) fn plan(seed: u64, nodes: usize, within: Duration) -> Vec<Fault> {
     let mut random = StdRng::seed_from_u64(seed);
-    let count = random.random_range(1..=FAULTS_MAX);
+    let has_storm = has_storm(seed);
+    // A storm needs a cluster that works for most of the time.
+    let most = if has_storm { 3 } else { FAULTS_MAX - 2 };
+    let count = random.random_range(1..=most);
     // Some failures need several faults of the same process.
     let mut victims: Vec<_> = (0..nodes).collect();
     victims.shuffle(&mut random);
@@ -122,6 +140,22 @@ pub(crate) fn plan(seed: u64, nodes: usize, within: Duration) -> Vec<Fault> {
     let mut faults: Vec<_> = (0..count)
         .map(|_| Fault::new(&mut random, &victims, nodes, within))
         .collect();
+    if random.random_bool(LOSSES) {
+        // Wrong clocks would make ids from before the loss look like later ones.
+        faults.retain(|fault| fault.kind != Kind::Clock);
+        let loss = Fault::new(&mut random, &victims, nodes, within);
+        for (kind, at) in [(Kind::Backup, loss.at / 2), (Kind::LostCluster, loss.at)] {
+            faults.push(Fault { kind, at, ..loss });
+        }
+    }
+    if has_storm {
+        faults.push(Fault {
+            kind: Kind::Storm,
+            at: Duration::ZERO,
+            lasts: within + Duration::from_millis(random.random_range(0..3000)),
+            ..faults.first().copied().expect("there is a fault")
+        });
+    }
     faults.sort_by_key(|fault| fault.at);
     faults
 }

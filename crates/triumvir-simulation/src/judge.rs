@@ -1,131 +1,134 @@
-//! Checks the invariants of docs/protocol.md after every record that a replica applies, and after every write of a
-//! participant.
+//! Checks the invariants of docs/protocol.md after every record that a replica applies, every write of a participant,
+//! and every message to or from a participant.
+//!
+//! Transactions do not depend on each other, so each has its own [`Case`], and a step costs only the cases that it touches.
+
+mod case;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use triumvir_protocol::invariants::{self, History, SentAnswer, View, Violation};
+use anyhow::anyhow;
 use triumvir_protocol::{
-    Answer, Branch, BranchState, Decision, Decisions, Digest, Horizon, NoReason, ParticipantId,
-    Rules, TxnId,
+    Branch, Decisions, Digest, Horizon, HorizonNotice, Message, ParticipantId, Request, TxnId,
 };
 use triumvir_replica::Observer;
 use triumvir_storage::WeakDatabase;
 
+use self::case::Case;
 use crate::network::NodeId;
 
-/// What all processes have ever stored. Clones are the same judge.
-#[derive(Clone)]
+/// What all processes have ever stored and said. Clones are the same judge.
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Judge(Arc<Mutex<State>>);
 
+#[derive(Debug, Default)]
 struct State {
-    history: History,
-    replicas: Vec<Replica>,
-    participants: BTreeMap<ParticipantId, Participant>,
-    violation: Option<Violation>,
-    /// Whether it looks at all.
-    watches: bool,
+    cases: BTreeMap<TxnId, Case>,
+    /// The replicated state after each record, by the log index and the number of the record in its entry.
+    log: BTreeMap<(u64, u64), Arc<Decisions>>,
+    /// The last of them.
+    decisions: Arc<Decisions>,
+    replicas: BTreeMap<NodeId, Replica>,
+    ids: BTreeMap<NodeId, ParticipantId>,
+    disks: BTreeMap<ParticipantId, Disk>,
+    /// While a participant writes: the messages that have waited for this write.
+    released: Option<Vec<(TxnId, Digest, Message)>>,
+    violation: Option<anyhow::Error>,
 }
 
-/// The latest state of a replica.
+/// The present process of a replica.
+#[derive(Debug, Default)]
 struct Replica {
-    decisions: Decisions,
+    /// Its last record, as in [`State::log`].
+    applied: (u64, u64),
     /// How many outcomes it remembers.
     outcomes: usize,
-    /// The log index of its last record, and how many records with this index it has applied.
-    applied: (u64, u64),
-    /// The same for the present process, which begins with an older state.
-    replayed: (u64, u64),
 }
 
-/// The latest state of a participant's disk.
-#[derive(Default)]
-struct Participant {
+/// What a participant has stored.
+#[derive(Debug, Default)]
+struct Disk {
     horizon: Horizon,
     branches: BTreeMap<TxnId, Branch>,
-    effects: BTreeMap<(TxnId, Digest), Decision>,
-    locked: BTreeSet<TxnId>,
-}
-
-impl Participant {
-    /// A participant accepts the coordinator's abort before it undoes a branch, and both can be in one write. Makes up
-    /// for the state in between. Returns whether there was one.
-    fn accept_aborts<'a>(
-        &mut self,
-        after: &BTreeMap<TxnId, Branch>,
-        logs: impl Iterator<Item = &'a Decisions>,
-    ) -> bool {
-        let mut found = false;
-        for open in logs.flat_map(Decisions::open) {
-            let (txn, recorded) = (open.0, open.1.accepted);
-            if recorded.value == Decision::Abort
-                && let Some(BranchState::Aborted) = after.get(txn).map(|branch| &branch.state)
-                && let Some(branch) = self.branches.get_mut(txn)
-                && let BranchState::Prepared { accepted, .. } = &mut branch.state
-            {
-                *accepted = Some(recorded);
-                found = true;
-            }
-        }
-        found
-    }
 }
 
 impl Judge {
-    /// A judge that watches only if it is told to.
-    pub(crate) fn new(replicas: u64, watches: bool) -> Self {
-        let replica = |_| Replica {
-            decisions: Decisions::new(Rules::default()),
-            outcomes: 0,
-            applied: (0, 0),
-            replayed: (0, 0),
-        };
-        Self(Arc::new(Mutex::new(State {
-            history: History::default(),
-            replicas: (0..replicas).map(replica).collect(),
-            participants: BTreeMap::new(),
-            violation: None,
-            watches,
-        })))
-    }
-
     /// Sees what the new process of a replica applies.
     pub(crate) fn observer(&self, node: NodeId) -> Observer {
-        self.lock().replicas[node].replayed = (0, 0);
+        self.lock().replicas.insert(node, Replica::default());
         let judge = self.clone();
         Arc::new(move |index, decisions| judge.lock().applied(node, index, decisions))
     }
 
-    /// Sees what a participant has written.
-    ///
-    /// # Errors
-    ///
-    /// Its journal cannot be read.
-    pub(crate) fn written(&self, database: &WeakDatabase) -> anyhow::Result<()> {
-        // After a failed write, the database is closed.
-        let database = database.upgrade().ok();
-        let Some(database) = database.filter(|_| self.lock().watches) else {
-            return Ok(());
-        };
-        if let Some((id, horizon, branches)) = triumvir_participant::stored(&database)? {
-            self.lock().written(id, horizon, branches);
+    /// Sees what a participant has on its disk after `write`, and what it has sent because of that.
+    pub(crate) fn watch(&self, node: NodeId, database: &WeakDatabase, write: impl FnOnce()) {
+        self.lock().released = Some(Vec::new());
+        write();
+        let mut state = self.lock();
+        let released = state.released.take().unwrap_or_default();
+        // After a failed write, the database cannot be read. The judge sees it again at the next start.
+        if let Ok(database) = database.upgrade()
+            && let Ok(Some((id, horizon, branches))) = triumvir_participant::stored(&database)
+        {
+            state.ids.insert(node, id);
+            state.written(id, Disk { horizon, branches }, released);
         }
-        Ok(())
+    }
+
+    /// A participant sends a message.
+    pub(crate) fn sent(&self, node: NodeId, txn: TxnId, digest: Digest, message: &Message) {
+        let mut state = self.lock();
+        if let Some(released) = &mut state.released {
+            released.push((txn, digest, message.clone()));
+        } else if let Some(id) = state.ids.get(&node).copied() {
+            state.judge(txn, |case| case.sent(id, digest, message));
+        }
+    }
+
+    /// A replica has sent a request.
+    pub(crate) fn asked(&self, txn: TxnId, digest: Digest, request: &Request) {
+        self.lock().judge(txn, |case| case.asked(digest, request));
+    }
+
+    /// A replica has reported a horizon.
+    pub(crate) fn notified(&self, notice: &HorizonNotice) {
+        let mut state = self.lock();
+        let mut applied = state.log.values().rev();
+        let horizon = notice.horizon;
+        if !applied.any(|decisions| decisions.horizon() >= horizon) {
+            let violation = anyhow!("a replica reports {horizon:?}, which nobody has applied");
+            state.violation.get_or_insert(violation);
+        }
+    }
+
+    /// The latest horizon.
+    pub(crate) fn horizon(&self) -> Horizon {
+        self.lock().decisions.horizon()
+    }
+
+    /// The highest id of a transaction so far.
+    pub(crate) fn newest(&self) -> TxnId {
+        let state = self.lock();
+        state.cases.keys().last().copied().unwrap_or_default()
     }
 
     /// How many outcomes a replica remembers.
     pub(crate) fn outcomes(&self, node: NodeId) -> usize {
-        self.lock().replicas[node].outcomes
+        self.lock().replicas[&node].outcomes
+    }
+
+    /// The branches on the disk of a participant. `None` before its first registration.
+    pub(crate) fn branches(&self, node: NodeId) -> Option<BTreeMap<TxnId, Branch>> {
+        let state = self.lock();
+        Some(state.disks[state.ids.get(&node)?].branches.clone())
     }
 
     /// # Errors
     ///
     /// An invariant does not hold.
     pub(crate) fn verdict(&self) -> anyhow::Result<()> {
-        match self.lock().violation.take() {
-            None => Ok(()),
-            Some(violation) => Err(violation.into()),
-        }
+        self.lock().violation.take().map_or(Ok(()), Err)
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -135,89 +138,85 @@ impl Judge {
 
 impl State {
     fn applied(&mut self, node: NodeId, index: u64, decisions: &Decisions) {
-        let replica = &mut self.replicas[node];
+        let replica = self.replicas.entry(node).or_default();
         replica.outcomes = decisions.ended().len();
-        if !self.watches {
-            return;
-        }
-        replica.replayed = match replica.replayed {
-            (last, count) if last == index => (index, count + 1),
+        replica.applied = match replica.applied {
+            (last, number) if last == index => (index, number + 1),
             _ => (index, 0),
         };
-        if replica.replayed > replica.applied {
-            replica.applied = replica.replayed;
-            replica.decisions = decisions.clone();
-            self.check();
+        let position = replica.applied;
+        if self.log.range(position..).next().is_some() {
+            return self.compare(node, position, decisions);
         }
+        let before = self.decisions.clone();
+        let mut touched = self.passed(before.horizon(), decisions.horizon());
+        touched.extend(differences(before.open(), decisions.open()));
+        touched.extend(differences(before.ended(), decisions.ended()));
+        for txn in touched {
+            self.judge(txn, |case| case.applied(decisions));
+        }
+        self.decisions = Arc::new(decisions.clone());
+        self.log.insert(position, self.decisions.clone());
     }
 
-    fn written(&mut self, id: ParticipantId, horizon: Horizon, branches: BTreeMap<TxnId, Branch>) {
-        let participant = self.participants.entry(id).or_default();
-        if participant.horizon == horizon && participant.branches == branches {
-            return;
-        }
-        let logs = self.replicas.iter().map(|one| &one.decisions);
-        if participant.accept_aborts(&branches, logs) {
-            self.check();
-        }
-        let participant = self.participants.entry(id).or_default();
-        for (txn, branch) in &branches {
-            let effect = match branch.state {
-                BranchState::Committed => Decision::Commit,
-                BranchState::Aborted => Decision::Abort,
-                _ => continue,
-            };
-            participant.effects.insert((*txn, branch.digest), effect);
-        }
-        let live = branches.iter().filter(|(_, branch)| branch.is_live());
-        participant.locked = live.map(|(txn, _)| *txn).collect();
-        participant.horizon = horizon;
-        participant.branches = branches;
-        self.check();
-    }
-
-    /// Participants refuse other content under an id that they know, and store nothing about it.
-    fn refusals(&self) -> Vec<(ParticipantId, TxnId, Digest)> {
-        let mut refusals = Vec::new();
-        for (id, own) in &self.participants {
-            for (txn, branch) in &own.branches {
-                let others = self.participants.values();
-                let others = others.filter_map(|other| Some(other.branches.get(txn)?.digest));
-                let refused = others.filter(|digest| *digest != branch.digest);
-                refusals.extend(refused.map(|digest| (*id, *txn, digest)));
-            }
-        }
-        refusals
-    }
-
-    fn check(&mut self) {
-        let participants = self.participants.iter().map(|(id, participant)| {
-            let stored = invariants::Stored {
-                horizon: participant.horizon,
-                branches: &participant.branches,
-                effects: &participant.effects,
-                locked: &participant.locked,
-            };
-            (*id, stored)
+    /// A replica has come to where another one was before. It must have the same state.
+    fn compare(&mut self, node: NodeId, (index, number): (u64, u64), decisions: &Decisions) {
+        // A snapshot has all records of its last entry.
+        let is_same = [number, u64::MAX].into_iter().any(|number| {
+            let known = self.log.range(..=(index, number)).next_back();
+            known.is_none_or(|(_, known)| **known == *decisions)
         });
-        let answer = Answer::No {
-            reason: NoReason::OtherContent,
-        };
-        let refusals = self.refusals();
-        let refusals = refusals.iter().map(|(from, txn, digest)| SentAnswer {
-            from: *from,
-            txn: *txn,
-            digest: *digest,
-            answer: &answer,
-        });
-        let view = View {
-            decisions: self.replicas.iter().map(|own| &own.decisions).collect(),
-            participants: participants.collect(),
-            answers: refusals.collect(),
-            ..View::default()
-        };
-        if let Err(violation) = invariants::check(&mut self.history, &view) {
+        if !is_same {
+            let violation = anyhow!("process {node} has another state at log index {index}");
             self.violation.get_or_insert(violation);
         }
     }
+
+    fn written(&mut self, id: ParticipantId, disk: Disk, released: Vec<(TxnId, Digest, Message)>) {
+        self.disks.entry(id).or_default();
+        let before = &self.disks[&id];
+        let mut touched = self.passed(before.horizon, disk.horizon);
+        touched.extend(differences(&before.branches, &disk.branches));
+        touched.extend(released.iter().map(|(txn, ..)| *txn));
+        for txn in touched {
+            let own = released.iter().filter(|(of, ..)| *of == txn);
+            let own: Vec<_> = own.map(|(_, digest, message)| (*digest, message)).collect();
+            let branch = disk.branches.get(&txn);
+            self.judge(txn, |case| case.written(id, disk.horizon, branch, &own));
+        }
+        self.disks.insert(id, disk);
+    }
+
+    /// The transactions that a horizon has passed.
+    fn passed(&self, before: Horizon, after: Horizon) -> BTreeSet<TxnId> {
+        let between = before.min(after).0.after()..before.max(after).0.after();
+        self.cases.range(between).map(|(txn, _)| *txn).collect()
+    }
+
+    /// Shows a step to the case of `txn`. A new case begins with the state before the step.
+    fn judge(&mut self, txn: TxnId, step: impl FnOnce(&mut Case) -> anyhow::Result<()>) {
+        let horizons = self.disks.iter().map(|(id, disk)| (*id, disk.horizon));
+        let new = || Case::new(txn, &self.decisions, horizons);
+        if let Err(violation) = step(self.cases.entry(txn).or_insert_with(new)) {
+            self.violation.get_or_insert(violation);
+        }
+    }
+}
+
+/// The transactions for which two maps differ.
+fn differences<T: PartialEq>(one: &BTreeMap<TxnId, T>, other: &BTreeMap<TxnId, T>) -> Vec<TxnId> {
+    let (mut one, mut other) = (one.iter().peekable(), other.iter().peekable());
+    let mut differences = Vec::new();
+    while let Some(txn) = one
+        .peek()
+        .into_iter()
+        .chain(other.peek())
+        .map(|(txn, _)| **txn)
+        .min()
+    {
+        if one.next_if(|(of, _)| **of == txn) != other.next_if(|(of, _)| **of == txn) {
+            differences.push(txn);
+        }
+    }
+    differences
 }

@@ -12,10 +12,12 @@ mod faults;
 mod host;
 mod judge;
 mod log;
+mod loss;
 mod moody;
 mod network;
 mod node;
 mod operator;
+mod post;
 mod runner;
 mod setup;
 mod trace;
@@ -27,6 +29,8 @@ use std::thread;
 use std::time::Duration;
 
 use clap::Parser;
+use clap::builder::PossibleValuesParser;
+use triumvir_protocol::Rules;
 
 use crate::cluster::{Settings, simulate};
 use crate::trace::Trace;
@@ -37,6 +41,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// How long one simulation may take in real time. Otherwise simulated time does not pass any more.
 const STUCK: Duration = Duration::from_secs(120);
+
+/// The rule that is broken when the disks of participants confirm what they have not stored.
+const FORCE: &str = "force";
 
 /// Simulate clusters, and judge what they do
 #[derive(Parser)]
@@ -53,6 +60,9 @@ struct Args {
     start: Option<u64>,
     #[command(flatten)]
     scenario: Scenario,
+    /// Break each rule in turn, and say after how many seeds that is noticed
+    #[arg(long, conflicts_with_all = ["seed", "broken"])]
+    break_each: bool,
     /// With --seed: print every event
     #[arg(long, requires = "seed")]
     trace: bool,
@@ -74,7 +84,7 @@ struct Scenario {
     #[arg(long, default_value_t = 20)]
     rate: u32,
     /// Break a rule of the protocol, such as `abort_alone`, or `force`: participants do not force their writes
-    #[arg(long = "break", value_name = "RULE")]
+    #[arg(long = "break", value_name = "RULE", value_parser = PossibleValuesParser::new(rules()))]
     broken: Option<String>,
 }
 
@@ -94,13 +104,21 @@ impl Scenario {
     }
 }
 
+/// The rules that can be broken.
+fn rules() -> impl Iterator<Item = &'static str> {
+    Rules::NAMES.iter().copied().chain([FORCE])
+}
+
 fn main() -> anyhow::Result<()> {
     let args = Args::parse();
     let good = match args.seed {
         Some(seed) => one(seed, &args),
         None => {
             let start = args.start.unwrap_or_else(|| rand::random::<u32>().into());
-            runner::run(start, args.seeds, &args.scenario)?
+            match args.break_each {
+                true => runner::break_each(start, args.seeds, &args.scenario)?,
+                false => runner::run(start, args.seeds, &args.scenario)?,
+            }
         }
     };
     // Without the destructors of the simulated processes.
@@ -125,8 +143,7 @@ fn one(seed: u64, args: &Args) -> bool {
         without: scenario.without.iter().copied().collect(),
         time: Duration::from_secs(scenario.seconds),
         rate: scenario.rate,
-        lies: scenario.broken.as_deref() == Some("force"),
-        watches: scenario.broken.is_some() || seed.is_multiple_of(8),
+        lies: scenario.broken.as_deref() == Some(FORCE),
         folder: folder.clone(),
     };
     if let Some(rule) = scenario.broken.as_ref().filter(|_| !settings.lies) {
@@ -153,7 +170,7 @@ fn one(seed: u64, args: &Args) -> bool {
 
 #[cfg(feature = "mutants")]
 fn break_rule(rule: &str) {
-    let known = triumvir_protocol::Rules::break_in_this_process(rule);
+    let known = Rules::break_in_this_process(rule);
     assert!(known, "there is no rule {rule}");
 }
 

@@ -1,6 +1,8 @@
 //! One simulated process: a replica, a participant, or the clients. Each has its own tokio runtime, which ends with
 //! it, and its own clock.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use rand::rngs::StdRng;
@@ -8,8 +10,9 @@ use rand::{RngExt as _, SeedableRng as _};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
 use triumvir_participant::run_in_simulation;
-use triumvir_protocol::{Branch, Mode};
+use triumvir_protocol::{Branch, Mode, TxnId};
 use triumvir_replica::Shutdown;
+use triumvir_replica::recovery::LastState;
 use triumvir_storage::power_loss::Random;
 use triumvir_storage::{OpenError, Steps, StorageError, WeakDatabase};
 
@@ -18,6 +21,7 @@ use crate::host;
 use crate::judge::Judge;
 use crate::moody::Moody;
 use crate::network::{Network, NodeId, set_running};
+use crate::post::Post;
 use crate::trace::Trace;
 
 /// How soon a process that has ended is started again.
@@ -55,6 +59,7 @@ pub(crate) struct Node {
     /// From when it is the next version of the program.
     upgraded: Duration,
     network: Network,
+    post: Post,
     trace: Trace,
     judge: Judge,
 }
@@ -94,7 +99,7 @@ impl Node {
         program: Program,
         seed: u64,
         force: Duration,
-        (network, trace, judge): (Network, Trace, Judge),
+        (network, post, trace, judge): (Network, Post, Trace, Judge),
     ) -> Self {
         let mut random = StdRng::seed_from_u64(seed);
         Self {
@@ -113,6 +118,7 @@ impl Node {
             ahead: 0,
             upgraded: Duration::MAX,
             network,
+            post,
             trace,
             judge,
         }
@@ -155,19 +161,16 @@ impl Node {
             let forced = || now + self.force.mul_f64(random.random()) + slow;
             if now >= *process.forced.get_or_insert_with(forced) {
                 process.forced = None;
-                process.steps.write_batch();
-                if let Program::Participant(_) = self.program {
-                    self.judge.written(&process.database)?;
-                }
+                self.write();
                 self.trace.note(now, || format!("{} writes", self.name));
             }
         }
-        if process.task.is_finished() {
+        if let Some(process) = self.process.as_mut().filter(|own| own.task.is_finished()) {
             let why = process.runtime.block_on(&mut process.task);
             let why = why.unwrap_or_else(|error| error.to_string());
-            while process.steps.is_due() {
+            while self.is_due() {
                 // It has waited for that.
-                process.steps.write_batch();
+                self.write();
             }
             self.trace
                 .note(now, || format!("{} ends: {why}", self.name));
@@ -206,11 +209,13 @@ impl Node {
                 runtime.spawn(async { described(replica.await) })
             }
             Program::Participant(config) => {
+                self.judge.watch(self.id, &weak, || {});
+                let post = Arc::new(self.post.clone());
                 let moods = self.is_moody.then(|| self.random.random());
                 runtime.spawn(async move {
                     let around = |store| Moody::new(store, moods);
                     let stopped = stop.draining();
-                    let ended = run_in_simulation(config, database, around, stopped).await;
+                    let ended = run_in_simulation(config, database, around, post, stopped).await;
                     described(ended.map_err(anyhow::Error::from_boxed))
                 })
             }
@@ -229,70 +234,75 @@ impl Node {
         Ok(())
     }
 
-    /// How many transactions the process remembers. `None` if it does not run.
-    pub(crate) fn remembered(&self) -> anyhow::Result<Option<usize>> {
+    pub(crate) fn is_replica(&self) -> bool {
+        matches!(self.program, Program::Replica(_))
+    }
+
+    /// Writes the next batch of the process, if it runs.
+    fn write(&self) {
         let Some(process) = &self.process else {
-            return Ok(None);
+            return;
         };
-        if let Program::Replica(_) = self.program {
-            return Ok(Some(self.judge.outcomes(self.id)));
+        set_running(self.id);
+        let write = || process.steps.write_batch();
+        match self.is_replica() {
+            true => write(),
+            false => self.judge.watch(self.id, &process.database, write),
         }
-        // What was forgotten is written together with something else, which does not come any more.
-        process.steps.write_batch();
-        let Ok(database) = process.database.upgrade() else {
-            return Ok(None);
-        };
-        let stored = triumvir_participant::stored(&database)?;
-        Ok(stored.map(|(_, _, branches)| branches.len()))
+    }
+
+    /// The branches of a participant. `None` if it does not run.
+    fn branches(&self) -> Option<BTreeMap<TxnId, Branch>> {
+        self.process.as_ref().filter(|_| !self.is_replica())?;
+        // Releases and what was forgotten are written together with something else, which may not come any more.
+        self.write();
+        self.judge.branches(self.id)
+    }
+
+    /// How many transactions the process remembers. `None` if it does not run.
+    pub(crate) fn remembered(&self) -> Option<usize> {
+        match self.is_replica() {
+            true => self.process.as_ref().map(|_| self.judge.outcomes(self.id)),
+            false => self.branches().map(|branches| branches.len()),
+        }
     }
 
     /// Whether it is a replica, or a participant that runs without interruption since `time`.
     pub(crate) fn has_run_since(&self, time: Duration) -> bool {
         let process = self.process.as_ref();
-        let has_run = process.is_some_and(|process| process.began <= time);
-        has_run || matches!(self.program, Program::Replica(_))
+        self.is_replica() || process.is_some_and(|process| process.began <= time)
     }
 
-    /// The three-phase transactions that a participant has prepared and not ended, with their states.
-    pub(crate) fn waiting(&self) -> anyhow::Result<Vec<String>> {
-        let (Some(process), Program::Participant(_)) = (&self.process, &self.program) else {
-            return Ok(Vec::new());
-        };
-        process.steps.write_batch();
-        let Ok(database) = process.database.upgrade() else {
-            return Ok(Vec::new());
-        };
-        let stored = triumvir_participant::stored(&database)?;
-        let branches = stored.map(|(_, _, branches)| branches);
-        let waits = |branch: &Branch| {
+    /// A three-phase transaction for which a participant holds locks, with its state.
+    pub(crate) fn waiting(&self) -> Option<String> {
+        let (txn, branch) = self.branches()?.into_iter().find(|(_, branch)| {
             let live = branch.live();
             live.is_some_and(|(terms, _)| terms.mode == Mode::ThreePhase)
-        };
-        let waiting = branches
-            .iter()
-            .flatten()
-            .filter(|(_, branch)| waits(branch));
-        Ok(waiting
-            .map(|(txn, branch)| format!("{txn}: {:?}", branch.state))
-            .collect())
+        })?;
+        Some(format!("{txn}: {:?}", branch.state))
+    }
+
+    /// Whether the process waits for a write.
+    fn is_due(&self) -> bool {
+        self.process.as_ref().is_some_and(|own| own.steps.is_due())
     }
 
     /// Ends the process in the middle of whatever it does. It starts again at `starts`.
     pub(crate) fn end(&mut self, end: End, starts: Duration) {
         set_running(self.id);
         self.starts = starts;
+        if self.is_due() {
+            // Perhaps in the middle of the write.
+            self.folder.detach_after(self.random.random_range(0..6));
+            self.write();
+        }
         let Some(process) = self.process.take() else {
             return;
         };
-        // Perhaps in the middle of a write.
-        self.folder.detach_after(self.random.random_range(0..6));
-        if process.steps.is_due() {
-            process.steps.write_batch();
-        }
         self.folder.detach_after(0);
+        // What it has sent still arrives.
         drop(process.runtime);
         process.steps.stop();
-        self.network.break_connections(self.id, None);
         self.network.close_ports(self.id);
         let mut random = Random::new(self.random.random());
         self.folder = self.folder.recovered(end, &mut random);
@@ -310,10 +320,20 @@ impl Node {
         self.upgraded = self.upgraded.min(at);
     }
 
-    /// Loses the data folder. The process starts again at `starts`.
-    pub(crate) fn lose_folder(&mut self, starts: Duration) {
-        self.end(End::Killed, starts);
-        self.folder = Folder::new();
+    /// Puts another data folder in the place of that of the process, which must have ended.
+    pub(crate) fn change_folder(&mut self, folder: Folder) {
+        self.folder = folder;
+    }
+
+    /// What a copy of the folder of a replica says about the cluster. `None` if it never took part.
+    ///
+    /// # Errors
+    ///
+    /// The folder cannot be read.
+    pub(crate) fn last_state(&self) -> anyhow::Result<Option<LastState>> {
+        let copy = self.folder.recovered(End::PowerLost, &mut Random::new(0));
+        let (database, _steps) = copy.open()?;
+        Ok(LastState::of_database(&database)?)
     }
 
     /// The process does not run until then.
@@ -328,7 +348,7 @@ impl Node {
 
     /// If it is a participant, its forces do nothing.
     pub(crate) fn lie(&mut self) {
-        if let Program::Participant(_) = self.program {
+        if !self.is_replica() {
             self.folder.lie();
         }
     }

@@ -1,10 +1,13 @@
-//! What the operator of a simulated cluster does: replaces lost replicas, as docs/operations.md says.
+//! What the operator of a simulated cluster does: replaces lost replicas, as docs/operations.md says, and adds replicas
+//! to a restored cluster, as docs/disasters.md says.
 
 use std::time::Duration;
 
 use tokio::time::sleep;
 use triumvir_client::{Client, Failure};
 use triumvir_replica::{Config, InitialCluster};
+use triumvir_wire::v1::CloseRestore;
+use triumvir_wire::v1::lost_request::Action;
 
 /// The pause before a step is repeated.
 const AGAIN: Duration = Duration::from_millis(300);
@@ -29,6 +32,34 @@ pub(crate) async fn replace(lost: u64, by: Config) {
     insist(|| client.remove_member(lost, false)).await;
     insist(|| client.add_member(new, address)).await;
     insist(|| client.promote_member(new)).await;
+}
+
+/// Adds the other `replicas` to the first one, which is a restored cluster. Closes the restore as soon as the
+/// cluster allows it.
+pub(crate) async fn complete(replicas: Vec<Config>) {
+    let address = |replica: &Config| replica.listen.to_string();
+    let client = Client::builder().replicas(replicas.iter().map(address));
+    let client = client.build().expect("the addresses are valid");
+    let add = async {
+        for new in &replicas[1..] {
+            let address = address(new);
+            insist(|| client.add_member(new.replica, &address)).await;
+            insist(|| client.promote_member(new.replica)).await;
+        }
+    };
+    let close = Some(Action::Close(CloseRestore {
+        without_missing: false,
+    }));
+    let close = async {
+        while let Err(failure) = client.lost(close.clone(), "as soon as possible").await
+            // The answer to an earlier call was lost.
+            && !failure.detail.contains("closed already")
+        {
+            tracing::info!(%failure, "the operator tries again");
+            sleep(AGAIN).await;
+        }
+    };
+    tokio::join!(add, close);
 }
 
 /// Repeats a step until it succeeds.

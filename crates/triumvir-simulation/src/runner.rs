@@ -5,16 +5,71 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread;
 use std::time::Instant;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 
-use crate::Scenario;
 use crate::faults::FAULTS_MAX;
+use crate::{Scenario, rules};
+
+/// Rules for what does not happen in a simulation: a lost cluster comes back, a restore has a wrong clock, or a person
+/// decides a transaction.
+const ONLY_IN_THE_MODEL: [&str; 6] = [
+    "hear_old_cluster",
+    "join_unsettled",
+    "join_working",
+    "decide_unasked",
+    "decide_commit",
+    "hear_removed",
+];
 
 /// Simulates `count` seeds from `start`. Returns whether all went well. Ends at the first failure.
 pub(crate) fn run(start: u64, count: u64, scenario: &Scenario) -> anyhow::Result<bool> {
     println!("simulating {count} seeds from {start}");
     let began = Instant::now();
-    let (next, done, failed) = (AtomicU64::new(0), AtomicU64::new(0), AtomicBool::new(false));
+    let Some((seed, output)) = first_failure(start, count, scenario)? else {
+        println!("{count} seeds in {} s", began.elapsed().as_secs());
+        return Ok(true);
+    };
+    println!("seed {seed} fails: {}", text(&output));
+    let smallest = shrink(seed, scenario.clone())?;
+    println!("{}", text(&simulate(seed, &smallest)?));
+    println!(
+        "To repeat it:\n    cargo xtask simulate --seed {seed} {}",
+        smallest.flags().join(" ")
+    );
+    Ok(false)
+}
+
+/// Breaks one rule after the other. Returns whether each is noticed within `count` seeds from `start`.
+pub(crate) fn break_each(start: u64, count: u64, scenario: &Scenario) -> anyhow::Result<bool> {
+    println!("breaking each rule for up to {count} seeds from {start}");
+    let mut all = true;
+    for rule in rules() {
+        if ONLY_IN_THE_MODEL.contains(&rule) {
+            println!("{rule:26} left to the model checker");
+            continue;
+        }
+        let mut broken = scenario.clone();
+        broken.broken = Some(rule.to_owned());
+        let Some((seed, output)) = first_failure(start, count, &broken)? else {
+            println!("{rule:26} not noticed");
+            all = false;
+            continue;
+        };
+        let is_the_cause = simulate(seed, scenario)?.status.success();
+        ensure!(is_the_cause, "seed {seed} fails also with all rules");
+        let why = text(&output).replace('\n', " ");
+        println!("{rule:26} {:4} seeds: {why:.140}", seed - start + 1);
+    }
+    Ok(all)
+}
+
+/// The first of `count` seeds from `start` with which something goes wrong.
+fn first_failure(
+    start: u64,
+    count: u64,
+    scenario: &Scenario,
+) -> anyhow::Result<Option<(u64, Output)>> {
+    let (next, failed) = (AtomicU64::new(0), AtomicBool::new(false));
     let workers = thread::available_parallelism().map_or(1, usize::from);
     let work = || -> anyhow::Result<Option<(u64, Output)>> {
         while !failed.load(Relaxed) {
@@ -23,7 +78,6 @@ pub(crate) fn run(start: u64, count: u64, scenario: &Scenario) -> anyhow::Result
                 break;
             }
             let output = simulate(start + number, scenario)?;
-            done.fetch_add(1, Relaxed);
             if !output.status.success() {
                 failed.store(true, Relaxed);
                 return Ok(Some((start + number, output)));
@@ -39,20 +93,7 @@ pub(crate) fn run(start: u64, count: u64, scenario: &Scenario) -> anyhow::Result
         });
         ended.collect::<anyhow::Result<Vec<_>>>()
     })?;
-    let (done, seconds) = (done.load(Relaxed), began.elapsed().as_secs());
-    println!("{done} seeds in {seconds} s");
-    let first = failures.into_iter().flatten().min_by_key(|(seed, _)| *seed);
-    let Some((seed, output)) = first else {
-        return Ok(true);
-    };
-    println!("seed {seed} fails: {}", text(&output));
-    let smallest = shrink(seed, scenario.clone())?;
-    println!("{}", text(&simulate(seed, &smallest)?));
-    println!(
-        "To repeat it:\n    cargo xtask simulate --seed {seed} {}",
-        smallest.flags().join(" ")
-    );
-    Ok(false)
+    Ok(failures.into_iter().flatten().min_by_key(|(seed, _)| *seed))
 }
 
 /// Leaves out faults, and then transactions, as long as something still goes wrong.

@@ -11,12 +11,13 @@ use triumvir_replica::InitialCluster;
 use crate::node::Program;
 
 /// Clusters that forget outcomes at all do it after this number of milliseconds.
-const FORGOTTEN: u64 = 3000;
+const FORGOTTEN: u64 = 2000;
 
-/// The programs of a cluster, each with its name.
+/// The programs of a cluster, each with its name. The timers of a hasty cluster suit only fast disks and networks.
 pub(crate) fn programs(
     replicas: u64,
     participants: u64,
+    is_hasty: bool,
     random: &mut StdRng,
 ) -> anyhow::Result<Vec<(String, Program)>> {
     let members = (1..=replicas).map(|replica| (replica, address(replica).to_string()));
@@ -35,7 +36,7 @@ pub(crate) fn programs(
         config.raft.kept_entries = random.random_range(0..50);
         programs.push((format!("replica {replica}"), Program::Replica(config)));
     }
-    let timers = timers(random);
+    let timers = timers(is_hasty, random);
     for number in 1..=participants {
         let name = format!("p{number}");
         let config = triumvir_participant::Config {
@@ -52,9 +53,13 @@ pub(crate) fn programs(
 }
 
 /// In some clusters, participants are impatient, so that they often ask their peers and fence.
-fn timers(random: &mut StdRng) -> triumvir_participant::Timers {
+fn timers(is_hasty: bool, random: &mut StdRng) -> triumvir_participant::Timers {
     let mut timers = triumvir_participant::Timers::default();
-    let hurry = [1, 4, 20][random.random_range(0..3)];
+    let mut hurry = [1, 4, 20][random.random_range(0..3)];
+    if is_hasty {
+        hurry = 30;
+        timers.repeat_max = Duration::from_millis(250);
+    }
     let hurried = [
         &mut timers.inquire,
         &mut timers.fence,
@@ -80,9 +85,21 @@ fn replica_settings(
         initial_cluster,
         ..triumvir_replica::Config::default()
     };
+    if random.random_bool(0.7) {
+        // Heartbeats are most of the work in a simulation.
+        settings.raft.heartbeat *= 3;
+        settings.raft.election_timeout_min *= 2;
+        settings.raft.election_timeout_max *= 2;
+    }
+    if random.random_bool(0.3) {
+        // Transactions are aborted while their votes, or the records about them, are under way.
+        settings.vote_timeout = Duration::from_millis(random.random_range(400..1000));
+        settings.resend = Duration::from_millis(50);
+    }
     if random.random_bool(0.5) {
         // Outcomes are forgotten while transactions run.
-        settings.retention = Duration::from_millis(random.random_range(1000..FORGOTTEN));
+        let longest = [500, FORGOTTEN][random.random_range(0..2)];
+        settings.retention = Duration::from_millis(random.random_range(200..longest));
         settings.outcomes_max = [10, 50, 1_000_000][random.random_range(0..3)];
     }
     settings

@@ -1,107 +1,207 @@
-//! A faulty application: two of its processes use one transaction id for different content. At most one content may
-//! be committed, and then at all participants.
+//! A faulty application: several of its processes use one transaction id, for the same content or for another one. Some
+//! are late, and some abort the id. At most one content may be committed, and then at all of its participants.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::ensure;
+use futures::future::join_all;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
-use tokio::time::{Instant, sleep};
-use triumvir_client::{Client, CommitError, Committed, TxnId, Value, draw_txn, put};
+use tokio::time::sleep;
+use triumvir_client::{Client, CommitError, Mode, Outcome, TxnId, Value, add, draw_txn, put};
 
-/// The contents.
-const TWINS: [&str; 2] = ["one", "other"];
-/// The longest pause between transactions.
-const PAUSE: Duration = Duration::from_millis(500);
-/// How far the second process is behind the first one at most.
-const BEHIND: Duration = Duration::from_millis(50);
+/// By how many milliseconds a process is behind the first one at most.
+const BEHIND: [u64; 3] = [20, 500, 1500];
+/// How old an id is at most when it is used. Some clusters forget sooner.
+const AGE: [u64; 4] = [0, 0, 1000, 4000];
 /// The pause before a participant that does not answer is read again.
 const AGAIN: Duration = Duration::from_millis(300);
 
 /// The application.
 pub(crate) struct Twins {
-    client: Client,
+    /// Each prefers another replica.
+    clients: Vec<Client>,
     /// The addresses of the participants, by name.
     participants: BTreeMap<String, String>,
-    /// What was sent, with the contents that clients call committed.
-    sent: Vec<(TxnId, Vec<&'static str>)>,
-    /// What each participant has stored at the end, in the same order.
-    stored: BTreeMap<String, Vec<Option<String>>>,
+    /// Whether some transactions are in two-phase mode.
+    both_modes: bool,
+    sent: Vec<Sent>,
+}
+
+/// A value for each of some participants.
+type Rows = BTreeMap<String, String>;
+
+/// What was sent under one id.
+struct Sent {
+    txn: TxnId,
+    contents: [Content; 2],
+    /// Whether it is committed, as processes were told. With the number of the content, unless they sent only the id.
+    told: BTreeSet<(Option<usize>, bool)>,
+    /// What the participants have at the end.
+    stored: Rows,
+}
+
+#[derive(Clone)]
+struct Content {
+    rows: Rows,
+    mode: Mode,
+    /// Whether its first participant refuses it.
+    is_refused: bool,
 }
 
 impl Twins {
-    pub(crate) fn new(client: Client, participants: BTreeMap<String, String>) -> Self {
+    pub(crate) fn new(
+        clients: Vec<Client>,
+        participants: BTreeMap<String, String>,
+        both_modes: bool,
+    ) -> Self {
         Self {
-            client,
+            clients,
             participants,
+            both_modes,
             sent: Vec::new(),
-            stored: BTreeMap::new(),
         }
     }
 
-    /// Sends transactions for this `time`.
-    pub(crate) async fn send(&mut self, seed: u64, time: Duration) {
+    /// Uses `rate` ids in a second for this `time`.
+    pub(crate) async fn send(&mut self, seed: u64, time: Duration, rate: u32) {
         let mut random = StdRng::seed_from_u64(seed);
-        let until = Instant::now() + time;
-        while Instant::now() < until {
-            let txn = draw_txn();
-            let behind = BEHIND.mul_f64(random.random());
-            let second = async {
-                sleep(behind).await;
-                self.commit(txn, TWINS[1]).await
+        let all = (0..(time * rate).as_secs()).map(|_| StdRng::from_rng(&mut random));
+        let all: Vec<_> = all.map(|random| self.send_one(random, time)).collect();
+        self.sent = join_all(all).await;
+    }
+
+    async fn send_one(&self, mut random: StdRng, time: Duration) -> Sent {
+        sleep(time.mul_f64(random.random())).await;
+        let age = TxnId::at_millis(within(&mut random, &AGE)).as_u128();
+        let txn = TxnId::from_u128(draw_txn().as_u128() - (age - TxnId::at_millis(0).as_u128()));
+        let contents = self.contents(&mut random);
+        let processes = (0..random.random_range(1..=3)).map(|process| {
+            let number = random.random_bool(0.85).then_some(process % 2);
+            let content = number.map(|number: usize| &contents[number]);
+            let client = &self.clients[random.random_range(0..self.clients.len())];
+            let behind = match process {
+                0 => Duration::ZERO,
+                _ => Duration::from_millis(within(&mut random, &BEHIND)),
             };
-            let (first, second) = tokio::join!(self.commit(txn, TWINS[0]), second);
-            let answers = TWINS.into_iter().zip([first, second]);
-            let committed = answers.filter_map(|(twin, answer)| answer.is_ok().then_some(twin));
-            self.sent.push((txn, committed.collect()));
-            sleep(PAUSE.mul_f64(random.random())).await;
+            async move {
+                sleep(behind).await;
+                let is_committed = match content {
+                    Some(content) => content.commit(client, txn).await?,
+                    None => client.abort(txn).await.ok()?.outcome? == Outcome::Committed,
+                };
+                Some((number, is_committed))
+            }
+        });
+        let processes: Vec<_> = processes.collect();
+        let told = join_all(processes).await.into_iter().flatten().collect();
+        Sent {
+            txn,
+            contents,
+            told,
+            stored: Rows::new(),
         }
     }
 
-    async fn commit(&self, txn: TxnId, content: &str) -> Result<Committed, CommitError> {
-        let names = self.participants.keys();
-        let transaction = names.fold(self.client.transaction(), |transaction, name| {
-            transaction.at(name, put(key(txn), content))
+    fn contents(&self, random: &mut StdRng) -> [Content; 2] {
+        let [mut one, mut other] = ["one", "other"].map(|text| {
+            let share = [0.4, 1.0][random.random_range(0..2)];
+            let mut rows = Rows::new();
+            while rows.is_empty() {
+                let names = self.participants.keys();
+                let names = names.filter(|_| random.random_bool(share));
+                rows.extend(names.map(|name| (name.clone(), text.to_owned())));
+            }
+            Content {
+                rows,
+                mode: Mode::ThreePhase,
+                is_refused: random.random_bool(0.25),
+            }
         });
-        transaction.id(txn).commit().await
+        if self.both_modes && random.random_bool(0.2) {
+            other = one.clone();
+            other.mode = Mode::TwoPhase;
+        } else if one.rows.len() > 2 && random.random_bool(0.4) {
+            // No participant knows both, so one can be prepared while the other is committed.
+            let name = one.rows.pop_last().map(|(name, _)| name);
+            other.rows = name.zip(Some("other".to_owned())).into_iter().collect();
+            (one.is_refused, other.is_refused) = (true, false);
+        }
+        [one, other]
     }
 
     /// Reads what the participants have stored.
     pub(crate) async fn read(&mut self) -> anyhow::Result<()> {
-        let keys: Vec<_> = self.sent.iter().map(|(txn, _)| key(*txn)).collect();
-        for (name, address) in &self.participants {
-            let reader = self.client.kv(address)?;
+        let keys: Vec<_> = self.sent.iter().map(|sent| key(sent.txn)).collect();
+        for (name, address) in self.participants.iter().filter(|_| !keys.is_empty()) {
+            let reader = self.clients[0].kv(address)?;
             let values = loop {
                 match reader.get(&keys).await {
                     Ok(values) => break values,
                     Err(_) => sleep(AGAIN).await,
                 }
             };
-            let text = |value: Option<Value>| Some(value?.as_str()?.to_owned());
-            let values = values.into_iter().map(text).collect();
-            self.stored.insert(name.clone(), values);
+            for (sent, value) in self.sent.iter_mut().zip(values) {
+                let text = value.as_ref().and_then(Value::as_str);
+                sent.stored
+                    .extend(text.map(|text| (name.clone(), text.to_owned())));
+            }
         }
         Ok(())
     }
 
-    /// Compares the participants, except those that have `lost` their data.
+    /// Judges what was read, except at the participants that have `lost` their data.
     ///
     /// # Errors
     ///
     /// They have different contents, or not the one that a client was told.
     pub(crate) fn judge(&self, lost: &BTreeSet<String>) -> anyhow::Result<()> {
-        for (number, (txn, told)) in self.sent.iter().enumerate() {
-            let present = self.stored.iter().filter(|(name, _)| !lost.contains(*name));
-            let stored: BTreeSet<_> = present.map(|(_, all)| all[number].as_deref()).collect();
-            let is_true = told.iter().all(|twin| stored.contains(&Some(*twin)));
+        let kept = |rows: &Rows| {
+            let mut rows = rows.clone();
+            rows.retain(|name, _| !lost.contains(name));
+            rows
+        };
+        for sent in &self.sent {
+            let (txn, told, stored) = (sent.txn, &sent.told, kept(&sent.stored));
+            let explains_all = |committed: Option<usize>| {
+                let rows = committed.map(|number| kept(&sent.contents[number].rows));
+                let is_true = |&(number, answer): &(Option<usize>, bool)| {
+                    answer == (committed.is_some() && number.or(committed) == committed)
+                };
+                rows.unwrap_or_default() == stored && told.iter().all(is_true)
+            };
             ensure!(
-                stored.is_empty() || stored.len() == 1 && is_true,
-                "clients were told that {told:?} of transaction {txn} is committed, and participants have {stored:?}"
+                [None, Some(0), Some(1)].into_iter().any(explains_all),
+                "participants have {stored:?} of {txn}, and clients were told (content, committed) {told:?}"
             );
         }
         Ok(())
     }
+}
+
+impl Content {
+    /// Whether it is committed. `None` if the answer does not tell.
+    async fn commit(&self, client: &Client, txn: TxnId) -> Option<bool> {
+        let mut transaction = client.transaction().mode(self.mode).id(txn);
+        for (number, (name, text)) in self.rows.iter().enumerate() {
+            transaction = match number == 0 && self.is_refused {
+                true => transaction.at(name, add(format!("{text}/{txn}"), -1).min(0)),
+                false => transaction.at(name, put(key(txn), text.as_str())),
+            };
+        }
+        match transaction.commit().await {
+            Ok(_) => Some(true),
+            Err(CommitError::Aborted { .. }) => Some(false),
+            Err(_) => None,
+        }
+    }
+}
+
+/// A random number up to one of these.
+fn within(random: &mut StdRng, highest: &[u64]) -> u64 {
+    let highest = highest[random.random_range(0..highest.len())];
+    random.random_range(0..=highest)
 }
 
 fn key(txn: TxnId) -> String {

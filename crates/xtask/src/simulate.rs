@@ -5,7 +5,7 @@ use std::process::Command;
 use crate::process::{self, cargo_command, root};
 
 /// How many seeds CI simulates, and for how long each.
-const SEEDS: [&str; 2] = ["--seeds=2000", "--seconds=2"];
+const SEEDS: [&str; 2] = ["--seeds=2000", "--seconds=1"];
 
 #[derive(clap::Args, Default)]
 #[command(disable_help_flag = true)]

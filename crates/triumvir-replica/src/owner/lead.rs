@@ -51,8 +51,13 @@ pub(super) struct Leading {
 impl Role {
     /// The epoch under which this replica leads, or `None`.
     pub(super) fn epoch(&self) -> Option<Epoch> {
+        self.coordinator().map(Coordinator::epoch)
+    }
+
+    /// The coordinator, if this replica leads.
+    pub(super) fn coordinator(&self) -> Option<&Coordinator> {
         match self {
-            Self::Leading(leading) => Some(leading.coordinator.epoch()),
+            Self::Leading(leading) => Some(&leading.coordinator),
             Self::Following | Self::Activating { .. } => None,
         }
     }

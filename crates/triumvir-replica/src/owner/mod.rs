@@ -37,8 +37,8 @@ use sessions::{FrameHeader, Sessions};
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::time::{Interval, MissedTickBehavior};
 use triumvir_protocol::{
-    AuditEntry, CoordinatorTimer, Decisions, Epoch, Horizon, ParticipantId, Record, ReplicaId,
-    Rules, TxnId,
+    AuditEntry, CoordinatorTimer, Decisions, Horizon, ParticipantId, Record, ReplicaId, Rules,
+    TxnId,
 };
 use triumvir_replication::{Leadership, MachineEvent, ReplicatedLog};
 use triumvir_wire::{MemoryBudget, v1};
@@ -290,7 +290,7 @@ impl Owner {
             self.proposals.propose(log, self.generation).await;
         }
         self.sessions.flush(FrameHeader {
-            epoch: self.role.epoch().unwrap_or(Epoch(0)),
+            coordinator: self.role.coordinator(),
             decisions: &self.decisions,
             directory: &self.directory,
         });

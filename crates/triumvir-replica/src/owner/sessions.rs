@@ -9,8 +9,8 @@ use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio_util::sync::CancellationToken;
 use triumvir_protocol::{
-    Decisions, Digest, DiskId, Epoch, Horizon, Incarnation, ParticipantId, Registration, Request,
-    TxnId,
+    Coordinator, Decisions, Digest, DiskId, Horizon, Incarnation, ParticipantId, Registration,
+    Request, TxnId,
 };
 use triumvir_wire::{Code, Failure, MemoryBudget, ids, limits, v1};
 
@@ -95,8 +95,8 @@ pub(super) struct Sessions {
 /// The state of this replica that the frames of one round report to the participants.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FrameHeader<'a> {
-    /// The epoch if this replica leads, or 0.
-    pub(super) epoch: Epoch,
+    /// The coordinator, if this replica leads.
+    pub(super) coordinator: Option<&'a Coordinator>,
     /// The applied state. Its horizon goes to the participants.
     pub(super) decisions: &'a Decisions,
     pub(super) directory: &'a Directory,
@@ -389,7 +389,7 @@ impl Session {
         let send = |frame, bytes| send(frames, frame, [memory, backlog], bytes);
         let mut frame = v1::CoordinatorFrame {
             hello: self.greeting.take(),
-            epoch: header.epoch.0,
+            epoch: header.coordinator.map_or(0, |leading| leading.epoch().0),
             unclaimed: self.unclaimed.drain(..).map(ids::txn_bytes).collect(),
             lost: std::mem::take(&mut self.lost),
             ..v1::CoordinatorFrame::default()
@@ -400,7 +400,11 @@ impl Session {
         let understood = self.knows_restores || lost == Horizon::default();
         if self.horizon != Some(horizon) && understood {
             self.horizon = Some(horizon);
-            frame.horizon = Some(header.decisions.horizon_notice(participant).into());
+            let notice = match header.coordinator {
+                Some(leading) => leading.horizon_notice(header.decisions, participant),
+                None => header.decisions.horizon_notice(participant),
+            };
+            frame.horizon = Some(notice.into());
         }
         if self.directory != Some(header.directory.version) {
             self.directory = Some(header.directory.version);
