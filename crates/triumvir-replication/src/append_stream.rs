@@ -69,19 +69,24 @@ where
 
 /// After each commit, openraft sends a request without entries, only to say what is committed. No client waits for that,
 /// and the next request says it, too. So such a notice is left out if another request follows soon. openraft takes the
-/// answer to a request for all earlier ones.
+/// answer to a request for all earlier ones. A notice waits only if the last entries came soon, too: in a quiet cluster,
+/// followers learn of each commit at once.
 fn with_fewer_notices(
     input: impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
 ) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>> {
-    futures::stream::unfold(input.fuse(), |mut input| async move {
+    let start = (input.fuse(), Instant::now(), false);
+    futures::stream::unfold(start, |(mut input, last, is_busy)| async move {
         let mut request = input.next().await?;
         let until = Instant::now() + NOTICE_DELAY;
-        while request.entries.is_empty()
+        let mut follows_soon = last.elapsed() < NOTICE_DELAY;
+        while is_busy
+            && request.entries.is_empty()
             && let Ok(Some(next)) = tokio::time::timeout_at(until, input.next()).await
         {
-            request = next;
+            (request, follows_soon) = (next, true);
         }
-        Some((request, input))
+        let is_busy = follows_soon && !request.entries.is_empty();
+        Some((request, (input, Instant::now(), is_busy)))
     })
 }
 

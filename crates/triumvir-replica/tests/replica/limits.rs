@@ -237,8 +237,10 @@ async fn ids_older_than_the_retention_are_refused() {
         (refused.code == Code::IdExpired).then_some(())
     })
     .await;
-    let status = replica.status().await.unwrap();
-    assert!(status.horizon > request.txn);
+    eventually("the follower has applied that horizon", || async {
+        (replica.status().await?.horizon > request.txn).then_some(())
+    })
+    .await;
     drop(a);
 }
 
