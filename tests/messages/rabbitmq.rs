@@ -257,6 +257,8 @@ async fn a_message_that_the_server_does_not_take_stops_no_other() -> anyhow::Res
     shop.server.restart().await?;
     let only_queues = ["set_permissions", "guest", ".*", "amq.default", ".*"];
     shop.server.control(&["await_startup"]).await?;
+    // The server was killed right after the binding was made, and may have lost it.
+    bind(&shop.server.url(), "late").await?;
     shop.server.control(&only_queues).await?;
     shop.system.restart_missing().await?;
     let mut received = shop.receive(wanted.len()).await?;
