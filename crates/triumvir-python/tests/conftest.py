@@ -4,6 +4,7 @@ import json
 import os
 import signal
 import subprocess
+import time
 
 import psycopg
 import pytest
@@ -34,7 +35,13 @@ class Shop:
         return self.query("stock", "select in_stock from items where name = 'book'")[0]
 
     def prepared(self) -> list[str]:
-        return self.query("orders", "select gid from pg_prepared_xacts where gid like 'triumvir/%'")
+        """What stays prepared. The cluster answers an abort before the databases have undone their work."""
+        query = "select gid from pg_prepared_xacts where gid like 'triumvir/%'"
+        # After 30 seconds, the adapters would undo it also without an abort.
+        until = time.monotonic() + 20
+        while (names := self.query("orders", query)) and time.monotonic() < until:
+            time.sleep(0.02)
+        return names
 
 
 @pytest.fixture(scope="session")
