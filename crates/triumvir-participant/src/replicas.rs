@@ -28,6 +28,8 @@ struct KnownReplicas {
     /// The replica that last answered at an address. The operator and the cluster may use different
     /// addresses for the same replica.
     replica_at: BTreeMap<String, u64>,
+    /// The replicas that have answered since `members` was reported. The list may be too old to have them.
+    answered_since: BTreeSet<u64>,
 }
 
 /// The members of the cluster.
@@ -60,7 +62,7 @@ impl Replicas {
     ) -> Self {
         let known = KnownReplicas {
             members: stored.map(Into::into),
-            replica_at: BTreeMap::new(),
+            ..KnownReplicas::default()
         };
         Self {
             configured,
@@ -79,6 +81,7 @@ impl Replicas {
             return;
         }
         known.members = Some(directory.clone().into());
+        known.answered_since.clear();
         drop(known);
         let size = directory.entries.len() * 64;
         self.writer
@@ -88,7 +91,10 @@ impl Replicas {
 
     /// Records which replica answered at `address`.
     pub(crate) fn record(&self, address: &str, replica: ReplicaId) {
-        let before = self.lock().replica_at.insert(address.to_owned(), replica.0);
+        let mut known = self.lock();
+        known.answered_since.insert(replica.0);
+        let before = known.replica_at.insert(address.to_owned(), replica.0);
+        drop(known);
         if before != Some(replica.0) {
             self.changed.send_replace(());
         }
@@ -118,6 +124,7 @@ impl Replicas {
         let members = known.members.as_ref().map(|known| &known.addresses);
         let has_left = |address: &&String| {
             let found = known.replica_at.get(*address);
+            let found = found.filter(|replica| !known.answered_since.contains(replica));
             members.is_some_and(|members| {
                 !members.values().any(|member| member == *address)
                     && found.is_some_and(|replica| !members.contains_key(replica))
@@ -217,6 +224,15 @@ mod tests {
         drop(replicas);
         let replicas = folder.reopened().replicas();
         assert_eq!(addresses(&replicas), ["b:2", "d:4", "one:1"]);
+    }
+
+    #[test]
+    fn a_restored_replica_keeps_its_session_until_it_reports_the_members() {
+        let folder = TestFolder::new();
+        let replicas = folder.replicas();
+        replicas.refresh(directory(5, &[(1, "a:1"), (2, "b:2")]));
+        replicas.record("one:1", ReplicaId(101));
+        assert_eq!(addresses(&replicas), ["a:1", "b:2", "one:1"]);
     }
 
     #[test]
