@@ -68,7 +68,7 @@ pub use resource::{
 };
 pub use runtime::{Builder, Runtime};
 #[doc(hidden)]
-pub use simulation::{Post, run_in_simulation, stored};
+pub use simulation::{OnDisk, Post, run_in_simulation, stored};
 pub use triumvir_protocol::{Decision, ParticipantKind, Payload, TxnId};
 pub use triumvir_storage::{Database, StorageError, WriteBatch, WriteError};
 pub use write::{Write, Writes};

@@ -148,17 +148,28 @@ pub async fn run_in_simulation<R: Resource>(
     Ok(())
 }
 
-/// The id of the participant, and its horizon and branches, as they are on its disk. `None` before its registration.
+/// What a participant has on its disk.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct OnDisk {
+    pub horizon: Horizon,
+    /// The bound of the restored cluster that it has joined, or zero.
+    pub joined: Horizon,
+    pub branches: BTreeMap<TxnId, Branch>,
+}
+
+/// The id of the participant, and what it has on its disk. `None` before its registration.
 ///
 /// # Errors
 ///
 /// The journal cannot be read.
 #[doc(hidden)]
-#[expect(clippy::type_complexity, reason = "it is read in one place")]
-pub fn stored(
-    database: &Database,
-) -> Result<Option<(ParticipantId, Horizon, BTreeMap<TxnId, Branch>)>, StorageError> {
+pub fn stored(database: &Database) -> Result<Option<(ParticipantId, OnDisk)>, StorageError> {
     let journal = Journal::load(database)?;
-    let registration = journal.registration;
-    Ok(registration.map(|(id, _)| (id, journal.horizon, journal.branches)))
+    let disk = OnDisk {
+        horizon: journal.horizon,
+        joined: journal.joined.bound,
+        branches: journal.branches,
+    };
+    Ok(journal.registration.map(|(id, _)| (id, disk)))
 }

@@ -2,6 +2,7 @@
 //! runs until it waits for something.
 
 mod absence;
+mod split;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -22,13 +23,13 @@ use triumvir_client::Client;
 use triumvir_replica::recovery::LastState;
 
 use crate::disk::{End, Folder};
-use crate::faults::{Fault, Kind, has_storm, plan};
+use crate::faults::{Fault, Kind, has_storm, is_split, plan};
 use crate::judge::Judge;
 use crate::loss::lose_cluster;
 use crate::network::{Network, NodeId, set_running};
 use crate::node::{Node, Program, advance, runtime};
 use crate::post::{Post, Weather};
-use crate::setup::programs;
+use crate::setup::{add_spare, programs};
 use crate::trace::Trace;
 use crate::twins::Twins;
 use crate::{host, operator, verdict};
@@ -93,6 +94,9 @@ pub(crate) fn simulate(settings: &Settings, trace: &Trace) -> anyhow::Result<Str
     if settings.lies {
         cluster.nodes.iter_mut().for_each(Node::lie);
     }
+    if is_split(settings.seed) {
+        return cluster.split(2 * settings.rate);
+    }
     let number = cluster.nodes.len();
     let faults = plan(settings.seed, number, settings.time.mul_f64(0.8));
     cluster.loses_all = faults.iter().any(|fault| fault.kind == Kind::LostCluster);
@@ -148,13 +152,16 @@ impl Cluster {
         let mut random = StdRng::seed_from_u64(seed);
         let replicas = if random.random_bool(0.8) { 3 } else { 5 };
         let participants = random.random_range(2..=4);
-        let is_hasty = has_storm(seed) && random.random_bool(0.6);
+        let is_hasty = is_split(seed) || has_storm(seed) && random.random_bool(0.6);
         let latency = if is_hasty { 5 } else { 20 };
         let latency = Duration::from_millis(random.random_range(1..=latency));
         let latency = (Duration::from_millis(1), latency);
         let network = Network::new(random.random(), latency, trace.clone());
         triumvir_transport::simulate(Arc::new(network.clone()));
-        let programs = programs(replicas, participants, is_hasty, &mut random)?;
+        let mut programs = programs(replicas, participants, is_hasty, &mut random)?;
+        if is_split(seed) {
+            add_spare(&mut programs)?;
+        }
         let forgets = programs.iter().any(|(_, program)| {
             matches!(program, Program::Replica(config) if config.retention < PATIENCE)
         });

@@ -126,6 +126,11 @@ pub(crate) fn has_storm(seed: u64) -> bool {
     seed % 2 == 1
 }
 
+/// Whether the only fault is that the operator restores a cluster which still runs.
+pub(crate) fn is_split(seed: u64) -> bool {
+    seed.is_multiple_of(8)
+}
+
 /// The faults of a simulation, in the order of their beginning.
 pub(crate) fn plan(seed: u64, nodes: usize, within: Duration) -> Vec<Fault> {
     let mut random = StdRng::seed_from_u64(seed);

@@ -4,11 +4,13 @@
 //! Transactions do not depend on each other, so each has its own [`Case`], and a step costs only the cases that it touches.
 
 mod case;
+mod split;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use anyhow::anyhow;
+use anyhow::{Context as _, anyhow};
+use triumvir_participant::OnDisk;
 use triumvir_protocol::{
     Branch, Decisions, Digest, Horizon, HorizonNotice, Message, ParticipantId, Request, TxnId,
 };
@@ -16,6 +18,7 @@ use triumvir_replica::Observer;
 use triumvir_storage::WeakDatabase;
 
 use self::case::Case;
+use self::split::Split;
 use crate::network::NodeId;
 
 /// What all processes have ever stored and said. Clones are the same judge.
@@ -31,9 +34,11 @@ struct State {
     decisions: Arc<Decisions>,
     replicas: BTreeMap<NodeId, Replica>,
     ids: BTreeMap<NodeId, ParticipantId>,
-    disks: BTreeMap<ParticipantId, Disk>,
+    disks: BTreeMap<ParticipantId, OnDisk>,
     /// While a participant writes: the messages that have waited for this write.
     released: Option<Vec<(TxnId, Digest, Message)>>,
+    /// Takes the place of the cases when there are two clusters.
+    split: Option<Split>,
     violation: Option<anyhow::Error>,
 }
 
@@ -44,13 +49,6 @@ struct Replica {
     applied: (u64, u64),
     /// How many outcomes it remembers.
     outcomes: usize,
-}
-
-/// What a participant has stored.
-#[derive(Debug, Default)]
-struct Disk {
-    horizon: Horizon,
-    branches: BTreeMap<TxnId, Branch>,
 }
 
 impl Judge {
@@ -69,10 +67,10 @@ impl Judge {
         let released = state.released.take().unwrap_or_default();
         // After a failed write, the database cannot be read. The judge sees it again at the next start.
         if let Ok(database) = database.upgrade()
-            && let Ok(Some((id, horizon, branches))) = triumvir_participant::stored(&database)
+            && let Ok(Some((id, disk))) = triumvir_participant::stored(&database)
         {
             state.ids.insert(node, id);
-            state.written(id, Disk { horizon, branches }, released);
+            state.written(id, disk, released);
         }
     }
 
@@ -96,10 +94,29 @@ impl Judge {
         let mut state = self.lock();
         let mut applied = state.log.values().rev();
         let horizon = notice.horizon;
-        if !applied.any(|decisions| decisions.horizon() >= horizon) {
+        if state.split.is_none() && !applied.any(|decisions| decisions.horizon() >= horizon) {
             let violation = anyhow!("a replica reports {horizon:?}, which nobody has applied");
             state.violation.get_or_insert(violation);
         }
+    }
+
+    /// From now on, `replica` is a restored cluster beside the old one.
+    pub(crate) fn split(&self, replica: NodeId) {
+        let (mut state, mut split) = (self.lock(), Split::new(replica));
+        for (id, disk) in &state.disks {
+            split.written(*id, disk).expect("nobody has joined yet");
+        }
+        state.split = Some(split);
+    }
+
+    /// How the transactions have ended in the two clusters.
+    ///
+    /// # Errors
+    ///
+    /// One has two outcomes.
+    pub(crate) fn agreement(&self) -> anyhow::Result<String> {
+        let state = self.lock();
+        state.split.as_ref().context("one cluster")?.agreement()
     }
 
     /// The latest horizon.
@@ -138,6 +155,9 @@ impl Judge {
 
 impl State {
     fn applied(&mut self, node: NodeId, index: u64, decisions: &Decisions) {
+        if let Some(split) = &mut self.split {
+            return split.applied(node, decisions);
+        }
         let replica = self.replicas.entry(node).or_default();
         replica.outcomes = decisions.ended().len();
         replica.applied = match replica.applied {
@@ -172,7 +192,15 @@ impl State {
         }
     }
 
-    fn written(&mut self, id: ParticipantId, disk: Disk, released: Vec<(TxnId, Digest, Message)>) {
+    fn written(
+        &mut self,
+        id: ParticipantId,
+        disk: OnDisk,
+        released: Vec<(TxnId, Digest, Message)>,
+    ) {
+        if let Some(Err(violation)) = self.split.as_mut().map(|split| split.written(id, &disk)) {
+            self.violation.get_or_insert(violation);
+        }
         self.disks.entry(id).or_default();
         let before = &self.disks[&id];
         let mut touched = self.passed(before.horizon, disk.horizon);
@@ -195,6 +223,9 @@ impl State {
 
     /// Shows a step to the case of `txn`. A new case begins with the state before the step.
     fn judge(&mut self, txn: TxnId, step: impl FnOnce(&mut Case) -> anyhow::Result<()>) {
+        if self.split.is_some() {
+            return;
+        }
         let horizons = self.disks.iter().map(|(id, disk)| (*id, disk.horizon));
         let new = || Case::new(txn, &self.decisions, horizons);
         if let Err(violation) = step(self.cases.entry(txn).or_insert_with(new)) {

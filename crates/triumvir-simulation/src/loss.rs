@@ -15,9 +15,9 @@ use crate::host;
 use crate::node::{Node, Program, runtime};
 
 /// How far the clocks of the lost cluster can have been ahead.
-const IDS_AHEAD: Duration = Duration::from_secs(1);
+pub(crate) const IDS_AHEAD: Duration = Duration::from_secs(1);
 /// The first replica after a loss of which nothing is left. All lower ids count as used.
-const AFTER_NOTHING: u64 = 101;
+pub(crate) const AFTER_NOTHING: u64 = 101;
 
 /// Ends all replicas, and restores the cluster from a minority, from the `backup`, or from nothing. `last_replica` is
 /// the highest id that was ever used. Returns the settings of the new replicas. The first one is the cluster.
@@ -60,10 +60,7 @@ pub(crate) fn lose_cluster(
         config.join = founder.is_none();
         let config = config.clone();
         let folder = match founder.take() {
-            Some(newest) => {
-                let nothing = || LastState::nothing(config.cluster.clone());
-                restored(newest.unwrap_or_else(nothing), &config)?
-            }
+            Some(newest) => restored(newest, &config, IDS_AHEAD)?,
             None => Folder::new(),
         };
         node.change_folder(folder);
@@ -72,13 +69,35 @@ pub(crate) fn lose_cluster(
     Ok(configs)
 }
 
+/// Restores the cluster as the replica `spare`, and starts it. The former replicas are left alone.
+///
+/// # Errors
+///
+/// It cannot be restored.
+pub(crate) fn restore_beside(
+    spare: &mut Node,
+    state: Option<LastState>,
+    ids_ahead: Duration,
+) -> anyhow::Result<()> {
+    if let Program::Replica(config) = &spare.program {
+        spare.change_folder(restored(state, config, ids_ahead)?);
+        spare.end(End::Killed, Duration::ZERO);
+    }
+    Ok(())
+}
+
 /// The folder of the first replica.
-fn restored(state: LastState, config: &Config) -> anyhow::Result<Folder> {
+fn restored(
+    state: Option<LastState>,
+    config: &Config,
+    ids_ahead: Duration,
+) -> anyhow::Result<Folder> {
+    let state = state.unwrap_or_else(|| LastState::nothing(config.cluster.clone()));
     let new = NewReplica {
         replica: config.replica,
         address: config.listen.to_string(),
         data: config.data.clone(),
-        ids_ahead: IDS_AHEAD,
+        ids_ahead,
         by: "the operator".to_owned(),
     };
     host::set_ahead(0);

@@ -1,16 +1,28 @@
 //! A store that behaves like a database: it answers late, fails for a while, refuses without a reason, stores its data
 //! by itself, and does not tell that it has done so.
 
+use std::cell::Cell;
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
-use tokio::time::sleep;
+use tokio::time::{sleep, sleep_until};
 use triumvir_participant::{
     BranchId, KvResource, ParticipantKind, Payload, Prepared, Recovered, Refusal, Registered,
     Resource, ResourceError, TxnId, Write, Writes,
 };
+
+use crate::host;
+
+thread_local! {
+    static STALLED_UNTIL: Cell<Option<Duration>> = const { Cell::new(None) };
+}
+
+/// No store prepares anything before this time.
+pub(crate) fn stall_until(time: Duration) {
+    STALLED_UNTIL.set(Some(time));
+}
 
 /// A key-value store with moods.
 pub(crate) struct Moody {
@@ -103,6 +115,9 @@ impl Resource for Moody {
     }
 
     async fn prepare(&self, branch: BranchId, work: Payload) -> Result<Prepared, Refusal> {
+        if let Some(time) = STALLED_UNTIL.get() {
+            sleep_until(host::at(time)).await;
+        }
         self.hang().await;
         if self.mood(50) == 0 {
             return Err(Refusal::new("moody", "the store is in a bad mood").retryable());

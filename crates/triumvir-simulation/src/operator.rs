@@ -1,13 +1,16 @@
-//! What the operator of a simulated cluster does: replaces lost replicas, as docs/operations.md says, and adds replicas
-//! to a restored cluster, as docs/disasters.md says.
+//! What the operator of a simulated cluster does: replaces lost replicas, as docs/operations.md says, and completes
+//! a restored cluster, as docs/disasters.md says.
 
 use std::time::Duration;
 
+use futures::future::join_all;
+use rand::RngExt as _;
+use rand::rngs::StdRng;
 use tokio::time::sleep;
 use triumvir_client::{Client, Failure};
 use triumvir_replica::{Config, InitialCluster};
-use triumvir_wire::v1::CloseRestore;
 use triumvir_wire::v1::lost_request::Action;
+use triumvir_wire::v1::{CloseRestore, DecideLost, Decision};
 
 /// The pause before a step is repeated.
 const AGAIN: Duration = Duration::from_millis(300);
@@ -47,19 +50,46 @@ pub(crate) async fn complete(replicas: Vec<Config>) {
             insist(|| client.promote_member(new.replica)).await;
         }
     };
+    tokio::join!(add, close(&client));
+}
+
+/// Decides by the toss of a coin whatever the restored cluster lists, until the restore can be closed.
+pub(crate) async fn toss(client: Client, mut random: StdRng) {
+    let without_missing = random.random_bool(0.7);
+    let decide = async {
+        loop {
+            sleep(AGAIN).await;
+            let listed = client.lost(None, "").await.unwrap_or_default();
+            let decisions = listed.transactions.into_iter().map(|lost| {
+                let outcome = [Decision::Commit, Decision::Abort][random.random_range(0..2)];
+                let decide = DecideLost {
+                    txn: lost.txn,
+                    outcome: outcome.into(),
+                    without_missing,
+                };
+                client.lost(Some(Action::Decide(decide)), "the toss of a coin")
+            });
+            join_all(decisions).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = close(&client) => {}
+        () = decide => {}
+    }
+}
+
+async fn close(client: &Client) {
     let close = Some(Action::Close(CloseRestore {
         without_missing: false,
     }));
-    let close = async {
-        while let Err(failure) = client.lost(close.clone(), "as soon as possible").await
-            // The answer to an earlier call was lost.
-            && !failure.detail.contains("closed already")
-        {
-            tracing::info!(%failure, "the operator tries again");
-            sleep(AGAIN).await;
-        }
-    };
-    tokio::join!(add, close);
+    while let Err(failure) = client.lost(close.clone(), "as soon as possible").await
+        // The answer to an earlier call was lost.
+        && !failure.detail.contains("closed already")
+    {
+        tracing::info!(%failure, "the operator tries again");
+        sleep(AGAIN).await;
+    }
 }
 
 /// Repeats a step until it succeeds.

@@ -10,8 +10,10 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
+use tokio::time::Instant;
 use triumvir_protocol::{Answer, Ballot, Digest, HorizonNotice, Message, Request, Target, TxnId};
 
+use crate::host;
 use crate::judge::Judge;
 use crate::network::running;
 
@@ -45,6 +47,8 @@ pub(crate) enum Weather {
     Storm,
     /// Those between participants are lost.
     NoPeers,
+    /// Most of those that could end a transaction are held up until this time.
+    Jam(Duration),
 }
 
 impl Post {
@@ -86,6 +90,15 @@ impl State {
         late.chain(first).map(Duration::from_millis).collect()
     }
 
+    /// The delay of a message on this `way`, if a jam holds it up. That is so for `percent` of the ways.
+    fn jammed(&self, way: impl Hash, percent: u64) -> Option<Vec<Duration>> {
+        let Weather::Jam(until) = self.weather else {
+            return None;
+        };
+        let more = Duration::from_millis(self.draw((&way, 0), 300));
+        (self.draw(way, 100) < percent).then(|| vec![host::at(until + more) - Instant::now()])
+    }
+
     /// When the copies of a message arrive. All messages of one `kind` have the same trouble, or none: with a little
     /// of every trouble everywhere, hardly a transaction would get far. `percent` of the kinds have trouble.
     fn delays(&mut self, kind: impl Hash, percent: u64) -> Vec<Duration> {
@@ -103,6 +116,15 @@ impl triumvir_participant::Post for Post {
     fn sent(&self, to: Target, txn: TxnId, digest: Digest, message: &Message) -> Vec<Duration> {
         self.judge.sent(running(), txn, digest, message);
         let (mut state, to_peer) = (self.lock(), matches!(to, Target::Peer(_)));
+        // With every other transaction, fence rounds get as far as their last step.
+        let percent = match (state.draw(txn, 2), message) {
+            (0, Message::Answer(Answer::Ack { .. })) => 70,
+            (0, _) => 0,
+            _ => 60,
+        };
+        if to_peer && let Some(delays) = state.jammed((txn, running(), to), percent) {
+            return delays;
+        }
         match message {
             _ if to_peer && state.weather == Weather::NoPeers => Vec::new(),
             _ if state.is_duel(txn) => match message {
@@ -122,6 +144,11 @@ impl triumvir_participant::Post for Post {
     fn asked(&self, txn: TxnId, digest: Digest, request: &Request) -> Vec<Duration> {
         self.judge.asked(txn, digest, request);
         let (mut state, kind) = (self.lock(), (txn, running(), discriminant(request)));
+        if !matches!(request, Request::CanCommit { .. } | Request::Poll)
+            && let Some(delays) = state.jammed(kind, 80)
+        {
+            return delays;
+        }
         match (state.is_duel(txn), request) {
             (true, Request::Accept { ballot, .. }) if *ballot == Ballot::ZERO => {
                 state.copies(0.0, 3, 400..1200)

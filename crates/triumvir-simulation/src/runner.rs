@@ -10,17 +10,6 @@ use anyhow::{Context as _, ensure};
 use crate::faults::FAULTS_MAX;
 use crate::{Scenario, rules};
 
-/// Rules for what does not happen in a simulation: a lost cluster comes back, a restore has a wrong clock, or a person
-/// decides a transaction.
-const ONLY_IN_THE_MODEL: [&str; 6] = [
-    "hear_old_cluster",
-    "join_unsettled",
-    "join_working",
-    "decide_unasked",
-    "decide_commit",
-    "hear_removed",
-];
-
 /// Simulates `count` seeds from `start`. Returns whether all went well. Ends at the first failure.
 pub(crate) fn run(start: u64, count: u64, scenario: &Scenario) -> anyhow::Result<bool> {
     println!("simulating {count} seeds from {start}");
@@ -44,10 +33,6 @@ pub(crate) fn break_each(start: u64, count: u64, scenario: &Scenario) -> anyhow:
     println!("breaking each rule for up to {count} seeds from {start}");
     let mut all = true;
     for rule in rules() {
-        if ONLY_IN_THE_MODEL.contains(&rule) {
-            println!("{rule:26} left to the model checker");
-            continue;
-        }
         let mut broken = scenario.clone();
         broken.broken = Some(rule.to_owned());
         let Some((seed, output)) = first_failure(start, count, &broken)? else {

@@ -8,6 +8,7 @@ use rand::RngExt as _;
 use rand::rngs::StdRng;
 use triumvir_replica::InitialCluster;
 
+use crate::loss::AFTER_NOTHING;
 use crate::node::Program;
 
 /// Clusters that forget outcomes at all do it after this number of milliseconds.
@@ -50,6 +51,33 @@ pub(crate) fn programs(
         programs.push((name, Program::Participant(config)));
     }
     Ok(programs)
+}
+
+/// Adds the replica as which the cluster will be restored. The participants know its address.
+pub(crate) fn add_spare(programs: &mut Vec<(String, Program)>) -> anyhow::Result<()> {
+    let listen = spare_address();
+    for (_, program) in &mut *programs {
+        if let Program::Participant(config) = program {
+            config.replicas.push(listen.to_string());
+            config.network.reconnect_max = Duration::from_millis(200);
+        }
+    }
+    let initial = InitialCluster::new([(AFTER_NOTHING, listen.to_string())]);
+    let config = triumvir_replica::Config {
+        replica: AFTER_NOTHING,
+        listen,
+        http_listen: address(100),
+        data: "data".into(),
+        initial_cluster: initial.context("the spare replica")?,
+        ..triumvir_replica::Config::default()
+    };
+    programs.push(("spare replica".to_owned(), Program::Replica(config)));
+    Ok(())
+}
+
+/// It is the lowest one, so participants register there first.
+pub(crate) fn spare_address() -> SocketAddr {
+    address(0)
 }
 
 /// In some clusters, participants are impatient, so that they often ask their peers and fence.

@@ -31,6 +31,19 @@ pub(crate) fn judge(mut history: History, lost: &BTreeSet<String>) -> anyhow::Re
     Ok(text)
 }
 
+/// For simulations in which alarms are right.
+///
+/// # Errors
+///
+/// A process has panicked.
+pub(crate) fn check_no_panic() -> anyhow::Result<()> {
+    let alarms = ALARMS.lock().unwrap_or_else(PoisonError::into_inner);
+    match alarms.iter().find(|line| !line.contains("ALARM")) {
+        Some(panic) => bail!("{panic}"),
+        None => Ok(()),
+    }
+}
+
 /// Leaves out what clients did at a participant that has lost its data.
 fn leave_out(participant: &str, history: &mut History) {
     let is_lost = |name: &str| name == participant;
