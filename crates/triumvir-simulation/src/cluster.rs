@@ -75,8 +75,6 @@ struct Cluster {
     last_replica: u64,
     /// The participants that have lost their data.
     lost: BTreeSet<String>,
-    /// When the clients have sent their first transaction.
-    began: Duration,
     /// Until when a storm lasts.
     storm: Duration,
     /// The weather at other times.
@@ -106,17 +104,17 @@ pub(crate) fn simulate(settings: &Settings, trace: &Trace) -> anyhow::Result<Str
     let clients = cluster.clients.spawn(clients);
     let is_ready = || began.load(Ordering::Relaxed);
     cluster.run_until("the cluster is ready", is_ready)?;
-    cluster.began = cluster.now;
+    let began = cluster.now;
     for (number, fault) in faults.into_iter().enumerate() {
-        cluster.run_to(cluster.began + fault.at)?;
+        cluster.run_to(began + fault.at)?;
         if !settings.without.contains(&number) {
             trace.note(cluster.now, || format!("fault {number}: {fault}"));
             cluster.cause(fault)?;
         }
     }
-    cluster.run_to(cluster.began + settings.time.mul_f64(0.9))?;
+    cluster.run_to(began + settings.time.mul_f64(0.9))?;
     cluster.stay_away()?;
-    cluster.run_to(cluster.began + settings.time)?;
+    cluster.run_to(began + settings.time)?;
     cluster.run_until("the clients are done", || clients.is_finished())?;
     cluster.rest()?;
     let (history, twins) = cluster.clients.block_on(clients)??;
@@ -196,7 +194,6 @@ impl Cluster {
             backup: None,
             last_replica: replicas,
             lost: BTreeSet::new(),
-            began: Duration::ZERO,
             storm: Duration::ZERO,
             calm: Weather::Fine,
         })

@@ -2,7 +2,7 @@
 //! by itself, and does not tell that it has done so.
 
 use std::cell::Cell;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use rand::rngs::StdRng;
@@ -29,14 +29,13 @@ pub(crate) struct Moody {
     store: KvResource,
     /// `None` if it always does what it should.
     moods: Option<Mutex<StdRng>>,
-    /// For what it stores by itself.
-    writes: OnceLock<Writes>,
+    /// For what it stores by itself. Set when the cluster has accepted this start.
+    writes: Arc<OnceLock<Writes>>,
 }
 
 impl Moody {
-    pub(crate) fn new(store: KvResource, seed: Option<u64>) -> Self {
+    pub(crate) fn new(store: KvResource, seed: Option<u64>, writes: Arc<OnceLock<Writes>>) -> Self {
         let moods = seed.map(|seed| Mutex::new(StdRng::seed_from_u64(seed)));
-        let writes = OnceLock::new();
         Self {
             store,
             moods,

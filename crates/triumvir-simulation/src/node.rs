@@ -2,14 +2,14 @@
 //! it, and its own clock.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
-use triumvir_participant::run_in_simulation;
+use triumvir_participant::{Writes, run_in_simulation};
 use triumvir_protocol::{Branch, Mode, TxnId};
 use triumvir_replica::Shutdown;
 use triumvir_replica::recovery::LastState;
@@ -65,7 +65,8 @@ pub(crate) struct Node {
 }
 
 struct Process {
-    began: Duration,
+    /// A participant gets them when it is registered.
+    writes: Weak<OnceLock<Writes>>,
     is_upgraded: bool,
     runtime: Runtime,
     task: JoinHandle<String>,
@@ -202,6 +203,8 @@ impl Node {
         let (runtime, weak) = (runtime(), database.downgrade());
         let shutdown = Shutdown::new();
         let stop = shutdown.clone();
+        let writes = Arc::default();
+        let watched = Arc::downgrade(&writes);
         let task = match self.program.clone() {
             Program::Replica(config) => {
                 let observer = self.judge.observer(self.id);
@@ -213,7 +216,7 @@ impl Node {
                 let post = Arc::new(self.post.clone());
                 let moods = self.is_moody.then(|| self.random.random());
                 runtime.spawn(async move {
-                    let around = |store| Moody::new(store, moods);
+                    let around = |store| Moody::new(store, moods, writes);
                     let stopped = stop.draining();
                     let ended = run_in_simulation(config, database, around, post, stopped).await;
                     described(ended.map_err(anyhow::Error::from_boxed))
@@ -221,7 +224,7 @@ impl Node {
             }
         };
         self.process = Some(Process {
-            began: now,
+            writes: watched,
             is_upgraded: now >= self.upgraded,
             runtime,
             task,
@@ -267,10 +270,10 @@ impl Node {
         }
     }
 
-    /// Whether it is a replica, or a participant that runs without interruption since `time`.
-    pub(crate) fn has_run_since(&self, time: Duration) -> bool {
-        let process = self.process.as_ref();
-        self.is_replica() || process.is_some_and(|process| process.began <= time)
+    /// Whether it is a replica, or a participant whose start the cluster has accepted.
+    pub(crate) fn is_registered(&self) -> bool {
+        let writes = self.process.as_ref().and_then(|own| own.writes.upgrade());
+        self.is_replica() || writes.is_some_and(|writes| writes.get().is_some())
     }
 
     /// A three-phase transaction for which a participant holds locks, with its state.

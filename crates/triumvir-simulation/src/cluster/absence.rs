@@ -13,8 +13,6 @@ use crate::post::Weather;
 
 /// How long the others may take. With the usual timers, participants need about 20 seconds to end everything.
 const ABSENCE_MAX: Duration = Duration::from_secs(90);
-/// How long a participant has to run until it has surely told a replica about its start.
-const REGISTERED: Duration = Duration::from_secs(3);
 
 impl Cluster {
     /// Keeps a part of the cluster away, or none.
@@ -37,8 +35,7 @@ impl Cluster {
     /// The participants must end everything that they have prepared among themselves.
     fn without_replicas(&mut self) -> anyhow::Result<()> {
         // A participant that has just started does not know yet whether it may speak about what it has not stored.
-        let registered = self.now.saturating_sub(REGISTERED).max(self.began);
-        let all_run = move |nodes: &[Node]| nodes.iter().all(|node| node.has_run_since(registered));
+        let all_run = |nodes: &[Node]| nodes.iter().all(Node::is_registered);
         if !all_run(&self.nodes) {
             return Ok(());
         }
