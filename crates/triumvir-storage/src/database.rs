@@ -44,8 +44,9 @@ const FILE_NAME: &str = "triumvir.redb";
 const LOG_NAMES: [&str; 2] = ["triumvir.wal-0", "triumvir.wal-1"];
 /// Name of the log of changes.
 const CHANGES_NAME: &str = "triumvir.changes";
-/// Size of each half of the log of changes. When it is full, the database is forced.
-const CHANGES_BYTES: u64 = 512 << 10;
+/// Sizes of the two parts of the log of changes. When one is full, the database is forced, which delays some commits.
+/// Only the first size is fixed by the format.
+const CHANGES_BYTES: [u64; 2] = [512 << 10, 7680 << 10];
 
 /// Options for opening a database.
 #[derive(Debug, Clone)]
@@ -171,7 +172,7 @@ impl Database {
     }
 
     /// Like [`Database::open_on`], with a write-ahead log in the two backends `logs`, and a log of changes in the
-    /// backend `changes`, whose halves have `changes_bytes`.
+    /// backend `changes`, whose first part has `changes_bytes`.
     ///
     /// # Errors
     ///
@@ -187,7 +188,12 @@ impl Database {
         let backend = WalBackend::open(main, logs, options.log_bytes, 0, CheckpointMode::Inline)
             .map_err(|error| io_error(&path, error))?
             .for_redb();
-        let changes = ChangeLog::new(changes, changes_bytes, 0, backend.clone());
+        let changes = ChangeLog::new(
+            changes,
+            [changes_bytes, 2 * changes_bytes],
+            0,
+            backend.clone(),
+        );
         Self::create(backend, Some(changes), None, &path, options)
     }
 

@@ -17,46 +17,46 @@ const MAGIC: u64 = u64::from_le_bytes(*b"TVDELTA\x01");
 /// Size of the header of a record: five numbers.
 const HEADER_BYTES: usize = 40;
 
-/// How much of the file is filled with zeros at once. Writes into new blocks take longer to force.
-const FILLED_BYTES: u64 = 256 << 10;
-
 /// The salt of the log, and the number of the first record that the database does not contain.
 const STATE: TableDefinition<'_, (), (u64, u64)> = TableDefinition::new("change_log");
 
-/// The log of changes. Its records are numbered. The file has two halves: while the database is being forced with all
-/// records of one half, new records are written to the other half.
+/// The log of changes. Its records are numbered. The file has two parts: while the database is being forced with all
+/// records of one part, new records are written to the other part.
 #[derive(Debug)]
 pub(crate) struct ChangeLog {
     file: Box<dyn StorageBackend>,
-    /// Size of each half.
-    half_bytes: u64,
+    /// Size of each part.
+    part_bytes: [u64; 2],
+    /// Size of the file. To ask the system for it would slow down each force.
+    len: u64,
     /// Seeds all checksums. Each start has another one, so that no older record is valid.
     salt: u64,
     /// Number of the next record.
     next: u64,
     /// The offset of the next record. `None` if the database on the disk does not know of the log yet.
     at: Option<u64>,
-    /// The half with the next record.
-    half: u64,
+    /// The part with the next record.
+    part: usize,
     buffer: Vec<u8>,
     later: Box<dyn Later>,
 }
 
 impl ChangeLog {
-    /// The log in `file`, with two halves of `half_bytes`, for the database behind `later`. `salt` is for a new log.
+    /// The log in `file`, with two parts of `part_bytes`, for the database behind `later`. `salt` is for a new log.
     pub(crate) fn new(
         file: impl StorageBackend,
-        half_bytes: u64,
+        part_bytes: [u64; 2],
         salt: u64,
         later: impl Later + 'static,
     ) -> Self {
         Self {
             file: Box::new(file),
-            half_bytes,
+            part_bytes,
+            len: 0,
             salt,
             next: 1,
             at: None,
-            half: 0,
+            part: 0,
             buffer: Vec::new(),
             later: Box::new(later),
         }
@@ -93,9 +93,9 @@ impl ChangeLog {
             return damaged("its log of changes is missing or belongs to another folder");
         }
         let first = self.next;
-        // The records begin in one half, and may go on in the other one.
-        for half in [0, 1, 0] {
-            let mut at = usize::try_from(self.start_of(half)).unwrap_or(usize::MAX);
+        // The records begin in one part, and may go on in the other one.
+        for part in [0, 1, 0] {
+            let mut at = usize::try_from(self.start_of(part)).unwrap_or(usize::MAX);
             while let Some((number, changes)) = file.get(at..).and_then(|rest| self.read(rest))
                 && number == self.next
             {
@@ -135,7 +135,7 @@ impl ChangeLog {
         let size = (HEADER_BYTES + changes.bytes.len()).next_multiple_of(BLOCK_BYTES);
         let Some(at) = self
             .at
-            .filter(|at| at + size as u64 <= self.start_of(self.half + 1))
+            .filter(|at| at + size as u64 <= self.start_of(self.part + 1))
         else {
             return Ok(false);
         };
@@ -146,9 +146,8 @@ impl ChangeLog {
         self.buffer.extend(&changes.bytes);
         self.buffer.resize(size, 0);
         let end = at + size as u64;
-        if end > self.file.len()? {
-            self.file.set_len(end + FILLED_BYTES)?;
-            self.buffer.resize(size + FILLED_BYTES as usize, 0);
+        if end > self.len {
+            self.grow_to(self.start_of(2).min(2 * end))?;
         }
         self.file.write(at, &self.buffer)?;
         self.file.sync_data()?;
@@ -157,9 +156,9 @@ impl ChangeLog {
         Ok(true)
     }
 
-    /// Whether the next half should be started soon.
+    /// Whether the next part should be started soon.
     pub(crate) fn is_nearly_full(&self) -> bool {
-        let full = self.start_of(self.half + 1) - self.half_bytes / 4;
+        let full = self.start_of(self.part + 1) - self.part_bytes[self.part] / 4;
         self.at.is_some_and(|at| at > full)
     }
 
@@ -168,18 +167,18 @@ impl ChangeLog {
         self.at.is_some()
     }
 
-    /// Lets the next force of the database end while records are written to the other half.
+    /// Lets the next force of the database end while records are written to the other part.
     pub(crate) fn let_force_end_later(&self) {
         self.later.let_next_end_later();
     }
 
-    /// Starts the other half after the commit of `transaction`, which must be forced: the database then contains all records
+    /// Starts the other part after the commit of `transaction`, which must be forced: the database then contains all records
     /// so far. Call [`ChangeLog::has_started`] after the commit.
     ///
     /// # Errors
     ///
     /// When the database or the file fails.
-    pub(crate) fn start_half(
+    pub(crate) fn start_part(
         &mut self,
         transaction: &WriteTransaction,
     ) -> Result<(), StorageError> {
@@ -192,20 +191,32 @@ impl ChangeLog {
         Ok(())
     }
 
-    /// The records go on in the other half.
+    /// The records go on in the other part.
     pub(crate) fn has_started(&mut self) {
-        self.half = 1 - self.half;
-        self.at = Some(self.start_of(self.half));
+        self.part = 1 - self.part;
+        self.at = Some(self.start_of(self.part));
     }
 
-    /// Offset of a half, or of the end of the file.
-    fn start_of(&self, half: u64) -> u64 {
-        BLOCK + half * self.half_bytes
+    /// Offset of a part, or of the end of the file.
+    fn start_of(&self, part: usize) -> u64 {
+        BLOCK + self.part_bytes[..part].iter().sum::<u64>()
     }
 
-    fn create(&self) -> io::Result<()> {
-        if self.file.len()? < BLOCK {
-            self.file.set_len(BLOCK)?;
+    /// Fills the file with zeros, because writes into new blocks take longer to force. Each block gets a write of its
+    /// own: Linux caches a large write as one large page, which makes every later force in it slower.
+    fn grow_to(&mut self, len: u64) -> io::Result<()> {
+        self.file.set_len(len)?;
+        for at in (self.len.next_multiple_of(BLOCK)..len).step_by(BLOCK_BYTES) {
+            self.file.write(at, &[0; BLOCK_BYTES])?;
+        }
+        self.len = len;
+        Ok(())
+    }
+
+    fn create(&mut self) -> io::Result<()> {
+        self.len = self.file.len()?;
+        if self.len < BLOCK {
+            self.grow_to(BLOCK)?;
         }
         self.file.write(0, &self.file_header())?;
         self.file.sync_data()

@@ -48,7 +48,7 @@ impl Database {
             && log.is_nearly_full()
         {
             let txn = self.begin_write()?;
-            log.start_half(&txn)?;
+            log.start_part(&txn)?;
             log.let_force_end_later();
             self.force_database(txn)?;
             log.has_started();
@@ -101,7 +101,7 @@ impl Database {
         let Some(log) = &mut *log else {
             return self.force_database(txn);
         };
-        log.start_half(&txn)?;
+        log.start_part(&txn)?;
         txn.open_table(FORMAT)?
             .insert(FORMAT_KEY, FORMAT_WITH_CHANGES)?;
         self.force_database(txn)?;
