@@ -30,7 +30,7 @@ const QUEUED_REQUESTS_MAX: usize = 16;
 const IDLE: Duration = Duration::from_secs(3600);
 
 /// How long a request without entries waits for the next request.
-const NOTICE_DELAY: Duration = Duration::from_millis(5);
+const NOTICE_DELAY: Duration = Duration::from_millis(10);
 
 type Item = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 

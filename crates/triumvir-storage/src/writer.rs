@@ -52,6 +52,8 @@ struct Queue {
     delayed: usize,
     /// When the first delayed submission in `items` must be forced.
     delayed_until: Option<Instant>,
+    /// Whether the thread waits without a timeout.
+    sleeps: bool,
     closing: bool,
     /// When the thread took the batch that it is writing.
     writing_since: Option<Instant>,
@@ -248,7 +250,7 @@ impl Writer {
                 queue.delayed += 1;
                 let until = Instant::now() + limits.delay;
                 queue.delayed_until.get_or_insert(until);
-                queue.delayed == 1 || queue.is_full(limits)
+                queue.delayed == 1 && queue.sleeps || queue.is_full(limits)
             }
             Urgency::Lazy => queue.is_full(limits),
         };
@@ -343,8 +345,12 @@ impl WriterThread {
     /// is written.
     fn wait(&self) -> bool {
         let mut queue = self.shared.lock();
+        // The first wait ends in time for a delayed submission, which then need not wake the thread.
+        let mut first = Some(Instant::now() + self.shared.limits.delay);
         while !queue.has_ended() && !queue.is_due(&self.shared.limits) {
-            queue = match queue.delayed_until {
+            let until = queue.delayed_until.or(first.take());
+            queue.sleeps = until.is_none();
+            queue = match until {
                 None => {
                     let woken = self.shared.wake.wait(queue);
                     woken.unwrap_or_else(PoisonError::into_inner)
