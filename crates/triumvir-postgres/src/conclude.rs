@@ -70,7 +70,7 @@ impl Shared {
                 reason,
                 "the connection was lost; waiting until the server has ended its session"
             );
-            self.wait_gone(*connection).await;
+            Box::pin(self.wait_gone(*connection)).await;
         }
         finished
     }
@@ -110,7 +110,7 @@ impl Shared {
             step
         };
         let frame = &self.frame;
-        frame.conclude(txn, &piece.name, decision, attempt).await
+        Box::pin(frame.conclude(txn, &piece.name, decision, attempt)).await
     }
 
     /// The usual case: the transaction is still prepared as it was at the vote. To ask for the

@@ -53,7 +53,9 @@ impl Finishers {
         };
         let statement = format!("{verb} PREPARED '{}'", name.replace('\'', "''"));
         let role = session.facts.role_for(owner);
-        let (pool, open) = (self.pool(role), session.facts.connect(role));
+        let pool = self.pool(role);
+        // Rare steps are boxed, here and in the callers. Otherwise every commit would copy their large futures.
+        let open = async { Box::pin(session.facts.connect(role)).await };
         let lent = pool.take(session.number, open).await?;
         if !self.stands(session) {
             // The session was lost in the meantime. Another adapter may have been active, and the

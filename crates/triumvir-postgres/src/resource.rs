@@ -162,14 +162,14 @@ impl Shared {
         let pieces = match read {
             Ok(pieces) => pieces,
             Err(refusal) if refusal.code == NOT_PREPARED => {
-                return Err(self.with_similar(txn, &seen, refusal).await);
+                return Err(Box::pin(self.with_similar(txn, &seen, refusal)).await);
             }
             Err(refusal) => return Err(refusal),
         };
         for found in &seen.found {
             let listed = pieces.iter().any(|piece| piece.name == found.piece);
             if found.here && found.may_finish && !listed {
-                self.undo_unlisted(txn, &seen, found).await;
+                Box::pin(self.undo_unlisted(txn, &seen, found)).await;
             }
         }
         let branch = PostgresBranch {
@@ -280,7 +280,7 @@ impl Shared {
         let otherwise: Vec<_> = otherwise.collect();
         if !otherwise.is_empty() {
             let how = otherwise.join("; ");
-            self.frame.cluster.ended_otherwise(txn, &how).await;
+            Box::pin(self.frame.cluster.ended_otherwise(txn, &how)).await;
         }
     }
 
@@ -368,7 +368,7 @@ impl Resource for Postgres {
             }
             Part::Sql(statements) => {
                 let _voting = shared.frame.voting(branch.txn);
-                shared.run(branch.txn, &statements).await
+                Box::pin(shared.run(branch.txn, &statements)).await
             }
         }
     }
