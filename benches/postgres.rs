@@ -199,5 +199,6 @@ fn report(measured: &Measured) -> serde_json::Value {
         "transactions_per_second": measured.per_second,
         "p50_millis": measured.millis(0.5),
         "p95_millis": measured.millis(0.95),
+        "p99_millis": measured.millis(0.99),
     })
 }

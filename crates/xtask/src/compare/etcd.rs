@@ -1,5 +1,5 @@
-//! Compares with three local etcd nodes under the same load as in `triumvir bench`. Neither encrypts its
-//! connections.
+//! Compares with three local etcd nodes under the same load as in `triumvir bench`. Only the cluster encrypts
+//! its connections.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -45,15 +45,7 @@ pub(super) fn run(args: &Args) -> anyhow::Result<()> {
 
 fn bench(ours: &Path, clients: u32, seconds: u32, mode: &str) -> anyhow::Result<Measured> {
     let mut command = Command::new(ours);
-    command.args([
-        "bench",
-        "--local",
-        "--insecure",
-        "--warmup",
-        "3s",
-        "--output",
-        "json",
-    ]);
+    command.args(["bench", "--local", "--warmup", "3s", "--output", "json"]);
     command.args(["--clients", &clients.to_string(), "--mode", mode]);
     command.args(["--duration", &format!("{seconds}s")]);
     let report = json(&mut command)?;
