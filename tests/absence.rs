@@ -162,10 +162,7 @@ async fn an_absent_participant_does_not_hold_the_horizon_back() -> anyhow::Resul
          participant::before-pre-committed-forced={UNCONFIRMED}*off->return(kill)"
     );
     let most = OUTCOMES_MAX.to_string();
-    let setup = Setup::no_timeouts()
-        .replicas_with(&["--outcomes-max", &most])
-        // The page cache has its full size after the first commits.
-        .participants_with(&["--limits-cache-bytes", "4000000"]);
+    let setup = Setup::no_timeouts().replicas_with(&["--outcomes-max", &most]);
     let mut system = System::start_with(setup.failpoints(stock(), &points)).await?;
     for count in 0..=UNCONFIRMED {
         let order = system.client.transaction();
@@ -177,7 +174,7 @@ async fn an_absent_participant_does_not_hold_the_horizon_back() -> anyhow::Resul
     let large = put("large", "x".repeat(RESULT));
     let large = system.client.transaction().at(PARTICIPANTS[0], large);
     large.commit().await?;
-    let running: Vec<_> = replicas().into_iter().chain([orders()]).collect();
+    let running = replicas();
     let mut resident = Vec::new();
     for _ in 0..10 {
         // Fewer than the limit, so that there are never twice as many as allowed.
@@ -188,7 +185,7 @@ async fn an_absent_participant_does_not_hold_the_horizon_back() -> anyhow::Resul
         resident.push(bytes.collect::<anyhow::Result<Vec<_>>>()?);
     }
     // Pages of the write-ahead log stay in memory until a checkpoint, so the memory rises and falls. What
-    // grows raises also the lowest value.
+    // grows raises also the lowest value. The participant writes so much that only its own count says what it keeps.
     for (at, process) in running.iter().enumerate() {
         let bytes: Vec<_> = resident.iter().map(|round| round[at]).collect();
         let lowest = |rounds: &[u64]| rounds.iter().copied().min().unwrap_or_default();
@@ -232,7 +229,7 @@ async fn commit_others(system: &System, client: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Waits until no replica keeps more than `OUTCOMES_MAX` outcomes.
+/// Waits until no replica keeps more than `OUTCOMES_MAX` outcomes, and the running participant only their results.
 async fn wait_forgotten(system: &mut System) -> anyhow::Result<()> {
     let probe = async |cluster: &mut Cluster| {
         for process in replicas() {
@@ -245,9 +242,16 @@ async fn wait_forgotten(system: &mut System) -> anyhow::Result<()> {
                 return Err(format!("{process} keeps {ended}, its metrics say {kept:?}"));
             }
         }
-        Ok(())
+        let metrics = cluster.metrics(&orders()).await;
+        let metrics = metrics.map_err(|error| error.to_string())?;
+        // The encoding of all results adds less than one more.
+        let allowed = (OUTCOMES_MAX + 1) as f64 * RESULT as f64;
+        match metrics.value("triumvir_participant_results_kept_bytes", &[]) {
+            Some(kept) if kept > 0.0 && kept <= allowed => Ok(()),
+            kept => Err(format!("orders keeps {kept:?} bytes of results")),
+        }
     };
-    let waited_for = "the replicas to forget outcomes";
+    let waited_for = "outcomes to be forgotten";
     Ok(system.cluster.wait_until(waited_for, probe).await?)
 }
 
