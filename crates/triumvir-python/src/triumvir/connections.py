@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import os
-import socket
+import selectors
+from contextlib import suppress
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 
 from .credentials import Credentials
@@ -27,16 +28,9 @@ class Connections:
         if self._process != os.getpid():
             # The connections belong to the process that has forked this one.
             self._process, self._idle = os.getpid(), {}
-        idle = self._idle.setdefault(request.replica, [])
         try:
-            if idle:
-                try:
-                    return self._ask(idle.pop(), request)
-                except socket.timeout:
-                    raise
-                except (OSError, HTTPException):
-                    pass  # The replica had closed it.
-            return self._ask(self._open(request.replica), request)
+            # Only once: after a failure, the caller must know that the replica may have received the request.
+            return self._ask(self._take(request.replica) or self._open(request.replica), request)
         except (OSError, HTTPException) as error:
             raise NoAnswer(str(error) or type(error).__name__) from error
 
@@ -44,6 +38,16 @@ class Connections:
         for idle in self._idle.values():
             while idle:
                 idle.pop().close()
+
+    def _take(self, replica: str) -> HTTPConnection | None:
+        """A kept connection that the replica has not closed."""
+        idle = self._idle.setdefault(replica, [])
+        # Another thread can take the last one at any time.
+        with suppress(IndexError):
+            while is_closed(connection := idle.pop()):
+                connection.close()
+            return connection
+        return None
 
     def _open(self, replica: str) -> HTTPConnection:
         tls = self._credentials.context()
@@ -68,3 +72,10 @@ class Connections:
         if connection.sock:
             self._idle[request.replica].append(connection)
         return answer
+
+
+def is_closed(connection: HTTPConnection) -> bool:
+    """Between two requests, the end is all that there can be to read."""
+    with selectors.DefaultSelector() as selector:
+        selector.register(connection.sock, selectors.EVENT_READ)
+        return bool(selector.select(0))

@@ -30,16 +30,9 @@ class Streams:
         if self._loop is not asyncio.get_running_loop():
             # A program can call `asyncio.run` several times.
             self._loop, self._idle = asyncio.get_running_loop(), {}
-        idle = self._idle.setdefault(request.replica, [])
         try:
-            if idle:
-                try:
-                    return await self._ask(idle.pop(), request)
-                except asyncio.TimeoutError:
-                    raise
-                except FAILURES:
-                    pass  # The replica had closed it.
-            return await self._ask(await self._open(request.replica), request)
+            # Only once: after a failure, the caller must know that the replica may have received the request.
+            return await self._ask(self._take(request.replica) or await self._open(request.replica), request)
         except FAILURES as error:
             raise NoAnswer(str(error) or type(error).__name__) from error
 
@@ -47,6 +40,16 @@ class Streams:
         for idle in self._idle.values():
             while idle:
                 idle.pop()[1].close()
+
+    def _take(self, replica: str) -> Stream | None:
+        """A kept connection that the replica has not closed."""
+        idle = self._idle.setdefault(replica, [])
+        while idle:
+            reader, writer = idle.pop()
+            if not reader.at_eof() and not writer.is_closing():
+                return reader, writer
+            writer.close()
+        return None
 
     async def _open(self, replica: str) -> Stream:
         host, _, port = replica.rpartition(":")
