@@ -84,6 +84,38 @@ async fn committed_work_that_an_old_copy_lacks_raises_an_alarm() -> anyhow::Resu
     Ok(())
 }
 
+/// Proves: if a copy of the server has work that was only prepared then, the adapter does not commit it, also after a
+/// restart: perhaps all databases were restored, and no other one has the transaction any more.
+#[tokio::test(flavor = "multi_thread")]
+async fn work_that_a_copy_brings_back_waits_for_a_person() -> anyhow::Result<()> {
+    let point = "participant::before-pre-committed-forced=return(kill)";
+    let mut depot = Depot::open_with(Setup::no_timeouts().failpoints(stock(), point)).await?;
+    let txn = draw_txn();
+    let asked = depot.begin(txn);
+    depot.system.wait_killed(&stock()).await?;
+    asked.await??;
+    depot.server.stop().await?;
+    depot.server.copy_data(false).await?;
+    depot.server.restart().await?;
+    depot.system.restart_missing().await?;
+    depot.wait_nothing_prepared().await?;
+    depot.order(draw_txn()).commit().await?;
+    depot.system.wait_settled().await?;
+    depot.server.stop().await?;
+    depot.server.copy_data(true).await?;
+    depot.server.restart().await?;
+    depot.system.wait_listed("stock", "was restored").await?;
+    depot.system.cluster.kill(&stock()).await?;
+    depot.system.restart_missing().await?;
+    depot.system.wait_listed("stock", "was restored").await?;
+    let settled = depot.system.settle("stock", txn, "aborted").await?;
+    ensure!(settled.status == Some(0), "{settled:?}");
+    depot.wait_nothing_prepared().await?;
+    let left = depot.server.sql("select n from stock.stock").await?;
+    ensure!(left == "1000", "{left}");
+    Ok(())
+}
+
 /// Starts an adapter that must fail.
 async fn start(server: &Mariadb, url: &str) -> anyhow::Result<CommandOutput> {
     let folder = tempfile::tempdir()?;

@@ -1,7 +1,7 @@
 //! Failover to a standby that lacks the latest transactions.
 
 use anyhow::ensure;
-use triumvir_client::{CommitError, draw_txn, prepared};
+use triumvir_client::{CommitError, TxnId, draw_txn, prepared};
 use triumvir_testkit::{Cluster, Postgres, ProcessName};
 use triumvir_tests::{PARTICIPANTS, Setup, Shop, orders, stock};
 
@@ -187,6 +187,37 @@ async fn work_that_a_restore_brings_back_waits_for_a_person() -> anyhow::Result<
     shop.system.cluster.wait_until(what, is_restored).await?;
     shop.server.kill().await?;
     shop.server = restored;
+    undo_by_hand(&mut shop, txn).await
+}
+
+/// Proves the same for a copy of the server's files, such as a snapshot of its volume: no setting and no new timeline
+/// tell of this restore.
+#[tokio::test(flavor = "multi_thread")]
+async fn work_that_a_copy_brings_back_waits_for_a_person() -> anyhow::Result<()> {
+    let point = "participant::before-ack-sent=return(kill)";
+    let setup = Setup::no_timeouts().participants_with(&["--orphan-after", "1s"]);
+    let mut shop = Shop::open_with(setup.failpoints(stock(), point)).await?;
+    let txn = draw_txn();
+    shop.prepare("stock", txn, 1).await?;
+    let commit = shop.client().transaction().id(txn);
+    let asked = tokio::spawn(commit.at("stock", prepared()).commit());
+    shop.system.wait_killed(&stock()).await?;
+    shop.server.stop().await?;
+    shop.server.copy_data(false).await?;
+    shop.server.restart().await?;
+    shop.system.restart_missing().await?;
+    shop.wait_nothing_prepared().await?;
+    // The answer depends on how long all this has taken.
+    asked.abort();
+    shop.system.wait_settled().await?;
+    shop.server.stop().await?;
+    shop.server.copy_data(true).await?;
+    shop.server.restart().await?;
+    undo_by_hand(&mut shop, txn).await
+}
+
+/// Waits until `txn` is left to a person, who undoes it.
+async fn undo_by_hand(shop: &mut Shop, txn: TxnId) -> anyhow::Result<()> {
     shop.system.wait_listed("stock", "was restored").await?;
     let settled = shop.system.settle("stock", txn, "aborted").await?;
     ensure!(settled.status == Some(0), "{settled:?}");

@@ -21,6 +21,7 @@ use crate::waiters;
 const CLEAN_EVERY: Duration = Duration::from_secs(60);
 
 const CLUSTER: &str = "the cluster's decision";
+const FOLDER: &str = "the data folder to be usable";
 
 /// A prepared transaction.
 type Orphan = database::Orphan<Listed>;
@@ -102,12 +103,13 @@ impl Database for Shared {
         &self,
         session: &Session,
         registered: &Registered,
-        _: &BTreeMap<String, Orphan>,
+        found: &BTreeMap<String, Orphan>,
     ) -> anyhow::Result<()> {
         self.runners.close_waiting();
         let mut known = *lock(&self.known);
         if known.compared != Some(session.number) {
-            match restored::report(self, registered).await {
+            let prepared = found.values().map(|orphan| orphan.found.txn).collect();
+            match restored::report(self, registered, prepared).await {
                 Ok(()) => known.compared = Some(session.number),
                 Err(error) => {
                     tracing::warn!(%error, "cannot check whether the server was restored; trying again");
@@ -135,7 +137,10 @@ impl Database for Shared {
         let Listed { txn, is_marked } = orphan.found;
         match is_marked {
             _ if self.branches.is_live(txn) => Verdict::Wait(CLUSTER),
-            true => judge(self, round, txn, orphan, patient).await,
+            true => match judge(self, round, txn, orphan, patient).await {
+                commit @ Verdict::Commit(_) => unless_restored(self, round, txn, commit),
+                verdict => verdict,
+            },
             false => Verdict::LeaveToOperator(
                 "it has no row in triumvir_branch, so this adapter has not prepared it",
             ),
@@ -171,7 +176,7 @@ fn lock(known: &Mutex<Known>) -> MutexGuard<'_, Known> {
 /// | the data folder or the cluster says | the adapter |
 /// |---|---|
 /// | refused or aborted | rolls back |
-/// | committed | commits |
+/// | committed | commits, [`unless_restored`] |
 /// | undecided | waits. After some seconds it asks the cluster to abort the transaction if there is no record of it |
 /// | no longer known | does nothing, and raises an alarm: a person must decide |
 ///
@@ -188,7 +193,7 @@ async fn judge(
         Ok(JournalledBranch::Live) => return Verdict::Wait(CLUSTER),
         Ok(JournalledBranch::Refused) => return Verdict::RollBack("refused"),
         Ok(JournalledBranch::Committed) => return Verdict::Commit("undone-by-the-server"),
-        Err(_) => return Verdict::Wait("the data folder to be usable"),
+        Err(_) => return Verdict::Wait(FOLDER),
     }
     let ending = match patient {
         true => shared.frame.cluster.decide(txn).await,
@@ -206,6 +211,23 @@ async fn judge(
         Ok(Ending::Expired) => Verdict::LeaveToOperator(
             "the cluster has forgotten the transaction, and this data folder never knew it",
         ),
+    }
+}
+
+/// Leaves to a person what a restore has brought back.
+fn unless_restored(
+    shared: &Shared,
+    round: &Round<'_, Facts>,
+    txn: TxnId,
+    commit: Verdict,
+) -> Verdict {
+    if lock(&shared.known).compared != Some(round.session.number) {
+        return Verdict::Wait("the check whether the server was restored");
+    }
+    match restored::has_brought_back(&shared.database, txn) {
+        Ok(true) => Verdict::RESTORED,
+        Ok(false) => commit,
+        Err(_) => Verdict::Wait(FOLDER),
     }
 }
 

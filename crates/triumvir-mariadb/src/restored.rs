@@ -13,6 +13,8 @@ use crate::marker;
 use crate::shared::Shared;
 
 const COMMITTED: TableDefinition<'_, u128, ()> = TableDefinition::new("mariadb_committed");
+/// What was prepared when the last restore was noticed.
+const BROUGHT_BACK: TableDefinition<'_, u128, ()> = TableDefinition::new("mariadb_brought_back");
 /// Only one in so many commits forgets old ones: a write that reads takes much longer to force.
 const FORGET_EVERY: usize = 256;
 /// It forgets up to this number.
@@ -43,8 +45,13 @@ pub(crate) fn remember(txn: TxnId) -> Write {
     })
 }
 
-/// Names each committed transaction that the database lacks, once.
-pub(crate) async fn report(shared: &Shared, registered: &Registered) -> anyhow::Result<()> {
+/// Names each committed transaction that the database lacks, once. If there are any, notes that a restore has brought back
+/// what is `prepared`.
+pub(crate) async fn report(
+    shared: &Shared,
+    registered: &Registered,
+    prepared: Vec<TxnId>,
+) -> anyhow::Result<()> {
     let committed = committed(&shared.database)?;
     let latest = &committed[committed.len().saturating_sub(LATEST)..];
     if missing(shared, latest).await?.is_empty() {
@@ -59,6 +66,10 @@ pub(crate) async fn report(shared: &Shared, registered: &Registered) -> anyhow::
         tracing::error!(%txn, "ALARM: the server was restored and has lost this committed transaction");
     }
     let reported = Write::new(lost.len() * 32, move |write| {
+        write.remove_range(BROUGHT_BACK, u128::MIN, u128::MAX)?;
+        for txn in prepared {
+            write.insert(BROUGHT_BACK, txn.as_u128(), ())?;
+        }
         let mut table = write.open_table(COMMITTED)?;
         for txn in &lost {
             table.remove(txn.as_u128())?;
@@ -69,7 +80,17 @@ pub(crate) async fn report(shared: &Shared, registered: &Registered) -> anyhow::
     Ok(())
 }
 
-/// Those that are neither committed in the database nor prepared there. What is prepared is committed again.
+/// Whether a restore is why `txn` is prepared. The other databases may have been restored, too, so that nobody else has
+/// the transaction any more.
+pub(crate) fn has_brought_back(database: &Database, txn: TxnId) -> Result<bool, StorageError> {
+    match database.read()?.open_table(BROUGHT_BACK) {
+        Ok(table) => Ok(table.get(txn.as_u128())?.is_some()),
+        Err(TableError::TableDoesNotExist(_)) => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Those that are neither committed in the database nor prepared there.
 async fn missing(shared: &Shared, txns: &[TxnId]) -> anyhow::Result<Vec<TxnId>> {
     if txns.is_empty() {
         return Ok(Vec::new());

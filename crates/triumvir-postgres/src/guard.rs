@@ -61,7 +61,7 @@ pub struct Facts {
     /// The role with which the adapter logs in.
     pub(crate) user: String,
     /// Whether the server was restored to a chosen point: its settings still name one.
-    restored: bool,
+    pub(crate) restored: bool,
     /// Whether that role is a superuser.
     superuser: bool,
     pub(crate) database: String,
@@ -110,12 +110,6 @@ impl Facts {
                 "the server has failed over, and it is unknown which transactions it has lost: see --replication-url",
             ),
         }
-    }
-
-    /// Whether the server may have been restored to an earlier point after the vote on `branch`, and the other
-    /// databases with it. Then nobody may have the transaction any more, although it was committed.
-    pub(crate) fn may_be_restored(&self, branch: &PostgresBranch) -> bool {
-        self.restored && self.timeline != branch.timeline
     }
 
     /// The role that must finish transactions of `owner`. `None` if it is the login role.

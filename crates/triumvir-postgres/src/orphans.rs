@@ -322,11 +322,9 @@ async fn by_ending(
             "the transaction is aborted, but this prepared transaction may belong to another cluster or was committed here",
         ),
         (Ending::Committed | Ending::Expired, Some(true))
-            if kept.is_some_and(|branch| session.facts.may_be_restored(branch)) =>
+            if kept.is_some_and(|branch| restored::has_brought_back(session, branch)) =>
         {
-            Verdict::LeaveToOperator(
-                "the server was restored to an earlier point. If all databases were, undo the transaction; if only this one was, commit it",
-            )
+            Verdict::RESTORED
         }
         (Ending::Committed | Ending::Expired, Some(true)) if voted => {
             Verdict::Commit("restored-after-failover")

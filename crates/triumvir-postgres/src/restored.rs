@@ -92,6 +92,17 @@ fn behind(
     }
 }
 
+/// Whether a restore is why the committed `branch` is prepared again, and not a failover. The other databases may have been
+/// restored, too, so that nobody else has the transaction any more.
+pub(crate) fn has_brought_back(session: &Session, branch: &PostgresBranch) -> bool {
+    if session.facts.timeline != branch.timeline {
+        return session.facts.restored;
+    }
+    // A server forces every `COMMIT PREPARED`, so this is a copy of its files, such as a snapshot of its volume. What was
+    // committed in this session can only have been listed just before its commit.
+    !branch.inherited && branch.committed_millis < session.since_millis
+}
+
 /// The server and the database of a session.
 fn here(session: &Session) -> (u64, u32) {
     (session.facts.system, session.facts.database_id)

@@ -58,6 +58,13 @@ pub enum Verdict {
     LeaveToOperator(&'static str),
 }
 
+impl Verdict {
+    /// For committed work that a restore of the database has made prepared again.
+    pub const RESTORED: Self = Self::LeaveToOperator(
+        "the server was restored to an earlier point. If all databases were, undo the transaction; if only this one was, commit it",
+    );
+}
+
 /// One round of the search.
 #[derive(Debug)]
 pub struct Round<'a, F> {
