@@ -81,6 +81,7 @@ fn kubernetes_manifests_fit_their_schemas() -> anyhow::Result<()> {
     validate.arg("--strict").arg(rendered);
     let output = validate
         .arg(path("deploy/kubernetes/participant-postgres.yaml"))
+        .arg(path("deploy/kubernetes/restore.yaml"))
         .output()?;
     ensure!(output.status.success(), "{validate:?}: {output:?}");
     Ok(())

@@ -13,7 +13,7 @@ use anyhow::{Context as _, ensure};
 use triumvir_client::{Code, Mode, Outcome};
 use triumvir_testkit::{Faults, ProcessName};
 use triumvir_tests::{
-    FIRST, Left, PARTICIPANTS, Setup, System, check_promise, orders, replicas, stock,
+    FIRST, Left, PARTICIPANTS, Setup, System, check_promise, orders, replicas, run, stock,
 };
 
 /// Between two attempts.
@@ -76,6 +76,25 @@ async fn a_backup_is_enough() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_participants_are_enough() -> anyhow::Result<()> {
     lose_and_restore(Left::Nothing).await
+}
+
+/// Proves: the new folder can be the top of a volume, which is another file system than its parent and has `lost+found`.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_is_restored_into_a_volume() -> anyhow::Result<()> {
+    let (parent, volume) = (tempfile::tempdir()?, tempfile::tempdir_in("/dev/shm")?);
+    let data = parent.path().join("data");
+    std::os::unix::fs::symlink(volume.path(), &data)?;
+    std::fs::create_dir(data.join("lost+found"))?;
+    let data = data.to_string_lossy();
+    let restore = "backup restore --nothing --cluster shop --replica 101=tv1:7401 --yes --data";
+    let restore: Vec<_> = restore.split(' ').chain([&*data]).collect();
+    let restored = run(&restore).await?;
+    ensure!(restored.status == Some(0), "{restored:?}");
+    let inspected = run(&["backup", "inspect", &data]).await?;
+    ensure!(inspected.stdout.contains("tv1:7401"), "{inspected:?}");
+    let again = run(&restore).await?;
+    ensure!(again.status == Some(2), "it was overwritten: {again:?}");
+    Ok(())
 }
 
 /// Proves: in two-phase mode, participants cannot end a transaction whose outcome is lost. A person sees it, decides it,

@@ -1,8 +1,8 @@
-//! A process is killed at a step of a transaction, then everything is killed and all replicas are lost.
+//! A process is killed at a step of a transaction or of a change of members, then everything is killed and all replicas are lost.
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use triumvir_testkit::ProcessName;
-use triumvir_tests::{Left, Setup, System, check_promise, steps};
+use triumvir_tests::{FIRST, Left, Setup, System, check_promise, steps, stock};
 
 /// Loses everything when the process has reached the step, and checks all promises.
 async fn lost_at(process: &ProcessName, point: &str, left: Left) -> anyhow::Result<()> {
@@ -54,4 +54,60 @@ async fn restored_from_a_backup() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_from_nothing() -> anyhow::Result<()> {
     lost_at_each_step(Left::Nothing).await
+}
+
+/// Loses everything when the leader has reached `point` in a change of members. One participant has only voted on a
+/// transaction that is committed.
+async fn lost_during(change: &str, point: &str, left: Left) -> anyhow::Result<()> {
+    let setup = Setup::short_timers().without_encryption().default_name();
+    let setup = setup.failpoints(FIRST, &format!("{point}=return(kill)"));
+    let voted = "participant::before-pre-committed-forced=return(kill)";
+    let mut system = System::start_with(setup.failpoints(stock(), voted)).await?;
+    let backup = system.cluster.folder().join("backup");
+    system
+        .run_ok(&["backup", "save", &backup.display().to_string()])
+        .await?;
+    let member = match change {
+        "add" => {
+            let slot = system.cluster.add_slot(ProcessName::Replica(4))?;
+            format!("4={}", slot.address())
+        }
+        "promote" => {
+            let fourth = system.add_member(4).await?;
+            system.cluster.restart(&fourth)?;
+            system.cluster.wait_ready().await?;
+            system.wait_caught_up(4).await?;
+            "4".to_owned()
+        }
+        _ => "3".to_owned(),
+    };
+    let pending = system.begin();
+    system.wait_killed(&stock()).await?;
+    let committed = pending.answer.await??;
+    let command = system.begin_run(&["cluster", change, &member, "--timeout", "60s"]);
+    system.wait_killed(&FIRST).await?;
+    command.abort();
+    system.lose_all(left, &backup).await?;
+
+    system.wait_unlocked().await?;
+    ensure!(system.is_applied(committed.txn).await?, "it is not applied");
+    system.commit_next().await
+}
+
+/// Proves: a cluster that is lost in the middle of a change of its members is restored like any other.
+#[tokio::test(flavor = "multi_thread")]
+async fn restored_during_a_change_of_members() -> anyhow::Result<()> {
+    for (change, point) in [
+        ("add", "leader::after-member-added"),
+        ("promote", "leader::after-member-promoted"),
+        ("remove", "replica::joint-members-appended"),
+        ("remove", "replica::before-joint-members-applied"),
+        ("remove", "leader::after-member-removed"),
+    ] {
+        for left in [Left::Folder, Left::Backup, Left::Nothing] {
+            let lost = lost_during(change, point, left).await;
+            lost.with_context(|| format!("{left:?} at {point}"))?;
+        }
+    }
+    Ok(())
 }

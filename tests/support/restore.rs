@@ -27,9 +27,9 @@ pub enum Left {
 
 /// The steps of a transaction at which a process can end: the process, and its failpoints. The first replica leads.
 ///
-/// The other failpoints are not on the way of a transaction that meets no fault. They belong to inquiries, holds, changes
-/// of members, the first start, and a broker's outbox, which is emptied after the commit. `storage::before-checkpoint`
-/// needs a full write-ahead log or an orderly stop.
+/// The other failpoints are not on the way of a transaction. They belong to holds, changes of members, the first start,
+/// and a broker's outbox, which is emptied after the commit. `storage::before-checkpoint` needs a full write-ahead log or
+/// an orderly stop.
 #[must_use]
 pub fn steps() -> Vec<(ProcessName, String)> {
     let leader = [
@@ -67,7 +67,10 @@ pub fn steps() -> Vec<(ProcessName, String)> {
         let points = format!("participant::before-pre-committed-forced=return({point})");
         (stock(), points)
     });
-    killed.chain(disk).collect()
+    let inquiry = "participant::before-vote-sent=return(drop);\
+                   participant::before-inquiry-sent=return(kill)";
+    let inquiry = (stock(), inquiry.to_owned());
+    killed.chain(disk).chain([inquiry]).collect()
 }
 
 /// Checks what a client was told. That is the true outcome, or that the id has expired.
@@ -105,7 +108,10 @@ impl System {
         let survivor = self.cluster.slot(&ProcessName::Replica(2))?.folder();
         let survivor = survivor.display().to_string();
         self.cluster.wipe(&FIRST)?;
-        let id = if left == Left::Nothing { 101 } else { 4 };
+        let id = match left {
+            Left::Nothing => 101,
+            Left::Folder | Left::Backup => self.cluster.replicas().count() + 1,
+        };
         let replica = format!("{id}={address}");
         let source = match left {
             Left::Folder => vec![survivor.as_str()],

@@ -314,18 +314,27 @@ impl LastState {
     }
 }
 
-/// Writes into a folder beside the new one, and renames it when it is complete.
+/// The end of the name of a folder that a restore has not completed.
+pub const PARTIAL: &str = ".partial";
+
+/// Writes into another folder, and renames what it has written when that is complete.
 async fn write(founder: Founder, cluster: &str, data: &Path) -> Result<(), RecoveryError> {
-    let mut partial = data.to_owned().into_os_string();
-    partial.push(".partial");
-    let partial = PathBuf::from(partial);
+    // A folder that is there may be a mounted volume, into which nothing can be renamed from outside.
+    let is_there = data.exists();
+    let partial = match is_there {
+        true => data.join(PARTIAL),
+        false => {
+            let mut beside = data.components().as_path().as_os_str().to_owned();
+            beside.push(PARTIAL);
+            PathBuf::from(beside)
+        }
+    };
     if partial.exists() {
         std::fs::remove_dir_all(&partial).map_err(failed(&partial))?;
     }
     let database = Database::open(&partial, &Options::default())?;
     fill(database, founder, cluster, &partial).await?;
-    // An empty folder may be there, for example a mounted one: then its content is moved.
-    if !data.exists() {
+    if !is_there {
         return std::fs::rename(&partial, data).map_err(failed(data));
     }
     for file in std::fs::read_dir(&partial).map_err(failed(&partial))? {

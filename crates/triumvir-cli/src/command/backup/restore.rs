@@ -10,7 +10,7 @@ use humantime_serde::re::humantime::parse_duration;
 use serde::Serialize;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use triumvir_replica::recovery::{FOUNDER_MAX, LastState, NewReplica};
+use triumvir_replica::recovery::{FOUNDER_MAX, LastState, NewReplica, PARTIAL};
 
 use super::super::members::{new_replica, quoted};
 use crate::exit::Exit;
@@ -125,10 +125,9 @@ pub(crate) async fn run(args: &Args, output: &Output) -> anyhow::Result<ExitCode
 }
 
 fn check_empty(data: &Path) -> Result<(), Failure> {
-    let first = std::fs::read_dir(data)
-        .ok()
-        .and_then(|mut files| files.next());
-    if first.is_none() {
+    let mut files = std::fs::read_dir(data).into_iter().flatten().flatten();
+    // A new file system has `lost+found`.
+    if files.all(|file| file.file_name() == "lost+found" || file.file_name() == PARTIAL) {
         return Ok(());
     }
     let message = format!("{} is not empty", data.display());
