@@ -288,10 +288,15 @@ impl Cluster {
         if self.is_replacing() {
             return Some("the operator is not done".to_owned());
         }
-        self.nodes.iter().filter(|_| self.forgets).find_map(|node| {
+        self.nodes.iter().find_map(|node| {
+            let allowed = match &node.program {
+                _ if self.forgets => 0,
+                Program::Replica(config) => config.outcomes_max,
+                Program::Participant(_) => return None,
+            };
             let (name, remembered) = (&node.name, node.remembered());
-            (remembered != Some(0))
-                .then(|| format!("{name} remembers transactions: {remembered:?}"))
+            let is_too_much = remembered.is_none_or(|remembered| remembered > allowed);
+            is_too_much.then(|| format!("{name} remembers transactions: {remembered:?}"))
         })
     }
 

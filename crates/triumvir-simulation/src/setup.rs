@@ -129,6 +129,9 @@ fn replica_settings(
         let longest = [500, FORGOTTEN][random.random_range(0..2)];
         settings.retention = Duration::from_millis(random.random_range(200..longest));
         settings.outcomes_max = [10, 50, 1_000_000][random.random_range(0..3)];
+    } else if random.random_bool(0.3) {
+        // Only their number is limited.
+        settings.outcomes_max = 10;
     }
     settings
 }
