@@ -1,6 +1,8 @@
 //! An operator runs `COMMIT PREPARED` or `ROLLBACK PREPARED` on work that the cluster has to
 //! decide.
 
+use std::time::Duration;
+
 use anyhow::ensure;
 use triumvir_client::{CommitError, TxnId, draw_txn};
 use triumvir_testkit::{Cluster, ProcessName};
@@ -67,6 +69,28 @@ async fn a_rollback_by_hand_is_never_reported_as_committed() -> anyhow::Result<(
 async fn a_commit_by_hand_of_what_is_committed_is_as_decided() -> anyhow::Result<()> {
     let (shop, txn, ended) = finish_by_hand("commit").await?;
     ended?;
+    shop.check(txn, true).await
+}
+
+/// Proves: if the application then repeats its work under the same name, the running adapter does not commit this copy,
+/// too.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_after_a_commit_by_hand_is_undone() -> anyhow::Result<()> {
+    let stock = ProcessName::participant("stock");
+    let mut shop = Shop::open_with(Setup::no_timeouts()).await?;
+    let txn = draw_txn();
+    shop.prepare_both(txn).await?;
+    shop.system.cluster.pause(&stock)?;
+    let asked = shop.begin_commit(txn);
+    shop.system.wait_branch(txn, "orders", "yes").await?;
+    // For so long after its vote, the adapter relies on the name.
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    let finish = format!("commit prepared '{}'", gid("orders", txn));
+    shop.server.psql("orders", &[&finish]).await?;
+    shop.prepare("orders", txn, 2).await?;
+    shop.system.cluster.resume(&stock)?;
+    asked.await??;
+    shop.wait_nothing_prepared().await?;
     shop.check(txn, true).await
 }
 

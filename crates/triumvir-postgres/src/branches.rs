@@ -11,6 +11,8 @@ use redb::{ReadableTable as _, ReadableTableMetadata as _, TableDefinition, Tabl
 use triumvir_participant::{Database, ResourceError, StorageError, TxnId, Write, WriteBatch};
 use triumvir_wire::v1::PostgresBranch;
 
+use crate::finish::Sighting;
+
 /// Branches that have voted and have not ended.
 const LIVE: TableDefinition<'_, u128, &[u8]> = TableDefinition::new("postgres_live");
 /// Committed branches, and *inherited* branches, whose votes were in a lost data folder.
@@ -39,7 +41,14 @@ pub(crate) struct Branches {
     pub(crate) last_commit: AtomicU64,
     /// How many branches this process has committed.
     commits: AtomicU64,
-    live: Mutex<HashMap<TxnId, Arc<PostgresBranch>>>,
+    live: Mutex<HashMap<TxnId, Live>>,
+}
+
+#[derive(Debug)]
+struct Live {
+    branch: Arc<PostgresBranch>,
+    /// `None` if this process has not voted on it, or has begun to finish it.
+    sighting: Option<Sighting>,
 }
 
 /// The time since which this data folder has recorded every vote on one server and timeline, in
@@ -64,13 +73,19 @@ impl Branches {
 
     /// The branch of `txn`, if it has voted and has not ended.
     pub(crate) fn live(&self, txn: TxnId) -> Option<Arc<PostgresBranch>> {
-        self.lock().get(&txn).cloned()
+        self.lock().get(&txn).map(|live| live.branch.clone())
+    }
+
+    /// When the vote has seen the branch of `txn`. Only the first attempt to finish it gets this.
+    pub(crate) fn take_sighting(&self, txn: TxnId) -> Option<Sighting> {
+        self.lock().get_mut(&txn)?.sighting.take()
     }
 
     /// Adds a branch that votes YES. The returned write must be in the same commit as the vote.
-    pub(crate) fn vote(&self, txn: TxnId, branch: PostgresBranch) -> Write {
+    pub(crate) fn vote(&self, txn: TxnId, branch: PostgresBranch, sighting: Sighting) -> Write {
         let bytes = branch.encode_to_vec();
-        self.lock().insert(txn, Arc::new(branch));
+        let (branch, sighting) = (Arc::new(branch), Some(sighting));
+        self.lock().insert(txn, Live { branch, sighting });
         Write::new(bytes.len() + 32, move |write| {
             write.insert(LIVE, txn.as_u128(), &*bytes)
         })
@@ -78,7 +93,7 @@ impl Branches {
 
     /// Marks a branch as committed. It is kept for [`KEPT_TIME`].
     pub(crate) fn committed(&self, txn: TxnId) -> Option<Write> {
-        let branch = self.lock().remove(&txn)?;
+        let branch = self.lock().remove(&txn)?.branch;
         let committed_millis = millis(SystemTime::now());
         self.last_commit.store(committed_millis, Relaxed);
         let branch = PostgresBranch {
@@ -170,12 +185,12 @@ impl Branches {
                 "{txn} has a vote, but its database transactions are not stored"
             ))
         };
-        let branch = stored.ok_or_else(missing)?;
-        self.lock().insert(txn, Arc::new(branch));
+        let (branch, sighting) = (Arc::new(stored.ok_or_else(missing)?), None);
+        self.lock().insert(txn, Live { branch, sighting });
         Ok(())
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<TxnId, Arc<PostgresBranch>>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<TxnId, Live>> {
         self.live.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -14,6 +14,7 @@ use triumvir_protocol::Decision;
 use triumvir_wire::v1::{PostgresBranch, PostgresPiece};
 
 use crate::connection::DatabaseError;
+use crate::finish::Sighting;
 use crate::guard::{Session, end_session};
 use crate::looks::{Found, Look, Seen};
 use crate::shared::Shared;
@@ -52,7 +53,7 @@ impl Shared {
     ) -> Result<(), DatabaseError> {
         let finished = self
             .finishers
-            .finish(session, name, &found.owner, decision, None);
+            .finish(session, name, &found.owner, decision, None, None);
         self.after_its_end(name, finished.await).await
     }
 
@@ -97,8 +98,10 @@ impl Shared {
         branch: &PostgresBranch,
         piece: &PostgresPiece,
         decision: Decision,
+        sighting: Option<Sighting>,
     ) -> End {
-        if self.finish_by_id(txn, branch, piece, decision).await {
+        let finished = self.finish_by_id(txn, branch, piece, decision, sighting);
+        if finished.await {
             return End::AsDecided;
         }
         let attempt = || async {
@@ -121,6 +124,7 @@ impl Shared {
         branch: &PostgresBranch,
         piece: &PostgresPiece,
         decision: Decision,
+        sighting: Option<Sighting>,
     ) -> bool {
         let Ok(session) = self.frame.session() else {
             return false;
@@ -129,9 +133,9 @@ impl Shared {
             return false; // The id may belong to another transaction of this server.
         }
         let (name, xid) = (self.names.name(txn, &piece.name), Some(piece.xid));
-        let finished = self
-            .finishers
-            .finish(&session, &name, &piece.owner, decision, xid);
+        let finished =
+            self.finishers
+                .finish(&session, &name, &piece.owner, decision, xid, sighting);
         self.after_its_end(&name, finished.await).await.is_ok()
     }
 

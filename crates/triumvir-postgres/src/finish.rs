@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 use tokio_postgres::error::SqlState;
@@ -14,6 +15,25 @@ use triumvir_protocol::Decision;
 use crate::connection::{Connection, DatabaseError, refusal};
 use crate::guard::{Health, Session};
 use crate::open::OpenTransactions;
+
+/// For so long, a name is taken to belong to the transaction that was seen under it, and the server is not asked again.
+/// Meanwhile somebody else would have to finish this transaction, and an application to prepare another one.
+const SIGHTING_HOLDS: Duration = Duration::from_millis(100);
+
+/// When prepared transactions were seen under their names.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sighting {
+    /// The number of the session.
+    pub(crate) session: u64,
+    /// A time before the query.
+    pub(crate) at: Instant,
+}
+
+impl Sighting {
+    fn holds(self, session: &Session) -> bool {
+        self.session == session.number && self.at.elapsed() < SIGHTING_HOLDS
+    }
+}
 
 /// The connections that finish transactions, one pool for each role: only the role that prepared a
 /// transaction, or a superuser, may finish it.
@@ -38,7 +58,7 @@ impl Finishers {
     /// Finishes the transaction that `owner` has prepared under `name`, as it was seen in
     /// `session`. If `xid` is given, the transaction with this id must still be prepared, because
     /// the name may belong to another transaction by now. If it is not, this returns the same error
-    /// as the server returns for an unknown name.
+    /// as the server returns for an unknown name. A recent `sighting` saves this question.
     pub(crate) async fn finish(
         &self,
         session: &Session,
@@ -46,6 +66,7 @@ impl Finishers {
         owner: &str,
         decision: Decision,
         xid: Option<u64>,
+        sighting: Option<Sighting>,
     ) -> Result<(), DatabaseError> {
         let verb = match decision {
             Decision::Commit => "COMMIT",
@@ -65,6 +86,7 @@ impl Finishers {
         }
         let ran = async {
             if let Some(xid) = xid
+                && !sighting.is_some_and(|sighting| sighting.holds(session))
                 && !self.open.contain(session, xid).await?
             {
                 let what = format!("the transaction {xid} is not prepared any more");

@@ -1,7 +1,7 @@
 //! The adapter's [`Resource`]: votes on prepared transactions and finishes them.
 
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use tokio::sync::mpsc;
@@ -24,7 +24,7 @@ use crate::PostgresConfig;
 use crate::branches::Branches;
 use crate::connection::{DatabaseError, Servers, explain};
 use crate::document::{self, Part};
-use crate::finish::Finishers;
+use crate::finish::{Finishers, Sighting};
 use crate::guard::{Guard, Problem};
 use crate::looks::{self, Found, Seen};
 use crate::name::{FROM_REQUEST, Names};
@@ -156,6 +156,7 @@ impl Shared {
     }
 
     async fn vote(&self, txn: TxnId, pieces: &[String]) -> Result<Prepared, Refusal> {
+        let at = Instant::now();
         let seen = self.look(txn).await.map_err(unavailable)?;
         let read = pieces.iter().map(|piece| self.piece(txn, piece, &seen));
         let read: Result<Vec<PostgresPiece>, _> = read.collect();
@@ -179,9 +180,10 @@ impl Shared {
             position: seen.position,
             ..PostgresBranch::default()
         };
+        let session = seen.session.number;
         Ok(Prepared::Yes {
             results: [].into(),
-            write: Some(self.branches.vote(txn, branch)),
+            write: Some(self.branches.vote(txn, branch, Sighting { session, at })),
         })
     }
 
@@ -266,10 +268,11 @@ impl Shared {
         let Some(branch) = self.branches.live(txn) else {
             return;
         };
+        let sighting = self.branches.take_sighting(txn);
         let ends = branch
             .pieces
             .iter()
-            .map(|piece| self.conclude(txn, &branch, piece, decision));
+            .map(|piece| self.conclude(txn, &branch, piece, decision, sighting));
         let otherwise = join_all(ends)
             .await
             .into_iter()
