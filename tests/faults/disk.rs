@@ -1,7 +1,9 @@
 //! Disks that are full, or that report an error from an fsync.
 
-use anyhow::{Context as _, ensure};
-use triumvir_client::put;
+use std::time::Duration;
+
+use anyhow::ensure;
+use triumvir_client::{AbortCause, Code, CommitError, put};
 use triumvir_testkit::{Limits, ProcessName};
 use triumvir_tests::{FIRST, Load, Setup, System, stock};
 
@@ -64,6 +66,8 @@ disks! {
 const SMALL_BYTES: u64 = 40 << 20;
 /// The size of the value that each transaction writes.
 const VALUE_BYTES: usize = 500_000;
+/// Between two attempts.
+const PAUSE: Duration = Duration::from_millis(100);
 
 /// Proves: a participant also exits and logs the reason when it reaches a real limit on the file
 /// size. The database file cannot grow, so its checkpoint fails, while the space of the write-ahead
@@ -83,10 +87,12 @@ async fn a_file_that_can_grow_no_more_ends_the_process() -> anyhow::Result<()> {
     let value = |n: usize| n.to_string().repeat(VALUE_BYTES / n.to_string().len());
     let filled = tokio::spawn(async move {
         for n in 0..count {
-            let large = client
-                .transaction()
-                .at("stock", put(n.to_string(), value(n)));
-            large.commit().await.with_context(|| format!("value {n}"))?;
+            let large = || put(n.to_string(), value(n));
+            while let Err(error) = client.transaction().at("stock", large()).commit().await {
+                // With so much data, the restart can take so long that the participant is away.
+                ensure!(is_for_absence(&error), "value {n}: {error}");
+                tokio::time::sleep(PAUSE).await;
+            }
         }
         anyhow::Ok(())
     });
@@ -99,6 +105,14 @@ async fn a_file_that_can_grow_no_more_ends_the_process() -> anyhow::Result<()> {
         ensure!(found == Some(value(n).into()), "value {n} is wrong");
     }
     system.check_commit().await
+}
+
+/// Whether the cluster has not waited for a participant that is away.
+fn is_for_absence(error: &CommitError) -> bool {
+    match error {
+        CommitError::Aborted { cause, .. } => matches!(cause, AbortCause::VoteTimeout { .. }),
+        other => other.code() == Code::ParticipantAway.as_str(),
+    }
 }
 
 /// Checks that the write to the database file is what failed.
