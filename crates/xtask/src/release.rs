@@ -70,7 +70,9 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     }
     println!("{}", archive(&folder, &program, version)?.display());
     println!("{}", package(&folder, &program, version)?.display());
-    println!("{}", wheel(&folder, &args.profile)?.display());
+    let wheel = wheel(&folder, &args.profile)?;
+    try_wheel(&wheel)?;
+    println!("{}", wheel.display());
     Ok(())
 }
 
@@ -86,6 +88,23 @@ fn wheel(folder: &Path, profile: &str) -> anyhow::Result<PathBuf> {
     let mut files = files.into_iter().map(|file| file.path());
     let wheel = files.find(|path| path.extension().is_some_and(|end| end == "whl"));
     wheel.context("maturin has built no wheel")
+}
+
+/// Installs the package into a new environment, and commits there with its fixture for pytest and its own program.
+fn try_wheel(wheel: &Path) -> anyhow::Result<()> {
+    let environment = root().join("target/wheel");
+    let mut create = Command::new(tools::python()?.join("python"));
+    process::run(create.args(["-m", "venv", "--clear"]).arg(&environment))?;
+    let programs = environment.join("bin");
+    let mut install = Command::new(programs.join("pip"));
+    process::run(install.args(["install", "--quiet", "pytest"]).arg(wheel))?;
+    let test = "test_installed.py";
+    let source = root().join("crates/triumvir-python/tests/installed.py");
+    fs::copy(source, environment.join(test))?;
+    let mut pytest = Command::new(programs.join("pytest"));
+    pytest.env_clear().env("PATH", "/usr/bin:/bin");
+    pytest.args(["--quiet", "--durations=1", test]);
+    process::run(pytest.current_dir(environment))
 }
 
 fn archive(folder: &Path, program: &Path, version: &str) -> anyhow::Result<PathBuf> {

@@ -1,0 +1,18 @@
+"""`cargo xtask release` runs this in a new environment, which has only the package and pytest."""
+
+import pytest
+
+from triumvir import Triumvir
+
+
+@pytest.fixture(scope="session")
+def triumvir_participants():
+    return {"orders": "kv", "stock": "kv"}
+
+
+def test_the_package_has_the_program_the_client_and_the_fixture(triumvir_cluster):
+    triumvir = Triumvir()
+    with triumvir.begin() as transaction:
+        transaction.add("orders", operations=[{"put": {"key": "42", "value": "book"}}])
+        transaction.add("stock", operations=[{"add": {"key": "book", "delta": -1}}])
+    assert triumvir.abort(transaction.id) == "committed"
