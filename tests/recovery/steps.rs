@@ -111,3 +111,28 @@ async fn restored_during_a_change_of_members() -> anyhow::Result<()> {
     }
     Ok(())
 }
+
+/// Proves the same if the disk of a participant has failed at the checkpoint of an orderly stop.
+#[tokio::test(flavor = "multi_thread")]
+async fn restored_after_a_failed_checkpoint() -> anyhow::Result<()> {
+    let point = "storage::before-checkpoint=return(28)";
+    for left in [Left::Folder, Left::Backup, Left::Nothing] {
+        let setup = Setup::short_timers().without_encryption().default_name();
+        let mut system = System::start_with(setup.failpoints(stock(), point)).await?;
+        let backup = system.cluster.folder().join("backup");
+        system
+            .run_ok(&["backup", "save", &backup.display().to_string()])
+            .await?;
+        let committed = system.begin().answer.await??;
+        system.cluster.terminate(&stock())?;
+        system.cluster.wait_exit(&stock()).await?;
+        system.wait_logged(&stock(), "No space left").await?;
+        system.lose_all(left, &backup).await?;
+
+        system.wait_unlocked().await?;
+        let is_applied = system.is_applied(committed.txn).await?;
+        ensure!(is_applied, "{left:?}: it is not applied");
+        system.commit_next().await?;
+    }
+    Ok(())
+}

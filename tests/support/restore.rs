@@ -27,9 +27,9 @@ pub enum Left {
 
 /// The steps of a transaction at which a process can end: the process, and its failpoints. The first replica leads.
 ///
-/// The other failpoints are not on the way of a transaction. They belong to holds, changes of members, the first start,
-/// and a broker's outbox, which is emptied after the commit. `storage::before-checkpoint` needs a full write-ahead log or
-/// an orderly stop.
+/// The other failpoints are not on the way of a transaction. tests/recovery/steps.rs also has changes of members and
+/// checkpoints. Those of holds end no process, those of the first start come before there is a cluster, and a broker's
+/// outbox is emptied after the commit.
 #[must_use]
 pub fn steps() -> Vec<(ProcessName, String)> {
     let leader = [
