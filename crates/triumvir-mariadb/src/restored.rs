@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::SystemTime;
 
-use redb::{ReadableTable as _, TableDefinition, TableError};
-use triumvir_participant::{Database, Registered, StorageError, TxnId, Write};
+use redb::{TableDefinition, TableError};
+use triumvir_participant::{Database, Registered, StorageError, TxnId, Write, WriteBatch};
 
 use crate::marker;
 use crate::shared::Shared;
@@ -15,7 +15,7 @@ use crate::shared::Shared;
 const COMMITTED: TableDefinition<'_, u128, ()> = TableDefinition::new("mariadb_committed");
 /// What was prepared when the last restore was noticed.
 const BROUGHT_BACK: TableDefinition<'_, u128, ()> = TableDefinition::new("mariadb_brought_back");
-/// Only one in so many commits forgets old ones: a write that reads takes much longer to force.
+/// Only one in so many commits forgets old ones: to read them takes time.
 const FORGET_EVERY: usize = 256;
 /// It forgets up to this number.
 const FORGOTTEN_AT_ONCE: usize = 512;
@@ -29,20 +29,24 @@ pub(crate) fn remember(txn: TxnId) -> Write {
     static COMMITS: AtomicUsize = AtomicUsize::new(0);
     Write::new(64, move |write| {
         write.insert(COMMITTED, txn.as_u128(), ())?;
-        if !COMMITS.fetch_add(1, Relaxed).is_multiple_of(FORGET_EVERY) {
-            return Ok(());
-        }
-        let old = marker::oldest(SystemTime::now()).as_u128();
-        let mut table = write.open_table(COMMITTED)?;
-        for _ in 0..FORGOTTEN_AT_ONCE {
-            let first = table.first()?.map(|(txn, _)| txn.value());
-            match first.filter(|first| *first < old) {
-                Some(first) => table.remove(first)?,
-                None => break,
-            };
+        if COMMITS.fetch_add(1, Relaxed).is_multiple_of(FORGET_EVERY) {
+            forget_old(write)?;
         }
         Ok(())
     })
+}
+
+fn forget_old(write: &mut WriteBatch<'_>) -> Result<(), StorageError> {
+    let table = match write.read_earlier()?.open_table(COMMITTED) {
+        Ok(table) => table,
+        Err(TableError::TableDoesNotExist(_)) => return Ok(()),
+        Err(error) => return Err(error.into()),
+    };
+    let old = marker::oldest(SystemTime::now()).as_u128();
+    for entry in table.range(..old)?.take(FORGOTTEN_AT_ONCE) {
+        write.remove(COMMITTED, entry?.0.value())?;
+    }
+    Ok(())
 }
 
 /// Names each committed transaction that the database lacks, once. If there are any, notes that a restore has brought back
@@ -117,4 +121,34 @@ fn committed(database: &Database) -> Result<Vec<TxnId>, StorageError> {
     entries
         .map(|entry| Ok(TxnId::from_u128(entry?.0.value())))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use triumvir_storage::{Limits, Options, Writer};
+
+    use super::*;
+
+    #[test]
+    fn only_old_commits_are_forgotten() {
+        let folder = tempfile::tempdir().unwrap();
+        let database = Database::open(folder.path(), &Options::default()).unwrap();
+        let writer = Writer::start(&database, Limits::default());
+        let (old, new) = (TxnId::at_millis(1), TxnId::at_millis(1 << 46));
+        let (sender, forced) = std::sync::mpsc::channel();
+        for txn in [old, new] {
+            let sender = sender.clone();
+            let commit = move |write: &mut WriteBatch<'_>| {
+                write.insert(COMMITTED, txn.as_u128(), ())?;
+                forget_old(write)
+            };
+            writer.submit(0, commit, move |result| sender.send(result).unwrap());
+            forced.recv().unwrap().unwrap();
+        }
+        writer.submit_lazy(0, forget_old);
+        writer.shutdown();
+        let table = database.read().unwrap().open_table(COMMITTED).unwrap();
+        let kept = [old, new].map(|txn| table.get(txn.as_u128()).unwrap().is_some());
+        assert_eq!(kept, [false, true]);
+    }
 }

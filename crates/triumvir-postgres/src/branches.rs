@@ -28,7 +28,7 @@ const KEPT_TIME: Duration = Duration::from_secs(24 * 60 * 60);
 /// Maximum number of committed branches that are kept. If there are more, the oldest are removed
 /// before their time is over.
 const KEPT_MAX: u64 = 1_000_000;
-/// Only one in so many commits removes old branches: a write that reads takes much longer to force.
+/// Only one in so many commits removes old branches: to read them takes time.
 const REMOVE_EVERY: u64 = 256;
 /// Maximum number of old branches that it removes.
 const REMOVED_AT_ONCE: usize = 512;
@@ -234,19 +234,19 @@ pub(crate) fn inherit(txn: TxnId, branch: &PostgresBranch) -> Write {
 }
 
 fn remove_old(write: &mut WriteBatch<'_>) -> Result<(), StorageError> {
-    let mut table = write.open_table(KEPT)?;
+    let table = match write.read_earlier()?.open_table(KEPT) {
+        Ok(table) => table,
+        Err(TableError::TableDoesNotExist(_)) => return Ok(()),
+        Err(error) => return Err(error.into()),
+    };
     let excess = table.len()?.saturating_sub(KEPT_MAX);
     let since = millis(SystemTime::now() - KEPT_TIME);
-    let mut old = Vec::new();
-    for entry in table.iter()?.take(REMOVED_AT_ONCE) {
+    for (place, entry) in (0..).zip(table.iter()?.take(REMOVED_AT_ONCE)) {
         let (txn, bytes) = entry?;
         let committed = PostgresBranch::decode(bytes.value()).map_or(0, |b| b.committed_millis);
-        if committed < since || (old.len() as u64) < excess {
-            old.push(txn.value());
+        if committed < since || place < excess {
+            write.remove(KEPT, txn.value())?;
         }
-    }
-    for txn in old {
-        table.remove(txn)?;
     }
     Ok(())
 }
@@ -255,4 +255,38 @@ fn remove_old(write: &mut WriteBatch<'_>) -> Result<(), StorageError> {
 pub(crate) fn millis(time: SystemTime) -> u64 {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use triumvir_storage::{Limits, Options, Writer};
+
+    use super::*;
+
+    #[test]
+    fn only_old_branches_are_removed() {
+        let folder = tempfile::tempdir().unwrap();
+        let database = Database::open(folder.path(), &Options::default()).unwrap();
+        let writer = Writer::start(&database, Limits::default());
+        let (old, new) = (TxnId::from_u128(1), TxnId::from_u128(2));
+        let (sender, forced) = std::sync::mpsc::channel();
+        for (txn, age) in [(old, 2 * KEPT_TIME), (new, KEPT_TIME / 2)] {
+            let branch = PostgresBranch {
+                committed_millis: millis(SystemTime::now() - age),
+                ..PostgresBranch::default()
+            };
+            let sender = sender.clone();
+            let commit = move |write: &mut WriteBatch<'_>| {
+                write.insert(KEPT, txn.as_u128(), &*branch.encode_to_vec())?;
+                remove_old(write)
+            };
+            writer.submit(0, commit, move |result| sender.send(result).unwrap());
+            forced.recv().unwrap().unwrap();
+        }
+        writer.submit_lazy(0, remove_old);
+        writer.shutdown();
+        let branches = Branches::new(database);
+        let kept = [old, new].map(|txn| branches.kept(txn).unwrap().is_some());
+        assert_eq!(kept, [false, true]);
+    }
 }

@@ -3,7 +3,9 @@
 use std::borrow::Borrow;
 use std::fmt;
 
-use redb::{Key, Table, TableDefinition, TableHandle as _, Value, WriteTransaction};
+use redb::{
+    Key, ReadTransaction, Table, TableDefinition, TableHandle as _, Value, WriteTransaction,
+};
 
 use crate::changes::{Action, Changes};
 use crate::database::Database;
@@ -82,6 +84,16 @@ impl<'t> WriteBatch<'t> {
     ) -> Result<(), StorageError> {
         let (first, last) = (K::as_bytes(first.borrow()), K::as_bytes(last.borrow()));
         self.change(table, Action::RemoveRange, first.as_ref(), last.as_ref())
+    }
+
+    /// Reads what earlier batches have written, without the changes of this one. This costs much less than
+    /// [`open_table`](Self::open_table).
+    ///
+    /// # Errors
+    ///
+    /// When the database fails.
+    pub fn read_earlier(&self) -> Result<ReadTransaction, StorageError> {
+        self.database.read_once()
     }
 
     /// Opens a table, for everything that the other methods cannot do. The table is created if it does not exist. The

@@ -14,6 +14,7 @@ use redb::{
     TableDefinition, TableError, Value, WriteTransaction,
 };
 
+use self::background::Background;
 use self::forcing::Backlog;
 use crate::changes::ChangeLog;
 use crate::error::{OpenError, StorageError};
@@ -44,7 +45,7 @@ const FILE_NAME: &str = "triumvir.redb";
 const LOG_NAMES: [&str; 2] = ["triumvir.wal-0", "triumvir.wal-1"];
 /// Name of the log of changes.
 const CHANGES_NAME: &str = "triumvir.changes";
-/// Sizes of the two parts of the log of changes. When one is full, the database is forced, which delays some commits.
+/// Sizes of the two parts of the log of changes. When one is nearly full, the database is forced.
 /// Only the first size is fixed by the format.
 const CHANGES_BYTES: [u64; 2] = [512 << 10, 7680 << 10];
 
@@ -87,6 +88,8 @@ struct Inner {
     cache_bytes: usize,
     /// `None` if every force writes to the database itself.
     changes: Mutex<Option<ChangeLog>>,
+    /// Set together with `changes`.
+    background: Option<Background>,
     backlog: Mutex<Backlog>,
     /// The tables that the writer has opened, each with its [kind](crate::rows::kind).
     tables: Mutex<BTreeMap<String, u8>>,
@@ -132,8 +135,15 @@ impl Database {
         )
         .map_err(|error| io_error(&path, error))?
         .for_redb();
-        let changes = ChangeLog::new(changes, CHANGES_BYTES, salt, backend.clone());
-        Self::create(backend, Some(changes), Some(lock), &path, options)
+        let changes = ChangeLog::new(changes, CHANGES_BYTES, salt);
+        let background = Background::new(backend.clone(), CheckpointMode::Background);
+        Self::create(
+            backend,
+            Some((changes, background)),
+            Some(lock),
+            &path,
+            options,
+        )
     }
 
     /// Copies the data folder `from`, whose process must have stopped, into `to`, and opens the copy. Opening a folder
@@ -188,23 +198,20 @@ impl Database {
         let backend = WalBackend::open(main, logs, options.log_bytes, 0, CheckpointMode::Inline)
             .map_err(|error| io_error(&path, error))?
             .for_redb();
-        let changes = ChangeLog::new(
-            changes,
-            [changes_bytes, 2 * changes_bytes],
-            0,
-            backend.clone(),
-        );
-        Self::create(backend, Some(changes), None, &path, options)
+        let changes = ChangeLog::new(changes, [changes_bytes, 2 * changes_bytes], 0);
+        let background = Background::new(backend.clone(), CheckpointMode::Inline);
+        Self::create(backend, Some((changes, background)), None, &path, options)
     }
 
     /// Opens or creates the database on `backend`.
     fn create(
         backend: impl StorageBackend,
-        mut changes: Option<ChangeLog>,
+        changes: Option<(ChangeLog, Background)>,
         lock: Option<File>,
         path: &Path,
         options: &Options,
     ) -> Result<Self, OpenError> {
+        let (mut changes, background) = changes.unzip();
         let read_error = |error| io_error(path, error);
         if let Some(changes) = &changes
             && !changes.is_new().map_err(read_error)?
@@ -231,6 +238,7 @@ impl Database {
             inner: Arc::new(Inner {
                 database,
                 changes: Mutex::new(changes),
+                background,
                 backlog: Mutex::default(),
                 tables: Mutex::default(),
                 path: path.to_owned(),
@@ -317,6 +325,7 @@ impl Database {
     /// Starts a write transaction; blocks while another one is open. Only the
     /// [`Writer`](crate::Writer) and start-up code that runs before it may call this.
     pub(crate) fn begin_write(&self) -> Result<WriteTransaction, StorageError> {
+        self.end_background()?;
         self.catch_up(&mut self.backlog())?;
         Ok(self.inner.database.begin_write()?)
     }
@@ -436,6 +445,7 @@ fn io_error(path: &Path, source: io::Error) -> OpenError {
     }
 }
 
+mod background;
 mod forcing;
 #[cfg(test)]
 mod tests;

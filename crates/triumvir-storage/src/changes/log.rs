@@ -7,7 +7,6 @@ use twox_hash::XxHash3_64;
 
 use super::{Changes, apply};
 use crate::error::StorageError;
-use crate::write_ahead::Later;
 
 /// Records begin at multiples of this, so that no write touches the block of a forced record.
 const BLOCK_BYTES: usize = 4096;
@@ -16,9 +15,28 @@ const BLOCK: u64 = BLOCK_BYTES as u64;
 const MAGIC: u64 = u64::from_le_bytes(*b"TVDELTA\x01");
 /// Size of the header of a record: five numbers.
 const HEADER_BYTES: usize = 40;
+/// How much of a new file is filled with zeros at once. More would delay the next force noticeably.
+const FILLED_AHEAD_BYTES: u64 = 128 << 10;
 
 /// The salt of the log, and the number of the first record that the database does not contain.
 const STATE: TableDefinition<'_, (), (u64, u64)> = TableDefinition::new("change_log");
+
+/// Where recovery begins: at the first record of a part.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Start {
+    salt: u64,
+    number: u64,
+}
+
+impl Start {
+    /// Stores it in a transaction that has all earlier records. It may have later ones, too: to apply these again changes
+    /// nothing, because each only sets and removes keys.
+    pub(crate) fn put(self, transaction: &WriteTransaction) -> Result<(), StorageError> {
+        let state = (self.salt, self.number);
+        transaction.open_table(STATE)?.insert((), state)?;
+        Ok(())
+    }
+}
 
 /// The log of changes. Its records are numbered. The file has two parts: while the database is being forced with all
 /// records of one part, new records are written to the other part.
@@ -38,17 +56,11 @@ pub(crate) struct ChangeLog {
     /// The part with the next record.
     part: usize,
     buffer: Vec<u8>,
-    later: Box<dyn Later>,
 }
 
 impl ChangeLog {
-    /// The log in `file`, with two parts of `part_bytes`, for the database behind `later`. `salt` is for a new log.
-    pub(crate) fn new(
-        file: impl StorageBackend,
-        part_bytes: [u64; 2],
-        salt: u64,
-        later: impl Later + 'static,
-    ) -> Self {
+    /// The log in `file`, with two parts of `part_bytes`. `salt` is for a new log.
+    pub(crate) fn new(file: impl StorageBackend, part_bytes: [u64; 2], salt: u64) -> Self {
         Self {
             file: Box::new(file),
             part_bytes,
@@ -58,7 +70,6 @@ impl ChangeLog {
             at: None,
             part: 0,
             buffer: Vec::new(),
-            later: Box::new(later),
         }
     }
 
@@ -147,13 +158,27 @@ impl ChangeLog {
         self.buffer.resize(size, 0);
         let end = at + size as u64;
         if end > self.len {
-            self.grow_to(self.start_of(2).min(2 * end))?;
+            self.grow_to(self.start_of(2).min(end + FILLED_AHEAD_BYTES))?;
         }
         self.file.write(at, &self.buffer)?;
         self.file.sync_data()?;
         self.at = Some(end);
         self.next += 1;
         Ok(true)
+    }
+
+    /// Fills a new file with zeros before the records reach its end, while no batch waits.
+    ///
+    /// # Errors
+    ///
+    /// When the file cannot be written.
+    pub(crate) fn fill_ahead(&mut self) -> io::Result<()> {
+        let len = self.start_of(2).min(self.len + FILLED_AHEAD_BYTES);
+        let is_near = |at| at + FILLED_AHEAD_BYTES > self.len;
+        if len > self.len && self.at.is_some_and(is_near) {
+            self.grow_to(len)?;
+        }
+        Ok(())
     }
 
     /// Whether the next part should be started soon.
@@ -167,34 +192,24 @@ impl ChangeLog {
         self.at.is_some()
     }
 
-    /// Lets the next force of the database end while records are written to the other part.
-    pub(crate) fn let_force_end_later(&self) {
-        self.later.let_next_end_later();
-    }
-
-    /// Starts the other part after the commit of `transaction`, which must be forced: the database then contains all records
-    /// so far. Call [`ChangeLog::has_started`] after the commit.
+    /// Goes on in the other part, whose records the database on the disk must have. Recovery finds the new records from
+    /// the former start, too. But the database must be forced with the returned start before the next call, and after the
+    /// first call even before the next record.
     ///
     /// # Errors
     ///
-    /// When the database or the file fails.
-    pub(crate) fn start_part(
-        &mut self,
-        transaction: &WriteTransaction,
-    ) -> Result<(), StorageError> {
+    /// When the file cannot be written.
+    pub(crate) fn start_part(&mut self) -> io::Result<Start> {
         if self.at.is_none() {
             (self.salt, self.next) = (self.salt.wrapping_add(1), 1);
-            self.create().map_err(redb::StorageError::Io)?;
+            self.create()?;
         }
-        let state = (self.salt, self.next);
-        transaction.open_table(STATE)?.insert((), state)?;
-        Ok(())
-    }
-
-    /// The records go on in the other part.
-    pub(crate) fn has_started(&mut self) {
         self.part = 1 - self.part;
         self.at = Some(self.start_of(self.part));
+        Ok(Start {
+            salt: self.salt,
+            number: self.next,
+        })
     }
 
     /// Offset of a part, or of the end of the file.

@@ -1,8 +1,8 @@
 //! What a batch has changed, as one small record, and the log of these records.
 //!
 //! A force of the database writes all pages that the batch has changed, and a small change touches many. So most batches
-//! force only their record, and reach the database in memory later. From time to time, a batch forces the database
-//! itself, with everything before it, and the log starts over. After a crash, recovery applies the records again.
+//! force only their record, and reach the database in memory later. From time to time, the database itself is
+//! forced, and the log starts over. After a crash, recovery applies the records again.
 
 mod log;
 #[cfg(test)]
@@ -12,7 +12,7 @@ use std::collections::HashSet;
 
 use redb::WriteTransaction;
 
-pub(crate) use self::log::ChangeLog;
+pub(crate) use self::log::{ChangeLog, Start};
 use crate::error::StorageError;
 use crate::rows::{self, Rows};
 

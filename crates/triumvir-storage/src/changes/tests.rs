@@ -229,6 +229,85 @@ fn readers_see_what_was_answered() {
 }
 
 #[test]
+fn a_batch_reads_earlier_ones_without_forcing_the_database() {
+    let power = Power::new(u64::MAX);
+    let disks = [(); 4].map(|()| power.disk(Vec::new()));
+    let database = open(disks.clone()).unwrap();
+    let writer = Writer::start(&database, Limits::default());
+    for key in 1..=3 {
+        writer.submit_lazy(0, move |write| write.insert(TABLE, key, key));
+        force(&writer).unwrap();
+    }
+    let pages = || [1, 2].map(|log| disks[log].platter(&mut Random::new(1)));
+    let before = pages();
+    writer.submit_lazy(0, |write| {
+        write.insert(TABLE, 4, 4)?;
+        for row in write.read_earlier()?.open_table(TABLE)?.iter()? {
+            write.remove(TABLE, row?.0.value())?;
+        }
+        Ok(())
+    });
+    force(&writer).unwrap();
+    assert_eq!(numbers(&database).unwrap(), Numbers::from([(4, 4)]));
+    assert!(pages() == before, "the database was forced");
+}
+
+/// The force that fails is the one in the background, if one has begun before the batch `careless`.
+#[test]
+fn a_write_that_ignores_a_failed_force_loses_nothing_that_was_answered() {
+    for careless in 2..24 {
+        let power = Power::new(u64::MAX);
+        let disks = [(); 4].map(|()| power.disk(Vec::new()));
+        let writer = Writer::start(&open(disks.clone()).unwrap(), Limits::default());
+        let mut answered = Numbers::new();
+        for key in 0..2 * BATCHES {
+            if key == careless {
+                disks[1].fail_next_sync();
+                disks[2].fail_next_sync();
+                writer.submit_lazy(0, |write| {
+                    let _ = write.open_table(TABLE);
+                    Ok(())
+                });
+            }
+            writer.submit_lazy(0, move |write| write.insert(TABLE, key, key));
+            if force(&writer).is_err() {
+                break;
+            }
+            answered.insert(key, key);
+        }
+        power.cut();
+        writer.shutdown();
+        let power = Power::new(u64::MAX);
+        let disks = disks.map(|disk| power.disk(disk.platter(&mut Random::new(1))));
+        let mut found = numbers(&open(disks).unwrap()).unwrap();
+        found.retain(|key, _| answered.contains_key(key));
+        assert_eq!(found, answered, "{careless}");
+    }
+}
+
+/// With real files, the database is forced by another thread.
+#[test]
+fn batches_and_readers_go_on_while_the_database_is_forced() {
+    let folder = tempfile::tempdir().unwrap();
+    let open = || Database::open(folder.path(), &Options::default()).unwrap();
+    let database = open();
+    let writer = Writer::start(&database, Limits::default());
+    let (mut model, mut random) = (Numbers::new(), Random::new(1));
+    // These fill both parts of the log several times.
+    for batch in 0..400 {
+        change(&writer, &mut model, &mut random);
+        writer.submit_lazy(0, |write| write.insert(TEXTS, "long", &[7; 100_000][..]));
+        force(&writer).unwrap();
+        if batch % 13 == 0 {
+            assert_eq!(numbers(&database).unwrap(), model);
+        }
+    }
+    writer.shutdown();
+    drop(database);
+    assert_eq!(numbers(&open()).unwrap(), model);
+}
+
+#[test]
 fn a_write_with_wrong_types_does_not_spoil_the_folder() {
     let power = Power::new(u64::MAX);
     let disks = with_changes(&power);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{MutexGuard, PoisonError};
 
-use redb::{Durability, ReadableDatabase as _, WriteTransaction};
+use redb::{Durability, ReadTransaction, ReadableDatabase as _, WriteTransaction};
 
 use super::{Database, FORMAT, FORMAT_KEY, FORMAT_VERSION, FORMAT_WITH_CHANGES};
 use crate::changes::{ChangeLog, Changes};
@@ -36,22 +36,22 @@ impl Database {
         Ok(FORMAT_WITH_CHANGES)
     }
 
-    /// Gets ready for the next batch. If the log of changes is nearly full, the database is forced, and nobody waits for
-    /// that.
+    /// Gets ready for the next batch. If the log of changes is nearly full, the database is forced in the
+    /// background. A reader can wait for the commit of this force, and then the next batch waits for the reader.
     pub(crate) fn make_room(&self) -> Result<(), StorageError> {
-        let mut backlog = self.backlog();
-        if backlog.changes.size_bytes() >= BACKLOG_BYTES_MAX {
-            self.catch_up(&mut backlog)?;
+        let mut log = self.change_log();
+        let Some(log) = &mut *log else {
+            return Ok(());
+        };
+        if log.is_nearly_full() {
+            self.end_background()?;
+            self.catch_up(&mut self.backlog())?;
+            return self.begin_background(log.start_part().map_err(redb::StorageError::Io)?);
         }
-        drop(backlog);
-        if let Some(log) = &mut *self.change_log()
-            && log.is_nearly_full()
-        {
-            let txn = self.begin_write()?;
-            log.start_part(&txn)?;
-            log.let_force_end_later();
-            self.force_database(txn)?;
-            log.has_started();
+        log.fill_ahead().map_err(redb::StorageError::Io)?;
+        let mut backlog = self.backlog();
+        if backlog.changes.size_bytes() >= BACKLOG_BYTES_MAX && !self.commits_in_background() {
+            self.catch_up(&mut backlog)?;
         }
         Ok(())
     }
@@ -67,7 +67,7 @@ impl Database {
         }
         let mut backlog = self.backlog();
         backlog.changes.extend(changes);
-        if backlog.eager > 0 {
+        if backlog.eager > 0 && !self.commits_in_background() {
             backlog.eager -= 1;
             self.catch_up(&mut backlog)?;
         }
@@ -81,8 +81,14 @@ impl Database {
         self.catch_up(&mut backlog)
     }
 
-    /// Commits the backlog to the database in memory. This never waits for a force: while the writer has a transaction
-    /// open, the backlog is empty.
+    /// Reads all earlier batches. For the writer, which expects no further readers.
+    pub(crate) fn read_once(&self) -> Result<ReadTransaction, StorageError> {
+        self.catch_up(&mut self.backlog())?;
+        Ok(self.inner.database.begin_read()?)
+    }
+
+    /// Commits the backlog to the database in memory. This waits for the disk only if the file grows: while the writer has
+    /// a transaction open, the backlog is empty, and a force in the background writes after its transaction.
     pub(super) fn catch_up(&self, backlog: &mut Backlog) -> Result<(), StorageError> {
         if backlog.changes.size_bytes() > 0 {
             let mut txn = self.inner.database.begin_write()?;
@@ -101,16 +107,15 @@ impl Database {
         let Some(log) = &mut *log else {
             return self.force_database(txn);
         };
-        log.start_part(&txn)?;
+        let start = log.start_part().map_err(redb::StorageError::Io)?;
+        start.put(&txn)?;
         txn.open_table(FORMAT)?
             .insert(FORMAT_KEY, FORMAT_WITH_CHANGES)?;
-        self.force_database(txn)?;
-        log.has_started();
-        Ok(())
+        self.force_database(txn)
     }
 
     /// Forces the changed pages of `txn` and of all commits before it.
-    fn force_database(&self, txn: WriteTransaction) -> Result<(), StorageError> {
+    pub(super) fn force_database(&self, txn: WriteTransaction) -> Result<(), StorageError> {
         // This commit replaces pages of the old state. While a read transaction on that state is open, redb frees these
         // pages only in the next commit. Otherwise it would make a second commit now, just to free them.
         let old_state = self.inner.database.begin_read()?;

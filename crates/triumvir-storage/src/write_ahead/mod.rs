@@ -22,7 +22,6 @@ use std::io;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread::{self, JoinHandle};
 
 use redb::{BackendError, StorageBackend};
 
@@ -47,23 +46,15 @@ struct Shared<B> {
     /// `None` after a failure and after closing.
     log: Mutex<Option<Log<B>>>,
     checkpoints: Checkpoints<B>,
-    mode: CheckpointMode,
     /// Whether the next force may end later.
     may_end_later: AtomicBool,
-    /// The force that nobody has waited for yet.
-    running: Mutex<Option<Running>>,
+    /// The blocks of a force that ends later. Whoever waits for it writes them.
+    unwritten: Mutex<Option<Arc<Layer>>>,
     /// Whether to skip forces until the first bytes of the file are written.
     waits_for_magic: AtomicBool,
 }
 
-/// A force that ends later.
-enum Running {
-    Thread(JoinHandle<io::Result<()>>),
-    /// With [`CheckpointMode::Inline`], whoever waits for it writes the blocks.
-    Waiting(Arc<Layer>),
-}
-
-/// Where checkpoints, and forces that may end later, run.
+/// Where checkpoints, and forces of the database that no batch waits for, run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum CheckpointMode {
     /// On a separate thread, while new records are written to the other log file.
@@ -74,13 +65,19 @@ pub(crate) enum CheckpointMode {
 
 /// Lets the next force of a database end later.
 pub(crate) trait Later: fmt::Debug + Send + Sync {
-    /// The next force returns at once. The force after that waits for it.
+    /// The next force returns at once, so that the database is free for other commits.
     fn let_next_end_later(&self);
+    /// Ends that force. The force after it does so, too.
+    fn end(&self) -> io::Result<()>;
 }
 
 impl<B: StorageBackend> Later for WalBackend<B> {
     fn let_next_end_later(&self) {
         self.shared.may_end_later.store(true, Ordering::Relaxed);
+    }
+
+    fn end(&self) -> io::Result<()> {
+        self.shared.wait()
     }
 }
 
@@ -104,9 +101,8 @@ impl<B: StorageBackend> WalBackend<B> {
             checkpoints: Checkpoints::start(layers.clone(), log.last(), mode)?,
             log: Mutex::new(Some(log)),
             layers,
-            mode,
             may_end_later: AtomicBool::default(),
-            running: Mutex::default(),
+            unwritten: Mutex::default(),
             waits_for_magic: AtomicBool::default(),
         };
         Ok(Self {
@@ -150,16 +146,12 @@ impl<B: StorageBackend> Shared<B> {
         Ok(())
     }
 
-    /// Waits for a force that may end later.
+    /// Ends a force that may end later, or waits while another thread does. Fails if any force has failed.
     fn wait(&self) -> io::Result<()> {
-        let running = lock(&self.running).take();
-        match running {
-            None => Ok(()),
-            Some(Running::Waiting(forcing)) => self.force(forcing),
-            Some(Running::Thread(thread)) => {
-                let ended = thread.join();
-                ended.unwrap_or_else(|_| Err(io::Error::other("the force panicked")))
-            }
+        let mut unwritten = lock(&self.unwritten);
+        match unwritten.take() {
+            Some(forcing) => self.force(forcing),
+            None => self.log().as_ref().map(drop).ok_or_else(failed_before),
         }
     }
 
@@ -217,30 +209,22 @@ impl<B: StorageBackend> StorageBackend for WalBackend<B> {
             shared.waits_for_magic.store(false, Ordering::Relaxed);
         }
         shared.wait()?;
-        if shared.log().is_none() {
-            return Err(failed_before());
-        }
         let later = shared.may_end_later.swap(false, Ordering::Relaxed);
         let Some(forcing) = shared.layers.begin_force() else {
             return Ok(());
         };
-        let running = match (later, shared.mode) {
-            (false, _) => return shared.force(forcing),
-            (true, CheckpointMode::Inline) => Running::Waiting(forcing),
-            (true, CheckpointMode::Background) => {
-                let shared = shared.clone();
-                let thread = thread::Builder::new().name("triumvir-force".to_owned());
-                Running::Thread(thread.spawn(move || shared.force(forcing))?)
-            }
-        };
-        *lock(&shared.running) = Some(running);
+        if !later {
+            return shared.force(forcing);
+        }
+        *lock(&shared.unwritten) = Some(forcing);
         Ok(())
     }
 
     /// Discards writes that were not forced.
     fn close(&self) -> io::Result<()> {
         let shared = &self.shared;
-        let ended = shared.wait();
+        let unwritten = lock(&shared.unwritten).take();
+        let ended = unwritten.map_or(Ok(()), |forcing| shared.force(forcing));
         let completed = match shared.log().take() {
             Some(mut log) => shared.complete(&mut log),
             None => Ok(()),
