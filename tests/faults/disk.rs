@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::ensure;
-use triumvir_client::{AbortCause, Code, CommitError, put};
+use triumvir_client::put;
 use triumvir_testkit::{Limits, ProcessName};
-use triumvir_tests::{FIRST, Load, Setup, System, stock};
+use triumvir_tests::{FIRST, Load, Setup, System, is_for_absence, stock};
 
 use super::expect_exit;
 
@@ -19,7 +19,10 @@ async fn fails(process: ProcessName, point: &str, number: u32, words: &str) -> a
     let points = format!("storage::{point}={COMMITS}*off->return({number})");
     let setup = Setup::no_timeouts().failpoints(FIRST, "");
     let mut system = System::start_with(setup.failpoints(process.clone(), &points)).await?;
-    let load = Load::start(&system.client);
+    let load = match process {
+        ProcessName::Replica(_) => Load::start(&system.client),
+        _ => Load::start_patient(&system.client),
+    };
     expect_exit(&mut system, &process, "TV0035", words).await?;
     system.restart_missing().await?;
     load.wait_progress(&mut system).await?;
@@ -57,9 +60,25 @@ disks! {
     /// Proves: a follower exits and logs the reason. No other process is affected.
     disk_of_a_follower, ProcessName::Replica(2);
 
-    /// Proves: a participant exits and logs the reason. Transactions that need it wait, and commit
+    /// Proves: a participant exits and logs the reason. Transactions that need it commit again
     /// when it is back.
     disk_of_a_participant, stock();
+}
+
+/// Proves: a replica names the disk as the cause also if replication stops before the writer has
+/// reported the failure, as on a busy machine.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_disk_is_named_if_replication_stops_first() -> anyhow::Result<()> {
+    let follower = ProcessName::Replica(2);
+    let points = format!(
+        "storage::after-force={COMMITS}*off->return(5);storage::before-watchers=sleep(5000)"
+    );
+    let setup = Setup::no_timeouts().failpoints(FIRST, "");
+    let mut system = System::start_with(setup.failpoints(follower.clone(), &points)).await?;
+    let load = Load::start(&system.client);
+    expect_exit(&mut system, &follower, "TV0035", "Input/output error").await?;
+    system.restart_missing().await?;
+    load.end(&system).await
 }
 
 /// The largest file on the small disk: enough for the start and for the write-ahead log.
@@ -105,14 +124,6 @@ async fn a_file_that_can_grow_no_more_ends_the_process() -> anyhow::Result<()> {
         ensure!(found == Some(value(n).into()), "value {n} is wrong");
     }
     system.check_commit().await
-}
-
-/// Whether the cluster has not waited for a participant that is away.
-fn is_for_absence(error: &CommitError) -> bool {
-    match error {
-        CommitError::Aborted { cause, .. } => matches!(cause, AbortCause::VoteTimeout { .. }),
-        other => other.code() == Code::ParticipantAway.as_str(),
-    }
 }
 
 /// Checks that the write to the database file is what failed.

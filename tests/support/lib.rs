@@ -22,7 +22,7 @@ mod wait;
 
 use std::time::Duration;
 
-pub use load::Load;
+pub use load::{Load, is_for_absence};
 pub use order::{Pending, ReplicaClient};
 pub use outcome::{Decision, vote_no};
 pub use raw::Raw;

@@ -203,12 +203,11 @@ impl<R: Resource> Runtime<R> {
         });
         let mut running = Running::default();
         let ended = tokio::select! {
-            // A disk failure makes the other tasks end too. Check it first, so that it is reported
-            // as the cause.
             biased;
             Ok(error) = failed => Err(error.into()),
             () = shutdown => Ok(()),
-            error = self.take_part(&mut running) => Err(error),
+            // A disk failure can end a task before the writer has reported it.
+            error = self.take_part(&mut running) => Err(writer.failure().map_or(error, Into::into)),
         };
         tracing::info!("stopping");
         running.end().await;

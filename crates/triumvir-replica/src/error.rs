@@ -90,7 +90,7 @@ pub enum ReplicaError {
     #[error("cannot form the cluster")]
     Initialize(#[from] InitializeError),
     /// Replication has stopped.
-    #[error("replication has stopped")]
+    #[error(transparent)]
     Stopped(#[from] Stopped),
     /// The replicated state cannot be read: the log or a snapshot is damaged, or of a later
     /// version.

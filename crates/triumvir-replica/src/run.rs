@@ -112,7 +112,6 @@ pub(crate) async fn run_with(
     // Until Raft runs there is nothing to drain, so a shutdown signal ends the start at once.
     let start = start(shared, &replication, machine, &database, &writer);
     let started = tokio::select! {
-        // A disk failure also stops replication. Check it first, so that the error names the cause.
         biased;
         Ok(error) = &mut write_failed => Err(error.into()),
         started = start => started.map(|()| true),
@@ -122,12 +121,11 @@ pub(crate) async fn run_with(
     let result = match started {
         Ok(true) => replica.supervise(write_failed).await,
         Ok(false) => Ok(()),
-        // Replication also fails to start if the owner has ended. The owner's error names the cause.
-        Err(error @ ReplicaError::Replication(_)) => match replica.owner_error().await {
-            Some(cause) => Err(cause),
-            None => Err(error),
-        },
         Err(error) => Err(error),
+    };
+    let result = match result {
+        Ok(()) => Ok(()),
+        Err(error) => Err(replica.cause(error, &writer).await),
     };
     replica.end().await;
     drop(database);
@@ -284,7 +282,6 @@ impl Replica {
             }
         };
         tokio::select! {
-            // A disk failure also ends the other tasks. Check it first, so that the error names the cause.
             biased;
             Ok(error) = write_failed => Err(error.into()),
             () = orderly => Ok(()),
@@ -295,10 +292,22 @@ impl Replica {
         }
     }
 
-    /// The error of the owner task, if the task ends within a few seconds.
-    async fn owner_error(&mut self) -> Option<ReplicaError> {
-        let ended = timeout(LINGER, &mut self.owner).await;
-        ended.ok().map(owner_ended)
+    /// The cause of the error that was noticed first. A failure of the disk or of the owner task
+    /// also ends replication, and on a busy machine that can be noticed before the failure itself.
+    async fn cause(&mut self, noticed: ReplicaError, writer: &Writer) -> ReplicaError {
+        if let Some(failure) = writer.failure() {
+            return failure.into();
+        }
+        if !matches!(
+            noticed,
+            ReplicaError::Replication(_) | ReplicaError::Stopped(_)
+        ) {
+            return noticed;
+        }
+        match timeout(LINGER, &mut self.owner).await {
+            Ok(Ok(Ok(()))) | Err(_) => noticed,
+            Ok(failed) => owner_ended(failed),
+        }
     }
 
     /// Stops the servers, replication and the owner, each within a few seconds.

@@ -22,6 +22,7 @@ mod offline;
 mod peer_client;
 mod peers;
 mod proposal;
+mod raft_state;
 mod replicated_log;
 mod service;
 mod snapshot_stream;

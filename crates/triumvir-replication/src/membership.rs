@@ -177,6 +177,8 @@ impl ReplicatedLog {
             ReadError::NoQuorum => MembershipError::NoQuorum,
             ReadError::Stopped { reason } => MembershipError::Stopped { reason },
         })?;
+        // A repeated change returns at once, and its caller reads the members.
+        self.wait_members_published().await;
         let lock = match self.applied_members.members().changing {
             true => {
                 let finish = ChangeMembers::AddVoterIds(BTreeSet::new());
@@ -261,7 +263,10 @@ impl ReplicatedLog {
             (lock, changed)
         });
         match changed.await {
-            Ok((lock, Ok(_))) => Ok(lock),
+            Ok((lock, Ok(_))) => {
+                self.wait_members_published().await;
+                Ok(lock)
+            }
             Ok((_, Err(error))) => Err(membership_error(
                 error,
                 self.applied_members.index() != before,

@@ -58,7 +58,7 @@ pub struct ReplicatedLog {
     pub(crate) change_lock: Arc<Mutex<()>>,
     takeover: Takeover,
     old_copy: Arc<OnceLock<String>>,
-    _watcher: Arc<MetricsWatcher>,
+    watcher: Arc<MetricsWatcher>,
 }
 
 impl std::fmt::Debug for ReplicatedLog {
@@ -130,7 +130,7 @@ impl ReplicatedLog {
             change_lock: Arc::default(),
             takeover,
             old_copy: Arc::default(),
-            _watcher: metrics_watcher,
+            watcher: metrics_watcher,
         })
     }
 
@@ -228,6 +228,15 @@ impl ReplicatedLog {
     #[must_use]
     pub fn watch_members(&self) -> watch::Receiver<Members> {
         self.members.clone()
+    }
+
+    /// Waits until [`ReplicatedLog::members`] includes every change that is applied here. Another
+    /// task publishes the members, and on a busy machine it can be later than the change's answer.
+    pub(crate) async fn wait_members_published(&self) {
+        let applied = self.applied_members.index();
+        let mut published = self.watcher.members_index.clone();
+        // An error means that Raft has stopped, so nothing more is published.
+        let _ = published.wait_for(|index| *index >= applied).await;
     }
 
     /// The applied members and the log index of their last change, unless that index is `known`.
@@ -397,6 +406,8 @@ fn stopped(fatal: Fatal<TypeConfig>) -> Stopped {
 /// Converts openraft's metrics into [`Leadership`] and [`Members`], and publishes them.
 struct MetricsWatcher {
     task: JoinHandle<()>,
+    /// The log index of the members that were published last.
+    members_index: watch::Receiver<u64>,
 }
 
 impl MetricsWatcher {
@@ -409,6 +420,7 @@ impl MetricsWatcher {
         let now = Status::of(&metrics.borrow_watched()).leadership;
         let (leadership, leadership_watch) = watch::channel(now);
         let (members, members_watch) = watch::channel(members);
+        let (published, members_index) = watch::channel(0);
         let task = tokio::spawn(async move {
             let mut membership_id = None;
             loop {
@@ -433,6 +445,7 @@ impl MetricsWatcher {
                 if let Some(changed) = changed {
                     peers.set_members(&changed);
                     replace(&members, changed);
+                    published.send_replace(membership_id.map_or(0, |id| id.index));
                 }
                 if let Some(now) = now {
                     replace(&leadership, now);
@@ -452,7 +465,11 @@ impl MetricsWatcher {
                 return;
             }
         });
-        (Self { task }, leadership_watch, members_watch)
+        let watcher = Self {
+            task,
+            members_index,
+        };
+        (watcher, leadership_watch, members_watch)
     }
 }
 

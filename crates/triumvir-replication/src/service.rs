@@ -17,7 +17,7 @@ use crate::machine::Raft;
 use crate::peers::FORMAT;
 use crate::takeover::Takeover;
 use crate::types::{GROUP, TypeConfig};
-use crate::{append_stream, snapshot_stream};
+use crate::{append_stream, raft_state, snapshot_stream};
 
 /// The gRPC service for other replicas. Created by
 /// [`ReplicatedLog::service`](crate::ReplicatedLog::service).
@@ -111,7 +111,7 @@ impl ReplicationService {
     ) -> Result<(), Status> {
         let leader = codec::vote_from(Some(leader)).map_err(malformed)?.leader_id;
         let last = codec::log_id_from(last);
-        let own = self.raft.with_raft_state(|state| {
+        let own = raft_state::read(&self.raft, |state| {
             let last = state.log_ids.last().copied();
             (state.vote_ref().leader_id, last)
         });

@@ -17,10 +17,10 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 use triumvir_wire::v1;
 
-use crate::codec;
 use crate::machine::Raft;
 use crate::peers::Peers;
 use crate::types::{LogId, Members, TypeConfig, Vote};
+use crate::{codec, raft_state};
 
 /// How long the leader is checked after a connection from it broke. A dying process closes its
 /// sockets one after the other, so it may refuse new connections only a little later.
@@ -96,7 +96,7 @@ impl Takeover {
     }
 
     pub(crate) async fn view(&self) -> Result<View, Fatal<TypeConfig>> {
-        let view = self.raft.with_raft_state(|state| View {
+        let view = raft_state::read(&self.raft, |state| View {
             vote: *state.vote_ref(),
             last: state.log_ids.last().copied(),
         });

@@ -108,7 +108,8 @@ async fn transactions_beyond_inflight_max_are_refused() {
 async fn transactions_beyond_the_memory_budget_are_refused() {
     let cluster = Cluster::start(|config| {
         config.request_max_bytes = 100_000;
-        config.memory_budget_bytes = 600_000;
+        // Requests count from their arrival. Two must fit even if all ten arrive at once.
+        config.memory_budget_bytes = 800_000;
     })
     .await;
     let a = FakeParticipant::start(&cluster, "a").await;

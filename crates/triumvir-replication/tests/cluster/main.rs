@@ -314,8 +314,8 @@ async fn members_are_added_promoted_and_removed() {
     cluster.add(newcomer).await;
     let log = cluster.replica(leader).log.clone();
     within(log.add_learner(4, member.clone())).await.unwrap();
-    cluster.replica(4).applied(1).await;
     assert!(log.members().learners.contains_key(&4));
+    cluster.replica(4).applied(1).await;
     within(log.add_learner(4, member.clone())).await.unwrap();
     let caught_up = || {
         let peers = log.status().peers;
