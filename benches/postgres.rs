@@ -33,11 +33,14 @@ struct Args {
     /// The `triumvir` binary.
     #[arg(long)]
     triumvir: PathBuf,
-    /// The client addresses of the etcd nodes.
-    #[arg(long, value_delimiter = ',', required = true)]
+    /// The client addresses of the etcd nodes. Without them, only the cluster is measured.
+    #[arg(long, value_delimiter = ',')]
     etcd: Vec<String>,
     #[arg(long, default_value_t = 64)]
     clients: usize,
+    /// Measure the cluster before the client with etcd.
+    #[arg(long)]
+    cluster_first: bool,
     #[command(flatten)]
     times: Times,
 }
@@ -142,24 +145,35 @@ async fn commit(cluster: &Client, txn: TxnId) -> anyhow::Result<()> {
 async fn main() -> anyhow::Result<()> {
     let args = Args::parse();
     let server = server(args.clients).await?;
-    let alone = measure(&args, &server, By::Application).await?;
+    let line = match args.etcd.is_empty() {
+        true => json!({
+            "clients": args.clients,
+            "cluster": report(&measure_cluster(&args, &server).await?),
+        }),
+        false => compare(&args, &server).await?,
+    };
+    writeln!(std::io::stdout(), "{line}")?;
+    Ok(())
+}
+
+async fn compare(args: &Args, server: &Postgres) -> anyhow::Result<serde_json::Value> {
+    let alone = measure(args, server, By::Application).await?;
     let nodes = etcd_client::connect(&args.etcd).await?;
-    let by_hand = measure(&args, &server, By::Etcd(nodes)).await?;
-    let cluster = cluster(&args, &server).await?;
-    let replicas = cluster.addresses().into_iter();
-    let client = Client::builder()
-        .replicas(replicas.map(|address| address.to_string()))
-        .credentials(cluster.credentials());
-    let together = measure(&args, &server, By::Cluster(client.build()?)).await?;
-    cluster.shut_down().await?;
-    let line = json!({
+    let by_hand = measure(args, server, By::Etcd(nodes));
+    let together = measure_cluster(args, server);
+    let (together, by_hand) = match args.cluster_first {
+        true => (together.await?, by_hand.await?),
+        false => {
+            let by_hand = by_hand.await?;
+            (together.await?, by_hand)
+        }
+    };
+    Ok(json!({
         "clients": args.clients,
         "bare": report(&alone),
         "etcd": report(&by_hand),
         "cluster": report(&together),
-    });
-    writeln!(std::io::stdout(), "{line}")?;
-    Ok(())
+    }))
 }
 
 /// Starts a server with default durability and enough connections for all clients.
@@ -179,12 +193,19 @@ async fn server(clients: usize) -> anyhow::Result<Postgres> {
     Ok(server)
 }
 
-async fn cluster(args: &Args, server: &Postgres) -> anyhow::Result<Cluster> {
+async fn measure_cluster(args: &Args, server: &Postgres) -> anyhow::Result<Measured> {
     let mut config = ClusterConfig::new(&args.triumvir);
     config.databases = DATABASES
         .map(|name| (name.to_owned(), server.url(name)))
         .into();
-    Ok(Cluster::start(config).await?)
+    let cluster = Cluster::start(config).await?;
+    let replicas = cluster.addresses().into_iter();
+    let client = Client::builder()
+        .replicas(replicas.map(|address| address.to_string()))
+        .credentials(cluster.credentials());
+    let measured = measure(args, server, By::Cluster(client.build()?)).await?;
+    cluster.shut_down().await?;
+    Ok(measured)
 }
 
 async fn measure(args: &Args, server: &Postgres, by: By) -> anyhow::Result<Measured> {

@@ -4,6 +4,7 @@ mod etcd;
 mod patterns;
 mod postgres;
 mod revision;
+mod table;
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -11,8 +12,8 @@ use std::process::Command;
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 
-use crate::dist::{self, Program};
-use crate::process::{self, cargo_command, root};
+use crate::dist;
+use crate::process::{TRIUMVIR, build_release};
 
 #[derive(clap::Subcommand)]
 pub(crate) enum With {
@@ -21,7 +22,7 @@ pub(crate) enum With {
     Etcd(Args),
     /// PostgreSQL: the client commits prepared transactions in two databases itself.
     Postgres(Args),
-    /// An earlier revision of this repository, whose cluster runs at the same time.
+    /// An earlier revision of this repository.
     Revision(revision::Args),
     /// Ten other ways to write to two databases and a broker, while every process is killed.
     Patterns(patterns::Args),
@@ -33,7 +34,7 @@ pub(crate) struct Args {
     #[arg(long, value_delimiter = ',', default_value = "1,16,64,256")]
     clients: Vec<u32>,
     /// How often both systems are measured for each number of clients.
-    #[arg(long, default_value_t = 3)]
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     pairs: u32,
     /// The measured time of each run, in seconds. Each run starts with three more seconds that are
     /// not measured.
@@ -54,18 +55,12 @@ pub(crate) fn run(with: &With) -> anyhow::Result<()> {
 }
 
 impl Args {
-    /// Builds the programs to measure. Returns their paths.
-    fn build<const N: usize>(&self, programs: [Program; N]) -> anyhow::Result<[PathBuf; N]> {
-        if !self.release {
-            return dist::build(programs);
+    /// Builds the program to measure. Returns its path.
+    fn build(&self) -> anyhow::Result<PathBuf> {
+        match self.release {
+            true => build_release(TRIUMVIR),
+            false => dist::build(),
         }
-        for (package, binary) in programs {
-            let mut command = cargo_command();
-            command.args(["build", "--release", "--locked"]);
-            process::run(command.args(["--package", package, "--bin", binary]))?;
-        }
-        let folder = root().join("target/release");
-        Ok(programs.map(|(_, binary)| folder.join(binary)))
     }
 }
 

@@ -1,5 +1,5 @@
 //! Builds the optimised binary for deployment, with profile-guided optimisation: an instrumented
-//! build runs a benchmark, and its profile guides the final build.
+//! build runs benchmarks, and its profile guides the final build.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,7 +7,8 @@ use std::process::Command;
 
 use anyhow::Context as _;
 
-use crate::process::{self, RELEASE, cargo_command, root, rustc};
+use crate::process::{self, POSTGRES_LOAD, RELEASE, TRIUMVIR, cargo_command, root, rustc};
+use crate::tools;
 
 /// The benchmark that the instrumented build runs, with and without encryption.
 const BENCHMARK: [&str; 8] = [
@@ -23,34 +24,58 @@ const BENCHMARK: [&str; 8] = [
 
 /// Builds the binary and prints its path.
 pub(crate) fn run() -> anyhow::Result<()> {
-    let [binary] = build([TRIUMVIR])?;
-    println!("{}", binary.display());
+    println!("{}", build()?.display());
     Ok(())
 }
 
-/// The names of a package and of a binary in it.
-pub(crate) type Program = (&'static str, &'static str);
-
-pub(crate) const TRIUMVIR: Program = ("triumvir-cli", "triumvir");
-
-/// Builds `programs` with the profile, which is renewed if the sources have changed. Returns their
-/// paths.
-pub(crate) fn build<const N: usize>(programs: [Program; N]) -> anyhow::Result<[PathBuf; N]> {
+/// Builds the binary with the profile, which is renewed if the sources have changed. Returns its path.
+pub(crate) fn build() -> anyhow::Result<PathBuf> {
     let compiler = Compiler::installed()?;
     let folder = root().join("target/pgo");
-    let profile = folder.join("cluster.profdata");
     let optimised = folder.join("optimised");
+    // The compiler makes code small instead of fast if the profile has not seen it run.
+    let postgres = tools::has_postgres();
+    let profile = folder.join(match postgres {
+        true => "with-postgres.profdata",
+        false => "cluster.profdata",
+    });
+    if !postgres {
+        eprintln!("PostgreSQL is not installed, so the profile will not include its adapter");
+    }
 
     let counts = folder.join("counts");
-    let flags = [format!("-Cprofile-generate={}", counts.display())];
-    let [counting] = compiler.build(&folder.join("counting"), &flags, [TRIUMVIR])?;
+    let flag = format!("-Cprofile-generate={}", counts.display());
+    let counting = compiler.build(&folder.join("counting"), &flag)?;
     if !is_newer(&profile, &counting)? {
         // Cargo does not notice a changed profile, so the old build must be removed first.
         remove(&optimised)?;
-        compiler.count(&counting, &counts, &profile)?;
+        remove(&counts)?;
+        for mut work in benchmarks(&counting, postgres)? {
+            process::run(work.env("LLVM_PROFILE_FILE", counts.join("%p.profraw")))?;
+        }
+        compiler.merge(&counts, &profile)?;
     }
-    let flags = [format!("-Cprofile-use={}", profile.display())];
-    compiler.build(&optimised, &flags, programs)
+    compiler.build(&optimised, &format!("-Cprofile-use={}", profile.display()))
+}
+
+/// The work for the instrumented build `counting`.
+fn benchmarks(counting: &Path, postgres: bool) -> anyhow::Result<Vec<Command>> {
+    let mut all = Vec::new();
+    for encryption in [&[][..], &["--insecure"]] {
+        let mut work = Command::new(counting);
+        work.args(BENCHMARK).args(encryption);
+        all.push(work);
+    }
+    if postgres {
+        let load = process::build_release(POSTGRES_LOAD)?;
+        for clients in ["1", "16", "64"] {
+            let mut work = Command::new(&load);
+            work.arg("--triumvir").arg(counting);
+            work.args(["--clients", clients, "--seconds", "15", "--warmup", "0"]);
+            all.push(work);
+        }
+    }
+    Ok(all)
 }
 
 /// The compiler's target and its matching `llvm-profdata`, which merges profiles.
@@ -75,36 +100,21 @@ impl Compiler {
         Ok(Self { host, profdata })
     }
 
-    /// Builds with `flags`. Build scripts and procedural macros do not get them.
-    fn build<const N: usize>(
-        &self,
-        target: &Path,
-        flags: &[String],
-        programs: [Program; N],
-    ) -> anyhow::Result<[PathBuf; N]> {
-        for (package, binary) in programs {
-            let mut command = cargo_command();
-            command.args(["build", "--profile", "dist", "--locked"]);
-            command.args(["--package", package, "--bin", binary]);
-            if package == TRIUMVIR.0 {
-                command.args(RELEASE);
-            }
-            command.args(["--target", &self.host, "--target-dir"]);
-            command.arg(target);
-            process::run(command.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\u{1f}")))?;
-        }
-        let folder = target.join(&self.host).join("dist");
-        Ok(programs.map(|(_, binary)| folder.join(binary)))
+    /// Builds the binary with `flag`. Build scripts and procedural macros do not get it.
+    fn build(&self, target: &Path, flag: &str) -> anyhow::Result<PathBuf> {
+        let (package, binary) = TRIUMVIR;
+        let mut command = cargo_command();
+        command.args(["build", "--profile", "dist", "--locked"]);
+        command.args(["--package", package, "--bin", binary]);
+        command.args(RELEASE);
+        command.args(["--target", &self.host, "--target-dir"]);
+        command.arg(target);
+        process::run(command.env("CARGO_ENCODED_RUSTFLAGS", flag))?;
+        Ok(target.join(&self.host).join("dist").join(binary))
     }
 
-    /// Runs the benchmark with the instrumented build `counting` and writes the merged profile.
-    fn count(&self, counting: &Path, counts: &Path, profile: &Path) -> anyhow::Result<()> {
-        remove(counts)?;
-        for encryption in [&[][..], &["--insecure"]] {
-            let mut work = Command::new(counting);
-            work.args(BENCHMARK).args(encryption);
-            process::run(work.env("LLVM_PROFILE_FILE", counts.join("%p.profraw")))?;
-        }
+    /// Merges the files in `counts` into `profile`.
+    fn merge(&self, counts: &Path, profile: &Path) -> anyhow::Result<()> {
         let mut merge = Command::new(&self.profdata);
         merge.arg("merge").arg("--output").arg(profile).arg(counts);
         process::run(&mut merge)

@@ -16,6 +16,13 @@ pub(crate) const FEATURES: [&str; 2] = [
 /// The features of the program that is deployed.
 pub(crate) const RELEASE: [&str; 2] = ["--features", "triumvir-cli/adapters"];
 
+/// The names of a package and of a binary in it.
+pub(crate) type Program = (&'static str, &'static str);
+
+pub(crate) const TRIUMVIR: Program = ("triumvir-cli", "triumvir");
+pub(crate) const ETCD_LOAD: Program = ("triumvir-benches", "etcd-load");
+pub(crate) const POSTGRES_LOAD: Program = ("triumvir-benches", "postgres-load");
+
 /// The root of the workspace.
 pub(crate) fn root() -> PathBuf {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -48,6 +55,14 @@ pub(crate) fn cargo<S: AsRef<OsStr>>(args: impl IntoIterator<Item = S>) -> anyho
     let mut command = cargo_command();
     command.args(args);
     run(&mut command)
+}
+
+/// Builds a program with the profile `release`. Returns its path.
+pub(crate) fn build_release((package, binary): Program) -> anyhow::Result<PathBuf> {
+    let mut command = cargo_command();
+    command.args(["build", "--release", "--locked"]);
+    run(command.args(["--package", package, "--bin", binary]))?;
+    Ok(root().join("target/release").join(binary))
 }
 
 /// Runs a program. Fails if the program fails.

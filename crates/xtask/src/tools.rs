@@ -80,7 +80,7 @@ pub(crate) fn no_containers() -> Option<String> {
 }
 
 /// Whether PostgreSQL is installed where the tests look for it.
-fn has_postgres() -> bool {
+pub(crate) fn has_postgres() -> bool {
     let debian = std::fs::read_dir("/usr/lib/postgresql")
         .into_iter()
         .flatten();

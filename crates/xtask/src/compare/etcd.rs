@@ -7,9 +7,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 
-use super::{Args, json, number};
-use crate::dist;
-use crate::process::root;
+use super::{Args, json, number, table};
+use crate::process::{ETCD_LOAD, build_release, root};
 
 /// The result of one run.
 struct Measured {
@@ -18,29 +17,35 @@ struct Measured {
 }
 
 pub(super) fn run(args: &Args) -> anyhow::Result<()> {
-    let [ours, load] = args.build([dist::TRIUMVIR, ("triumvir-benches", "etcd-load")])?;
-    println!(
-        "clients  etcd puts/s  p50 ms  three-phase/s  p50 ms  ratio  two-phase/s  p50 ms  ratio"
-    );
-    for &clients in &args.clients {
-        for _ in 0..args.pairs {
-            let etcd = etcd(&load, clients, args.seconds)?;
-            let three = bench(&ours, clients, args.seconds, "three-phase")?;
-            let two = bench(&ours, clients, args.seconds, "two-phase")?;
-            println!(
-                "{clients:7}  {:11.0}  {:6.1}  {:13.0}  {:6.1}  {:5.2}  {:11.0}  {:6.1}  {:5.2}",
-                etcd.per_second,
-                etcd.p50_millis,
-                three.per_second,
-                three.p50_millis,
-                three.per_second / etcd.per_second,
-                two.per_second,
-                two.p50_millis,
-                two.per_second / etcd.per_second,
-            );
-        }
-    }
-    Ok(())
+    let (ours, load) = (args.build()?, build_release(ETCD_LOAD)?);
+    let columns = [
+        ("etcd puts/s", 0),
+        ("p50 ms", 2),
+        ("three-phase/s", 0),
+        ("ratio", 2),
+        ("ratio of p50", 2),
+        ("two-phase/s", 0),
+        ("ratio", 2),
+        ("ratio of p50", 2),
+    ];
+    table::print(columns, &args.clients, args.pairs, |clients, reversed| {
+        let bench = |mode| bench(&ours, clients, args.seconds, mode);
+        let (etcd, (three, two)) = table::in_turn(
+            reversed,
+            || etcd(&load, clients, args.seconds),
+            || table::in_turn(reversed, || bench("three-phase"), || bench("two-phase")),
+        )?;
+        Ok([
+            etcd.per_second,
+            etcd.p50_millis,
+            three.per_second,
+            three.per_second / etcd.per_second,
+            three.p50_millis / etcd.p50_millis,
+            two.per_second,
+            two.per_second / etcd.per_second,
+            two.p50_millis / etcd.p50_millis,
+        ])
+    })
 }
 
 fn bench(ours: &Path, clients: u32, seconds: u32, mode: &str) -> anyhow::Result<Measured> {

@@ -2,8 +2,7 @@
 
 use std::process::Command;
 
-use crate::dist::TRIUMVIR;
-use crate::process::{self, RELEASE, cargo_command, root};
+use crate::process::{self, RELEASE, TRIUMVIR, cargo_command, root};
 use crate::tools;
 
 #[derive(clap::Args)]

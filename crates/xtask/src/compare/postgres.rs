@@ -4,40 +4,42 @@
 use std::process::Command;
 
 use super::etcd::Etcd;
-use super::{Args, json, number};
-use crate::dist;
+use super::{Args, json, number, table};
+use crate::process::{ETCD_LOAD, POSTGRES_LOAD, build_release};
 
 pub(super) fn run(args: &Args) -> anyhow::Result<()> {
-    let programs = ["postgres-load", "etcd-load"].map(|name| ("triumvir-benches", name));
-    let [ours, load, etcd_load] = args.build([dist::TRIUMVIR, programs[0], programs[1]])?;
-    println!(
-        "clients   bare tx/s  p50 ms  with etcd tx/s  p50 ms  cluster tx/s  p50 ms  p95 ms  \
-         ratio to etcd  ratio of p50"
-    );
-    for &clients in &args.clients {
-        for _ in 0..args.pairs {
-            let etcd = Etcd::start(&etcd_load)?;
-            let mut command = Command::new(&load);
-            command.arg("--triumvir").arg(&ours);
-            command.args(["--etcd", &etcd.endpoints()]);
-            command.args(["--clients", &clients.to_string()]);
-            command.args(["--seconds", &args.seconds.to_string()]);
-            let report = json(&mut command)?;
-            let read = |by: &str| {
-                let number = |what: &str| number(&report[by][what]);
-                let per_second = number("transactions_per_second")?;
-                anyhow::Ok((per_second, number("p50_millis")?, number("p95_millis")?))
-            };
-            let (bare, bare_p50, _) = read("bare")?;
-            let (by_hand, by_hand_p50, _) = read("etcd")?;
-            let (cluster, p50, p95) = read("cluster")?;
-            println!(
-                "{clients:7}  {bare:10.0}  {bare_p50:6.1}  {by_hand:14.0}  {by_hand_p50:6.1}  {cluster:12.0}  \
-                 {p50:6.1}  {p95:6.1}  {:13.2}  {:12.2}",
-                cluster / by_hand,
-                p50 / by_hand_p50,
-            );
-        }
-    }
-    Ok(())
+    let ours = args.build()?;
+    let (load, etcd_load) = (build_release(POSTGRES_LOAD)?, build_release(ETCD_LOAD)?);
+    let columns = [
+        ("bare tx/s", 0),
+        ("p50 ms", 1),
+        ("with etcd tx/s", 0),
+        ("p50 ms", 1),
+        ("cluster tx/s", 0),
+        ("p50 ms", 1),
+        ("ratio to etcd", 2),
+        ("ratio of p50", 2),
+    ];
+    table::print(columns, &args.clients, args.pairs, |clients, reversed| {
+        let etcd = Etcd::start(&etcd_load)?;
+        let mut command = Command::new(&load);
+        command.arg("--triumvir").arg(&ours);
+        command.args(["--etcd", &etcd.endpoints()]);
+        command.args(["--clients", &clients.to_string()]);
+        command.args(["--seconds", &args.seconds.to_string()]);
+        command.args(reversed.then_some("--cluster-first"));
+        let report = json(&mut command)?;
+        let rate = |by: &str| number(&report[by]["transactions_per_second"]);
+        let p50 = |by: &str| number(&report[by]["p50_millis"]);
+        Ok([
+            rate("bare")?,
+            p50("bare")?,
+            rate("etcd")?,
+            p50("etcd")?,
+            rate("cluster")?,
+            p50("cluster")?,
+            rate("cluster")? / rate("etcd")?,
+            p50("cluster")? / p50("etcd")?,
+        ])
+    })
 }

@@ -1,7 +1,7 @@
 //! Compares with an earlier revision of this repository.
 //!
 //! The speed of a virtual machine may change by half within minutes, and so do the results of two programs that run
-//! one after the other. Here both clusters work at the same time, so that both get the same machine.
+//! one after the other. So by default both clusters work at the same time, and get the same machine.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -9,10 +9,9 @@ use std::thread;
 
 use anyhow::ensure;
 
-use super::{json, number};
-use crate::dist::TRIUMVIR;
+use super::{json, number, table};
 use crate::earlier;
-use crate::process::{cargo, root};
+use crate::process::{TRIUMVIR, build_release};
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -28,12 +27,15 @@ pub(crate) struct Args {
     /// The measured time of each run, in seconds. Each run starts with two more seconds that are not measured.
     #[arg(long, default_value_t = 4)]
     seconds: u32,
+    /// Run one cluster after the other. The results vary more, but neither cluster delays the other.
+    #[arg(long)]
+    in_turn: bool,
 }
 
 /// One of the two programs.
 struct Program {
     path: PathBuf,
-    /// The earliest revisions never encrypt, and do not know the option.
+    /// Whether it must be told not to encrypt, because the other one cannot.
     insecure: bool,
 }
 
@@ -41,81 +43,59 @@ struct Program {
 struct Measured {
     commits_per_second: f64,
     cpu_micros_per_commit: f64,
+    p99_millis: f64,
 }
 
 pub(super) fn run(args: &Args) -> anyhow::Result<()> {
-    let earlier = Program::new(earlier::build(&args.revision, "release", &["--release"])?)?;
-    let (package, binary) = TRIUMVIR;
-    cargo([
-        "build",
-        "--release",
-        "--locked",
-        "--package",
-        package,
-        "--bin",
-        binary,
-    ])?;
-    let now = Program::new(root().join("target/release").join(binary))?;
-    println!(
-        "clients  earlier: commits/s  CPU us/commit  now: commits/s  CPU us/commit  ratio of commits/s"
-    );
-    for &clients in &args.clients {
-        let mut ratios = Vec::new();
-        for pair in 0..args.pairs {
-            let [earlier, now] = together(
-                [&earlier, &now],
-                usize::from(pair % 2 == 1),
-                clients,
-                args.seconds,
-            )?;
-            let ratio = now.commits_per_second / earlier.commits_per_second;
-            println!(
-                "{clients:7}  {:18.0}  {:13.0}  {:14.0}  {:13.0}  {ratio:18.2}",
-                earlier.commits_per_second,
-                earlier.cpu_micros_per_commit,
-                now.commits_per_second,
-                now.cpu_micros_per_commit,
-            );
-            ratios.push(ratio);
-        }
-        ratios.sort_by(f64::total_cmp);
-        let middle = [(ratios.len() - 1) / 2, ratios.len() / 2].map(|at| ratios[at]);
-        println!(
-            "{clients:7}  median of the ratios: {:.3}",
-            (middle[0] + middle[1]) / 2.0
-        );
-    }
-    Ok(())
-}
-
-/// Measures both programs at the same time. `first` is the one that starts first.
-fn together(
-    programs: [&Program; 2],
-    first: usize,
-    clients: u32,
-    seconds: u32,
-) -> anyhow::Result<[Measured; 2]> {
-    let measure = |program: &Program| program.measure(clients, seconds);
-    thread::scope(|scope| {
-        let started = scope.spawn(|| measure(programs[first]));
-        let other = measure(programs[1 - first])?;
-        let started = started.join().expect("the measurement does not panic")?;
-        Ok(match first {
-            0 => [started, other],
-            _ => [other, started],
-        })
+    let earlier = earlier::build(&args.revision, "release", &["--release"])?;
+    let now = Program {
+        path: build_release(TRIUMVIR)?,
+        // The earliest revisions never encrypt, and do not know the option.
+        insecure: !help(&earlier)?.contains("--insecure"),
+    };
+    let earlier = Program {
+        path: earlier,
+        insecure: false,
+    };
+    let columns = [
+        ("earlier: commits/s", 0),
+        ("CPU us/commit", 0),
+        ("p99 ms", 1),
+        ("now: commits/s", 0),
+        ("CPU us/commit", 0),
+        ("p99 ms", 1),
+        ("ratio of commits/s", 2),
+        ("ratio of p99", 2),
+    ];
+    table::print(columns, &args.clients, args.pairs, |clients, reversed| {
+        let measure = |program: &Program| program.measure(clients, args.seconds);
+        let (earlier, now) = match args.in_turn {
+            true => table::in_turn(reversed, || measure(&earlier), || measure(&now))?,
+            false => thread::scope(|scope| {
+                let (earlier, now) = table::in_turn(
+                    reversed,
+                    || Ok(scope.spawn(|| measure(&earlier))),
+                    || Ok(scope.spawn(|| measure(&now))),
+                )?;
+                let [earlier, now] =
+                    [earlier, now].map(|run| run.join().expect("the measurement does not panic"));
+                anyhow::Ok((earlier?, now?))
+            })?,
+        };
+        Ok([
+            earlier.commits_per_second,
+            earlier.cpu_micros_per_commit,
+            earlier.p99_millis,
+            now.commits_per_second,
+            now.cpu_micros_per_commit,
+            now.p99_millis,
+            now.commits_per_second / earlier.commits_per_second,
+            now.p99_millis / earlier.p99_millis,
+        ])
     })
 }
 
 impl Program {
-    fn new(path: PathBuf) -> anyhow::Result<Self> {
-        let help = help(&path)?;
-        Ok(Self {
-            path,
-            insecure: help.contains("--insecure"),
-        })
-    }
-
     fn measure(&self, clients: u32, seconds: u32) -> anyhow::Result<Measured> {
         let mut command = Command::new(&self.path);
         command.args(["bench", "--local", "--warmup", "2s", "--output", "json"]);
@@ -130,6 +110,7 @@ impl Program {
             commits_per_second: number(&round["commits_per_second"])?,
             // Seconds per thousand commits are milliseconds per commit.
             cpu_micros_per_commit: number(&round["cpu_seconds_per_1000_commits"])? * 1000.0,
+            p99_millis: number(&round["latency_millis"]["p99"])?,
         })
     }
 }
