@@ -25,7 +25,7 @@ the network instead. With two of three replicas left, use `triumvir cluster remo
 The new cluster begins with one replica, under an id that was never used. Former replicas can
 never run again, also if they come back. Participants come back by themselves, and finish what
 they have prepared. Clients that ask for a transaction of which only the lost cluster knew the
-outcome hear that it is unknown, never that it is aborted.
+outcome hear that it has expired (TV0004, outcome unknown), never that it is aborted.
 
 The folder or file that you restore from does not change.
 
