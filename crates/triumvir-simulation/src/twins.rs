@@ -132,7 +132,21 @@ impl Twins {
     }
 
     /// Reads what the participants have stored.
+    ///
+    /// A transaction whose client has given up can commit between the reads at two participants. By then all have
+    /// prepared it, and reads wait for it. So this reads until nothing has changed.
     pub(crate) async fn read(&mut self) -> anyhow::Result<()> {
+        let stored = |this: &Self| this.sent.iter().map(|sent| sent.stored.clone()).collect();
+        loop {
+            let before: Vec<_> = stored(self);
+            self.read_once().await?;
+            if stored(self) == before {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn read_once(&mut self) -> anyhow::Result<()> {
         let keys: Vec<_> = self.sent.iter().map(|sent| key(sent.txn)).collect();
         for (name, address) in self.participants.iter().filter(|_| !keys.is_empty()) {
             let reader = self.clients[0].kv(address)?;
@@ -144,6 +158,7 @@ impl Twins {
             };
             for (sent, value) in self.sent.iter_mut().zip(values) {
                 let text = value.as_ref().and_then(Value::as_str);
+                sent.stored.remove(name);
                 sent.stored
                     .extend(text.map(|text| (name.clone(), text.to_owned())));
             }
