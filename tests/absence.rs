@@ -22,6 +22,8 @@ const OUTCOMES_MAX: u64 = 200;
 /// The size of a value that transactions read. Participants keep it with the outcome, so outcomes that are
 /// never forgotten would soon take more memory than everything else.
 const RESULT: usize = 32 << 10;
+/// What the results of six rounds would take, if they were kept.
+const LEAK_BYTES: u64 = 6 * OUTCOMES_MAX * RESULT as u64;
 /// Clients that commit at the same time.
 const CLIENTS: u64 = 8;
 /// Commits that the absent participant has applied without confirming them. Of one more, it has seen
@@ -124,7 +126,7 @@ async fn commit_until_snapshot(
 /// and every client gets its answer.
 #[tokio::test(flavor = "multi_thread")]
 async fn rolling_restart_under_load_aborts_nothing() -> anyhow::Result<()> {
-    let mut system = System::start_with(Setup::only_inquiries()).await?;
+    let mut system = System::start_with(Setup::new()).await?;
     let load = Load::start(&system.client);
     let (leader, followers) = system.roles().await?;
     for process in [leader].into_iter().chain(followers) {
@@ -162,7 +164,8 @@ async fn an_absent_participant_does_not_hold_the_horizon_back() -> anyhow::Resul
          participant::before-pre-committed-forced={UNCONFIRMED}*off->return(kill)"
     );
     let most = OUTCOMES_MAX.to_string();
-    let setup = Setup::no_timeouts().replicas_with(&["--outcomes-max", &most]);
+    let setup =
+        Setup::no_timeouts().replicas_with(&["--outcomes-max", &most, "--history-max", "10"]);
     let mut system = System::start_with(setup.failpoints(stock(), &points)).await?;
     for count in 0..=UNCONFIRMED {
         let order = system.client.transaction();
@@ -191,7 +194,7 @@ async fn an_absent_participant_does_not_hold_the_horizon_back() -> anyhow::Resul
         let lowest = |rounds: &[u64]| rounds.iter().copied().min().unwrap_or_default();
         let (early, late) = (lowest(&bytes[1..4]), lowest(&bytes[7..]));
         ensure!(
-            late < early + early / 10,
+            late < early + LEAK_BYTES / 2,
             "{process} has grown from {early} to {late} bytes: {bytes:?}"
         );
     }

@@ -14,10 +14,13 @@ const LASTS: Duration = Duration::from_secs(3);
 /// After this time, a fault has begun.
 const BEGUN: Duration = Duration::from_millis(100);
 
-async fn start() -> anyhow::Result<System> {
+fn setup() -> Setup {
     let flag = ["--allow-chaos"];
-    let setup = Setup::new().replicas_with(&flag).participants_with(&flag);
-    System::start_with(setup).await
+    Setup::new().replicas_with(&flag).participants_with(&flag)
+}
+
+async fn start() -> anyhow::Result<System> {
+    System::start_with(setup()).await
 }
 
 fn request(fault: Fault) -> InjectRequest {
@@ -181,7 +184,7 @@ fn cut(fault: Fault) -> InjectRequest {
 /// Proves: a partition, in one or both directions, cuts open connections and new ones, and heals.
 #[tokio::test(flavor = "multi_thread")]
 async fn partitions_cut_connections_and_heal() -> anyhow::Result<()> {
-    let mut system = start().await?;
+    let mut system = System::start_with(setup().election_timeout("600ms", "900ms")).await?;
     leader_is_replaced(&mut system, Fault::Partition, Fault::Partition).await?;
     leader_is_replaced(&mut system, Fault::OutgoingLost, Fault::IncomingLost).await?;
     leader_is_replaced(&mut system, Fault::IncomingLost, Fault::OutgoingLost).await?;
@@ -262,9 +265,19 @@ async fn without_the_flag_no_fault_is_made() -> anyhow::Result<()> {
 /// at all of its participants or at none.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_short_run_has_a_good_verdict() -> anyhow::Result<()> {
+    has_a_good_verdict("20s").await
+}
+
+/// Proves the same for many more faults.
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_a_long_run_has_a_good_verdict() -> anyhow::Result<()> {
+    has_a_good_verdict("5m").await
+}
+
+async fn has_a_good_verdict(time: &str) -> anyhow::Result<()> {
     let parent = tempfile::tempdir()?;
     let folder = parent.path().join("run").display().to_string();
-    let ended = run(&["chaos", "--local", "--for", "20s", "--folder", &folder]).await?;
+    let ended = run(&["chaos", "--local", "--for", time, "--folder", &folder]).await?;
     ensure!(ended.status == Some(0), "{ended:?}");
     let verdict: serde_json::Value = serde_json::from_str(&ended.stdout)?;
     let faults = verdict["faults"].as_array().context("no faults")?;

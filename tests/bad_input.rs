@@ -2,13 +2,9 @@
 //! refusal has a stable code and states correctly whether the transaction was applied. The
 //! processes keep running, and afterwards the cluster still commits.
 
-#[path = "bad_input/commands.rs"]
 mod commands;
-#[path = "bad_input/garbage.rs"]
 mod garbage;
-#[path = "bad_input/requests.rs"]
 mod requests;
-#[path = "bad_input/wrong_cluster.rs"]
 mod wrong_cluster;
 
 use triumvir_client::TxnId;

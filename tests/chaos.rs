@@ -1,6 +1,5 @@
 //! `triumvir chaos`: a run on a healthy cluster, refusals, and the verdict on a kept history.
 
-#[path = "chaos/kinds.rs"]
 mod kinds;
 
 use std::path::Path;
@@ -99,7 +98,9 @@ async fn a_run_does_not_begin_on_a_cluster_that_is_not_healthy() -> anyhow::Resu
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_cluster_is_broken_and_judged() -> anyhow::Result<()> {
     let flag = ["--allow-chaos"];
-    let setup = Setup::new().replicas_with(&flag).participants_with(&flag);
+    let setup = Setup::production()
+        .replicas_with(&flag)
+        .participants_with(&flag);
     let mut system = System::start_with(setup).await?;
     add_participant(&mut system, "depot", &["kv"]).await?;
 

@@ -21,13 +21,7 @@ fn silent_followers(setup: Setup) -> Setup {
 /// valid, so the lease is longer than usual here.
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_killed_with_the_record_in_its_own_log_alone() -> anyhow::Result<()> {
-    let lease = [
-        "--raft-election-timeout-min",
-        "1s",
-        "--raft-election-timeout-max",
-        "3s",
-    ];
-    let mut system = System::start_with(Setup::no_timeouts().replicas_with(&lease)).await?;
+    let mut system = System::start_with(Setup::no_timeouts().election_timeout("2s", "10s")).await?;
     let (leader, followers) = system.roles().await?;
     let client = system.connect(&leader).await?;
     for follower in &followers {

@@ -6,7 +6,7 @@ use anyhow::{Context as _, ensure};
 use procfs::process::Process;
 use triumvir_client::{Mode, put};
 use triumvir_testkit::{Cluster, ProcessName, ProcessSlot};
-use triumvir_tests::{PARTICIPANTS, System};
+use triumvir_tests::{PARTICIPANTS, Setup, System};
 
 /// Transactions run one after the other, so that no two share a batch.
 const COMMITS: u32 = 50;
@@ -72,7 +72,8 @@ async fn a_commit_in_two_phases_forces_and_replicates_no_more_than_its_steps() -
 /// `steps` is the number of steps at each of the two participants. The limits allow 10% more for
 /// background work.
 async fn costs_no_more_than(mode: Mode, steps: f64) -> anyhow::Result<()> {
-    let mut system = System::start().await?;
+    let setup = Setup::no_timeouts().replicas_with(&["--resend", "1h", "--resend-max", "1h"]);
+    let mut system = System::start_with(setup).await?;
     let (leader, _) = system.roles().await?;
     buy(&system, mode, 0).await?;
     system.wait_unlocked().await?;

@@ -2,15 +2,10 @@
 //! majority. A process that cannot continue logs the reason and exits. No call waits forever, and
 //! no acknowledged transaction is lost.
 
-#[path = "faults/absent.rs"]
 mod absent;
-#[path = "faults/damage.rs"]
 mod damage;
-#[path = "faults/disk.rs"]
 mod disk;
-#[path = "faults/majority.rs"]
 mod majority;
-#[path = "faults/start.rs"]
 mod start;
 
 use anyhow::ensure;

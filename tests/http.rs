@@ -1,7 +1,6 @@
 //! The HTTP interface of a replica: every documented response, and the OpenAPI description against
 //! the running server.
 
-#[path = "http/watch.rs"]
 mod watch;
 
 use std::process::Stdio;
@@ -12,7 +11,7 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 use triumvir_client::{State, TxnId, draw_txn};
 use triumvir_testkit::{Cluster, ProcessName};
-use triumvir_tests::{FIRST, PARTICIPANTS, Setup, System, stock};
+use triumvir_tests::{FIRST, PARTICIPANTS, Setup, System, stock, wait};
 
 /// Status and body of a response.
 type Answer = (StatusCode, Value);
@@ -75,7 +74,7 @@ fn expect(answer: &Answer, status: u16, retry: &str) -> anyhow::Result<()> {
 /// operations. The transaction can be looked up afterwards.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_may_be_repeated_at_any_replica() -> anyhow::Result<()> {
-    let system = System::start_clear_text().await?;
+    let mut system = System::start_clear_text().await?;
     let begun = post(&system, &FIRST, "", &json!({"participants": PARTICIPANTS})).await?;
     ensure!(begun.1["participants"][0]["kind"] == "kv", "{begun:?}");
     let txn = draw_txn();
@@ -90,6 +89,7 @@ async fn a_commit_may_be_repeated_at_any_replica() -> anyhow::Result<()> {
     }
     let (_, known) = get(&system, &format!("/{txn}")).await?;
     ensure!(known["outcome"] == "committed", "{known}");
+    system.wait_settled().await?;
     let (_, listed) = get(&system, "?ended=true").await?;
     ensure!(
         listed["transactions"][0]["id"] == txn.to_string(),
@@ -177,6 +177,7 @@ async fn a_commit_not_yet_applied_everywhere_returns_accepted() -> anyhow::Resul
     let system = System::start_with(
         Setup::no_timeouts()
             .without_encryption()
+            .replicas_with(&["--applied-wait", "3s"])
             .failpoints(stock(), silent),
     )
     .await?;
@@ -211,7 +212,12 @@ async fn without_a_majority_the_client_is_told_to_resend() -> anyhow::Result<()>
     ensure!(answer.1["retry"] == "same-request", "{answer:?}");
     system.restart_missing().await?;
     let (system, body) = (&system, &order(txn, -9));
-    let (status, again) = commit(system, txn, body).await?;
+    let (status, again) = wait("an answer", async || {
+        let answer = commit(system, txn, body).await?;
+        let must_resend = answer.1["retry"] == "same-request";
+        Ok(if must_resend { Err(answer) } else { Ok(answer) })
+    })
+    .await?;
     // A transaction that began before may have been aborted because there was no leader.
     ensure!([200, 409].contains(&status.as_u16()), "{status}: {again}");
     Ok(())

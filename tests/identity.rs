@@ -89,6 +89,9 @@ async fn a_replica_with_an_old_copy_of_its_folder_is_refused() -> anyhow::Result
         let pending = system.begin();
         system.wait_committed(pending).await?;
     }
+    if let ProcessName::Replica(id) = restored {
+        system.wait_caught_up(*id).await?;
+    }
     system.cluster.kill(restored).await?;
     copy_files(backup.path(), &folder)?;
     system.cluster.restart(restored)?;

@@ -151,7 +151,7 @@ async fn unsent_can_commit_leaves_nothing() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn prepared_participants_need_no_client() -> anyhow::Result<()> {
     let points = "leader::after-all-votes=return(kill)";
-    let mut system = System::start_with(Setup::only_inquiries().failpoints(FIRST, points)).await?;
+    let mut system = System::start_with(Setup::new().failpoints(FIRST, points)).await?;
     let pending = system.connect(&FIRST).await?.begin();
     system.wait_killed(&FIRST).await?;
     pending.answer.abort();

@@ -1,9 +1,7 @@
 //! Adds, promotes, removes and replaces replicas through the command line while the cluster is in
 //! use.
 
-#[path = "membership/interrupted.rs"]
 mod interrupted;
-#[path = "membership/moved.rs"]
 mod moved;
 
 use anyhow::ensure;
@@ -62,7 +60,7 @@ async fn a_wiped_replica_is_replaced_under_a_new_id() -> anyhow::Result<()> {
 /// aborted, lost or applied twice, and the removed process exits.
 #[tokio::test(flavor = "multi_thread")]
 async fn removing_the_leader_under_load_loses_nothing() -> anyhow::Result<()> {
-    let mut system = System::start_with(Setup::only_inquiries()).await?;
+    let mut system = System::start_with(Setup::new()).await?;
     let load = Load::start(&system.client);
     load.wait_progress(&mut system).await?;
     let (leader, followers) = system.roles().await?;

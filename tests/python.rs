@@ -34,6 +34,14 @@ async fn the_package_for_python_passes_its_tests() -> anyhow::Result<()> {
         .env("PGHOST", server.address().ip().to_string())
         .env("PGPORT", server.address().port().to_string())
         .env("PGUSER", "app");
+    for wait in [
+        "VOTE_TIMEOUT",
+        "AWAY_AFTER",
+        "APPLIED_WAIT",
+        "UNCLAIMED_WAIT",
+    ] {
+        tests.env(format!("TRIUMVIR_{wait}"), "20s");
+    }
     let output = tests
         .current_dir(package)
         .kill_on_drop(true)

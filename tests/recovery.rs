@@ -1,9 +1,7 @@
 //! All replicas are lost, and `triumvir backup restore` makes a new cluster. Participants finish what the lost one had
 //! promised.
 
-#[path = "recovery/decide.rs"]
 mod decide;
-#[path = "recovery/steps.rs"]
 mod steps;
 
 use std::path::Path;

@@ -1,17 +1,40 @@
-//! What a release promises to the ones after it: they open its data folders, and programs that were written for it
-//! keep working. `released/` has the data folders and the interfaces of the releases.
-//!
-//! For a release with new interfaces, or with a new format that you have added to the list in `folders.rs`, write them
-//! with
-//!
-//!     TRIUMVIR_RECORD=1 cargo xtask test of_a_release
+//! What a release promises to the ones after it: they open its data directories and backup files, and programs that were
+//! written for it keep working. `released/` has these files and the interfaces. docs/testing.md says how to add to them.
 
-#[path = "released/folders.rs"]
+mod backups;
 mod folders;
-#[path = "released/interfaces.rs"]
 mod interfaces;
-#[path = "released/servers.rs"]
 mod servers;
 
-/// If this variable is set, the tests write what the program under test has, before they compare.
+use std::path::PathBuf;
+
+use triumvir_client::TxnId;
+use triumvir_tests::{Setup, path};
+
+/// If this variable is set, the tests write what the program under test has. Its value names the release.
 const RECORD: &str = "TRIUMVIR_RECORD";
+
+/// Committed and confirmed by everybody.
+const ENDED: TxnId = TxnId::from_u128(0x0198_c1f0_7a55_7d2e_9c11_3f5b_0a4e_6c21);
+/// Refused by `orders`, and then aborted by a client.
+const ABORTED: TxnId = TxnId::from_u128(0x0198_c1f0_7a55_7d2e_9c11_3f5b_0a4e_6c22);
+
+fn file(release: &str, extension: &str) -> PathBuf {
+    path(&format!("tests/released/{release}.{extension}"))
+}
+
+/// The file that the program under test must write. A file that exists is never replaced.
+fn to_record(extension: &str) -> Option<PathBuf> {
+    let file = file(&std::env::var(RECORD).ok()?, extension);
+    (!file.exists()).then_some(file)
+}
+
+/// Settings for the program under test. An earlier release that is recorded lacks some of the usual ones.
+fn setup() -> Setup {
+    let setup = match std::env::var_os(RECORD) {
+        Some(_) => Setup::production().without_timers(),
+        None => Setup::new(),
+    };
+    // The ids of the transactions are old.
+    setup.replicas_with(&["--retention", "100years"])
+}

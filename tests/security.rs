@@ -25,7 +25,7 @@ use triumvir_wire::{Applied, Code, Failure, ids, v1};
 /// The deadline of one call.
 const DEADLINE: Duration = Duration::from_secs(60);
 /// How long the certificate that ends during a test is valid: long enough to restart a participant.
-const SHORT: Duration = Duration::from_secs(40);
+const SHORT: Duration = Duration::from_secs(20);
 
 /// A channel to `process` with the certificate of somebody.
 fn channel(
@@ -274,14 +274,15 @@ else:
 /// with the old certificate end, and no commit fails.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_is_renewed_and_the_old_one_ends_under_load() -> anyhow::Result<()> {
-    let mut system = System::start().await?;
+    let setup = Setup::new().participants_with(&["--tls-check-interval", "200ms"]);
+    let mut system = System::start_with(setup).await?;
     let stock = stock();
     system.cluster.renew(Role::Participant, "stock", SHORT)?;
     system.cluster.terminate(&stock)?;
     system.cluster.wait_exit(&stock).await?;
     system.cluster.restart(&stock)?;
     system.cluster.wait_ready().await?;
-    let load = Load::start(&system.client);
+    let load = Load::start_some(&system.client, 2);
     load.wait_progress(&mut system).await?;
     let valid = Duration::from_secs(86400);
     system.cluster.renew(Role::Participant, "stock", valid)?;
@@ -306,7 +307,7 @@ async fn a_certificate_is_renewed_and_the_old_one_ends_under_load() -> anyhow::R
 /// fails, and afterwards clear text is refused.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_cluster_is_moved_to_tls() -> anyhow::Result<()> {
-    let setup = Setup::only_inquiries().without_encryption();
+    let setup = Setup::new().without_encryption();
     let mut system = System::start_with(setup).await?;
     let clear_text = system.client.clone();
     let processes = || replicas().into_iter().chain([orders(), stock()]);

@@ -65,10 +65,12 @@ async fn replace(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_is_upgraded_under_load() -> anyhow::Result<()> {
     use Version::{Earlier, Later};
-    let setup = Setup::only_inquiries()
-        .without_encryption()
-        .binary(earlier_binary().unwrap_or_else(binary));
-    let mut system = System::start_with(setup).await?;
+    let setup = match earlier_binary() {
+        // An earlier version may lack the other settings.
+        Some(earlier) => Setup::production().without_timers().binary(earlier),
+        None => Setup::new(),
+    };
+    let mut system = System::start_with(setup.without_encryption()).await?;
     let [first, second, third] = [1, 2, 3].map(ProcessName::Replica);
     // The level that the earlier version supports.
     let earlier = system.cluster.status(&first).await?.feature_level_max;

@@ -172,7 +172,13 @@ async fn half_open_connections_block_no_other_client() -> anyhow::Result<()> {
 /// or that stay idle after a valid start. Other clients are served in the meantime.
 #[tokio::test(flavor = "multi_thread")]
 async fn silent_connections_are_closed() -> anyhow::Result<()> {
-    let (encrypted, clear_text) = (System::start().await?, System::start_clear_text().await?);
+    let idle = ["--http-idle-timeout", "5s"];
+    let start =
+        |setup: Setup| System::start_with(setup.replicas_with(&idle).participants_with(&idle));
+    let (encrypted, clear_text) = (
+        start(Setup::new()).await?,
+        start(Setup::clear_text()).await?,
+    );
     tokio::try_join!(close_silent(encrypted), close_silent(clear_text))?;
     Ok(())
 }
@@ -187,7 +193,7 @@ async fn close_silent(mut system: System) -> anyhow::Result<()> {
         b"GET /livez HTTP/1.1\r\nhost: x\r\n\r\n",
         b"POST /metrics HTTP/1.1\r\ncontent-length: 9\r\n\r\nfour",
     ];
-    let load = Load::start(&system.client);
+    let load = Load::start_some(&system.client, 1);
     let mut open = Vec::new();
     for port in ports(&system) {
         for beginning in beginnings {

@@ -119,7 +119,7 @@ async fn every_kind_with_mariadb_or_mysql_gets_a_good_verdict() -> anyhow::Resul
         other(&folder, "till", true, pay, &paid)?,
     ];
 
-    let setup = Setup::new()
+    let setup = Setup::production()
         .environment("TRIUMVIR_ALLOW_CHAOS", "true")
         .environment("TRIUMVIR_ALLOW_SQL", "true")
         .environment("TRIUMVIR_SECRET", SECRET)

@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 
-use crate::engine::{Containers, REPLICAS, docker};
+use super::engine::{Containers, REPLICAS, docker};
 
 /// Proves: the cluster of deploy/compose.yaml forms, and a client in another container commits, also after
 /// the leader's container is killed, while the leader is cut off from the network, while all replicas are

@@ -3,7 +3,7 @@ x-replica: &replica
   environment:
     TRIUMVIR_VOTE_TIMEOUT: 1h
   healthcheck: &healthcheck
-    interval: 1s
+    interval: 5s
 x-participant: &participant
   environment:
     TRIUMVIR_TIMERS_FENCE: 1h

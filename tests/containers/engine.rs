@@ -8,7 +8,7 @@ use serde_json::Value;
 use tokio::process::Command;
 use triumvir_tests::wait;
 
-use crate::image;
+use super::image;
 
 const COMPOSE_FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/compose.yaml");
 /// Settings with which no outcome depends on the speed of the machine.

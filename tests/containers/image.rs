@@ -9,7 +9,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 
-use crate::engine::docker;
+use super::engine::docker;
 
 /// Builds an image with this name. Besides `triumvir` it has the program `load`.
 pub(crate) async fn build(name: &str) -> anyhow::Result<()> {

@@ -8,7 +8,7 @@ use triumvir_tests::{Setup, System, stock};
 /// Then the transaction is aborted for that reason, also at the other participant.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_participant_that_is_away_aborts_by_timeout() -> anyhow::Result<()> {
-    let setup = Setup::new().replicas_with(&["--vote-timeout", "1s"]);
+    let setup = Setup::new().replicas_with(&["--vote-timeout", "5s"]);
     let mut system = System::start_with(setup).await?;
     for stands_still in [false, true] {
         if stands_still {

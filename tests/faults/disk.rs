@@ -1,11 +1,9 @@
 //! Disks that are full, or that report an error from an fsync.
 
-use std::time::Duration;
-
 use anyhow::ensure;
 use triumvir_client::put;
 use triumvir_testkit::{Limits, ProcessName};
-use triumvir_tests::{FIRST, Load, Setup, System, is_for_absence, stock};
+use triumvir_tests::{FIRST, Load, Setup, System, stock};
 
 use super::expect_exit;
 
@@ -19,10 +17,7 @@ async fn fails(process: ProcessName, point: &str, number: u32, words: &str) -> a
     let points = format!("storage::{point}={COMMITS}*off->return({number})");
     let setup = Setup::no_timeouts().failpoints(FIRST, "");
     let mut system = System::start_with(setup.failpoints(process.clone(), &points)).await?;
-    let load = match process {
-        ProcessName::Replica(_) => Load::start(&system.client),
-        _ => Load::start_patient(&system.client),
-    };
+    let load = Load::start(&system.client);
     expect_exit(&mut system, &process, "TV0035", words).await?;
     system.restart_missing().await?;
     load.wait_progress(&mut system).await?;
@@ -60,7 +55,7 @@ disks! {
     /// Proves: a follower exits and logs the reason. No other process is affected.
     disk_of_a_follower, ProcessName::Replica(2);
 
-    /// Proves: a participant exits and logs the reason. Transactions that need it commit again
+    /// Proves: a participant exits and logs the reason. Transactions that need it wait, and commit
     /// when it is back.
     disk_of_a_participant, stock();
 }
@@ -85,8 +80,6 @@ async fn the_disk_is_named_if_replication_stops_first() -> anyhow::Result<()> {
 const SMALL_BYTES: u64 = 40 << 20;
 /// The size of the value that each transaction writes.
 const VALUE_BYTES: usize = 500_000;
-/// Between two attempts.
-const PAUSE: Duration = Duration::from_millis(100);
 
 /// Proves: a participant also exits and logs the reason when it reaches a real limit on the file
 /// size. The database file cannot grow, so its checkpoint fails, while the space of the write-ahead
@@ -106,12 +99,8 @@ async fn a_file_that_can_grow_no_more_ends_the_process() -> anyhow::Result<()> {
     let value = |n: usize| n.to_string().repeat(VALUE_BYTES / n.to_string().len());
     let filled = tokio::spawn(async move {
         for n in 0..count {
-            let large = || put(n.to_string(), value(n));
-            while let Err(error) = client.transaction().at("stock", large()).commit().await {
-                // With so much data, the restart can take so long that the participant is away.
-                ensure!(is_for_absence(&error), "value {n}: {error}");
-                tokio::time::sleep(PAUSE).await;
-            }
+            let large = put(n.to_string(), value(n));
+            client.transaction().at("stock", large).commit().await?;
         }
         anyhow::Ok(())
     });

@@ -145,7 +145,7 @@ async fn lost(mut system: System, lost: [ProcessName; 2]) -> anyhow::Result<()> 
 /// continues when the others are back.
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_end_in_time_with_only_the_leader_left() -> anyhow::Result<()> {
-    let mut system = System::start_with(Setup::only_inquiries()).await?;
+    let mut system = System::start_with(Setup::new()).await?;
     let (_, followers) = system.roles().await?;
     let followers: [ProcessName; 2] = followers.try_into().expect("two of three follow");
     lost(system, followers).await
@@ -154,7 +154,7 @@ async fn calls_end_in_time_with_only_the_leader_left() -> anyhow::Result<()> {
 /// Proves: with only a follower left, every call also ends in time and nothing is decided.
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_end_in_time_with_only_a_follower_left() -> anyhow::Result<()> {
-    let mut system = System::start_with(Setup::only_inquiries()).await?;
+    let mut system = System::start_with(Setup::new()).await?;
     let (leader, followers) = system.roles().await?;
     lost(system, [leader, followers[0].clone()]).await
 }
@@ -164,7 +164,7 @@ async fn calls_end_in_time_with_only_a_follower_left() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_command_ends_without_a_majority() -> anyhow::Result<()> {
     for leader_stays in [true, false] {
-        let mut system = System::start_with(Setup::only_inquiries()).await?;
+        let mut system = System::start_with(Setup::new()).await?;
         let (leader, followers) = system.roles().await?;
         let mut lost = followers;
         if !leader_stays {

@@ -10,7 +10,7 @@ use triumvir_postgres::Console;
 use triumvir_testkit::{Cluster, ProcessName};
 use triumvir_tests::{DEADLINE, PARTICIPANTS};
 
-use crate::accounts::{Accounts, read};
+use super::accounts::{Accounts, read};
 
 const WRITERS: u32 = 16;
 /// The readers that begin their snapshots in each hold.

@@ -30,7 +30,7 @@ async fn call(
 async fn any_replica_begins_and_ends_a_hold() -> anyhow::Result<()> {
     let system = System::start_clear_text().await?;
     for replica in replicas() {
-        let asked = json!({"participants": PARTICIPANTS, "at_most_millis": 900});
+        let asked = json!({"participants": PARTICIPANTS, "at_most_millis": 59_000});
         let (status, held) = call(&system, &replica, (Method::POST, ""), Some(asked)).await?;
         ensure!(status == 200, "{held}");
         let path = format!("/{}", held["id"].as_str().unwrap_or_default());

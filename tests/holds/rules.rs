@@ -146,7 +146,7 @@ async fn a_hold_keeps_back_only_commits_at_its_participants() -> anyhow::Result<
 /// Proves: if nobody ends a hold, it ends by itself, and its caller learns that.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hold_ends_by_itself() -> anyhow::Result<()> {
-    let system = System::start().await?;
+    let system = System::start_with(Setup::new().replicas_with(&["--hold-max", "1s"])).await?;
     let hold = system.client.hold(PARTICIPANTS, LONG).await?;
     place(&system.client, draw_txn()).await?;
     let ended = hold.end().await;

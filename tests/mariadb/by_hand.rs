@@ -5,7 +5,7 @@ use triumvir_client::{CommitError, Committed, TxnId, draw_txn};
 use triumvir_testkit::Cluster;
 use triumvir_tests::{Setup, orders, stock};
 
-use crate::depot::Depot;
+use super::depot::Depot;
 
 /// Waits for the vote of the database, and finishes its part by hand before the decision. Until then
 /// the other participant is paused.

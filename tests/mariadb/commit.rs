@@ -5,7 +5,7 @@ use triumvir_client::{draw_txn, prepare_statement, prepared, put, sql};
 use triumvir_testkit::{Postgres, is_mysql};
 use triumvir_tests::{Setup, System};
 
-use crate::depot::{Depot, USER, server};
+use super::depot::{Depot, USER, server};
 
 /// Proves: one transaction changes PostgreSQL, MariaDB and a key-value store, or none of them. When the
 /// client is told *committed*, all have the change.

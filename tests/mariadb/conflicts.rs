@@ -4,7 +4,7 @@ use anyhow::ensure;
 use triumvir_client::{AbortCause, draw_txn, sql};
 use triumvir_tests::vote_no;
 
-use crate::depot::{Depot, wait_sql};
+use super::depot::{Depot, wait_sql};
 
 /// Runs `last` in a transaction after somebody else has run `meanwhile`.
 async fn disturbed(depot: &mut Depot, meanwhile: &str, last: &str) -> anyhow::Result<AbortCause> {

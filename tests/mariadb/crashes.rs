@@ -5,7 +5,7 @@ use triumvir_client::{AbortCause, CommitError, draw_txn, sql};
 use triumvir_testkit::Cluster;
 use triumvir_tests::{Setup, stock};
 
-use crate::depot::{Depot, wait_sql};
+use super::depot::{Depot, wait_sql};
 
 /// Makes the adapter kill itself at `point`, restarts it, and checks that the order is applied once.
 async fn adapter_killed_at(point: &str) -> anyhow::Result<()> {

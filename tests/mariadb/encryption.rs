@@ -12,7 +12,7 @@ use triumvir_mariadb::{MariadbConfig, check};
 use triumvir_tests::Setup;
 use triumvir_transport::Role;
 
-use crate::depot::{Depot, USER, server};
+use super::depot::{Depot, USER, server};
 
 const DAY: Duration = Duration::from_secs(86400);
 

@@ -8,7 +8,7 @@ use triumvir_client::{CommitError, draw_txn, sql};
 use triumvir_testkit::{Cluster, Mariadb, is_mysql};
 use triumvir_tests::{PARTICIPANTS, Setup, System, stock, wait};
 
-use crate::depot::{Depot, USER, server};
+use super::depot::{Depot, USER, server};
 
 /// The file and the position in the binary log of a new point.
 async fn point(depot: &Depot) -> anyhow::Result<(String, String)> {

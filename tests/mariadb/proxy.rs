@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 use triumvir_client::draw_txn;
 use triumvir_tests::Setup;
 
-use crate::depot::{Depot, USER, server};
+use super::depot::{Depot, USER, server};
 
 /// The packet COM_RESET_CONNECTION.
 const RESET: [u8; 5] = [1, 0, 0, 0, 0x1f];

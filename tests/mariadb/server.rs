@@ -9,7 +9,7 @@ use triumvir_mariadb::MariadbConfig;
 use triumvir_testkit::{Cluster, Mariadb, is_mysql};
 use triumvir_tests::{CommandOutput, Setup, run, stock, vote_no};
 
-use crate::depot::{Depot, USER, server};
+use super::depot::{Depot, USER, server};
 
 /// Between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -4,7 +4,7 @@ use anyhow::{Context as _, ensure};
 use triumvir_client::draw_txn;
 use triumvir_tests::{Setup, stock};
 
-use crate::depot::{Depot, USER, server, wait_sql};
+use super::depot::{Depot, USER, server, wait_sql};
 
 /// Proves: the adapter finishes committed work whatever the defaults of new sessions are.
 #[tokio::test(flavor = "multi_thread")]

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use triumvir_client::{CommitError, sql};
 use triumvir_tests::Setup;
 
-use crate::depot::{Depot, USER, server};
+use super::depot::{Depot, USER, server};
 
 /// Runs `statements`, in JSON, in the database `stock`. Returns what each returns.
 async fn run(depot: &Depot, statements: &str) -> anyhow::Result<Value> {

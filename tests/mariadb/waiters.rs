@@ -8,7 +8,7 @@ use triumvir_client::{TxnId, draw_txn, put, sql};
 use triumvir_testkit::Cluster;
 use triumvir_tests::{PARTICIPANTS, Setup, orders, run};
 
-use crate::depot::Depot;
+use super::depot::Depot;
 
 /// The adapter may ask who waits.
 const GRANTS: &str = "grant process on *.* to app; \

@@ -11,7 +11,7 @@ use triumvir_client::{CommitError, TxnId, draw_txn, publish, put};
 use triumvir_testkit::{Nats, ProcessName};
 use triumvir_tests::{Setup, System, path, wait};
 
-use crate::refused;
+use super::refused;
 
 const EVENTS: &str = "events";
 

@@ -10,7 +10,7 @@ use triumvir_client::{CommitError, Transaction, TxnId, draw_txn, expect, publish
 use triumvir_testkit::{Cluster, Nats, ProcessName};
 use triumvir_tests::{FIRST, Setup, System, path};
 
-use crate::{DUPLICATE_WINDOW, order_for_minutes, refused};
+use super::{DUPLICATE_WINDOW, SHORT_WINDOW, order_for, refused};
 
 const EVENTS: &str = "events";
 /// Kills the adapter when the broker has confirmed a message, before that is on disk.
@@ -277,19 +277,29 @@ async fn orders_continue_while_the_broker_is_down() -> anyhow::Result<()> {
     shop.wait_stored(&wanted).await
 }
 
-/// Proves: the broker can be away for longer than the two minutes in which it recognises repeated messages.
+/// Proves: the broker can be away for longer than the window in which it recognises repeated messages.
 /// Orders go on meanwhile, and each message is in the stream once, also one that the adapter published just
 /// before it was killed.
 #[tokio::test(flavor = "multi_thread")]
-async fn orders_continue_while_the_broker_is_away_for_minutes() -> anyhow::Result<()> {
+async fn orders_continue_while_the_broker_is_away() -> anyhow::Result<()> {
+    away_for(SHORT_WINDOW).await
+}
+
+/// Proves the same for two minutes.
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_orders_continue_while_the_broker_is_away_for_minutes() -> anyhow::Result<()> {
+    away_for(DUPLICATE_WINDOW).await
+}
+
+async fn away_for(time: Duration) -> anyhow::Result<()> {
     let setup = Setup::new().failpoints(events(), BEFORE_CONFIRMED);
-    let mut shop = Shop::open_with(setup, DUPLICATE_WINDOW).await?;
+    let mut shop = Shop::open_with(setup, time).await?;
     let mut wanted = vec![first_of(shop.order("first").await?, "first")];
     shop.system.wait_killed(&events()).await?;
     shop.wait_stored(&wanted).await?;
     shop.server.kill().await?;
     shop.system.restart_missing().await?;
-    order_for_minutes(async |data| {
+    order_for(time, async |data| {
         wanted.push(first_of(shop.order(&data).await?, &data));
         Ok(())
     })

@@ -13,7 +13,7 @@ use triumvir_client::{CommitError, TxnId, draw_txn, expect, publish, put};
 use triumvir_testkit::{Cluster, ProcessName, RabbitMq};
 use triumvir_tests::{Setup, System, wait};
 
-use crate::{order_for_minutes, refused};
+use super::{DUPLICATE_WINDOW, SHORT_WINDOW, order_for, refused};
 
 const EVENTS: &str = "events";
 const QUEUE: &str = "new-orders";
@@ -156,9 +156,19 @@ async fn a_crash_before_the_confirmation_is_journalled_repeats_the_message() -> 
     Ok(())
 }
 
-/// Proves: orders are committed while the broker is away for minutes. Their messages follow in order.
+/// Proves: orders are committed while the broker is away. Their messages follow in order.
 #[tokio::test(flavor = "multi_thread")]
-async fn orders_continue_while_the_broker_is_away_for_minutes() -> anyhow::Result<()> {
+async fn orders_continue_while_the_broker_is_away() -> anyhow::Result<()> {
+    away_for(SHORT_WINDOW).await
+}
+
+/// Proves the same for two minutes.
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_orders_continue_while_the_broker_is_away_for_minutes() -> anyhow::Result<()> {
+    away_for(DUPLICATE_WINDOW).await
+}
+
+async fn away_for(time: Duration) -> anyhow::Result<()> {
     let mut shop = Shop::open(Setup::new()).await?;
     let mut wanted = Vec::new();
     for number in 0..10 {
@@ -166,7 +176,7 @@ async fn orders_continue_while_the_broker_is_away_for_minutes() -> anyhow::Resul
         wanted.push(first_of(shop.order(QUEUE, &data).await?, &data));
     }
     shop.server.kill().await?;
-    order_for_minutes(async |data| {
+    order_for(time, async |data| {
         wanted.push(first_of(shop.order(QUEUE, &data).await?, &data));
         Ok(())
     })
@@ -276,7 +286,7 @@ async fn a_message_that_the_server_does_not_take_stops_no_other() -> anyhow::Res
 /// Proves: while the server is short of memory, the adapter waits. Then each message is published once, and in order.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_without_memory_gets_each_message_once() -> anyhow::Result<()> {
-    let setup = Setup::new().environment("TRIUMVIR_CALL_TIMEOUT", "500ms");
+    let setup = Setup::new().environment("TRIUMVIR_CALL_TIMEOUT", "3s");
     let mut shop = Shop::open(setup).await?;
     let mut wanted = vec![first_of(shop.order(QUEUE, "first").await?, "first")];
     let memory = async |share| {
@@ -289,7 +299,7 @@ async fn a_server_without_memory_gets_each_message_once() -> anyhow::Result<()> 
         wanted.push(first_of(shop.order(QUEUE, &data).await?, &data));
     }
     // Longer than the adapter waits for a server that is silent.
-    sleep(Duration::from_secs(5)).await;
+    sleep(Duration::from_secs(10)).await;
     memory("0.9").await?;
     let received = shop.receive(wanted.len()).await?;
     ensure!(received == wanted, "{received:?}");

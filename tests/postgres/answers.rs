@@ -129,6 +129,7 @@ async fn transactions_over_a_database_that_is_down_are_refused_at_once() -> anyh
     let [orders, stock] = PARTICIPANTS;
     let setup = Setup::clear_text().databases(Shop::urls(&server));
     let setup = setup.database(stock, Shop::urls(&stock_server)[1].1.clone());
+    let setup = setup.replicas_with(&["--away-after", "3s"]);
     let system = triumvir_tests::System::start_with(setup).await?;
     let mut shop = Shop { system, server };
     drop(stock_server);

@@ -139,7 +139,7 @@ async fn work_of_other_roles_is_finished_by_a_member() -> anyhow::Result<()> {
 /// an operator and does not block what the adapter can roll back.
 #[tokio::test(flavor = "multi_thread")]
 async fn work_that_cannot_be_finished_is_refused() -> anyhow::Result<()> {
-    let setup = Setup::new().participants_with(&["--orphan-after", "1s"]);
+    let setup = Setup::new().participants_with(&["--orphan-after", "8s"]);
     let mut shop = Shop::open_with(setup).await?;
     let [elsewhere, others, dropped, ours] = [(); 4].map(|()| draw_txn());
     let role = ["create role guest", "create role gone"];

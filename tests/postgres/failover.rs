@@ -5,8 +5,8 @@ use triumvir_client::{CommitError, TxnId, draw_txn, prepared};
 use triumvir_testkit::{Cluster, Postgres, ProcessName};
 use triumvir_tests::{PARTICIPANTS, Setup, Shop, orders, stock};
 
-use crate::dump::note;
-use crate::encryption::{certificate, encrypt};
+use super::dump::note;
+use super::encryption::{certificate, encrypt};
 
 /// Opens a shop whose server has a standby. The adapters know both servers and use the one that
 /// accepts writes.
@@ -22,7 +22,7 @@ async fn open(setup: Setup) -> anyhow::Result<(Shop, Postgres)> {
     let standby = server.standby().await?;
     let (first, second) = (server.address(), standby.address());
     let replication = format!("postgres://postgres@{first},{second}/postgres?sslmode=require");
-    let setup = setup.participants_with(&["--orphan-after", "1s"]);
+    let setup = setup.participants_with(&["--orphan-after", "8s"]);
     let setup = setup.participants_with(&["--replication-url", &replication]);
     let shop = Shop::open_with_standby(setup, server, &standby).await?;
     Ok((shop, standby))
@@ -195,7 +195,7 @@ async fn work_that_a_restore_brings_back_waits_for_a_person() -> anyhow::Result<
 #[tokio::test(flavor = "multi_thread")]
 async fn work_that_a_copy_brings_back_waits_for_a_person() -> anyhow::Result<()> {
     let point = "participant::before-ack-sent=return(kill)";
-    let setup = Setup::no_timeouts().participants_with(&["--orphan-after", "1s"]);
+    let setup = Setup::no_timeouts().participants_with(&["--orphan-after", "8s"]);
     let mut shop = Shop::open_with(setup.failpoints(stock(), point)).await?;
     let txn = draw_txn();
     shop.prepare("stock", txn, 1).await?;

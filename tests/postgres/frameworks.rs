@@ -37,7 +37,7 @@ type Program = Vec<PathBuf>;
 /// the cluster are encrypted.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_example_of_each_framework_works() -> anyhow::Result<()> {
-    let mut shop = open(Setup::new()).await?;
+    let mut shop = open(Setup::new().participants_with(&["--orphan-after", "1h"])).await?;
     let orders = "create table placed_orders (number int primary key, item text not null)";
     let items = "create table items (name text primary key, in_stock int not null)";
     // Each example orders its own book.

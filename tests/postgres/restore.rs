@@ -3,7 +3,7 @@
 use anyhow::Context as _;
 use triumvir_client::draw_txn;
 use triumvir_testkit::{Postgres, ProcessName};
-use triumvir_tests::{Left, Setup, Shop, check_promise, steps};
+use triumvir_tests::{Left, Setup, Shop, check_promise, share_of_steps};
 
 /// Loses everything but the databases when the process has reached the step, and checks all promises.
 async fn lost_at(
@@ -38,9 +38,10 @@ async fn lost_at(
     Ok(shop.server)
 }
 
-async fn lost_at_each_step(left: Left) -> anyhow::Result<()> {
+async fn lost_at_each_step(left: Left, is_soak: bool) -> anyhow::Result<()> {
+    let [usual, others] = share_of_steps(left);
     let mut server = Shop::server(&[]).await?;
-    for (process, point) in steps() {
+    for (process, point) in if is_soak { others } else { usual } {
         let lost = lost_at(server, &process, &point, left).await;
         server = lost.with_context(|| format!("{process} at {point}"))?;
     }
@@ -51,17 +52,25 @@ async fn lost_at_each_step(left: Left) -> anyhow::Result<()> {
 /// all was lost, or hears later, is true. The cluster is restored from the folder of one replica.
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_from_a_folder() -> anyhow::Result<()> {
-    lost_at_each_step(Left::Folder).await
+    lost_at_each_step(Left::Folder, false).await
 }
 
 /// Proves the same for a backup from before the transaction.
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_from_a_backup() -> anyhow::Result<()> {
-    lost_at_each_step(Left::Backup).await
+    lost_at_each_step(Left::Backup, false).await
 }
 
 /// Proves the same if only the adapters are left.
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_from_nothing() -> anyhow::Result<()> {
-    lost_at_each_step(Left::Nothing).await
+    lost_at_each_step(Left::Nothing, false).await
+}
+
+/// Proves the same for the other combinations of a step and what is left.
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_restored_from_each_source_at_each_step() -> anyhow::Result<()> {
+    let lost = |left| lost_at_each_step(left, true);
+    tokio::try_join!(lost(Left::Folder), lost(Left::Backup), lost(Left::Nothing))?;
+    Ok(())
 }

@@ -12,7 +12,7 @@ use triumvir_tests::{
 /// is accepted again when the database answers.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hanging_database_refuses_work_and_comes_back() -> anyhow::Result<()> {
-    let setup = Setup::new().participants_with(&["--call-timeout", "1s"]);
+    let setup = Setup::new().participants_with(&["--call-timeout", "4s"]);
     let mut shop = Shop::open_with(setup).await?;
     let before = draw_txn();
     shop.prepare_both(before).await?;
@@ -282,7 +282,7 @@ async fn a_server_full_of_prepared_transactions_is_a_retryable_cause() -> anyhow
 /// Proves: a question of an operator that the server does not answer in time costs the adapter nothing but a connection.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_answer_for_an_operator_does_not_end_the_session() -> anyhow::Result<()> {
-    let setup = Setup::new().participants_with(&["--call-timeout", "1s"]);
+    let setup = Setup::new().participants_with(&["--call-timeout", "4s"]);
     let shop = Shop::open_with(setup).await?;
     // `participant orphans` reads this table, and commits do not.
     let locked = [

@@ -76,7 +76,7 @@ async fn silence_does_not_close_a_restore() -> anyhow::Result<()> {
 }
 
 async fn decide_without_stock(mode: Mode, left: Left, outcome: &str) -> anyhow::Result<()> {
-    let (mut system, txn) = restored(Setup::only_inquiries(), mode, &[stock()], left).await?;
+    let (mut system, txn) = restored(Setup::new(), mode, &[stock()], left).await?;
     let without = ["--without-missing"];
     if mode == Mode::ThreePhase {
         let commit = decide(&txn, "committed", &without);

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, ensure};
 use triumvir_testkit::ProcessName;
-use triumvir_tests::{FIRST, Left, Setup, System, check_promise, steps, stock};
+use triumvir_tests::{FIRST, Left, Setup, System, check_promise, share_of_steps, stock};
 
 /// Loses everything when the process has reached the step, and checks all promises.
 async fn lost_at(process: &ProcessName, point: &str, left: Left) -> anyhow::Result<()> {
@@ -29,8 +29,9 @@ async fn lost_at(process: &ProcessName, point: &str, left: Left) -> anyhow::Resu
     system.commit_next().await
 }
 
-async fn lost_at_each_step(left: Left) -> anyhow::Result<()> {
-    for (process, point) in steps() {
+async fn lost_at_each_step(left: Left, is_soak: bool) -> anyhow::Result<()> {
+    let [usual, others] = share_of_steps(left);
+    for (process, point) in if is_soak { others } else { usual } {
         let lost = lost_at(&process, &point, left).await;
         lost.with_context(|| format!("{process} at {point}"))?;
     }
@@ -41,19 +42,27 @@ async fn lost_at_each_step(left: Left) -> anyhow::Result<()> {
 /// commit. The cluster is restored from the folder of one replica.
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_from_a_folder() -> anyhow::Result<()> {
-    lost_at_each_step(Left::Folder).await
+    lost_at_each_step(Left::Folder, false).await
 }
 
 /// Proves the same for a backup from before the transaction.
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_from_a_backup() -> anyhow::Result<()> {
-    lost_at_each_step(Left::Backup).await
+    lost_at_each_step(Left::Backup, false).await
 }
 
 /// Proves the same if only the participants are left.
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_from_nothing() -> anyhow::Result<()> {
-    lost_at_each_step(Left::Nothing).await
+    lost_at_each_step(Left::Nothing, false).await
+}
+
+/// Proves the same for the other combinations of a step and what is left.
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_restored_from_each_source_at_each_step() -> anyhow::Result<()> {
+    let lost = |left| lost_at_each_step(left, true);
+    tokio::try_join!(lost(Left::Folder), lost(Left::Backup), lost(Left::Nothing))?;
+    Ok(())
 }
 
 /// Loses everything when the leader has reached `point` in a change of members. One participant has only voted on a

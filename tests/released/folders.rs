@@ -12,19 +12,15 @@ use triumvir_client::{
     Outcome, Transaction, TxnId, Value, add, expect, prepared, publish, put, request, sql,
 };
 use triumvir_testkit::{Cluster, PortLease, ProcessName};
-use triumvir_tests::{PARTICIPANTS, Setup, System, path, replicas, stock, wait};
+use triumvir_tests::{PARTICIPANTS, Setup, System, replicas, stock, wait};
 use triumvir_wire::v1::State;
 
-use crate::RECORD;
-use crate::servers::{ADAPTERS, MESSAGES, Servers};
+use super::servers::{ADAPTERS, MESSAGES, Servers};
+use super::{ABORTED, ENDED, file, setup, to_record};
 
-/// The formats of which there are folders.
-const FORMATS: [u32; 2] = [4, 5];
+/// The archives. Format 4 is that of 904c7ce. Format 5 is from its first days, and from 3045b71.
+const RELEASES: [&str; 3] = ["format-4", "format-5", "3045b71"];
 
-/// Committed and confirmed by everybody.
-const ENDED: TxnId = TxnId::from_u128(0x0198_c1f0_7a55_7d2e_9c11_3f5b_0a4e_6c21);
-/// Refused by `orders`, and then aborted by a client.
-const ABORTED: TxnId = TxnId::from_u128(0x0198_c1f0_7a55_7d2e_9c11_3f5b_0a4e_6c22);
 /// Committed, but nobody has done it: a participant is pre-committed or has only voted, or its broker is away.
 const OPEN: TxnId = TxnId::from_u128(0x0198_c1f0_7a55_7d2e_9c11_3f5b_0a4e_6c23);
 /// Some have voted YES. There is no decision, so its message is never published.
@@ -39,8 +35,6 @@ const OPEN_XID: u32 = 3000;
 /// A cluster of which no process runs yet. The data folders of the replicas contain their addresses, so only one such
 /// cluster can run at a time.
 async fn cluster(setup: Setup, servers: &Servers) -> anyhow::Result<Cluster> {
-    // The ids of the transactions are old.
-    let setup = setup.replicas_with(&["--retention", "100years"]);
     let mut cluster = servers.join(setup.without_encryption()).cluster()?;
     for (host, replica) in (1..).zip(replicas()) {
         let address = SocketAddrV4::new(Ipv4Addr::new(127, 0, 4, host), 7401);
@@ -84,7 +78,8 @@ async fn write(archive: &Path) -> anyhow::Result<()> {
     // The first transaction passes.
     let at = |step: &str| format!("participant::before-{step}=1*off->return(kill)");
     let voted = [stock(), postgres, mariadb, service];
-    let mut setup = Setup::no_timeouts()
+    let mut setup = setup()
+        .participants_with(&["--timers-inquire", "1h", "--timers-repeat-max", "1h"])
         .replicas_with(&[
             "--raft-snapshot-every-entries",
             "10",
@@ -151,7 +146,7 @@ async fn open(archive: &Path) -> anyhow::Result<()> {
     let servers = Servers::start().await?;
     servers.prepare_postgres(OPEN, OPEN_XID).await?;
     servers.prepare_mariadb(OPEN).await?;
-    let mut cluster = cluster(Setup::new(), &servers).await?;
+    let mut cluster = cluster(setup(), &servers).await?;
     tar::Archive::new(GzDecoder::new(File::open(archive)?)).unpack(cluster.folder())?;
     start(&mut cluster, &[stock()])?;
     cluster.wait_ready().await?;
@@ -170,7 +165,10 @@ async fn open(archive: &Path) -> anyhow::Result<()> {
     system.wait_state(OPEN, State::Committed).await?;
     system.cluster.restart(&stock())?;
     system.cluster.wait_ready().await?;
-    system.wait_settled().await?;
+    // The server is new. A directory that remembers its database notices that.
+    system
+        .wait_settled_despite(&["the database was created again"])
+        .await?;
     servers.wait_sold(OPEN).await?;
     let [orders, stock] = PARTICIPANTS;
     for txn in [ENDED, OPEN] {
@@ -189,18 +187,14 @@ async fn open(archive: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Proves: this program finishes what earlier releases have left in their folders. If [`RECORD`] is set, the program
-/// first writes the folders of the latest format again.
+/// Proves: this program finishes what earlier releases have left in their directories.
 #[tokio::test(flavor = "multi_thread")]
 async fn folders_of_a_release_open() -> anyhow::Result<()> {
-    let archive = |format| path(&format!("tests/released/format-{format}.tar.gz"));
-    if std::env::var_os(RECORD).is_some() {
-        write(&archive(FORMATS[FORMATS.len() - 1])).await?;
+    if let Some(archive) = to_record("tar.gz") {
+        write(&archive).await?;
     }
-    for format in FORMATS {
-        open(&archive(format))
-            .await
-            .with_context(|| format!("format {format}"))?;
+    for release in RELEASES {
+        open(&file(release, "tar.gz")).await.context(release)?;
     }
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! What people write programs and scripts against: commands, settings, fields of JSON, HTTP, protobuf, metrics and
-//! error codes. Each line of `interfaces.txt` names one thing and its parts. Later versions may only add some.
+//! What people write programs and scripts against: commands, settings, fields of JSON, HTTP, protobuf, metrics,
+//! error codes and the Python package. Each line of `interfaces.txt` names one thing and its parts. Later versions may only add some.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,11 +9,11 @@ use prost_types::field_descriptor_proto::Label;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 use serde_json::Value;
 use triumvir_testkit::{Cluster, get};
-use triumvir_tests::{Setup, System, path, run};
+use triumvir_tests::{System, path, python, run};
 use triumvir_wire::Code;
 
-use crate::RECORD;
-use crate::servers::Servers;
+use super::servers::Servers;
+use super::{RECORD, setup};
 
 /// The parts of each thing.
 #[derive(Default)]
@@ -201,6 +201,17 @@ impl Interfaces {
         }
     }
 
+    fn add_python(&mut self) -> anyhow::Result<()> {
+        let line = python("crates/triumvir-python/tests/interface.py")?;
+        let mut describe = std::process::Command::new(&line[0]);
+        describe.env("PYTHONPATH", path("crates/triumvir-python/src"));
+        let output = describe.arg("-B").arg(&line[1]).output()?;
+        ensure!(output.status.success(), "{output:?}");
+        self.0
+            .extend(Self::read(&String::from_utf8(output.stdout)?)?.0);
+        Ok(())
+    }
+
     fn add_protobuf(&mut self) -> anyhow::Result<()> {
         for file in FileDescriptorSet::decode(triumvir_wire::DESCRIPTORS)?.file {
             for message in &file.message_type {
@@ -336,24 +347,25 @@ fn a_missing_part_is_found() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn interfaces_of_a_release_are_kept() -> anyhow::Result<()> {
     let servers = Servers::start().await?;
-    let mut system = System::start_with(servers.join(Setup::clear_text())).await?;
+    let mut system = System::start_with(servers.join(setup().without_encryption())).await?;
     let mut found = Interfaces::default();
     found.add_running(&mut system).await?;
     found.add_command(&[]).await?;
     found.add_protobuf()?;
+    found.add_python()?;
     for code in Code::all() {
         found.add("error codes", code.as_str());
     }
     let file = path("tests/released/interfaces.txt");
-    if std::env::var_os(RECORD).is_some() {
-        std::fs::write(&file, found.write())?;
-    }
-    let released = Interfaces::read(&std::fs::read_to_string(file)?)?;
+    let released = Interfaces::read(&std::fs::read_to_string(&file)?)?;
     let missing = released.missing_in(&found);
     ensure!(
         missing.is_empty(),
         "no longer there:\n{}",
         missing.join("\n")
     );
+    if std::env::var_os(RECORD).is_some() {
+        std::fs::write(file, found.write())?;
+    }
     Ok(())
 }

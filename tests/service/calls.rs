@@ -5,7 +5,7 @@ use nix::sys::signal::Signal;
 use triumvir_client::{CommitError, draw_txn};
 use triumvir_tests::Setup;
 
-use crate::till::{PAYMENTS, SECRET, Service, Till};
+use super::till::{PAYMENTS, SECRET, Service, Till};
 
 /// Proves: the client gets the service's answer, and the reason of a refusal. A refused order leaves no trace.
 #[tokio::test(flavor = "multi_thread")]

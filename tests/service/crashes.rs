@@ -4,7 +4,7 @@ use anyhow::ensure;
 use triumvir_client::{CommitError, draw_txn};
 use triumvir_tests::Setup;
 
-use crate::till::{Till, adapter};
+use super::till::{Till, adapter};
 
 /// Makes the adapter kill itself at `point`, restarts it, and checks that the order is applied once.
 async fn adapter_killed_at(point: &str) -> anyhow::Result<()> {

@@ -9,7 +9,7 @@ use tokio::process::Command;
 use tokio::task::JoinHandle;
 use triumvir_client::{CommitError, Committed, Transaction, TxnId, put, request};
 use triumvir_testkit::{Cluster, PortLease, Process, ProcessGroup, ProcessName, get};
-use triumvir_tests::{Setup, System};
+use triumvir_tests::{Setup, System, wait};
 
 pub(crate) const PAYMENTS: &str = "payments";
 pub(crate) const SECRET: &str = "whsec_MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
@@ -47,6 +47,7 @@ impl Service {
             folder,
         };
         service.restart()?;
+        wait("the service to listen", async || Ok(service.calls().await)).await?;
         Ok(service)
     }
 

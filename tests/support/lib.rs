@@ -22,13 +22,13 @@ mod wait;
 
 use std::time::Duration;
 
-pub use load::{Load, is_for_absence};
+pub use load::Load;
 pub use order::{Pending, ReplicaClient};
 pub use outcome::{Decision, vote_no};
 pub use raw::Raw;
 pub use refusal::refused;
 pub use repository::{path, python};
-pub use restore::{Left, check_promise, steps};
+pub use restore::{Left, check_promise, share_of_steps};
 pub use setup::Setup;
 pub use shell::{CommandError, CommandOutput, binary, remove_variables, run};
 pub use shop::{Shop, Worker, gid};

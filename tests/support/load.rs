@@ -3,12 +3,11 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use futures::TryStreamExt as _;
 use tokio::task::JoinSet;
-use triumvir_client::{AbortCause, Client, Code, CommitError, KvReader, add, put};
+use triumvir_client::{Client, KvReader, add, put};
 use triumvir_testkit::Cluster;
 
 use crate::{PARTICIPANTS, System};
@@ -17,17 +16,6 @@ use crate::{PARTICIPANTS, System};
 const CLIENTS: u64 = 8;
 /// How many transactions [`Load::wait_progress`] waits for.
 const PROGRESS: u64 = 20;
-/// Between two attempts of a client.
-const PAUSE: Duration = Duration::from_millis(100);
-
-/// Whether the cluster has not waited for a participant that is away. Nothing was applied then.
-#[must_use]
-pub fn is_for_absence(error: &CommitError) -> bool {
-    match error {
-        CommitError::Aborted { cause, .. } => matches!(cause, AbortCause::VoteTimeout { .. }),
-        other => other.code() == Code::ParticipantAway.as_str(),
-    }
-}
 
 /// Clients that commit one transaction after the other, each with its own keys.
 #[derive(Debug)]
@@ -45,16 +33,6 @@ impl Load {
 
     /// Starts some clients, at most eight. Fewer leave processor time for tests that run at the same time.
     pub fn start_some(client: &Client, count: u64) -> Self {
-        Self::spawn(client, count, |_| false)
-    }
-
-    /// Starts eight clients for a test that restarts participants. On a busy machine a restart can
-    /// take so long that the participant is away. These clients then try again.
-    pub fn start_patient(client: &Client) -> Self {
-        Self::spawn(client, CLIENTS, is_for_absence)
-    }
-
-    fn spawn(client: &Client, count: u64, is_expected: fn(&CommitError) -> bool) -> Self {
         let (committed, over) = (Arc::<AtomicU64>::default(), Arc::<AtomicBool>::default());
         let mut clients = JoinSet::new();
         for number in 0..count {
@@ -70,13 +48,11 @@ impl Load {
                             put(format!("order-{number}-{count}"), "one book"),
                         )
                         .at(PARTICIPANTS[1], add(format!("sold-{number}"), 1));
-                    match order.commit().await {
-                        Ok(_) => _ = committed.fetch_add(1, Ordering::Relaxed),
-                        Err(error) if is_expected(&error) => tokio::time::sleep(PAUSE).await,
-                        Err(error) => {
-                            return Err(error).context(format!("order {count} of {number}"));
-                        }
-                    }
+                    order
+                        .commit()
+                        .await
+                        .with_context(|| format!("order {count} of {number}"))?;
+                    committed.fetch_add(1, Ordering::Relaxed);
                 }
                 Ok(())
             });

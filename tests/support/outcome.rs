@@ -93,6 +93,11 @@ impl System {
     /// Waits until no process has an open or undecided transaction and all replicas have the same
     /// number of outcomes. Checks that no log contains an alarm or a panic.
     pub async fn wait_settled(&mut self) -> anyhow::Result<()> {
+        self.wait_settled_despite(&[]).await
+    }
+
+    /// Like [`System::wait_settled`], but these `alarms` are right.
+    pub async fn wait_settled_despite(&mut self, alarms: &[&str]) -> anyhow::Result<()> {
         let probe = async |cluster: &mut Cluster| settled(cluster).await;
         self.cluster
             .wait_until("nothing to be in doubt", probe)
@@ -101,6 +106,7 @@ impl System {
             let log = std::fs::read_to_string(slot.log())?;
             let line = log
                 .lines()
+                .filter(|line| !alarms.iter().any(|alarm| line.contains(alarm)))
                 .find(|line| ["ALARM", "panicked"].iter().any(|word| line.contains(word)));
             ensure!(line.is_none(), "{}: {line:?}", slot.name());
         }

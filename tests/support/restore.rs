@@ -30,8 +30,7 @@ pub enum Left {
 /// The other failpoints are not on the way of a transaction. tests/recovery/steps.rs also has changes of members and
 /// checkpoints. Those of holds end no process, those of the first start come before there is a cluster, and a broker's
 /// outbox is emptied after the commit.
-#[must_use]
-pub fn steps() -> Vec<(ProcessName, String)> {
+fn steps() -> Vec<(ProcessName, String)> {
     let leader = [
         "leader::before-can-commit",
         "leader::on-vote",
@@ -73,6 +72,16 @@ pub fn steps() -> Vec<(ProcessName, String)> {
     killed.chain(disk).chain([inquiry]).collect()
 }
 
+/// The steps that the tests of every commit try with `left`, and the others. Each step is tried with one [`Left`].
+#[must_use]
+pub fn share_of_steps(left: Left) -> [Vec<(ProcessName, String)>; 2] {
+    let mut shares = [Vec::new(), Vec::new()];
+    for (number, step) in steps().into_iter().enumerate() {
+        shares[usize::from(number % 3 != left as usize)].push(step);
+    }
+    shares
+}
+
 /// Checks what a client was told. That is the true outcome, or that the id has expired.
 pub fn check_promise(
     told: &Result<Committed, CommitError>,
@@ -92,7 +101,7 @@ pub fn check_promise(
 }
 
 impl System {
-    /// Waits until a process has ended at one of the [`steps`].
+    /// Waits until a process has ended at one of the steps in [`share_of_steps`].
     pub async fn wait_step(&mut self, process: &ProcessName, points: &str) -> anyhow::Result<()> {
         if !points.contains("storage::") {
             return self.wait_killed(process).await;

@@ -1,5 +1,6 @@
 //! The configuration of a test's cluster.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 
 use triumvir_testkit::{Cluster, ClusterConfig, ClusterError, Encryption, Limits, ProcessName};
@@ -16,16 +17,42 @@ pub struct Setup {
 }
 
 impl Setup {
+    /// Three replicas and two participants that wait for a slow machine. No vote times out, no participant is away,
+    /// none starts a fence round, and the leader stays. A test that is about a timeout sets it.
+    #[must_use]
+    pub fn new() -> Self {
+        Self::production()
+            .without_timers()
+            .replicas_with(&["--away-after", NEVER])
+            .replicas_with(&["--applied-wait", "10s", "--unclaimed-wait", "10s"])
+            .replicas_with(&["--call-timeout", "1m", "--hold-max", "1m"])
+            .election_timeout("2s", "3s")
+    }
+
+    /// Switches off the timers that abort a transaction, with flags that every release has.
+    #[must_use]
+    pub fn without_timers(self) -> Self {
+        self.replicas_with(&["--vote-timeout", NEVER])
+            .participants_with(&["--timers-fence", NEVER, "--timers-work", NEVER])
+    }
+
     /// Three replicas and two participants with default settings.
     ///
     /// # Panics
     ///
     /// `TRIUMVIR_BIN` does not name the binary under test. `cargo xtask test` sets it.
     #[must_use]
-    pub fn new() -> Self {
+    pub fn production() -> Self {
         let mut config = ClusterConfig::new(shell::binary()).with_participants(PARTICIPANTS);
         config.deadline = DEADLINE;
         Self { config }
+    }
+
+    /// Sets how long followers wait for their leader. `max` is also the leader's lease.
+    #[must_use]
+    pub fn election_timeout(self, min: &str, max: &str) -> Self {
+        self.replicas_with(&["--raft-election-timeout-min", min])
+            .replicas_with(&["--raft-election-timeout-max", max])
     }
 
     /// Like [`Setup::new`], but connections are not encrypted, so that a test can act as any process.
@@ -48,25 +75,10 @@ impl Setup {
         self
     }
 
-    /// Disables all timeouts: votes and work never time out, and participants neither inquire nor
-    /// start fence rounds. Only the coordinator can then end a transaction, however slow the
-    /// machine is.
+    /// Like [`Setup::new`], but participants do not even inquire. Only the coordinator can then end a transaction.
     #[must_use]
     pub fn no_timeouts() -> Self {
-        Self::only_inquiries().participants_with(&[
-            "--timers-inquire",
-            NEVER,
-            "--timers-repeat-max",
-            NEVER,
-        ])
-    }
-
-    /// Like [`Setup::no_timeouts`], but participants in doubt inquire after the usual time.
-    #[must_use]
-    pub fn only_inquiries() -> Self {
-        Self::new()
-            .replicas_with(&["--vote-timeout", NEVER])
-            .participants_with(&["--timers-fence", NEVER, "--timers-work", NEVER])
+        Self::new().participants_with(&["--timers-inquire", NEVER, "--timers-repeat-max", NEVER])
     }
 
     /// Short timers for participants in doubt, for tests in which they must decide without a
@@ -75,7 +87,7 @@ impl Setup {
     pub fn short_timers() -> Self {
         Self::new()
             .participants_with(&["--timers-inquire", "500ms", "--timers-finish", "500ms"])
-            .participants_with(&["--timers-fence", "1s", "--timers-fence-rank", "300ms"])
+            .participants_with(&["--timers-fence", "5s", "--timers-fence-rank", "300ms"])
     }
 
     /// Lets every process run `binary` until [`Cluster::set_binary`](triumvir_testkit::Cluster::set_binary)
@@ -115,21 +127,17 @@ impl Setup {
         self
     }
 
-    /// Adds flags for every replica.
+    /// Sets flags for every replica.
     #[must_use]
     pub fn replicas_with(mut self, flags: &[&str]) -> Self {
-        self.config
-            .replica_args
-            .extend(flags.iter().map(Into::into));
+        set(&mut self.config.replica_args, flags);
         self
     }
 
-    /// Adds flags for every participant.
+    /// Sets flags for every participant.
     #[must_use]
     pub fn participants_with(mut self, flags: &[&str]) -> Self {
-        self.config
-            .participant_args
-            .extend(flags.iter().map(Into::into));
+        set(&mut self.config.participant_args, flags);
         self
     }
 
@@ -165,6 +173,16 @@ impl Setup {
     pub(crate) fn needs_first_leader(&self) -> bool {
         self.config.failpoints.contains_key(&FIRST)
     }
+}
+
+/// Adds `flags` to `args`. A flag with a value replaces an earlier one.
+fn set(args: &mut Vec<OsString>, flags: &[&str]) {
+    for flag in flags.iter().filter(|flag| flag.starts_with("--")) {
+        if let Some(at) = args.iter().position(|known| known == flag) {
+            args.drain(at..at + 2);
+        }
+    }
+    args.extend(flags.iter().map(Into::into));
 }
 
 impl Default for Setup {

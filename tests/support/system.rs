@@ -25,7 +25,7 @@ pub struct System {
 }
 
 impl System {
-    /// Starts three replicas and two participants with default settings, and waits until they are
+    /// Starts three replicas and two participants as in [`Setup::new`], and waits until they are
     /// ready.
     pub async fn start() -> anyhow::Result<Self> {
         Self::start_with(Setup::new()).await

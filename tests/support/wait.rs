@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 /// The deadline of every wait. It only ends a test that hangs.
 const DEADLINE: Duration = Duration::from_secs(180);
-const PAUSE: Duration = Duration::from_millis(100);
+const PAUSE: Duration = Duration::from_millis(200);
 
 /// Repeats `probe` until it finds what the test waits for. Otherwise it returns what it saw instead.
 pub async fn wait<T, S: Debug>(

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use futures::future::BoxFuture;
 use humantime_serde::re::humantime::parse_duration;
 use serde::Serialize;
 use triumvir_client::Credentials;
@@ -148,46 +149,48 @@ struct Summary<'a> {
 ///
 /// The cluster is not healthy at the start, a participant does not exist, or the history cannot be
 /// written or read. If the verdict is bad, the exit status says so.
-pub async fn run(
-    args: &Args,
+pub fn run<'a>(
+    args: &'a Args,
     replicas: Vec<String>,
     credentials: Credentials,
     timeout: Duration,
-    output: &Output,
-) -> anyhow::Result<ExitCode> {
-    let (folder, keep) = match &args.command {
-        Some(ChaosCommand::Check { folder }) => (folder.clone(), true),
-        None => {
-            let folder = run::run(&args.run, replicas, credentials, timeout, output).await?;
-            (folder, args.run.keep)
+    output: &'a Output,
+) -> BoxFuture<'a, anyhow::Result<ExitCode>> {
+    Box::pin(async move {
+        let (folder, keep) = match &args.command {
+            Some(ChaosCommand::Check { folder }) => (folder.clone(), true),
+            None => {
+                let folder = run::run(&args.run, replicas, credentials, timeout, output).await?;
+                (folder, args.run.keep)
+            }
+        };
+        let history = History::read(&folder).map_err(|error| {
+            let next =
+                "name the folder of a run. After a good verdict it has a history only with --keep";
+            Failure::usage(error.to_string()).next(next)
+        })?;
+        let verdict = judge(&history);
+        let page = folder.join(REPORT_FILE);
+        let written = report::page(&history, &verdict)?;
+        std::fs::write(&page, written).with_context(|| format!("writing {}", page.display()))?;
+        let summary = Summary {
+            seed: history.run.seed,
+            folder: folder.display().to_string(),
+            verdict: &verdict,
+        };
+        output.show(&summary, || report::text(&history, &verdict, output))?;
+        output.note(format!("\nreport: {}", page.display()));
+        if verdict.good {
+            if !keep {
+                run::remove_evidence(&folder)
+                    .with_context(|| format!("tidying {}", folder.display()))?;
+            }
+            return Ok(Exit::Ok.into());
         }
-    };
-    let history = History::read(&folder).map_err(|error| {
-        let next =
-            "name the folder of a run. After a good verdict it has a history only with --keep";
-        Failure::usage(error.to_string()).next(next)
-    })?;
-    let verdict = judge(&history);
-    let page = folder.join(REPORT_FILE);
-    let written = report::page(&history, &verdict)?;
-    std::fs::write(&page, written).with_context(|| format!("writing {}", page.display()))?;
-    let summary = Summary {
-        seed: history.run.seed,
-        folder: folder.display().to_string(),
-        verdict: &verdict,
-    };
-    output.show(&summary, || report::text(&history, &verdict, output))?;
-    output.note(format!("\nreport: {}", page.display()));
-    if verdict.good {
-        if !keep {
-            run::remove_evidence(&folder)
-                .with_context(|| format!("tidying {}", folder.display()))?;
-        }
-        return Ok(Exit::Ok.into());
-    }
-    output.note(format!(
-        "{0} also has the history and the logs. `triumvir chaos check {0}` judges them again",
-        folder.display()
-    ));
-    Ok(Exit::Check.into())
+        output.note(format!(
+            "{0} also has the history and the logs. `triumvir chaos check {0}` judges them again",
+            folder.display()
+        ));
+        Ok(Exit::Check.into())
+    })
 }

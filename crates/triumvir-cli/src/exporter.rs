@@ -2,6 +2,7 @@
 
 use std::future::pending;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use axum::Router;
 use axum::routing::get;
@@ -16,7 +17,7 @@ use crate::failure::Failure;
 /// # Errors
 ///
 /// The address cannot be bound, or the process already exports metrics.
-pub(crate) async fn serve(address: SocketAddr) -> Result<(), Failure> {
+pub(crate) async fn serve(address: SocketAddr, idle_timeout: Duration) -> Result<(), Failure> {
     let recorder = triumvir_replica::install_recorder()
         .ok_or_else(|| Failure::new(Exit::Internal, "this process already exports metrics"))?;
     let listener = TcpListener::bind(address).await.map_err(|error| {
@@ -38,7 +39,14 @@ pub(crate) async fn serve(address: SocketAddr) -> Result<(), Failure> {
         .route("/livez", get(async || "alive\n"));
     tokio::spawn(async move {
         let clear_text = Credentials::default();
-        let served = triumvir_replica::serve_http(&clear_text, listener, routes, pending()).await;
+        let served = triumvir_replica::serve_http_with_timeout(
+            &clear_text,
+            listener.into(),
+            routes,
+            idle_timeout,
+            Box::pin(pending()),
+        )
+        .await;
         if let Err(error) = served {
             tracing::error!(%error, "the HTTP server stopped");
         }

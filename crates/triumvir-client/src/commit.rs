@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 use triumvir_protocol::TxnId;
 use triumvir_wire::v1::cluster_client::ClusterClient;
@@ -27,7 +28,18 @@ pub(crate) struct Attempt {
 
 /// Commits `request`, after adding the ids of `attempt`. With `retry`, starts a new attempt after
 /// each conflict.
-pub(crate) async fn commit(
+pub(crate) fn commit(
+    replicas: &Replicas,
+    request: v1::CommitRequest,
+    attempt: Attempt,
+    retry: bool,
+    deadline: Instant,
+) -> BoxFuture<'_, Result<Committed, CommitError>> {
+    // Boxed, so that it is compiled here and not in every program that commits.
+    Box::pin(attempts(replicas, request, attempt, retry, deadline))
+}
+
+async fn attempts(
     replicas: &Replicas,
     mut request: v1::CommitRequest,
     mut attempt: Attempt,

@@ -21,6 +21,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::ValueEnum as _;
+use futures::future::BoxFuture;
 use triumvir_terminal::Signals;
 use triumvir_terminal::exit::Exit;
 use triumvir_terminal::failure::Failure;
@@ -64,28 +65,30 @@ pub struct Args {
 ///
 /// The file is wrong, or the suite cannot run. If the participant breaks a promise, the exit status
 /// says so.
-pub async fn run(args: &Args, output: &Output) -> anyhow::Result<ExitCode> {
-    if let Some(example) = args.example {
-        output.raw(example.text())?;
-        return Ok(Exit::Ok.into());
-    }
-    let file = args.file.clone().unwrap_or_default();
-    let subject = Subject::read(&file)?;
-    let promises = match args.only.as_slice() {
-        [] => Promise::value_variants(),
-        only => only,
-    };
-    let mut signals = Signals::new()?;
-    tokio::select! {
-        kept = test_all(&file, subject, promises, output) => {
-            let exit = if kept? { Exit::Ok } else { Exit::Check };
-            Ok(exit.into())
+pub fn run<'a>(args: &'a Args, output: &'a Output) -> BoxFuture<'a, anyhow::Result<ExitCode>> {
+    Box::pin(async move {
+        if let Some(example) = args.example {
+            output.raw(example.text())?;
+            return Ok(Exit::Ok.into());
         }
-        signal = signals.next() => {
-            let message = format!("{signal} stopped the tests and all processes");
-            Err(Failure::new(Exit::Internal, message).into())
+        let file = args.file.clone().unwrap_or_default();
+        let subject = Subject::read(&file)?;
+        let promises = match args.only.as_slice() {
+            [] => Promise::value_variants(),
+            only => only,
+        };
+        let mut signals = Signals::new()?;
+        tokio::select! {
+            kept = test_all(&file, subject, promises, output) => {
+                let exit = if kept? { Exit::Ok } else { Exit::Check };
+                Ok(exit.into())
+            }
+            signal = signals.next() => {
+                let message = format!("{signal} stopped the tests and all processes");
+                Err(Failure::new(Exit::Internal, message).into())
+            }
         }
-    }
+    })
 }
 
 /// Tests one promise after the other. Returns whether the participant keeps them.

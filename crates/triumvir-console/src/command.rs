@@ -4,6 +4,7 @@ use std::process::{Command, ExitCode, Stdio};
 use std::thread;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::sync::oneshot;
 use triumvir_client::Credentials;
 use triumvir_terminal::Signals;
@@ -45,30 +46,34 @@ pub struct Args {
 /// # Errors
 ///
 /// The port is taken, or an address is not valid.
-pub async fn run(
-    args: &Args,
+pub fn run<'a>(
+    args: &'a Args,
     replicas: Vec<String>,
     credentials: Credentials,
     timeout: Duration,
-    output: &Output,
-) -> anyhow::Result<ExitCode> {
-    let mut signals = Signals::new()?;
-    let console = Console::bind(args.port, replicas, credentials, timeout, false).await?;
-    let url = console.url();
-    output.event(&serde_json::json!({ "url": url }), || url.clone())?;
-    let no_browser = args.no_browser;
-    let browser = async {
-        if !no_browser && !open(url).await {
-            output.note("open this address in a browser on this machine. Ctrl-C ends the console");
+    output: &'a Output,
+) -> BoxFuture<'a, anyhow::Result<ExitCode>> {
+    Box::pin(async move {
+        let mut signals = Signals::new()?;
+        let console = Console::bind(args.port, replicas, credentials, timeout, false).await?;
+        let url = console.url();
+        output.event(&serde_json::json!({ "url": url }), || url.clone())?;
+        let no_browser = args.no_browser;
+        let browser = async {
+            if !no_browser && !open(url).await {
+                output.note(
+                    "open this address in a browser on this machine. Ctrl-C ends the console",
+                );
+            }
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            served = console.serve() => served?,
+            _ = signals.next() => {}
+            () = browser => {}
         }
-        std::future::pending::<()>().await;
-    };
-    tokio::select! {
-        served = console.serve() => served?,
-        _ = signals.next() => {}
-        () = browser => {}
-    }
-    Ok(Exit::Ok.into())
+        Ok(Exit::Ok.into())
+    })
 }
 
 /// Opens the desktop's browser, if there is one. Without a desktop, this can last until the browser ends.

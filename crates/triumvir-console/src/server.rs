@@ -16,6 +16,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::get;
+use futures::future::BoxFuture;
 use futures::{Stream, stream};
 use tokio::net::TcpListener;
 use tokio::sync::Mutex;
@@ -95,12 +96,12 @@ impl Console {
     /// # Errors
     ///
     /// The port cannot be used any more.
-    pub async fn serve(self) -> io::Result<()> {
+    pub fn serve(self) -> BoxFuture<'static, io::Result<()>> {
         let routes = Router::new()
             .fallback(get(show).post(act))
             .layer(from_fn_with_state(self.shared.clone(), guard))
             .with_state(self.shared);
-        axum::serve(self.listener, routes).await
+        Box::pin(async move { axum::serve(self.listener, routes).await })
     }
 }
 

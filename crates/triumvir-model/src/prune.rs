@@ -346,7 +346,6 @@ mod tests {
         b.opening.extend(begun.map(String::from));
     }
 
-    #[cfg(not(debug_assertions))]
     fn against_higher(b: &mut Bounds) {
         against(b);
         b.rounds = 2;
@@ -358,7 +357,6 @@ mod tests {
     }
 
     /// Two of three participants run fence rounds, and the first participant has started a round.
-    #[cfg(not(debug_assertions))]
     fn of_three(b: &mut Bounds) {
         let begun = [
             "p1: timer Inquire, twice",
@@ -392,8 +390,6 @@ mod tests {
         pruned(2, |_| {});
     }
 
-    // Too slow without optimisation. `cargo xtask model` always optimises.
-    #[cfg(not(debug_assertions))]
     #[test]
     fn pruning_with_two_fence_rounds_and_higher_ballots_loses_nothing() {
         pruned(2, against_higher);
@@ -404,7 +400,6 @@ mod tests {
         pruned(2, against_leaders);
     }
 
-    #[cfg(not(debug_assertions))]
     #[test]
     fn pruning_with_three_participants_loses_nothing() {
         pruned(3, of_three);

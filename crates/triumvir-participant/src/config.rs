@@ -33,8 +33,14 @@ pub struct Config {
     /// With `tls`: accept connections in clear text, too, and use clear text with processes that have no
     /// TLS yet. Only while a running cluster is moved to TLS.
     pub tls_optional: bool,
+    /// How often the certificate files are checked for changes.
+    #[serde(with = "humantime_serde")]
+    pub tls_check_interval: Duration,
     /// Allow a `listen` address that other machines can reach, although there is no `tls`.
     pub insecure: bool,
+    /// How long an HTTP client may neither send nor read anything before its connection is closed.
+    #[serde(with = "humantime_serde")]
+    pub http_idle_timeout: Duration,
     /// Addresses of peers, by name. They override the addresses that the cluster reports.
     pub peer_addresses: BTreeMap<String, String>,
     /// Set by the operator if the former data folder of this name is lost for good. The participant then
@@ -139,7 +145,9 @@ impl Default for Config {
             advertise: None,
             tls: None,
             tls_optional: false,
+            tls_check_interval: triumvir_transport::TLS_CHECK_INTERVAL,
             insecure: false,
+            http_idle_timeout: triumvir_transport::HTTP_IDLE_TIMEOUT,
             peer_addresses: BTreeMap::new(),
             replace_lost_folder: false,
             timers: Timers::default(),
@@ -218,6 +226,7 @@ impl Config {
         let (tls, optional) = (self.tls.as_deref(), self.tls_optional);
         let name = Some(self.name.as_str());
         Credentials::of_server(tls, optional, &self.cluster, Role::Participant, name)
+            .map(|credentials| credentials.checked_every(self.tls_check_interval))
     }
 
     /// Refuses to open a port without encryption to other machines, unless `insecure` is set.
@@ -256,6 +265,14 @@ impl Config {
                 setting: "name",
                 problem: format!("is longer than {name_max} bytes"),
             });
+        }
+        let times = [
+            ("tls_check_interval", self.tls_check_interval),
+            ("http_idle_timeout", self.http_idle_timeout),
+        ];
+        if let Some((setting, _)) = times.into_iter().find(|(_, time)| time.is_zero()) {
+            let problem = "must be greater than zero".to_owned();
+            return Err(ConfigError { setting, problem });
         }
         let least = 2 * PAYLOAD_BYTES_MAX;
         if self.limits.memory_budget_bytes < least {

@@ -34,6 +34,7 @@ mod config;
 mod dial;
 mod directory;
 mod driver;
+mod erased;
 mod error;
 mod error_codes;
 #[cfg(feature = "failpoints")]

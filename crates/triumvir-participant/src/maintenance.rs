@@ -10,23 +10,24 @@ use triumvir_wire::v1::participants_client::ParticipantsClient;
 use triumvir_wire::{Code, Failure, ids, v1};
 
 use crate::dial;
+use crate::erased::AnyResource;
 use crate::member::{Context, Input};
 use crate::prepared;
-use crate::resource::{Resource, Unfinished};
+use crate::resource::Unfinished;
 
 /// Maximum number of transactions in one response.
 const LISTED_MAX: usize = 100;
 
 /// Serves `triumvir.v1.Maintenance`.
 #[derive(Debug)]
-pub(crate) struct MaintenanceService<R> {
+pub(crate) struct MaintenanceService {
     /// A connection can outlive the participant, and must not keep its data folder open.
-    resource: Weak<R>,
+    resource: Weak<dyn AnyResource>,
     context: Arc<Context>,
 }
 
-impl<R: Resource> MaintenanceService<R> {
-    pub(crate) fn new(resource: &Arc<R>, context: Arc<Context>) -> Self {
+impl MaintenanceService {
+    pub(crate) fn new(resource: &Arc<dyn AnyResource>, context: Arc<Context>) -> Self {
         Self {
             resource: Arc::downgrade(resource),
             context,
@@ -95,7 +96,7 @@ pub(crate) async fn report_action(
 }
 
 #[tonic::async_trait]
-impl<R: Resource> Maintenance for MaintenanceService<R> {
+impl Maintenance for MaintenanceService {
     async fn drain(
         &self,
         request: Request<v1::DrainRequest>,

@@ -1,8 +1,8 @@
 //! What the connections of this process share: its settings and identity, the known addresses, and
 //! the queues to and from the owner task.
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Weak};
 
 use tokio::sync::{mpsc, oneshot, watch};
 use triumvir_protocol::TxnId;
@@ -15,10 +15,10 @@ use triumvir_wire::v1;
 
 use crate::Config;
 use crate::directory::Directory;
+use crate::erased::AnyResource;
 use crate::outbox::Outbox;
 use crate::replicas::Replicas;
 use crate::resource::{Refusal, Unfinished};
-use crate::store::Store;
 
 /// The identity that the cluster assigned to this start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -108,7 +108,8 @@ pub(crate) struct Context {
     pub(crate) drained: watch::Sender<bool>,
     /// The index of the cluster's last order to drain this participant or to resume it.
     pub(crate) drain_order: AtomicU64,
-    pub(crate) store: Arc<dyn Store>,
+    /// A connection can outlive the participant, and must not keep its data directory open.
+    pub(crate) store: Weak<dyn AnyResource>,
     /// Why the store cannot be used now. Empty if it can.
     pub(crate) trouble: watch::Sender<String>,
 }

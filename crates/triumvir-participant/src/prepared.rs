@@ -17,23 +17,27 @@ use triumvir_wire::v1::transactions_client::TransactionsClient;
 use triumvir_wire::{Code, Failure, ids, message, v1};
 
 use crate::dial;
+use crate::erased::AnyResource;
 use crate::maintenance::report_action;
 use crate::member::{Context, Input};
-use crate::resource::{Resource, Unfinished};
+use crate::resource::Unfinished;
 
 /// How often it is checked whether the work has ended as the operator has said.
 const ENDED_EVERY: Duration = Duration::from_millis(20);
 
 /// Serves `triumvir.v1.PreparedWork`.
 #[derive(Debug)]
-pub(crate) struct PreparedWorkService<R> {
+pub(crate) struct PreparedWorkService {
     /// A connection can outlive the participant, and must not keep its data folder open.
-    resource: Weak<R>,
+    resource: Weak<dyn AnyResource>,
     context: Arc<Context>,
 }
 
 /// What has not ended in the store or in the journal, the oldest first. Each transaction has one entry.
-pub(crate) async fn merge(resource: &impl Resource, undecided: Vec<Unfinished>) -> Vec<Unfinished> {
+pub(crate) async fn merge(
+    resource: &dyn AnyResource,
+    undecided: Vec<Unfinished>,
+) -> Vec<Unfinished> {
     // The store may know better what a transaction waits for.
     let mut unfinished = resource.unfinished().await;
     let known: BTreeSet<_> = unfinished.iter().filter_map(|one| one.txn).collect();
@@ -45,15 +49,15 @@ pub(crate) async fn merge(resource: &impl Resource, undecided: Vec<Unfinished>) 
     unfinished
 }
 
-impl<R: Resource> PreparedWorkService<R> {
-    pub(crate) fn new(resource: &Arc<R>, context: Arc<Context>) -> Self {
+impl PreparedWorkService {
+    pub(crate) fn new(resource: &Arc<dyn AnyResource>, context: Arc<Context>) -> Self {
         Self {
             resource: Arc::downgrade(resource),
             context,
         }
     }
 
-    fn resource(&self) -> Result<Arc<R>, Failure> {
+    fn resource(&self) -> Result<Arc<dyn AnyResource>, Failure> {
         let resource = self.resource.upgrade();
         resource.ok_or_else(|| Failure::from(Code::Stopped))
     }
@@ -142,7 +146,7 @@ impl<R: Resource> PreparedWorkService<R> {
 }
 
 #[tonic::async_trait]
-impl<R: Resource> PreparedWork for PreparedWorkService<R> {
+impl PreparedWork for PreparedWorkService {
     async fn list_prepared(
         &self,
         _: Request<v1::ListPreparedRequest>,

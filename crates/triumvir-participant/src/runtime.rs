@@ -1,10 +1,12 @@
 //! Starts and stops the parts of a participant: the owner task, the sessions, the peers' hub and
 //! the gRPC server.
 
+use std::marker::PhantomData;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -19,6 +21,7 @@ use crate::Write;
 use crate::config::Config;
 use crate::directory::Directory;
 use crate::driver::Driver;
+use crate::erased::AnyResource;
 use crate::error::{RunError, StartError};
 use crate::folder::DataFolder;
 use crate::maintenance::MaintenanceService;
@@ -29,8 +32,7 @@ use crate::prepared::PreparedWorkService;
 use crate::register::{Before, register};
 use crate::replicas::Replicas;
 use crate::resource::Resource;
-use crate::store::{self, Behind};
-use crate::{server, session, succession};
+use crate::{server, session, store, succession};
 
 /// How long connections may take to close at shutdown.
 const CLOSE_MAX: Duration = Duration::from_secs(1);
@@ -49,8 +51,15 @@ pub struct Builder<R> {
 /// is open. It answers no request before [`run`](Self::run).
 #[derive(Debug)]
 pub struct Runtime<R> {
+    pub(crate) parts: Parts,
+    resource: PhantomData<Arc<R>>,
+}
+
+/// A [`Runtime`] without the type of its resource.
+#[derive(Debug)]
+pub(crate) struct Parts {
     pub(crate) context: Arc<Context>,
-    resource: Arc<R>,
+    resource: Arc<dyn AnyResource>,
     folder: DataFolder,
     writer: Writer,
     listener: Listener,
@@ -89,13 +98,85 @@ impl<R: Resource> Builder<R> {
     ///
     /// See [`StartError`].
     pub async fn build(self) -> Result<Runtime<R>, StartError> {
-        let Self {
+        let resource = Arc::new(self.resource);
+        let parts = Parts::start(self.config, self.folder, resource, self.routes, self.names);
+        Ok(Runtime {
+            parts: parts.await?,
+            resource: PhantomData,
+        })
+    }
+}
+
+impl<R: Resource> Runtime<R> {
+    /// Starts to build a participant with the settings `config` and its opened data folder.
+    pub fn builder(config: Config, folder: DataFolder, resource: R) -> Builder<R> {
+        Builder {
             config,
             folder,
             resource,
-            routes,
-            names,
-        } = self;
+            routes: RoutesBuilder::default(),
+            names: Vec::new(),
+        }
+    }
+
+    /// The address on which the participant listens.
+    #[must_use]
+    pub fn local_addr(&self) -> SocketAddr {
+        self.parts.local
+    }
+
+    /// Takes part in transactions until `shutdown` resolves or an error forces the participant to
+    /// stop.
+    ///
+    /// With a new data folder, the participant first waits until the cluster has registered it.
+    /// With a known one, it serves its peers at once and can end branches in doubt together with
+    /// them, even if no replica is running. It accepts new branches only after the cluster has
+    /// accepted this start. Until then it does not answer its peers about transactions that are not
+    /// in its journal.
+    ///
+    /// On return all submitted writes are on disk and the folder is released. The next start
+    /// continues the branches that have not ended.
+    ///
+    /// # Errors
+    ///
+    /// See [`RunError`]. After a disk failure, a restart may help. After any other error, remove
+    /// the cause first.
+    pub async fn run(self, shutdown: impl Future<Output = ()>) -> Result<(), RunError> {
+        let stop = CancellationToken::new();
+        let mut running = self.parts.run(stop.clone());
+        tokio::select! {
+            biased;
+            () = shutdown => stop.cancel(),
+            ended = &mut running => return ended,
+        }
+        running.await
+    }
+}
+
+// An `async fn` is compiled in every crate that awaits it. The boxed futures are compiled here.
+impl Parts {
+    fn start(
+        config: Config,
+        folder: DataFolder,
+        resource: Arc<dyn AnyResource>,
+        routes: RoutesBuilder,
+        names: Vec<&'static str>,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(Self::recover(config, folder, resource, routes, names))
+    }
+
+    fn run(self, shutdown: CancellationToken) -> BoxFuture<'static, Result<(), RunError>> {
+        Box::pin(self.run_until(shutdown))
+    }
+
+    /// Recovers the resource's branches and opens the port.
+    async fn recover(
+        config: Config,
+        folder: DataFolder,
+        resource: Arc<dyn AnyResource>,
+        routes: RoutesBuilder,
+        names: Vec<&'static str>,
+    ) -> Result<Self, StartError> {
         let live = folder.live();
         let count = live.len();
         let tidy = resource
@@ -115,7 +196,6 @@ impl<R: Resource> Builder<R> {
             .clone()
             .unwrap_or_else(|| local.to_string());
         let (sender, inbox) = mpsc::channel(config.limits.inbox_frames_max);
-        let resource = Arc::new(resource);
         let writer = Writer::start(&folder.database, Limits::default());
         if let Some(write) = tidy {
             submit(&writer, write);
@@ -139,13 +219,13 @@ impl<R: Resource> Builder<R> {
             drained: watch::Sender::new(folder.journal.drained),
             drain_order: folder.journal.drain_order.into(),
             trouble: watch::Sender::new(resource.trouble().unwrap_or_default()),
-            store: Arc::new(Behind::new(&resource)),
+            store: Arc::downgrade(&resource),
             config,
         });
         let maintenance = MaintenanceService::new(&resource, context.clone());
         let prepared = PreparedWorkService::new(&resource, context.clone());
         let services = server::Services::new(routes, names, maintenance, prepared).await?;
-        Ok(Runtime {
+        Ok(Self {
             context,
             resource,
             folder,
@@ -158,43 +238,8 @@ impl<R: Resource> Builder<R> {
             hub,
         })
     }
-}
 
-impl<R: Resource> Runtime<R> {
-    /// Starts to build a participant with the settings `config` and its opened data folder.
-    pub fn builder(config: Config, folder: DataFolder, resource: R) -> Builder<R> {
-        Builder {
-            config,
-            folder,
-            resource,
-            routes: RoutesBuilder::default(),
-            names: Vec::new(),
-        }
-    }
-
-    /// The address on which the participant listens.
-    #[must_use]
-    pub fn local_addr(&self) -> SocketAddr {
-        self.local
-    }
-
-    /// Takes part in transactions until `shutdown` resolves or an error forces the participant to
-    /// stop.
-    ///
-    /// With a new data folder, the participant first waits until the cluster has registered it.
-    /// With a known one, it serves its peers at once and can end branches in doubt together with
-    /// them, even if no replica is running. It accepts new branches only after the cluster has
-    /// accepted this start. Until then it does not answer its peers about transactions that are not
-    /// in its journal.
-    ///
-    /// On return all submitted writes are on disk and the folder is released. The next start
-    /// continues the branches that have not ended.
-    ///
-    /// # Errors
-    ///
-    /// See [`RunError`]. After a disk failure, a restart may help. After any other error, remove
-    /// the cause first.
-    pub async fn run(self, shutdown: impl Future<Output = ()>) -> Result<(), RunError> {
+    async fn run_until(self, shutdown: CancellationToken) -> Result<(), RunError> {
         let writer = self.writer.clone();
         let (failure, failed) = oneshot::channel();
         writer.on_failure(|error| {
@@ -205,7 +250,7 @@ impl<R: Resource> Runtime<R> {
         let ended = tokio::select! {
             biased;
             Ok(error) = failed => Err(error.into()),
-            () = shutdown => Ok(()),
+            () = shutdown.cancelled() => Ok(()),
             // A disk failure can end a task before the writer has reported it.
             error = self.take_part(&mut running) => Err(writer.failure().map_or(error, Into::into)),
         };

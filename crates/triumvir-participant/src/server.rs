@@ -21,7 +21,6 @@ use crate::error_codes::WithErrorCodes;
 use crate::maintenance::MaintenanceService;
 use crate::peers::PeerService;
 use crate::prepared::PreparedWorkService;
-use crate::resource::Resource;
 
 /// All services except the peer service.
 pub(crate) struct Services {
@@ -43,8 +42,8 @@ impl Services {
     pub(crate) async fn new(
         mut routes: RoutesBuilder,
         mut names: Vec<&'static str>,
-        maintenance: MaintenanceService<impl Resource>,
-        prepared: PreparedWorkService<impl Resource>,
+        maintenance: MaintenanceService,
+        prepared: PreparedWorkService,
     ) -> Result<Self, StartError> {
         let health = HealthReporter::new();
         // The participant as a whole is ready once it has registered.

@@ -135,14 +135,14 @@ pub async fn run_in_simulation<R: Resource>(
     let reads = store.service();
     let runtime = Runtime::builder(config, folder, around(store)).serve(reads);
     let mut runtime = runtime.build().await?;
-    let outbox = &runtime.context.outbox;
+    let outbox = &runtime.parts.context.outbox;
     let detour = outbox.detour.get_or_init(|| Detour {
         post,
         outbox: Arc::downgrade(outbox),
         runtime: Handle::current(),
     });
-    let (owner, inbox) = mpsc::channel(runtime.inbox.max_capacity());
-    let inbox = std::mem::replace(&mut runtime.inbox, inbox);
+    let (owner, inbox) = mpsc::channel(runtime.parts.inbox.max_capacity());
+    let inbox = std::mem::replace(&mut runtime.parts.inbox, inbox);
     tokio::spawn(detour.clone().receive(inbox, owner));
     runtime.run(shutdown).await?;
     Ok(())

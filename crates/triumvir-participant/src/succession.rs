@@ -10,13 +10,13 @@ use triumvir_wire::v1::remove_participant_request::Who;
 use triumvir_wire::{Failure, v1};
 
 use crate::dial;
+use crate::erased::AnyResource;
 use crate::member::Context;
-use crate::resource::Resource;
 
 /// Removes the `former` participants of this name. Retries until the cluster has removed them.
-pub(crate) async fn remove_former<R: Resource>(
+pub(crate) async fn remove_former(
     context: &Context,
-    resource: &R,
+    resource: &dyn AnyResource,
     former: Vec<ParticipantId>,
 ) {
     if former.is_empty() {

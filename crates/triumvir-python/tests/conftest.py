@@ -37,8 +37,8 @@ class Shop:
     def prepared(self) -> list[str]:
         """What stays prepared. The cluster answers an abort before the databases have undone their work."""
         query = "select gid from pg_prepared_xacts where gid like 'triumvir/%'"
-        # After 30 seconds, the adapters would undo it also without an abort.
-        until = time.monotonic() + 20
+        # After ten minutes, the adapters would roll it back also without an abort.
+        until = time.monotonic() + 90
         while (names := self.query("orders", query)) and time.monotonic() < until:
             time.sleep(0.02)
         return names
@@ -73,6 +73,8 @@ def run(cluster: LocalCluster, *command: str) -> str:
 
 def kill_leader(cluster: LocalCluster) -> None:
     """Kills the leader with SIGKILL. `triumvir dev` starts it again after 3 seconds."""
-    status = json.loads(run(cluster, "cluster", "status", "--output", "json"))
-    [leader] = [replica["pid"] for replica in status["replicas"] if replica["role"] == "leader"]
-    os.kill(leader, signal.SIGKILL)
+    leaders: list[int] = []
+    while len(leaders) != 1:
+        status = json.loads(run(cluster, "cluster", "status", "--output", "json"))
+        leaders = [replica["pid"] for replica in status["replicas"] if replica["role"] == "leader"]
+    os.kill(leaders[0], signal.SIGKILL)

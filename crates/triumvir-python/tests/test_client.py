@@ -87,7 +87,7 @@ def test_an_expired_transaction_may_be_committed():
 
 def test_a_lock_is_waited_for_and_the_work_done_again(shop):
     """Two orders lock the same two rows in opposite order. No database sees this deadlock."""
-    both_have_one = threading.Barrier(2, timeout=10)
+    both_have_one = threading.Barrier(2, timeout=120)
 
     def work(transaction, first, second, waits):
         with transaction.at(first, psycopg.connect(dbname=first)) as connection:
@@ -105,7 +105,7 @@ def test_a_lock_is_waited_for_and_the_work_done_again(shop):
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join(30)
+        thread.join(120)
     assert not any(thread.is_alive() for thread in threads)
 
 

@@ -43,8 +43,14 @@ pub struct Config {
     /// With `tls`: accept connections in clear text, too, and use clear text with processes that have no TLS
     /// yet. Only while a running cluster is moved to TLS.
     pub tls_optional: bool,
+    /// How often the certificate files are checked for changes.
+    #[serde(with = "humantime_serde")]
+    pub tls_check_interval: Duration,
     /// Allow addresses that other machines can reach, although there is no `tls`.
     pub insecure: bool,
+    /// How long an HTTP client may neither send nor read anything before its connection is closed.
+    #[serde(with = "humantime_serde")]
+    pub http_idle_timeout: Duration,
     /// The `host:port` under which clients, participants and other replicas reach this replica. Default:
     /// this replica's address in `initial_cluster`.
     pub advertise: Option<String>,
@@ -57,6 +63,15 @@ pub struct Config {
     /// How long participants may take to vote before the transaction is aborted.
     #[serde(with = "humantime_serde")]
     pub vote_timeout: Duration,
+    /// How long a participant or its database may be gone before transactions that need it are refused.
+    #[serde(with = "humantime_serde")]
+    pub away_after: Duration,
+    /// How long the answer to a commit waits for participants to apply it.
+    #[serde(with = "humantime_serde")]
+    pub applied_wait: Duration,
+    /// How long an answer waits for databases to report prepared work that the request has not named.
+    #[serde(with = "humantime_serde")]
+    pub unclaimed_wait: Duration,
     /// How long the leader waits for a participant's response before it sends the message again.
     #[serde(with = "humantime_serde")]
     pub resend: Duration,
@@ -153,11 +168,16 @@ impl Default for Config {
             metrics_listen: None,
             tls: None,
             tls_optional: false,
+            tls_check_interval: triumvir_transport::TLS_CHECK_INTERVAL,
             insecure: false,
+            http_idle_timeout: triumvir_transport::HTTP_IDLE_TIMEOUT,
             advertise: None,
             initial_cluster: InitialCluster::default(),
             join: false,
             vote_timeout: Duration::from_secs(5),
+            away_after: Duration::from_secs(3),
+            applied_wait: Duration::from_secs(1),
+            unclaimed_wait: Duration::from_secs(1),
             resend: Duration::from_millis(500),
             resend_max: Duration::from_secs(5),
             retention: Duration::from_secs(3600),
@@ -209,6 +229,7 @@ impl Config {
         // Before the id is known, any replica's certificate will do.
         let name = (self.replica != Self::AUTO).then(|| self.replica.to_string());
         Credentials::of_server(tls, optional, &self.cluster, Role::Replica, name.as_deref())
+            .map(|credentials| credentials.checked_every(self.tls_check_interval))
     }
 
     /// Refuses to open ports without encryption to other machines, unless `insecure` is set.
@@ -256,6 +277,10 @@ impl Config {
     fn check_numbers(&self) -> Result<(), ReplicaError> {
         let zero = [
             ("vote_timeout", self.vote_timeout),
+            ("away_after", self.away_after),
+            ("unclaimed_wait", self.unclaimed_wait),
+            ("tls_check_interval", self.tls_check_interval),
+            ("http_idle_timeout", self.http_idle_timeout),
             ("resend", self.resend),
             ("retention", self.retention),
             ("call_timeout", self.call_timeout),

@@ -46,7 +46,7 @@ pub use address::Listeners;
 pub use backup_file::BackupFileError;
 pub use config::{Config, RaftSettings};
 pub use error::ReplicaError;
-pub use http::serve as serve_http;
+pub use http::{serve as serve_http, serve_with_timeout as serve_http_with_timeout};
 pub use initial::{InitialCluster, InitialClusterError};
 pub use own_id::find_id;
 #[doc(hidden)]

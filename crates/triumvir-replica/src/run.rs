@@ -9,6 +9,7 @@ use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tokio::time::timeout;
@@ -72,14 +73,16 @@ pub async fn run(config: Config, services: Routes, shutdown: Shutdown) -> Result
 /// # Errors
 ///
 /// As for [`run`].
-pub async fn run_on(
+pub fn run_on(
     config: Config,
     listeners: Listeners,
     services: Routes,
     shutdown: Shutdown,
-) -> Result<(), ReplicaError> {
-    let open = |config: &Config| Database::open(&config.data, &Options::default());
-    run_with(config, open, listeners, services, shutdown, None).await
+) -> BoxFuture<'static, Result<(), ReplicaError>> {
+    Box::pin(async move {
+        let open = |config: &Config| Database::open(&config.data, &Options::default());
+        run_with(config, open, listeners, services, shutdown, None).await
+    })
 }
 
 /// Like [`run_on`], with the database that `open` returns.
@@ -257,10 +260,12 @@ impl Replica {
     }
 
     fn serve_http(&mut self, credentials: Credentials, listener: Listener, routes: axum::Router) {
+        let idle = self.shared.config.http_idle_timeout;
         let ending = self.ending.clone();
         self.servers.spawn(async move {
             let end = async move { ending.cancelled().await };
-            let served = http::serve(&credentials, listener, routes, end).await;
+            let served =
+                http::serve_with_timeout(&credentials, listener, routes, idle, Box::pin(end)).await;
             served.map_err(|error| ReplicaError::Server {
                 name: "HTTP",
                 source: error.into(),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use openraft::ReadPolicy;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{
@@ -78,59 +79,63 @@ impl ReplicatedLog {
     /// # Errors
     ///
     /// When the log is unreadable or corrupted, or the configuration is invalid.
-    pub async fn start(
+    pub fn start<'a>(
         config: Config,
-        database: &Database,
-        writer: &Writer,
+        database: &'a Database,
+        writer: &'a Writer,
         machine: mpsc::Sender<MachineEvent>,
-    ) -> Result<Self, StartError> {
-        let settings = Arc::new(config.to_openraft()?);
-        let peers = Arc::new(Peers::new(&config));
-        let log = LogStore::open(database, writer.clone())?;
-        let snapshots = Snapshots::open(database, writer.clone())?;
-        let network = Network {
-            peers: peers.clone(),
-            replica: config.replica,
-            append_timeout: config.append_timeout,
-        };
-        let applied_members = AppliedMembers::default();
-        let proxy = MachineProxy::new(machine, snapshots, applied_members.clone());
-        let raft = Raft::new(config.replica, settings, network, log, proxy)
-            .await
-            .map_err(|error| StartError::Raft {
-                reason: error.to_string(),
-            })?;
-        // Ask Raft itself, because its metrics may not show the members yet.
-        let members = raft
-            .with_raft_state(|state| Members::of(state.membership_state.effective().membership()))
-            .await
-            .map_err(|error| StartError::Raft {
-                reason: error.to_string(),
-            })?;
-        peers.set_members(&members);
-        let (metrics_watcher, leadership, members) =
-            MetricsWatcher::start(&raft, peers.clone(), members);
-        let (metrics_watcher, config) = (Arc::new(metrics_watcher), Arc::new(config));
-        let takeover = Takeover {
-            raft: raft.clone(),
-            peers: peers.clone(),
-            replica: config.replica,
-            members: members.clone(),
-            election_timeout: config.election_timeout_max,
-            alarm: Arc::default(),
-        };
-        tokio::spawn(takeover.clone().run());
-        Ok(Self {
-            raft,
-            peers,
-            config,
-            leadership,
-            members,
-            applied_members,
-            change_lock: Arc::default(),
-            takeover,
-            old_copy: Arc::default(),
-            watcher: metrics_watcher,
+    ) -> BoxFuture<'a, Result<Self, StartError>> {
+        Box::pin(async move {
+            let settings = Arc::new(config.to_openraft()?);
+            let peers = Arc::new(Peers::new(&config));
+            let log = LogStore::open(database, writer.clone())?;
+            let snapshots = Snapshots::open(database, writer.clone())?;
+            let network = Network {
+                peers: peers.clone(),
+                replica: config.replica,
+                append_timeout: config.append_timeout,
+            };
+            let applied_members = AppliedMembers::default();
+            let proxy = MachineProxy::new(machine, snapshots, applied_members.clone());
+            let raft = Raft::new(config.replica, settings, network, log, proxy)
+                .await
+                .map_err(|error| StartError::Raft {
+                    reason: error.to_string(),
+                })?;
+            // Ask Raft itself, because its metrics may not show the members yet.
+            let members = raft
+                .with_raft_state(|state| {
+                    Members::of(state.membership_state.effective().membership())
+                })
+                .await
+                .map_err(|error| StartError::Raft {
+                    reason: error.to_string(),
+                })?;
+            peers.set_members(&members);
+            let (metrics_watcher, leadership, members) =
+                MetricsWatcher::start(&raft, peers.clone(), members);
+            let (metrics_watcher, config) = (Arc::new(metrics_watcher), Arc::new(config));
+            let takeover = Takeover {
+                raft: raft.clone(),
+                peers: peers.clone(),
+                replica: config.replica,
+                members: members.clone(),
+                election_timeout: config.election_timeout_max,
+                alarm: Arc::default(),
+            };
+            tokio::spawn(takeover.clone().run());
+            Ok(Self {
+                raft,
+                peers,
+                config,
+                leadership,
+                members,
+                applied_members,
+                change_lock: Arc::default(),
+                takeover,
+                old_copy: Arc::default(),
+                watcher: metrics_watcher,
+            })
         })
     }
 
@@ -169,7 +174,9 @@ impl ReplicatedLog {
                 RaftError::Fatal(fatal) => InitializeError::Stopped {
                     reason: fatal.to_string(),
                 },
-            })
+            })?;
+        tokio::spawn(self.takeover.clone().repeat_first_election());
+        Ok(())
     }
 
     /// Proposes `data` and returns at once. Await the result for the outcome, or drop it.

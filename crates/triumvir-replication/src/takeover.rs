@@ -30,6 +30,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(3);
 /// The timeout of one answer. Waiting longer would not make the failover faster than the election
 /// timeout does.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(50);
+/// Pause between two pre-votes in a new cluster.
+const FIRST_ELECTION_PAUSE: Duration = Duration::from_millis(100);
 
 /// Checks whether the leader's process is alive. Clones share one alarm.
 #[derive(Clone)]
@@ -75,6 +77,22 @@ impl Takeover {
                 Err(_) => return, // Raft has stopped.
             }
         }
+    }
+
+    /// The first election of a new cluster fails, because the others start Raft only after they have seen that the
+    /// cluster is formed. This starts the second one as soon as a majority would vote, not after the election timeout.
+    pub(crate) async fn repeat_first_election(self) -> Result<(), Fatal<TypeConfig>> {
+        let until = Instant::now() + self.election_timeout;
+        while Instant::now() < until {
+            sleep(FIRST_ELECTION_PAUSE).await;
+            let view = self.view().await?;
+            if view.leader().is_some() || view.vote.leader_id.term > 1 {
+                break;
+            }
+            let pre_vote = true;
+            self.raft.trigger().elect(pre_vote).await?;
+        }
+        Ok(())
     }
 
     /// Starts an election if the leader's process has died. Returns whether it has started one.

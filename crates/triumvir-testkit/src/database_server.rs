@@ -142,7 +142,7 @@ impl DatabaseServer {
                 if Instant::now() > until {
                     return Err(DatabaseServerError::Silent(self.log_tail()));
                 }
-                sleep(Duration::from_millis(20)).await;
+                sleep(Duration::from_millis(100)).await;
             }
             if Instant::now() > until || !self.log_tail().contains(retry) {
                 return Err(DatabaseServerError::Silent(self.log_tail()));
@@ -165,8 +165,14 @@ impl DatabaseServer {
 
     /// Kills the server and all its child processes, like a crash.
     pub(crate) async fn kill(&mut self) -> Result<(), DatabaseServerError> {
+        let pids = self.pids()?;
         self.signal_all(Signal::SIGKILL)?;
-        self.ended().await
+        self.ended().await?;
+        // Until then a child can still accept connections, and look like the next server.
+        while pids.iter().copied().any(is_alive) {
+            sleep(Duration::from_millis(10)).await;
+        }
+        Ok(())
     }
 
     /// Sends a signal that makes the server shut down, and waits for its end.
@@ -184,17 +190,22 @@ impl DatabaseServer {
         Ok(())
     }
 
-    /// Signals the server and its children. The children are found by their parent's process id,
+    /// The server and its children. The children are found by their parent's process id,
     /// since each may have its own process group.
-    pub(crate) fn signal_all(&self, signal: Signal) -> Result<(), DatabaseServerError> {
+    fn pids(&self) -> io::Result<Vec<i32>> {
         let own = self.process.as_ref().and_then(Process::pid);
         let own = own.ok_or_else(|| io::Error::other("the server does not run"))?;
-        // Signal the parent first. Otherwise it would replace killed children.
+        // The parent comes first. Otherwise it would replace killed children.
         let mut pids = vec![own];
         let processes = procfs::process::all_processes().map_err(io::Error::other)?;
         let stats = processes.filter_map(|process| process.ok()?.stat().ok());
         pids.extend(stats.filter(|stat| stat.ppid == own).map(|stat| stat.pid));
-        for pid in pids {
+        Ok(pids)
+    }
+
+    /// Signals the server and its children.
+    pub(crate) fn signal_all(&self, signal: Signal) -> Result<(), DatabaseServerError> {
+        for pid in self.pids()? {
             // The process may have ended in the meantime.
             let _ = kill(Pid::from_raw(pid), signal);
         }
@@ -240,6 +251,12 @@ pub(crate) fn installed(programs: &[&str]) -> Option<PathBuf> {
         // An absolute path replaces the folder.
         .flat_map(|program| folders.iter().map(move |folder| folder.join(program)));
     places.into_iter().find(|place| place.exists())
+}
+
+/// Whether a thread of the process has not exited yet.
+fn is_alive(pid: i32) -> bool {
+    let stat = procfs::process::Process::new(pid).and_then(|process| process.stat());
+    stat.is_ok_and(|stat| stat.state != 'Z' || stat.num_threads > 1)
 }
 
 /// A command that succeeds when `server` accepts connections, for a server without a client program.

@@ -12,6 +12,8 @@ use crate::ports::PortLease;
 /// Starts the server together with its own registry of Erlang nodes. The server would start one that
 /// outlives the test.
 const START: &str = "epmd -address 127.0.0.1 & exec \"$0\"";
+/// Lets Erlang use one scheduler, which does not spin while it waits.
+const FRUGAL: &str = "+S 1 +sbwt none +sbwtdcpu none +sbwtdio none";
 
 /// A RabbitMQ server. After it was killed it can be started again.
 #[derive(Debug)]
@@ -65,6 +67,7 @@ impl RabbitMq {
             .env("RABBITMQ_MNESIA_BASE", folder.join("data"))
             .env("RABBITMQ_LOG_BASE", folder.join("logs"))
             .env("RABBITMQ_LOGS", "-")
+            .env("RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS", FRUGAL)
             .env("RABBITMQ_PID_FILE", folder.join("pid"));
         // The files of the machine's own server must not apply here.
         for file in ["CONFIG_FILE", "CONF_ENV_FILE", "ENABLED_PLUGINS_FILE"] {
@@ -82,6 +85,7 @@ impl RabbitMq {
         command
             .env("HOME", self.server.folder())
             .env("ERL_EPMD_PORT", registry)
+            .env("RABBITMQ_CTL_ERL_ARGS", FRUGAL)
             .env("RABBITMQ_NODENAME", node);
         command
     }

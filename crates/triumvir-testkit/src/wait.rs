@@ -11,6 +11,7 @@ use crate::{Cluster, ProcessName, ProcessSlot, http, log, process};
 
 /// The interval at which a condition is checked.
 const PAUSE: Duration = Duration::from_millis(25);
+const PAUSE_MAX: Duration = Duration::from_millis(400);
 /// How often a restarted process may find its port taken before the wait fails.
 const PORT_TAKEN_MAX: u32 = 100;
 
@@ -87,15 +88,18 @@ impl Cluster {
         let mut seen = "nothing yet".to_owned();
         loop {
             self.check_alive(&mut ports_taken)?;
+            let began = Instant::now();
             match tokio::time::timeout_at(deadline, probe(self)).await {
                 Ok(Ok(value)) => return Ok(value),
                 Ok(Err(reason)) => seen = reason,
                 Err(_) => return Err(self.timed_out(waited_for, seen)),
             }
-            if Instant::now() + PAUSE >= deadline {
+            // A probe that starts programs must leave CPU time for what it waits for.
+            let pause = (4 * began.elapsed()).clamp(PAUSE, PAUSE_MAX);
+            if Instant::now() + pause >= deadline {
                 return Err(self.timed_out(waited_for, seen));
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(pause).await;
         }
     }
 

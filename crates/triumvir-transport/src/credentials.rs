@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use metrics::{describe_gauge, gauge};
@@ -10,8 +10,8 @@ use metrics::{describe_gauge, gauge};
 use crate::files::{CERTIFICATE, Contents, Loaded};
 use crate::{CredentialsError, Identity, Role};
 
-/// How often the files are compared with those in use.
-const COMPARE_EVERY: Duration = Duration::from_secs(10);
+/// How often the files are compared with those in use, by default.
+pub const TLS_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Who this process is to others, and whether its connections are encrypted. Clones are cheap and
 /// share their state.
@@ -30,6 +30,7 @@ struct Folder {
 struct Current {
     loaded: Arc<Loaded>,
     compared: Instant,
+    interval: Duration,
 }
 
 impl Credentials {
@@ -44,6 +45,7 @@ impl Credentials {
         let current = Mutex::new(Current {
             loaded,
             compared: Instant::now(),
+            interval: TLS_CHECK_INTERVAL,
         });
         let optional = false;
         Ok(Self(Some(Arc::new(Folder {
@@ -98,6 +100,20 @@ impl Credentials {
         Ok(Self(Some(loaded)))
     }
 
+    /// Sets how often the files are checked for changes, and open connections against them.
+    #[must_use]
+    pub fn checked_every(self, interval: Duration) -> Self {
+        if let Some(folder) = &self.0 {
+            folder.lock().interval = interval;
+        }
+        self
+    }
+
+    pub(crate) fn check_interval(&self) -> Duration {
+        let set = self.0.as_ref().map(|folder| folder.lock().interval);
+        set.unwrap_or(TLS_CHECK_INTERVAL)
+    }
+
     /// Whether connections are encrypted.
     #[must_use]
     pub fn are_encrypted(&self) -> bool {
@@ -127,7 +143,7 @@ impl Credentials {
             let since_1970 = ends.duration_since(SystemTime::UNIX_EPOCH);
             let seconds = since_1970.unwrap_or_default().as_secs_f64();
             gauge!("triumvir_certificate_end_timestamp_seconds").set(seconds);
-            tokio::time::sleep(COMPARE_EVERY).await;
+            tokio::time::sleep(self.check_interval()).await;
         }
         std::future::pending().await
     }
@@ -159,11 +175,15 @@ fn own_folder(folder: &Path, role: Role, name: Option<&str>) -> PathBuf {
 }
 
 impl Folder {
+    fn lock(&self) -> MutexGuard<'_, Current> {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// The credentials in use. If the files have changed, replaces them first. If the new files cannot
     /// be used, logs why and keeps the old ones.
     fn current(&self) -> Arc<Loaded> {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
-        if current.compared.elapsed() >= COMPARE_EVERY {
+        let mut current = self.lock();
+        if current.compared.elapsed() >= current.interval {
             current.compared = Instant::now();
             match self.changed(&current.loaded) {
                 Ok(None) => {}

@@ -16,9 +16,9 @@ use tonic::transport::server::Connected;
 const PREFACE_BYTES: usize = 24;
 /// How long a client may take to send the preface.
 const PREFACE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long an HTTP/1 client may neither send nor receive anything. This is longer than the usual pause between two
-/// requests for metrics.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
+/// How long an HTTP/1 client may neither send nor receive anything, by default. This is longer than the usual pause
+/// between two requests for metrics.
+pub const HTTP_IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// An accepted connection with an idle timeout. Once the peer was silent for too long, reads and
 /// writes that would wait fail with [`io::ErrorKind::TimedOut`]. Needs a tokio runtime with
@@ -36,6 +36,7 @@ enum Timer {
     /// HTTP/1: the peer must send or receive something before `until`. If it has, `active` is the
     /// last time, and the next poll restarts the timer from there.
     Idle {
+        timeout: Duration,
         active: Option<Instant>,
         until: Pin<Box<Sleep>>,
     },
@@ -58,18 +59,27 @@ impl<S> Connection<S> {
     /// A connection for HTTP/1. Every 90 seconds, the client must send something, or read some of
     /// its answer. An endless answer must therefore contain something at least as often.
     pub fn http1(stream: S) -> Self {
-        let until = Box::pin(sleep(IDLE_TIMEOUT));
-        Self {
-            stream,
-            timer: Timer::Idle {
-                active: None,
-                until,
-            },
-        }
+        let timer = Timer::idle(HTTP_IDLE_TIMEOUT);
+        Self { stream, timer }
+    }
+
+    /// Closes the connection when the peer has neither sent nor read anything for `timeout`.
+    #[must_use]
+    pub fn with_idle_timeout(self, timeout: Duration) -> Self {
+        let timer = Timer::idle(timeout);
+        Self { timer, ..self }
     }
 }
 
 impl Timer {
+    fn idle(timeout: Duration) -> Self {
+        Self::Idle {
+            timeout,
+            active: None,
+            until: Box::pin(sleep(timeout)),
+        }
+    }
+
     /// Notes that `bytes` were read.
     fn on_read(&mut self, bytes: usize) {
         match self {
@@ -91,9 +101,13 @@ impl Timer {
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
         match self {
             Self::Preface { until, .. } => until.as_mut().poll(context),
-            Self::Idle { active, until } => {
+            Self::Idle {
+                timeout,
+                active,
+                until,
+            } => {
                 if let Some(active) = active.take() {
-                    until.as_mut().reset(active + IDLE_TIMEOUT);
+                    until.as_mut().reset(active + *timeout);
                 }
                 until.as_mut().poll(context)
             }
@@ -243,7 +257,7 @@ mod tests {
         let (mut peer, stream) = duplex(1);
         let mut connection = Connection::http1(stream);
         for _ in 0..10 {
-            advance(IDLE_TIMEOUT / 2).await;
+            advance(HTTP_IDLE_TIMEOUT / 2).await;
             connection.write_all(b"x").await.unwrap();
             peer.read_u8().await.unwrap();
         }
@@ -256,7 +270,7 @@ mod tests {
         let (mut peer, stream) = duplex(64);
         let mut connection = Connection::http1(stream);
         for _ in 0..10 {
-            advance(IDLE_TIMEOUT / 2).await;
+            advance(HTTP_IDLE_TIMEOUT / 2).await;
             peer.write_all(b"x").await.unwrap();
             connection.read_u8().await.unwrap();
         }

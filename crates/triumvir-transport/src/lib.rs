@@ -21,12 +21,12 @@ mod stream;
 mod trust;
 
 pub use accept::{Protocol, server};
-pub use credentials::Credentials;
+pub use credentials::{Credentials, TLS_CHECK_INTERVAL};
 pub use dial::{Expected, Target, Timeouts};
 pub use exposure::{Exposed, refuse_exposure};
 pub use files::CredentialsError;
 pub use identity::{Identity, IdentityError, Role};
-pub use idle_timeout::Connection;
+pub use idle_timeout::{Connection, HTTP_IDLE_TIMEOUT};
 pub use permissions::{Origin, Permissions, allowed, caller, check};
 pub use socket::{Listener, probe};
 #[doc(hidden)]

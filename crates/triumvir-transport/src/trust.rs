@@ -12,9 +12,6 @@ use tokio::time::{Instant, Sleep, sleep};
 use crate::Credentials;
 use crate::files::{Loaded, end};
 
-/// How often the authorities are compared with those that accepted the certificate.
-const CHECK_EVERY: Duration = Duration::from_secs(10);
-
 /// The shortest pause, since a certificate is still accepted in the second in which it ends.
 const CHECK_AGAIN: Duration = Duration::from_secs(1);
 
@@ -71,7 +68,8 @@ impl Trust {
 
     fn wait(&mut self) {
         let left = self.end.duration_since(SystemTime::now());
-        let pause = left.unwrap_or_default().clamp(CHECK_AGAIN, CHECK_EVERY);
+        let pause = left.unwrap_or_default().max(CHECK_AGAIN);
+        let pause = pause.min(self.credentials.check_interval());
         self.next.as_mut().reset(Instant::now() + pause);
     }
 }

@@ -18,6 +18,8 @@ use triumvir_wire::{Code, Failure};
 
 /// Ends a test that hangs.
 const DEADLINE: Duration = Duration::from_secs(60);
+/// How often changed files are noticed.
+const CHECK: Duration = Duration::from_millis(100);
 const DAY: Duration = Duration::from_secs(86400);
 
 /// An authority with a folder for what it issues.
@@ -243,7 +245,7 @@ async fn connections_end_when_their_authority_is_no_longer_trusted() {
         }
         let [replica, web] = folders
             .each_ref()
-            .map(|folder| Credentials::load(folder).unwrap());
+            .map(|folder| Credentials::load(folder).unwrap().checked_every(CHECK));
         let address = serve(&replica).await;
         let open = watch(&web, &address).await;
         let own = usize::from(forgets == Role::Client);
@@ -276,7 +278,7 @@ async fn ended(mut open: Streaming<HealthCheckResponse>) {
 #[tokio::test]
 async fn a_new_certificate_is_used_without_a_restart() {
     let shop = Issuer::new("shop");
-    let credentials = shop.load(Role::Replica, "1");
+    let credentials = shop.load(Role::Replica, "1").checked_every(CHECK);
     let before = credentials.ends().unwrap();
     let folder = shop.issue(Role::Replica, "1", DAY * 30);
     let renewed = || credentials.ends().unwrap() > before + DAY;
@@ -293,7 +295,7 @@ async fn a_new_certificate_is_used_without_a_restart() {
     let other = shop.issue(Role::Replica, "2", DAY);
     std::fs::copy(other.join("tls.crt"), folder.join("tls.crt")).unwrap();
     // Longer than the pause between two comparisons of the files.
-    tokio::time::sleep(Duration::from_secs(11)).await;
+    tokio::time::sleep(2 * CHECK).await;
     assert!(renewed());
     call(&client, &replica).await.unwrap();
 }

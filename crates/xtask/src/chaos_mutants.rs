@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 
-use crate::process::{cargo_command, root, run};
+use crate::build;
+use crate::process::root;
 
 /// The transactions per second, as many as the cluster can do. So every fault hits some at each step of the protocol.
 const RATE: &str = "2000";
@@ -18,10 +19,12 @@ const TIME_MAX: Duration = Duration::from_secs(600);
 /// The exit status of `triumvir chaos` if the verdict is bad.
 const BAD: i32 = 7;
 
+const USUAL: [&str; 3] = ["abort_alone", "forget_committed", "forget_read"];
+
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// The rules to break, one after the other. The names are in `crates/triumvir-protocol/src/rules.rs`
-    #[arg(default_values = ["abort_alone", "forget_committed", "forget_read"])]
+    #[arg(default_values = USUAL)]
     rules: Vec<String>,
     /// The seed of the first run with each rule. Each further run has the next one
     #[arg(long, default_value_t = 1)]
@@ -29,17 +32,18 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn check(args: &Args) -> anyhow::Result<()> {
-    let target = root().join("target/mutants");
-    let mut build = cargo_command();
-    build.args(["build", "--locked", "--package", "triumvir-cli"]);
-    build.args(["--features", "triumvir-cli/mutants", "--target-dir"]);
-    run(build.arg(&target))?;
+    let program = build::program("triumvir")?;
     let mut rules = args.rules.iter();
-    rules.try_for_each(|rule| notice(rule, args.seed, &target))
+    rules.try_for_each(|rule| notice(rule, args.seed, &program))
+}
+
+pub(crate) fn check_usual() -> anyhow::Result<()> {
+    let rules = USUAL.map(str::to_owned).into();
+    check(&Args { rules, seed: 1 })
 }
 
 /// Runs `triumvir chaos` with this broken rule until its verdict is bad.
-fn notice(rule: &str, seed: u64, target: &Path) -> anyhow::Result<()> {
+fn notice(rule: &str, seed: u64, program: &Path) -> anyhow::Result<()> {
     let began = Instant::now();
     let mut seeds = seed..;
     let seed = loop {
@@ -47,7 +51,7 @@ fn notice(rule: &str, seed: u64, target: &Path) -> anyhow::Result<()> {
         if began.elapsed() > TIME_MAX {
             bail!("chaos has not noticed the broken rule {rule} in {TIME_MAX:?}");
         }
-        let mut chaos = Command::new(target.join("debug/triumvir"));
+        let mut chaos = Command::new(program);
         chaos.args([
             "chaos",
             "--local",
@@ -60,7 +64,7 @@ fn notice(rule: &str, seed: u64, target: &Path) -> anyhow::Result<()> {
         ]);
         let status = chaos
             .env("BROKEN_RULE", rule)
-            .current_dir(target)
+            .current_dir(root().join("target"))
             .status()?;
         match status.code() {
             Some(0) => {}

@@ -12,7 +12,7 @@ use std::process::Command;
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 
-use crate::dist;
+use crate::dist::{Build, DIST};
 use crate::process::{TRIUMVIR, build_release};
 
 #[derive(clap::Subcommand)]
@@ -40,7 +40,7 @@ pub(crate) struct Args {
     /// not measured.
     #[arg(long, default_value_t = 10)]
     seconds: u32,
-    /// Use cargo's profile `release`, which builds in minutes, instead of `cargo xtask dist`.
+    /// Measure only the build of `cargo install`, which takes minutes, and not that of `cargo xtask dist`.
     #[arg(long)]
     release: bool,
 }
@@ -59,7 +59,7 @@ impl Args {
     fn build(&self) -> anyhow::Result<PathBuf> {
         match self.release {
             true => build_release(TRIUMVIR),
-            false => dist::build(),
+            false => Build::of(DIST)?.run(),
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Builds the optimised binary for deployment, with profile-guided optimisation: an instrumented
-//! build runs benchmarks, and its profile guides the final build.
+//! Builds the binary that is packed and measured. It needs no shared library, and has profile-guided optimisation: an
+//! instrumented build runs benchmarks, and its profile guides the final build.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,12 +24,69 @@ const BENCHMARK: [&str; 8] = [
 
 /// Builds the binary and prints its path.
 pub(crate) fn run() -> anyhow::Result<()> {
-    println!("{}", build()?.display());
+    println!("{}", Build::of(DIST)?.run()?.display());
     Ok(())
 }
 
-/// Builds the binary with the profile, which is renewed if the sources have changed. Returns its path.
-pub(crate) fn build() -> anyhow::Result<PathBuf> {
+/// The cargo profile of what is shipped.
+pub(crate) const DIST: &str = "dist";
+
+/// One way to build the program without shared libraries.
+pub(crate) struct Build {
+    profile: String,
+    host: String,
+    target: PathBuf,
+    /// For the compiler.
+    flag: Option<String>,
+}
+
+impl Build {
+    /// The build with this cargo profile. For [`DIST`], this first runs the benchmarks that guide it.
+    pub(crate) fn of(profile: &str) -> anyhow::Result<Self> {
+        match profile {
+            DIST => guided(),
+            other => Self::new(other, root().join("target/static"), None),
+        }
+    }
+
+    fn new(profile: &str, target: PathBuf, flag: Option<String>) -> anyhow::Result<Self> {
+        Ok(Self {
+            profile: profile.to_owned(),
+            host: rustc(&["--print", "host-tuple"])?,
+            target,
+            flag,
+        })
+    }
+
+    /// Makes `command`, which runs cargo, build in this way.
+    pub(crate) fn configure(&self, command: &mut Command) {
+        command.args(["--profile", &self.profile, "--target", &self.host]);
+        command.arg("--target-dir").arg(&self.target);
+        // With --target, build scripts and procedural macros do not get these flags.
+        let mut flags = vec!["-Ctarget-feature=+crt-static"];
+        flags.extend(self.flag.as_deref());
+        command.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
+        let strip = format!("CARGO_PROFILE_{}_STRIP", self.profile.to_uppercase());
+        command.env(strip, "symbols");
+    }
+
+    /// Builds the program, and returns its path.
+    pub(crate) fn run(&self) -> anyhow::Result<PathBuf> {
+        let (package, binary) = TRIUMVIR;
+        let mut command = cargo_command();
+        command.args(["build", "--locked", "--package", package]);
+        self.configure(command.args(RELEASE));
+        process::run(&mut command)?;
+        let directory = match &*self.profile {
+            "dev" => "debug",
+            other => other,
+        };
+        Ok(self.target.join(&self.host).join(directory).join(binary))
+    }
+}
+
+/// The build that uses the profile, which is renewed if the sources have changed.
+fn guided() -> anyhow::Result<Build> {
     let compiler = Compiler::installed()?;
     let folder = root().join("target/pgo");
     let optimised = folder.join("optimised");
@@ -45,7 +102,7 @@ pub(crate) fn build() -> anyhow::Result<PathBuf> {
 
     let counts = folder.join("counts");
     let flag = format!("-Cprofile-generate={}", counts.display());
-    let counting = compiler.build(&folder.join("counting"), &flag)?;
+    let counting = Build::new(DIST, folder.join("counting"), Some(flag))?.run()?;
     if !is_newer(&profile, &counting)? {
         // Cargo does not notice a changed profile, so the old build must be removed first.
         remove(&optimised)?;
@@ -55,7 +112,8 @@ pub(crate) fn build() -> anyhow::Result<PathBuf> {
         }
         compiler.merge(&counts, &profile)?;
     }
-    compiler.build(&optimised, &format!("-Cprofile-use={}", profile.display()))
+    let flag = format!("-Cprofile-use={}", profile.display());
+    Build::new(DIST, optimised, Some(flag))
 }
 
 /// The work for the instrumented build `counting`.
@@ -78,9 +136,8 @@ fn benchmarks(counting: &Path, postgres: bool) -> anyhow::Result<Vec<Command>> {
     Ok(all)
 }
 
-/// The compiler's target and its matching `llvm-profdata`, which merges profiles.
+/// The compiler's own `llvm-profdata`, which merges profiles.
 struct Compiler {
-    host: String,
     profdata: PathBuf,
 }
 
@@ -93,24 +150,11 @@ impl Compiler {
         if !profdata.exists() {
             let mut rustup = Command::new("rustup");
             process::run(rustup.args(["component", "add", "llvm-tools"])).context(
-                "this build needs the compiler's component llvm-tools; `cargo build --profile dist` \
-                 works without it, but without profile-guided optimisation",
+                "this build needs the compiler's component llvm-tools; `--profile release` \
+                 packs a program without profile-guided optimisation",
             )?;
         }
-        Ok(Self { host, profdata })
-    }
-
-    /// Builds the binary with `flag`. Build scripts and procedural macros do not get it.
-    fn build(&self, target: &Path, flag: &str) -> anyhow::Result<PathBuf> {
-        let (package, binary) = TRIUMVIR;
-        let mut command = cargo_command();
-        command.args(["build", "--profile", "dist", "--locked"]);
-        command.args(["--package", package, "--bin", binary]);
-        command.args(RELEASE);
-        command.args(["--target", &self.host, "--target-dir"]);
-        command.arg(target);
-        process::run(command.env("CARGO_ENCODED_RUSTFLAGS", flag))?;
-        Ok(target.join(&self.host).join("dist").join(binary))
+        Ok(Self { profdata })
     }
 
     /// Merges the files in `counts` into `profile`.

@@ -2,12 +2,13 @@
 //! describes.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::Context as _;
 
-use crate::process::{self, RELEASE, cargo_command, root};
+use crate::dist::Build;
+use crate::process::{self, root};
 
 /// The authorities that Debian trusts, for connections to services, brokers and databases elsewhere.
 const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
@@ -17,13 +18,13 @@ pub(crate) struct Args {
     /// The name of the image.
     #[arg(long, default_value = "triumvir:latest")]
     tag: String,
-    /// The cargo profile of the program. `dev` is built faster and runs slower.
+    /// The cargo profile of the program. `release` and `dev` are built faster and run slower.
     #[arg(long, default_value = "dist")]
     profile: String,
 }
 
 pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
-    let program = build_static(&args.profile)?;
+    let program = Build::of(&args.profile)?.run()?;
     let context = root().join("target/image");
     if context.exists() {
         fs::remove_dir_all(&context)?;
@@ -46,30 +47,6 @@ fn fill(folder: &Path, program: &Path) -> anyhow::Result<()> {
     fs::copy(AUTHORITIES, authorities)
         .with_context(|| format!("{AUTHORITIES} is part of the package ca-certificates"))?;
     Ok(())
-}
-
-/// Builds the program so that it needs no shared library, and returns its path.
-pub(crate) fn build_static(profile: &str) -> anyhow::Result<PathBuf> {
-    let mut build = cargo_command();
-    build.args(["build", "--locked", "--package", "triumvir-cli"]);
-    build.args(RELEASE);
-    let folder = make_static(&mut build, profile)?;
-    process::run(&mut build)?;
-    Ok(folder.join("triumvir"))
-}
-
-/// Lets `build`, which runs cargo, build a program without shared libraries and debug information. Returns its folder.
-pub(crate) fn make_static(build: &mut Command, profile: &str) -> anyhow::Result<PathBuf> {
-    let host = process::rustc(&["--print", "host-tuple"])?;
-    let folder = root().join("target/static");
-    build.args(["--profile", profile, "--target", &host, "--target-dir"]);
-    build.arg(&folder);
-    // With --target, build scripts and procedural macros do not get these flags.
-    build.env("CARGO_ENCODED_RUSTFLAGS", "-Ctarget-feature=+crt-static");
-    let strip = format!("CARGO_PROFILE_{}_STRIP", profile.to_uppercase());
-    build.env(strip, "symbols");
-    let profile = if profile == "dev" { "debug" } else { profile };
-    Ok(folder.join(host).join(profile))
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 // The tasks are command-line programs, so they may print.
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
+mod build;
 mod chaos_mutants;
 mod compare;
 mod deny;
@@ -15,6 +16,7 @@ mod python;
 mod release;
 mod servers;
 mod simulate;
+mod steps;
 mod test;
 mod tidy;
 mod tools;
@@ -22,11 +24,13 @@ mod upgrade;
 
 use clap::Parser;
 
+use crate::steps::Steps;
+
 /// Development tasks of Triumvir.
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask")]
 enum Task {
-    /// Build the binary and run all tests: unit, process and documentation tests, mutants, model.
+    /// Run what every commit must pass: unit and process tests, the short model, fixed seeds.
     Test(test::Args),
     /// Check dependencies between crates, file sizes, documentation and links.
     Tidy,
@@ -51,13 +55,17 @@ enum Task {
     Compare(compare::With),
     /// Upgrade a running cluster from an earlier revision to this one, under load.
     Upgrade(upgrade::Args),
-    /// Run everything that CI runs: format, clippy, tidy, deny, test, simulate.
+    /// Run everything that CI runs: format, tidy, clippy, python, deny, test.
     Ci,
 }
 
 fn main() -> anyhow::Result<()> {
     match Task::parse() {
-        Task::Test(args) => test::run(&args),
+        Task::Test(args) => {
+            let mut steps = Steps::default();
+            test::add(&args, &mut steps);
+            steps.end()
+        }
         Task::Tidy => tidy::run(),
         Task::Python => python::check(),
         Task::Deny => deny::run(),
@@ -70,15 +78,17 @@ fn main() -> anyhow::Result<()> {
         Task::Compare(with) => compare::run(&with),
         Task::Upgrade(args) => upgrade::run_upgrade(&args),
         Task::Ci => {
-            process::cargo(["fmt", "--all", "--check"])?;
-            tidy::run()?;
-            let mut lint = process::cargo_command();
-            lint.args(["clippy", "--workspace", "--all-targets", "--locked"]);
-            process::run(lint.args(process::FEATURES).args(["--", "-D", "warnings"]))?;
-            python::check()?;
-            deny::run()?;
-            test::run(&test::Args::default())?;
-            simulate::check()
+            let mut steps = Steps::default();
+            steps.run("format", || process::cargo(["fmt", "--all", "--check"]));
+            steps.run("tidy", tidy::run);
+            steps.run("clippy", || {
+                let mut lint = build::cargo(&["clippy", "--all-targets", "--profile", "test"]);
+                process::run(lint.args(["--", "-D", "warnings"]))
+            });
+            steps.run("ruff and mypy", python::check);
+            steps.run("deny", deny::run);
+            test::add(&test::Args::default(), &mut steps);
+            steps.end()
         }
     }
 }

@@ -1,10 +1,14 @@
 //! Runs the model checker on the protocol core, with all rules and with each rule broken.
 
-use std::process::Command;
+use std::io::Write as _;
+use std::process::{Child, Stdio};
 
-use crate::process::{self, cargo_command, root};
+use anyhow::ensure;
 
-#[derive(clap::Args, Default)]
+use crate::test::Tests;
+use crate::{build, process};
+
+#[derive(clap::Args)]
 pub(crate) struct Args {
     /// Add the long runs, which take up to ten minutes each.
     #[arg(long)]
@@ -14,25 +18,37 @@ pub(crate) struct Args {
     explore: Option<String>,
 }
 
-/// Builds with optimisation and with the feature `mutants`, in a separate target folder.
-fn cargo(subcommand: &str) -> Command {
-    let mut command = cargo_command();
-    command.args([subcommand, "--release", "--locked"]);
-    command.args(["--package", "triumvir-model", "--features", "mutants"]);
-    command
-        .arg("--target-dir")
-        .arg(root().join("target/mutants"));
-    command
+fn checker(args: &[&str]) -> anyhow::Result<()> {
+    process::run(process::command(build::program("triumvir-model")?).args(args))
+}
+
+/// Begins the short runs in the background. They get only the CPU time that nobody else wants.
+pub(crate) fn begin_short() -> anyhow::Result<Child> {
+    let mut nice = process::command("nice");
+    nice.args(["-n", "19"])
+        .arg(build::program("triumvir-model")?);
+    // So they need more time than usual.
+    nice.args(["short", "--seconds", "7200"]);
+    Ok(nice.stdout(Stdio::piped()).spawn()?)
+}
+
+/// Waits for these runs, and prints their results.
+pub(crate) fn end(runs: Child) -> anyhow::Result<()> {
+    let output = runs.wait_with_output()?;
+    std::io::stdout().write_all(&output.stdout)?;
+    ensure!(output.status.success(), "the model: {}", output.status);
+    Ok(())
 }
 
 pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     if let Some(name) = &args.explore {
-        return process::run(cargo("run").args(["--", "explore", name]));
+        return checker(&["explore", name]);
     }
-    process::run(&mut cargo("test"))?;
-    process::run(cargo("run").args(["--", "short"]))?;
+    let mut tests = Tests::prepare(None)?.of("package(triumvir-model)");
+    process::run(tests.arg("--ignore-default-filter"))?;
+    checker(&["short"])?;
     if args.long {
-        process::run(cargo("run").args(["--", "long"]))?;
+        checker(&["long"])?;
     }
     Ok(())
 }

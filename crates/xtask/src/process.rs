@@ -2,15 +2,15 @@
 
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 
 /// The features for tests and lints, so that both share one build. Process tests use failpoints to
-/// stop the binary at a chosen step.
+/// stop the binary at a chosen step. The simulator and the model checker break rules.
 pub(crate) const FEATURES: [&str; 2] = [
     "--features",
-    "triumvir-cli/failpoints,triumvir-cli/adapters",
+    "triumvir-cli/failpoints,triumvir-cli/adapters,triumvir-cli/mutants,triumvir-model/mutants,triumvir-simulation/mutants",
 ];
 
 /// The features of the program that is deployed.
@@ -61,13 +61,20 @@ pub(crate) fn cargo<S: AsRef<OsStr>>(args: impl IntoIterator<Item = S>) -> anyho
 pub(crate) fn build_release((package, binary): Program) -> anyhow::Result<PathBuf> {
     let mut command = cargo_command();
     command.args(["build", "--release", "--locked"]);
+    if (package, binary) == TRIUMVIR {
+        command.args(RELEASE);
+    }
     run(command.args(["--package", package, "--bin", binary]))?;
     Ok(root().join("target/release").join(binary))
 }
 
 /// Runs a program. Fails if the program fails.
 pub(crate) fn run(command: &mut Command) -> anyhow::Result<()> {
-    let line = format!("{command:?}");
+    let words = [command.get_program()]
+        .into_iter()
+        .chain(command.get_args());
+    let words: Vec<_> = words.map(OsStr::to_string_lossy).collect();
+    let line = words.join(" ");
     eprintln!("> {line}");
     let status = command
         .status()
@@ -83,14 +90,4 @@ pub(crate) fn rustc(args: &[&str]) -> anyhow::Result<String> {
     let output = output.context("cannot start rustc")?;
     ensure!(output.status.success(), "rustc {args:?} failed");
     Ok(String::from_utf8(output.stdout)?.trim().to_owned())
-}
-
-/// Whether `cargo <subcommand>` exists.
-pub(crate) fn has_cargo_subcommand(subcommand: &str) -> bool {
-    cargo_command()
-        .args([subcommand, "--version"])
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .status()
-        .is_ok_and(|status| status.success())
 }

@@ -6,13 +6,13 @@ use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 
-use crate::image;
+use crate::dist::Build;
 use crate::process::{self, root};
 use crate::tools;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// The cargo profile of the program. `dev` is built faster and runs slower.
+    /// The cargo profile of the program. `release` and `dev` are built faster and run slower.
     #[arg(long, default_value = "dist")]
     profile: String,
 }
@@ -63,26 +63,28 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
         changes.contains(&format!("\n## {version} ")),
         "CHANGELOG.md has no section about {version}"
     );
-    let program = image::build_static(&args.profile)?;
+    let build = Build::of(&args.profile)?;
+    let program = build.run()?;
+    let packed = fs::read(&program)?;
     let folder = root().join("target/packages");
     if folder.exists() {
         fs::remove_dir_all(&folder)?;
     }
     println!("{}", archive(&folder, &program, version)?.display());
     println!("{}", package(&folder, &program, version)?.display());
-    let wheel = wheel(&folder, &args.profile)?;
-    try_wheel(&wheel)?;
+    let wheel = wheel(&folder, &build)?;
+    try_wheel(&wheel, &packed)?;
     println!("{}", wheel.display());
     Ok(())
 }
 
-/// Packs the client for Python, and the program. Cargo finds that [`image::build_static`] has built it.
-fn wheel(folder: &Path, profile: &str) -> anyhow::Result<PathBuf> {
+/// Packs the client for Python, and the program. Cargo finds that it has built the program already.
+fn wheel(folder: &Path, program: &Build) -> anyhow::Result<PathBuf> {
     let mut build = process::command(tools::python()?.join("maturin"));
     build
         .args(["build", "--strip", "false", "--out"])
         .arg(folder);
-    image::make_static(&mut build, profile)?;
+    program.configure(&mut build);
     process::run(build.current_dir(root().join("crates/triumvir-python")))?;
     let files = fs::read_dir(folder)?.collect::<Result<Vec<_>, _>>()?;
     let mut files = files.into_iter().map(|file| file.path());
@@ -91,13 +93,17 @@ fn wheel(folder: &Path, profile: &str) -> anyhow::Result<PathBuf> {
 }
 
 /// Installs the package into a new environment, and commits there with its fixture for pytest and its own program.
-fn try_wheel(wheel: &Path) -> anyhow::Result<()> {
+fn try_wheel(wheel: &Path, program: &[u8]) -> anyhow::Result<()> {
     let environment = root().join("target/wheel");
     let mut create = Command::new(tools::python()?.join("python"));
     process::run(create.args(["-m", "venv", "--clear"]).arg(&environment))?;
     let programs = environment.join("bin");
     let mut install = Command::new(programs.join("pip"));
     process::run(install.args(["install", "--quiet", "pytest"]).arg(wheel))?;
+    ensure!(
+        fs::read(programs.join("triumvir"))? == program,
+        "the wheel has another build of the program than the archive"
+    );
     let test = "test_installed.py";
     let source = root().join("crates/triumvir-python/tests/installed.py");
     fs::copy(source, environment.join(test))?;

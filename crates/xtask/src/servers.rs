@@ -9,7 +9,7 @@ use std::process::Command;
 use anyhow::Context as _;
 
 use crate::process::{self, root};
-use crate::tools;
+use crate::tools::{self, conda};
 
 /// Which versions the tests use.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
@@ -21,7 +21,7 @@ pub(crate) enum Servers {
 impl Servers {
     /// The folder with the programs of PostgreSQL.
     pub(crate) fn postgres(self) -> anyhow::Result<PathBuf> {
-        install(match self {
+        conda(match self {
             Self::Oldest => &["postgresql=13"],
             Self::Newest => &["postgresql=18"],
         })
@@ -29,7 +29,7 @@ impl Servers {
 
     /// The folder with the programs of MySQL.
     pub(crate) fn mysql(self) -> anyhow::Result<PathBuf> {
-        install(match self {
+        conda(match self {
             Self::Oldest => &["mysql-server=8.0.30", "mysql-client=8.0.30"],
             Self::Newest => &["mysql-server=9", "mysql-client=9"],
         })
@@ -45,14 +45,14 @@ impl Servers {
 }
 
 /// A PostgreSQL and a MySQL that are too old for the adapters.
-pub(crate) fn too_old() -> anyhow::Result<[PathBuf; 2]> {
-    let mysql = install(&["mysql-server=8.0.29", "mysql-client=8.0.29"])?;
-    Ok([install(&["postgresql=12"])?, mysql])
+pub(crate) fn too_old() -> [anyhow::Result<PathBuf>; 2] {
+    let mysql = conda(&["mysql-server=8.0.29", "mysql-client=8.0.29"]);
+    [conda(&["postgresql=12"]), mysql]
 }
 
 /// The MySQL server of the usual tests. Debian has none.
 pub(crate) fn mysql() -> anyhow::Result<PathBuf> {
-    install(&["mysql-server=8.4", "mysql-client=8.4"])
+    conda(&["mysql-server=8.4", "mysql-client=8.4"])
 }
 
 /// Extracts packages of a Debian release in target/, with all libraries that they need. Returns a folder with their
@@ -129,21 +129,4 @@ fn add_script(programs: &Path, program: &Path) -> anyhow::Result<()> {
         script,
         fs::Permissions::from_mode(0o755),
     )?)
-}
-
-/// Installs packages of conda-forge in target/, unless they are there. Returns the folder with their programs.
-fn install(packages: &[&str]) -> anyhow::Result<PathBuf> {
-    let folder = root()
-        .join("target/servers")
-        .join(packages[0].replace('=', "-"));
-    // Only a complete installation has this file.
-    let complete = folder.join("complete");
-    if !complete.exists() {
-        let mut install = Command::new("micromamba");
-        install.args(["create", "--yes", "--quiet", "--override-channels"]);
-        install.args(["--channel", "conda-forge"]).args(packages);
-        process::run(install.arg("--prefix").arg(&folder))?;
-        fs::write(complete, "")?;
-    }
-    Ok(folder.join("bin"))
 }

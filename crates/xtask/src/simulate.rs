@@ -1,13 +1,10 @@
 //! Simulates whole clusters, each in one process and under one seed.
 
-use std::process::Command;
+use std::ffi::OsStr;
 
-use crate::process::{self, cargo_command, root};
+use crate::{build, process};
 
-/// How many seeds CI simulates, and for how long each.
-const SEEDS: [&str; 2] = ["--seeds=2000", "--seconds=1"];
-
-#[derive(clap::Args, Default)]
+#[derive(clap::Args)]
 #[command(disable_help_flag = true)]
 pub(crate) struct Args {
     /// What to simulate. `--help` lists the flags.
@@ -15,23 +12,19 @@ pub(crate) struct Args {
     flags: Vec<String>,
 }
 
-/// Builds with optimisation and with the feature `mutants`, in a separate target folder.
-fn simulation() -> Command {
-    let mut command = cargo_command();
-    command.args(["run", "--profile", "simulation", "--locked"]);
-    command.args(["--package", "triumvir-simulation", "--features", "mutants"]);
-    command
-        .arg("--target-dir")
-        .arg(root().join("target/mutants"))
-        .arg("--");
-    command
+fn simulate(flags: &[impl AsRef<OsStr>]) -> anyhow::Result<()> {
+    process::run(process::command(build::program("triumvir-simulation")?).args(flags))
 }
 
 pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
-    process::run(simulation().args(&args.flags))
+    simulate(&args.flags)
 }
 
-/// From a new seed each time.
-pub(crate) fn check() -> anyhow::Result<()> {
-    process::run(simulation().args(SEEDS))
+/// The same code always gives the same result with these.
+pub(crate) fn fixed_seeds() -> anyhow::Result<()> {
+    simulate(&["--start=1", "--seeds=300", "--seconds=1"])
+}
+
+pub(crate) fn new_seeds() -> anyhow::Result<()> {
+    simulate(&["--seeds=2000", "--seconds=1"])
 }

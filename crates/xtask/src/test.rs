@@ -1,186 +1,166 @@
-//! Runs every test of the workspace, after installing the tools that the tests need.
+//! Runs the tests, after installing the tools that they need. `.config/nextest.toml` says which ones are long.
 
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::path::PathBuf;
+use std::process::Command;
 
-use anyhow::Context as _;
-
-use crate::model;
-use crate::process::{self, FEATURES, cargo_command, has_cargo_subcommand, root};
+use crate::process::{self, run};
 use crate::servers::{self, Servers};
-use crate::tools;
+use crate::steps::Steps;
+use crate::{build, chaos_mutants, model, simulate, tools};
 
 /// The process tests read the path of the binary from this variable.
-pub(crate) const BINARY: &str = "TRIUMVIR_BIN";
+const BINARY: &str = "TRIUMVIR_BIN";
 
-/// The tests of MariaDB use the MySQL server in the folder that this variable names.
+/// The tests of MariaDB use the MySQL server in the directory that this variable names.
 const MYSQL: &str = "TRIUMVIR_TEST_MYSQL";
 
-/// The tests of PostgreSQL use the server in the folder that this variable names.
+/// The tests of PostgreSQL use the server in the directory that this variable names.
 const POSTGRES: &str = "TRIUMVIR_TEST_POSTGRES";
 
-/// The names of all tests that need a container engine begin with this.
-const CONTAINERS: &str = "containers::";
-
-/// The test that needs Django.
-const DJANGO: &str = "frameworks::the_example_of_each_framework_works";
+// Sets of tests, in the syntax of nextest.
+const CONTAINERS: &str = "test(/^containers::/)";
+const OF_POSTGRES: &str = "test(/^(postgres::|(chaos|conformance)::.*postgres)/)";
+const OF_MARIADB: &str = "test(/^(mariadb::|(chaos|conformance)::.*mysql)/)";
+/// What MySQL repeats of them for every commit.
+const FEW_OF_MARIADB: &str = "test(/^(mariadb::(commit|crashes)::|conformance::.*mysql)/)";
+const DJANGO: &str = "test(frameworks::the_example_of_each_framework_works)";
+const TOO_OLD: &str = "test(only_old_versions)";
 
 #[derive(clap::Args, Default)]
 pub(crate) struct Args {
-    /// Run only the tests whose name contains this text.
+    /// Run only the tests whose name contains this text, long ones too
     filter: Option<String>,
+    /// Run the rest, which takes hours: every broken rule, new seeds, long chaos, other versions of servers, containers
+    #[arg(long, conflicts_with_all = ["filter", "servers"])]
+    long: bool,
     /// Run only the tests of databases, against the oldest or the newest servers that the documents name
     #[arg(long, value_enum)]
     servers: Option<Servers>,
 }
 
-/// Runs tests of the workspace with nextest, or with `cargo test`. With the same features each time, so that nothing
-/// is compiled again.
-fn workspace_tests(binary: &Path, nextest: bool) -> Command {
-    let mut tests = cargo_command();
-    if nextest {
+/// The built tests.
+pub(crate) struct Tests {
+    nextest: PathBuf,
+    binary: PathBuf,
+    filter: Option<String>,
+}
+
+impl Tests {
+    /// Installs the missing tools, and builds.
+    pub(crate) fn prepare(filter: Option<String>) -> anyhow::Result<Self> {
+        tools::prepare()?;
+        Ok(Self {
+            nextest: tools::cargo_tool("cargo-nextest")?,
+            binary: build::all()?,
+            filter,
+        })
+    }
+
+    /// Runs the tests in `set`.
+    pub(crate) fn of(&self, set: &str) -> Command {
+        let mut tests = process::command(&self.nextest);
+        tests.args(build::cargo(&["nextest", "run"]).get_args());
         // Process tests wait most of their time.
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        tests.args(["nextest", "run", "--test-threads", &(cores + 2).to_string()]);
-    } else {
-        tests.arg("test");
-    }
-    tests.args(["--workspace", "--locked"]).args(FEATURES);
-    tests.env(BINARY, binary);
-    tests
-}
-
-fn run_all(args: &Args, nextest: bool) -> anyhow::Result<()> {
-    let binary = build()?;
-    let mut tests = workspace_tests(&binary, nextest);
-    tests.args(match nextest {
-        true => &["--no-tests=pass"][..],
-        false => &["--lib", "--bins", "--tests", "--examples"],
-    });
-    tests.args(&args.filter);
-    let no_containers = tools::no_containers();
-    if no_containers.is_some() {
-        tests.args(["--", "--skip", CONTAINERS]);
-    }
-    process::run(&mut tests)?;
-    if let Some(why) = no_containers {
-        eprintln!("NOT RUN: the tests with containers (tests/containers.rs), because {why}");
-    }
-    if args.filter.is_some() {
-        return Ok(());
-    }
-    match servers::mysql() {
-        Ok(programs) => {
-            let named = ["--test", "chaos", "--test", "conformance", "mysql"];
-            for some in [&["--test", "mariadb"][..], &named] {
-                let mut tests = workspace_tests(&binary, nextest);
-                process::run(tests.args(some).env(MYSQL, &programs))?;
-            }
+        let threads = 4 * std::thread::available_parallelism().map_or(1, usize::from);
+        tests.args(["--test-threads", &threads.to_string(), "--filterset", set]);
+        if let Some(filter) = &self.filter {
+            tests.args(["--ignore-default-filter", filter]);
         }
-        Err(error) => eprintln!("NOT RUN: the tests of MariaDB with a MySQL server: {error:#}"),
+        tests.env(BINARY, &self.binary);
+        tests
     }
-    let mut documentation = cargo_command();
-    documentation.args(["test", "--workspace", "--locked", "--doc"]);
-    process::run(documentation.args(FEATURES))?;
-    // The feature `mutants` gets its own target folder. Otherwise feature unification could enable
-    // it in other builds.
-    let folder = root().join("target/mutants");
-    let mut mutants = cargo_command();
-    mutants.args(if nextest {
-        &["nextest", "run"][..]
-    } else {
-        &["test"]
-    });
-    mutants.args([
-        "--locked",
-        "--package",
-        "triumvir-protocol",
-        "--features",
-        "mutants",
-    ]);
-    process::run(mutants.arg("--target-dir").arg(folder))?;
-    model::run(&model::Args::default())
-}
 
-pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
-    tools::prepare()?;
-    let nextest = has_cargo_subcommand("nextest");
-    if !nextest {
-        eprintln!(
-            "cargo-nextest is not installed; using cargo test, which prints less and is slower"
-        );
-        eprintln!("(cargo install cargo-nextest --locked)");
+    fn short(&self, steps: &mut Steps) {
+        let model = model::begin_short();
+        steps.run("tests", || run(&mut self.of("all()")));
+        self.with_mysql(FEW_OF_MARIADB, steps);
+        let documentation = || run(&mut build::cargo(&["test", "--doc", "--quiet"]));
+        steps.run("examples in documentation", documentation);
+        steps.run("simulator, fixed seeds", simulate::fixed_seeds);
+        steps.run("the rest of the model", || model::end(model?));
     }
-    match args.servers {
-        Some(servers) => run_with(servers, args, nextest),
-        None => run_all(args, nextest),
-    }
-}
 
-/// Runs the tests of databases against other versions of the servers.
-fn run_with(servers: Servers, args: &Args, nextest: bool) -> anyhow::Result<()> {
-    let binary = build()?;
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let mariadb = [servers.mariadb()?]
-        .into_iter()
-        .chain(std::env::split_paths(&path));
-    let mariadb = std::env::join_paths(mariadb)?;
-    let mut all = Ok(());
-    for (test, variable, programs) in [
-        ("postgres", POSTGRES, servers.postgres()?.into()),
-        ("mariadb", MYSQL, servers.mysql()?.into()),
-        ("mariadb", "PATH", mariadb),
-    ] {
-        let mut tests = workspace_tests(&binary, nextest);
-        if nextest {
-            // All failures of a version are of interest.
-            tests.args(["--no-tests=pass", "--no-fail-fast"]);
+    fn with_mysql(&self, set: &str, steps: &mut Steps) {
+        match servers::mysql() {
+            Ok(mysql) => steps.run("MySQL", || run(self.of(set).env(MYSQL, mysql))),
+            Err(error) => steps.not_run("MySQL", &format!("{error:#}")),
         }
-        tests.args(["--test", test]).args(&args.filter);
+    }
+
+    fn long(&self, steps: &mut Steps) {
+        let long = |set: &str| run(self.of(set).args(["--profile", "long"]));
+        let others = format!("not {CONTAINERS}");
+        steps.run("broken rules and soak", || long(&others));
+        match tools::no_containers() {
+            None => steps.run("containers", || long(CONTAINERS)),
+            Some(why) => steps.not_run("containers", &why),
+        }
+        steps.run("simulator, new seeds", simulate::new_seeds);
+        steps.run("chaos with broken rules", chaos_mutants::check_usual);
+        self.with_mysql(OF_MARIADB, steps);
+        self.with(Servers::Oldest, steps);
+        self.with(Servers::Newest, steps);
+    }
+
+    fn named(&self, steps: &mut Steps, filter: &str) {
+        let mut set = "all()".to_owned();
+        if let Some(why) = tools::no_containers() {
+            set = format!("not {CONTAINERS}");
+            steps.not_run("containers", &why);
+        }
+        steps.run(filter, || run(&mut self.of(&set)));
+    }
+
+    /// Runs the tests of databases against other versions of the servers.
+    fn with(&self, servers: Servers, steps: &mut Steps) {
+        let mut step = |name: &str, set: &str, variable, programs: anyhow::Result<PathBuf>| {
+            steps.run(&format!("{name} ({servers:?})"), || {
+                // A filter may name the tests of only one kind of database.
+                run(self.of(set).arg("--no-tests=warn").env(variable, programs?))
+            });
+        };
+        let postgres = match servers {
+            Servers::Oldest => format!("{OF_POSTGRES} - {DJANGO}"),
+            Servers::Newest => OF_POSTGRES.to_owned(),
+        };
+        step("PostgreSQL", &postgres, POSTGRES, servers.postgres());
+        step("MySQL", OF_MARIADB, MYSQL, servers.mysql());
+        let path = servers.mariadb().and_then(before_path);
+        step("MariaDB", OF_MARIADB, "PATH", path);
         if servers == Servers::Oldest {
-            tests.args(["--", "--skip", DJANGO]);
-        }
-        let ran = process::run(tests.env(variable, &programs));
-        all = all.and(ran);
-        if args.filter.is_none() {
-            // The names of these tests contain the kind of database.
-            let kind = if test == "mariadb" { "mysql" } else { test };
-            let mut others = workspace_tests(&binary, nextest);
-            others.args(["--test", "chaos", "--test", "conformance", kind]);
-            all = all.and(process::run(others.env(variable, &programs)));
+            let [postgres, mysql] = [OF_POSTGRES, OF_MARIADB].map(|of| format!("{of} & {TOO_OLD}"));
+            let [old_postgres, old_mysql] = servers::too_old();
+            step(
+                "a PostgreSQL that is too old",
+                &postgres,
+                POSTGRES,
+                old_postgres,
+            );
+            step("a MySQL that is too old", &mysql, MYSQL, old_mysql);
+            steps.not_run("Django (Oldest)", "it needs a newer PostgreSQL");
         }
     }
-    if servers == Servers::Oldest {
-        let [postgres, mysql] = servers::too_old()?;
-        for (test, variable, programs) in
-            [("postgres", POSTGRES, postgres), ("mariadb", MYSQL, mysql)]
-        {
-            let mut refused = workspace_tests(&binary, nextest);
-            refused.args(["--test", test, "only_old_versions"]);
-            all = all.and(process::run(refused.env(variable, programs)));
-        }
-        eprintln!("NOT RUN: {DJANGO}, because Django needs a newer PostgreSQL");
-    }
-    all
 }
 
-/// Builds the whole workspace at once and returns the path of the binary, which has failpoints.
-/// Building single packages would select other features and compile dependencies again.
-pub(crate) fn build() -> anyhow::Result<PathBuf> {
-    let mut command = cargo_command();
-    command.args(["build", "--workspace", "--locked"]);
-    command.args(["--lib", "--bins", "--tests", "--examples"]);
-    command
-        .args(FEATURES)
-        .args(["--message-format", "json-render-diagnostics"])
-        .stderr(Stdio::inherit());
-    let output = command.output().context("cannot start cargo build")?;
-    anyhow::ensure!(output.status.success(), "building failed");
-    String::from_utf8_lossy(&output.stdout)
-        .lines()
-        .filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok())
-        .filter(|message| message["target"]["name"] == "triumvir")
-        .filter(|message| message["profile"]["test"] == false)
-        .find_map(|message| message["executable"].as_str().map(PathBuf::from))
-        .context("cargo build named no executable")
+/// The value of `PATH` with `programs` first.
+fn before_path(programs: PathBuf) -> anyhow::Result<PathBuf> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let all = [programs].into_iter().chain(std::env::split_paths(&path));
+    Ok(std::env::join_paths(all)?.into())
+}
+
+/// Adds the tests that `args` select to `steps`.
+pub(crate) fn add(args: &Args, steps: &mut Steps) {
+    let mut prepared = None;
+    steps.run("tools and build", || {
+        prepared = Some(Tests::prepare(args.filter.clone())?);
+        Ok(())
+    });
+    let Some(tests) = prepared else { return };
+    match (args.servers, &args.filter) {
+        (Some(servers), _) => tests.with(servers, steps),
+        (None, Some(filter)) => tests.named(steps, filter),
+        (None, None) if args.long => tests.long(steps),
+        (None, None) => tests.short(steps),
+    }
 }

@@ -64,6 +64,43 @@ pub(crate) fn prepare() -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Finds a subcommand of cargo, such as `cargo-nextest`, or installs it in target/. Returns its path.
+pub(crate) fn cargo_tool(name: &str) -> anyhow::Result<PathBuf> {
+    if Command::new(name).arg("--version").output().is_ok() {
+        return Ok(name.into());
+    }
+    let tools = root().join("target/tools");
+    let built = tools.join("bin").join(name);
+    if !built.exists() {
+        match conda(&[name]) {
+            Ok(programs) => return Ok(programs.join(name)),
+            Err(error) => eprintln!("{error:#}\nbuilding {name} instead, once"),
+        }
+        let mut install = process::cargo_command();
+        install.args(["install", name, "--locked", "--debug", "--root"]);
+        process::run(install.arg(tools)).with_context(|| format!("install {name}"))?;
+    }
+    Ok(built)
+}
+
+/// Installs packages of conda-forge in target/, unless they are there. Returns the directory with their programs.
+pub(crate) fn conda(packages: &[&str]) -> anyhow::Result<PathBuf> {
+    let folder = root()
+        .join("target/conda")
+        .join(packages[0].replace('=', "-"));
+    // Only a complete installation has this file.
+    let complete = folder.join("complete");
+    if !complete.exists() {
+        let mut install = Command::new("micromamba");
+        install.args(["create", "--yes", "--quiet", "--override-channels"]);
+        install.args(["--channel", "conda-forge"]).args(packages);
+        process::run(install.arg("--prefix").arg(&folder))
+            .context("this needs micromamba and conda-forge")?;
+        std::fs::write(complete, "")?;
+    }
+    Ok(folder.join("bin"))
+}
+
 /// Why the tests with containers cannot run here. `None` if they can.
 ///
 /// An engine is a service of the machine, so this does not install one.

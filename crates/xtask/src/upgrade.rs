@@ -1,7 +1,8 @@
 //! Upgrades a cluster from an earlier revision to this one, under load.
 
-use crate::process::{FEATURES, cargo_command, run};
-use crate::{earlier, test};
+use crate::earlier;
+use crate::process::run;
+use crate::test::Tests;
 
 /// The process test reads the path of the earlier binary from this variable.
 const EARLIER: &str = "TRIUMVIR_EARLIER_BIN";
@@ -17,11 +18,6 @@ pub(crate) fn run_upgrade(args: &Args) -> anyhow::Result<()> {
     // An earlier revision may lack the other features of the tests.
     let features = ["--features", "triumvir-cli/failpoints"];
     let earlier = earlier::build(&args.from, "debug", &features)?;
-    let mut tests = cargo_command();
-    tests
-        .env(test::BINARY, test::build()?)
-        .env(EARLIER, earlier);
-    // The whole workspace with the same features, so that nothing is compiled again.
-    tests.args(["test", "--workspace", "--locked", "--test", "upgrade"]);
-    run(tests.args(FEATURES))
+    let mut tests = Tests::prepare(None)?.of("test(/^upgrade::/)");
+    run(tests.env(EARLIER, earlier))
 }

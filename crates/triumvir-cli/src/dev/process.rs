@@ -20,8 +20,13 @@ const STOP_MAX: Duration = Duration::from_secs(10);
 /// commands.
 const ORPHAN_AFTER: &str = "10m";
 
-/// The settings of `triumvir dev` that its processes get, too: secrets of brokers and services, and the log filter.
-const INHERITED: [&str; 4] = [
+/// The settings of `triumvir dev` that its processes get, too: secrets of brokers and services, the log filter,
+/// and how long a slow participant is waited for.
+const INHERITED: [&str; 8] = [
+    "TRIUMVIR_VOTE_TIMEOUT",
+    "TRIUMVIR_AWAY_AFTER",
+    "TRIUMVIR_APPLIED_WAIT",
+    "TRIUMVIR_UNCLAIMED_WAIT",
     "TRIUMVIR_SECRET",
     "TRIUMVIR_SECRET_FILE",
     "TRIUMVIR_USER_FILE",

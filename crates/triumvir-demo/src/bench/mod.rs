@@ -21,6 +21,7 @@ use humantime_serde::re::humantime::parse_duration;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
+use futures::future::BoxFuture;
 use load::{KEYS, Load, Work};
 use reading::Reading;
 use report::{Report, Round};
@@ -113,24 +114,26 @@ pub struct Args {
 ///
 /// The arguments are not valid, or the cluster cannot be started or does not answer. Failed
 /// transactions are no error: the report counts them.
-pub async fn run(
-    args: &Args,
-    replicas: &[String],
+pub fn run<'a>(
+    args: &'a Args,
+    replicas: &'a [String],
     credentials: Credentials,
     timeout: Duration,
-    output: &Output,
-) -> anyhow::Result<ExitCode> {
-    let mut signals = Signals::new()?;
-    tokio::select! {
-        measured = measure(args, replicas, credentials, timeout, output) => {
-            measured?;
-            Ok(Exit::Ok.into())
+    output: &'a Output,
+) -> BoxFuture<'a, anyhow::Result<ExitCode>> {
+    Box::pin(async move {
+        let mut signals = Signals::new()?;
+        tokio::select! {
+            measured = measure(args, replicas, credentials, timeout, output) => {
+                measured?;
+                Ok(Exit::Ok.into())
+            }
+            signal = signals.next() => {
+                let message = format!("{signal} stopped the benchmark and all its processes");
+                Err(Failure::new(Exit::Internal, message).into())
+            }
         }
-        signal = signals.next() => {
-            let message = format!("{signal} stopped the benchmark and all its processes");
-            Err(Failure::new(Exit::Internal, message).into())
-        }
-    }
+    })
 }
 
 /// Measures, and stops the cluster if the benchmark has started it.
@@ -192,7 +195,9 @@ async fn show(args: &Args, target: &mut Target, output: &Output) -> anyhow::Resu
         in_memory,
         rounds,
     };
-    Ok(output.show(&report, || table::text(&report, output))?)
+    output.show(&report, || table::text(&report, output))?;
+    crate::note_debug_build(output);
+    Ok(())
 }
 
 fn work(args: &Args, target: &Target) -> Work {

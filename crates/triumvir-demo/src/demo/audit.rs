@@ -306,5 +306,4 @@ fn compare(
 }
 
 #[cfg(test)]
-#[path = "audit_tests.rs"]
 mod tests;

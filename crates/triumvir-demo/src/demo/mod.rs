@@ -22,6 +22,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use futures::future::LocalBoxFuture;
 use tokio_util::task::AbortOnDropHandle;
 use triumvir_client::Client;
 use triumvir_console::Console;
@@ -112,31 +113,34 @@ pub struct Args {
 ///
 /// The orders cannot be read, a process failed, or the cluster refused a call. If the audit finds
 /// an error, the exit status says so.
-pub async fn run(args: &Args, output: &Output) -> anyhow::Result<ExitCode> {
-    let orders = read_orders(args)?;
-    let mut signals = Signals::new()?;
-    let mut databases = match (&args.postgres, &args.mariadb) {
-        (Some(url), _) => Some(open(Engine::Postgres, url, args, output).await?),
-        (None, Some(url)) => Some(open(Engine::Mariadb, url, args, output).await?),
-        (None, None) => None,
-    };
-    let played = tokio::select! {
-        report = play(args, &orders, databases.as_mut(), output) => report,
-        signal = signals.next() => {
-            let message = format!("{signal} stopped the demo and all its processes");
-            Err(Failure::new(Exit::Internal, message).into())
-        }
-    };
-    let is_wrong = played.as_ref().is_ok_and(|report| !report.sound);
-    let closed = match databases {
-        Some(databases) => databases.close(args.keep || is_wrong, output).await,
-        None => Ok(()),
-    };
-    let report = played?;
-    output.show(&report, || format!("\n{}", report.text(output)))?;
-    closed?;
-    let exit = if report.sound { Exit::Ok } else { Exit::Check };
-    Ok(exit.into())
+pub fn run<'a>(args: &'a Args, output: &'a Output) -> LocalBoxFuture<'a, anyhow::Result<ExitCode>> {
+    Box::pin(async move {
+        let orders = read_orders(args)?;
+        let mut signals = Signals::new()?;
+        let mut databases = match (&args.postgres, &args.mariadb) {
+            (Some(url), _) => Some(open(Engine::Postgres, url, args, output).await?),
+            (None, Some(url)) => Some(open(Engine::Mariadb, url, args, output).await?),
+            (None, None) => None,
+        };
+        let played = tokio::select! {
+            report = play(args, &orders, databases.as_mut(), output) => report,
+            signal = signals.next() => {
+                let message = format!("{signal} stopped the demo and all its processes");
+                Err(Failure::new(Exit::Internal, message).into())
+            }
+        };
+        let is_wrong = played.as_ref().is_ok_and(|report| !report.sound);
+        let closed = match databases {
+            Some(databases) => databases.close(args.keep || is_wrong, output).await,
+            None => Ok(()),
+        };
+        let report = played?;
+        output.show(&report, || format!("\n{}", report.text(output)))?;
+        crate::note_debug_build(output);
+        closed?;
+        let exit = if report.sound { Exit::Ok } else { Exit::Check };
+        Ok(exit.into())
+    })
 }
 
 /// Creates the tables in a database. An empty URL stands for a server of the demo's own.

@@ -14,6 +14,7 @@ use futures::stream::{FuturesUnordered, Stream};
 use triumvir_protocol::{Action, TxnId};
 use triumvir_wire::RandomState;
 
+use crate::erased::AnyResource;
 use crate::register::Registration;
 use crate::resource::{BranchId, Prepared, Refusal, Registered, Resource, ResourceError};
 use crate::{Write, Writes, dial};
@@ -27,7 +28,7 @@ const RETRY_MIN: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(30);
 
 /// The result of a call.
-pub(super) enum Done {
+pub(crate) enum Done {
     Prepared(Result<Prepared, Refusal>),
     Applied(Option<Write>),
     Undone(Option<Write>),
@@ -36,16 +37,16 @@ pub(super) enum Done {
 }
 
 /// The calls that are running or queued.
-pub(super) struct Calls<R> {
-    resource: Arc<R>,
+pub(super) struct Calls {
+    resource: Arc<dyn AnyResource>,
     running: FuturesUnordered<BoxFuture<'static, (TxnId, Done)>>,
     /// Branches that run a call other than prepare, each with the calls that wait for its end.
     busy: HashMap<TxnId, VecDeque<Action>, RandomState>,
     prepares: usize,
 }
 
-impl<R: Resource> Calls<R> {
-    pub(super) fn new(resource: Arc<R>) -> Self {
+impl Calls {
+    pub(super) fn new(resource: Arc<dyn AnyResource>) -> Self {
         Self {
             resource,
             running: FuturesUnordered::new(),
@@ -127,47 +128,52 @@ impl<R: Resource> Calls<R> {
     }
 
     fn run(&mut self, txn: TxnId, action: Action) {
-        let resource = self.resource.clone();
-        self.running.push(match action {
-            Action::Prepare { payload, age } => {
-                let branch = BranchId { txn, age };
-                self.prepares += 1;
-                if self.prepares > PREPARES_MAX {
-                    let detail = format!(
-                        "{PREPARES_MAX} branches are already being prepared; this is the maximum"
-                    );
-                    let refusal = Refusal::new("overloaded", detail).retryable();
-                    self.prepares -= 1;
-                    self.refuse(txn, refusal);
-                    return;
-                }
-                Box::pin(
-                    async move { (txn, Done::Prepared(resource.prepare(branch, payload).await)) },
-                )
+        if matches!(action, Action::Prepare { .. }) {
+            if self.prepares >= PREPARES_MAX {
+                let detail = format!(
+                    "{PREPARES_MAX} branches are already being prepared; this is the maximum"
+                );
+                return self.refuse(txn, Refusal::new("overloaded", detail).retryable());
             }
-            Action::Commit => Box::pin(async move {
-                (
-                    txn,
-                    Done::Applied(persist("commit", txn, || resource.commit(txn)).await),
-                )
-            }),
-            Action::Abort => Box::pin(async move {
-                (
-                    txn,
-                    Done::Undone(persist("abort", txn, || resource.abort(txn)).await),
-                )
-            }),
-            Action::Release => Box::pin(async move {
-                (
-                    txn,
-                    Done::Released(persist("release", txn, || resource.release(txn)).await),
-                )
-            }),
-            Action::Cancel => Box::pin(async move {
-                resource.cancel(txn).await;
-                (txn, Done::Cancelled)
-            }),
-        });
+            self.prepares += 1;
+        }
+        self.running.push(self.resource.clone().call(txn, action));
+    }
+}
+
+/// One call of `resource`, until it has succeeded.
+pub(crate) fn call<R: Resource>(
+    resource: Arc<R>,
+    txn: TxnId,
+    action: Action,
+) -> BoxFuture<'static, (TxnId, Done)> {
+    match action {
+        Action::Prepare { payload, age } => Box::pin(async move {
+            let branch = BranchId { txn, age };
+            (txn, Done::Prepared(resource.prepare(branch, payload).await))
+        }),
+        Action::Commit => Box::pin(async move {
+            (
+                txn,
+                Done::Applied(persist("commit", txn, || resource.commit(txn)).await),
+            )
+        }),
+        Action::Abort => Box::pin(async move {
+            (
+                txn,
+                Done::Undone(persist("abort", txn, || resource.abort(txn)).await),
+            )
+        }),
+        Action::Release => Box::pin(async move {
+            (
+                txn,
+                Done::Released(persist("release", txn, || resource.release(txn)).await),
+            )
+        }),
+        Action::Cancel => Box::pin(async move {
+            resource.cancel(txn).await;
+            (txn, Done::Cancelled)
+        }),
     }
 }
 

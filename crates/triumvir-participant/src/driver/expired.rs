@@ -3,7 +3,6 @@
 use triumvir_protocol::{Accepted, BranchState, ParticipantOutputs, ParticipantTimer, TxnId};
 
 use super::Driver;
-use crate::resource::Resource;
 
 /// An expired timer that can end its branch because of the branch's own record. A crash could still lose a record that
 /// is not on disk. So the timer takes effect only when it is *confirmed*: all earlier records are durable.
@@ -14,7 +13,7 @@ pub(super) enum Expired {
     Finish(TxnId),
 }
 
-impl<R: Resource> Driver<R> {
+impl Driver {
     pub(super) fn on_timer(&mut self, txn: TxnId, timer: ParticipantTimer) {
         self.watch.expired(txn, timer);
         let mut out = ParticipantOutputs::default();

@@ -12,9 +12,8 @@ use super::Driver;
 use crate::Write;
 use crate::journal::Journal;
 use crate::member::LostQuestion;
-use crate::resource::Resource;
 
-impl<R: Resource> Driver<R> {
+impl Driver {
     /// Listens to replicas that were restored with the bound `since`, if that is possible.
     pub(super) fn join(&mut self, since: Horizon) -> Result<(), NotJoined> {
         let mut out = ParticipantOutputs::default();

@@ -6,7 +6,7 @@
 //! batches wait for the disk, the task reads no further frames. The core makes all decisions.
 
 mod batch;
-mod calls;
+pub(crate) mod calls;
 mod expired;
 mod join;
 mod memory;
@@ -40,10 +40,11 @@ use self::timers::TimerQueue;
 use self::watch::Watch;
 use crate::Write;
 use crate::config::Config;
+use crate::erased::AnyResource;
 use crate::frames::Envelope;
 use crate::member::Input;
 use crate::outbox::Outbox;
-use crate::resource::{Prepared, Refusal, Resource};
+use crate::resource::{Prepared, Refusal};
 
 /// Maximum number of inputs of each kind in one batch: results of calls, expired timers, and
 /// confirmed timers.
@@ -56,9 +57,9 @@ const RECONNECTED_MAX: Duration = Duration::from_millis(200);
 const PUBLISH_EVERY: Duration = Duration::from_secs(1);
 
 /// Drives a [`Participant`].
-pub(crate) struct Driver<R> {
+pub(crate) struct Driver {
     participant: Participant,
-    calls: Calls<R>,
+    calls: Calls,
     timers: TimerQueue,
     watch: Watch,
     memory: Memory,
@@ -83,11 +84,11 @@ pub(crate) struct Driver<R> {
     forbidden: HashMap<TxnId, Refusal, RandomState>,
 }
 
-impl<R: Resource> Driver<R> {
+impl Driver {
     /// Creates the driver. The resource must have recovered its branches before.
     pub(crate) fn new(
         mut participant: Participant,
-        resource: Arc<R>,
+        resource: Arc<dyn AnyResource>,
         config: &Config,
         writer: Writer,
         outbox: Arc<Outbox>,

@@ -9,6 +9,7 @@ use triumvir_storage::{Database, Limits, Options};
 use triumvir_wire::v1;
 
 use super::*;
+use crate::Resource;
 use crate::journal::Journal;
 use crate::member::LostQuestion;
 use crate::resource::{BranchId, Recovered, ResourceError};
@@ -135,7 +136,7 @@ const PREPARED: TxnId = TxnId::from_u128(5);
 const DIGEST: Digest = Digest([7; 32]);
 
 /// The driver of participant 1, which has prepared a transaction with participant 2.
-fn prepared(writer: &Writer) -> Driver<Unasked> {
+fn prepared(writer: &Writer) -> Driver {
     let ids = [1, 2].map(ParticipantId);
     let state = BranchState::Prepared {
         terms: Terms::from_parts(Mode::ThreePhase, DIGEST, ids).unwrap(),
@@ -238,7 +239,7 @@ async fn the_only_yes_voter_undoes_nothing_before_its_acceptance_is_durable() {
         from: ParticipantId(2),
         messages: vec![(PREPARED, DIGEST, answer.clone())],
     };
-    let confirmed = async |driver: &mut Driver<Unasked>| {
+    let confirmed = async |driver: &mut Driver| {
         driver.submit();
         driver.confirmations.recv().await.unwrap()
     };

@@ -7,9 +7,9 @@ use tokio::sync::oneshot;
 use super::Driver;
 use crate::Write;
 use crate::journal::Journal;
-use crate::resource::{Resource, Unfinished};
+use crate::resource::Unfinished;
 
-impl<R: Resource> Driver<R> {
+impl Driver {
     /// Refuses new branches from now on, or accepts them again.
     pub(super) fn set_drained(
         &mut self,

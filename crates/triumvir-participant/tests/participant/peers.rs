@@ -1,5 +1,8 @@
 //! Participants resolve a transaction among themselves when no replica is running.
 
+use std::net::SocketAddr;
+use std::path::Path;
+
 use tokio_stream::StreamExt as _;
 use triumvir_participant::{Config, DataFolder, JournalledBranch};
 use triumvir_protocol::{Answer, Ballot, Decision, Digest, Message, ParticipantId, Request, TxnId};
@@ -20,7 +23,7 @@ struct Pair {
 
 impl Pair {
     /// Two participants that have both voted YES on one transaction.
-    async fn prepared() -> Self {
+    async fn prepared(config: impl Fn(&str, &Path, SocketAddr) -> Config) -> Self {
         let fake = FakeReplica::start().await;
         let folders = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
         let orders =
@@ -52,7 +55,7 @@ async fn a_fence_round_aborts_if_no_participant_has_pre_committed() {
         fake,
         participants: [orders, stock],
         ..
-    } = Pair::prepared().await;
+    } = Pair::prepared(impatient).await;
     fake.stop().await;
     orders.unlocked().await;
     stock.unlocked().await;
@@ -70,7 +73,13 @@ async fn a_pre_committed_participant_commits_and_tells_the_other() {
         ids,
         job,
         ..
-    } = Pair::prepared().await;
+    } = Pair::prepared(|name, data, replica| {
+        // No fence round must come before the pre-commit.
+        let mut impatient = impatient(name, data, replica);
+        impatient.timers.fence = config(name, data, replica).timers.fence;
+        impatient
+    })
+    .await;
     let (ballot, value) = (Ballot::ZERO, Decision::Commit);
     fake.send(
         ids[1],
@@ -95,7 +104,7 @@ async fn restarted_participants_finish_without_any_replica() {
         folders,
         participants,
         ..
-    } = Pair::prepared().await;
+    } = Pair::prepared(config).await;
     let images = [
         crash_image(folders[0].path()),
         crash_image(folders[1].path()),
@@ -111,7 +120,7 @@ async fn restarted_participants_finish_without_any_replica() {
     // Each participant knows the other's address from its own journal. One address has changed.
     let orders = Config {
         listen: listen[0],
-        ..config("orders", images[0].path(), replica)
+        ..impatient("orders", images[0].path(), replica)
     };
     let orders = TestParticipant::start(orders).await;
     assert_eq!(orders.locks().await, [("order".to_owned(), true)]);
@@ -119,7 +128,7 @@ async fn restarted_participants_finish_without_any_replica() {
     let peer_addresses = [("orders".to_owned(), address)].into();
     let stock = Config {
         peer_addresses,
-        ..config("stock", images[1].path(), replica)
+        ..impatient("stock", images[1].path(), replica)
     };
     let stock = TestParticipant::start(stock).await;
     orders.unlocked().await;
@@ -138,7 +147,7 @@ async fn an_unregistered_participant_does_not_answer_about_unknown_transactions(
         participants: [orders, stock],
         ids,
         job,
-    } = Pair::prepared().await;
+    } = Pair::prepared(config).await;
     let image = crash_image(folders[0].path());
     let replica = fake.address;
     fake.stop().await;

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
 use triumvir_participant::{
     BranchId, Payload, Prepared, Recovered, Refusal, Resource, ResourceError, RunError,
@@ -113,9 +112,6 @@ async fn what_exceeds_the_memory_budget_is_refused_and_may_be_repeated() {
     };
     let mut config = config("failing", data.path(), fake.address);
     config.limits.memory_budget_bytes = 2 * largest;
-    // The branch must not be decided without the replica, however long the large payloads take.
-    config.timers.inquire = Duration::from_secs(3600);
-    config.timers.fence = config.timers.inquire;
     let participant = TestParticipant::start_with(config, |_| Box::new(resource)).await;
     let id = fake.session("failing").await;
     let vote = async |payload: usize| {

@@ -216,7 +216,7 @@ async fn a_read_voter_keeps_its_locks_until_the_outcome_and_its_vote_until_the_h
 #[tokio::test]
 async fn a_branch_in_doubt_asks_the_replicas() {
     let (fake, data) = (FakeReplica::start().await, tempfile::tempdir().unwrap());
-    let participant = TestParticipant::start(config("orders", data.path(), fake.address)).await;
+    let participant = TestParticipant::start(impatient("orders", data.path(), fake.address)).await;
     let id = fake.session("orders").await;
     // This peer does not exist, so only the replica can resolve the branch.
     let nowhere = triumvir_protocol::ParticipantId(99);

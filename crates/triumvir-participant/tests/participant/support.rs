@@ -29,8 +29,19 @@ pub(crate) async fn within<T>(future: impl Future<Output = T>) -> T {
         .expect("timed out")
 }
 
-/// Settings of participant `name` with short timers.
+const NEVER: Duration = Duration::from_secs(3600);
+
+/// Settings of participant `name`, which decides nothing by itself, however slow the machine is.
 pub(crate) fn config(name: &str, data: &Path, replica: SocketAddr) -> Config {
+    let mut config = impatient(name, data, replica);
+    config.timers.inquire = NEVER;
+    config.timers.fence = NEVER;
+    config.timers.finish = NEVER;
+    config
+}
+
+/// Settings of participant `name` with short timers.
+pub(crate) fn impatient(name: &str, data: &Path, replica: SocketAddr) -> Config {
     let millis = Duration::from_millis;
     Config {
         name: name.to_owned(),

@@ -22,8 +22,9 @@ use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::serve::{IncomingStream, Listener};
-use futures::StreamExt as _;
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
@@ -93,11 +94,23 @@ pub async fn serve(
     routes: Router,
     end: impl Future<Output = ()> + Send + 'static,
 ) -> io::Result<()> {
-    let listener = HttpListener(credentials.accept(listener, Protocol::Http1));
+    let idle = triumvir_transport::HTTP_IDLE_TIMEOUT;
+    serve_with_timeout(credentials, listener.into(), routes, idle, end.boxed()).await
+}
+
+/// Like [`serve_http`](crate::serve_http), but closes a connection that was idle for `idle_timeout`.
+pub fn serve_with_timeout(
+    credentials: &Credentials,
+    listener: triumvir_transport::Listener,
+    routes: Router,
+    idle_timeout: Duration,
+    end: BoxFuture<'static, ()>,
+) -> BoxFuture<'static, io::Result<()>> {
+    let accepted = credentials.accept(listener, Protocol::Http1);
+    let accepted = accepted.map_ok(move |connection| connection.with_idle_timeout(idle_timeout));
     let service = routes.into_make_service_with_connect_info::<HttpCaller>();
-    axum::serve(listener, service)
-        .with_graceful_shutdown(end)
-        .await
+    let server = axum::serve(HttpListener(accepted.boxed()), service);
+    Box::pin(server.with_graceful_shutdown(end).into_future())
 }
 
 /// Refuses a request that the table of permissions does not allow, and tells the handler who has sent it.

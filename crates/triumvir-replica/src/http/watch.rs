@@ -54,6 +54,8 @@ pub(super) async fn watch(
     let aborts = live
         .filter_map(|event| future::ready(event.ok().and_then(answers::aborted_live)))
         .map(|ended| Event::default().data(ended.json()));
+    // Often enough that a stream without events is never closed as idle.
+    let keep_alive = KeepAlive::new().interval(api.shared.config.http_idle_timeout / 6);
     let shutdown = api.shared.shutdown.clone();
     let events = async move {
         while found.is_none() {
@@ -66,7 +68,7 @@ pub(super) async fn watch(
     };
     let events = stream::once(events).filter_map(future::ready).flatten();
     let events = events.take_until(async move { shutdown.draining().await });
-    Ok(Sse::new(events.map(Ok::<_, Infallible>)).keep_alive(KeepAlive::default()))
+    Ok(Sse::new(events.map(Ok::<_, Infallible>)).keep_alive(keep_alive))
 }
 
 /// Finds the commit after which the reader continues: its position, and its id. Waits until this replica has

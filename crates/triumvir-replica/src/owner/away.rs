@@ -1,8 +1,7 @@
 //! Participants that are away: not connected, or without their database. New transactions that name one are refused
-//! at once, so that they lock nothing elsewhere. A restart of a second or two costs nothing.
+//! at once, so that they lock nothing elsewhere. A restart within `away_after` costs nothing.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use triumvir_protocol::{ParticipantId, Phase, Registration, Terms};
 
@@ -10,16 +9,13 @@ use super::Owner;
 use super::lead::Role;
 use crate::messages::Answered;
 
-/// How long a participant may be gone before it is away.
-const AWAY_AFTER: Duration = Duration::from_secs(3);
-
 impl Owner {
     /// Whether `participant` is away. A participant that was removed or replaced is not.
     pub(super) fn is_away(&self, participant: ParticipantId) -> bool {
         let known = self.decisions.participants().get(&participant);
         let trouble = self.sessions.trouble(participant);
         known.is_some_and(Registration::is_current)
-            && trouble.is_some_and(|(since, _)| since >= AWAY_AFTER)
+            && trouble.is_some_and(|(since, _)| since >= self.config.away_after)
     }
 
     /// The refusal of a new transaction with these `terms`, if one of its participants is away.

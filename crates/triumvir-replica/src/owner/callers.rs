@@ -11,12 +11,11 @@ use triumvir_protocol::{Caller, ParticipantId, Payload, Reply, TxnId};
 
 use crate::messages::{Answered, Parts};
 
-/// The maximum time that a caller waits, after the decision, for the participants to apply the commit.
-const APPLIED_MAX: Duration = Duration::from_secs(1);
-
 /// All waiting callers.
 #[derive(Debug, Default)]
 pub(super) struct Callers {
+    /// The maximum time that a caller waits, after the decision, for the participants to apply the commit.
+    applied_wait: Duration,
     next: u64,
     /// By the id that the coordinator uses for the caller.
     waiting: HashMap<Caller, Waiting>,
@@ -47,6 +46,13 @@ struct Applying {
 }
 
 impl Callers {
+    pub(super) fn new(applied_wait: Duration) -> Self {
+        Self {
+            applied_wait,
+            ..Self::default()
+        }
+    }
+
     /// Adds a caller that waits for an answer about `txn`. With `applied`, it also waits until the
     /// participants have applied a commit.
     pub(super) fn enter(
@@ -87,7 +93,7 @@ impl Callers {
         } = waiting;
         match reply {
             Reply::Committed { results } if applied => {
-                let until = Instant::now() + APPLIED_MAX;
+                let until = Instant::now() + self.applied_wait;
                 let applying = Applying {
                     results,
                     until,
@@ -121,7 +127,7 @@ impl Callers {
 
     /// Answers the callers that wait until `txn` is applied: all of these callers if `applying` is empty,
     /// because every participant has then applied the commit; otherwise only the callers that have waited for
-    /// [`APPLIED_MAX`].
+    /// `applied_wait`.
     pub(super) fn applied(
         &mut self,
         txn: TxnId,
@@ -214,7 +220,7 @@ mod tests {
 
     #[test]
     fn every_caller_counts_until_it_is_answered() {
-        let mut callers = Callers::default();
+        let mut callers = Callers::new(Duration::from_secs(3600));
         let txn = TxnId::at_millis(1);
         let (waiting, mut answers): (Vec<_>, Vec<_>) = (0..3)
             .map(|_| {

@@ -174,7 +174,7 @@ impl Owner {
             log: None,
             leadership: None,
             proposals: Proposals::new(&config),
-            callers: Callers::default(),
+            callers: Callers::new(config.applied_wait),
             limited_clients: HashMap::new(),
             registering: HashMap::new(),
             reporting: HashMap::new(),

@@ -5,7 +5,6 @@
 //! answer wrong. An id that was drawn for exactly these participants, or for this request, needs no question.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -15,9 +14,6 @@ use super::Owner;
 use super::lead::Role;
 use crate::drawn;
 use crate::messages::{Answered, CommitCall, Prepared};
-
-/// How long a client waits for these answers at most.
-const PATIENCE: Duration = Duration::from_secs(1);
 
 /// A client's call that waits for the participants' answers.
 #[derive(Debug)]
@@ -105,7 +101,7 @@ impl Owner {
             call,
             waiting,
             found: Prepared::new(),
-            until: Instant::now() + PATIENCE,
+            until: Instant::now() + self.config.unclaimed_wait,
         });
         None
     }

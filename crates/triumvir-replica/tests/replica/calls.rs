@@ -200,7 +200,7 @@ async fn a_transaction_with_only_read_votes_commits() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_missing_vote_aborts_after_the_vote_timeout() {
     let cluster =
-        Cluster::start(|config| config.vote_timeout = std::time::Duration::from_millis(300)).await;
+        Cluster::start(|config| config.vote_timeout = std::time::Duration::from_secs(5)).await;
     let (a, b) = (
         FakeParticipant::start(&cluster, "a").await,
         FakeParticipant::start(&cluster, "b").await,

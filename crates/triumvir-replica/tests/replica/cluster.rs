@@ -87,7 +87,7 @@ impl Replica {
 
     pub(crate) async fn status(&self) -> Option<v1::StatusResponse> {
         let mut request = Request::new(v1::StatusRequest {});
-        request.set_timeout(Duration::from_secs(2));
+        request.set_timeout(Duration::from_secs(30));
         let answer = ClusterClient::new(self.channel()).status(request).await;
         answer.ok().map(tonic::Response::into_inner)
     }
@@ -153,8 +153,12 @@ impl Cluster {
                 resend: Duration::from_millis(100),
                 resend_max: Duration::from_millis(400),
                 call_timeout: Duration::from_secs(30),
+                away_after: Duration::from_secs(3600),
                 ..Config::default()
             };
+            // The leader stays on a slow machine, too.
+            config.raft.election_timeout_min = Duration::from_secs(2);
+            config.raft.election_timeout_max = Duration::from_secs(3);
             set(&mut config);
             replicas.push(Replica::start(config, listeners).await);
         }

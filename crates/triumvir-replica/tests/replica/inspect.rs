@@ -8,12 +8,16 @@ use crate::cluster::{Cluster, Replica, TIMEOUT, commit, commit_request, decision
 use crate::participant::{FakeParticipant, Vote};
 
 async fn http(replica: &Replica, path: &str) -> String {
-    let mut stream = TcpStream::connect(replica.http).await.unwrap();
+    try_http(replica, path).await.unwrap()
+}
+
+async fn try_http(replica: &Replica, path: &str) -> std::io::Result<String> {
+    let mut stream = TcpStream::connect(replica.http).await?;
     let request = format!("GET {path} HTTP/1.1\r\nhost: test\r\nconnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).await.unwrap();
+    stream.write_all(request.as_bytes()).await?;
     let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.unwrap();
-    answer
+    stream.read_to_string(&mut answer).await?;
+    Ok(answer)
 }
 
 /// Each participant votes, acknowledges and applies once.
@@ -195,11 +199,8 @@ async fn http_serves_readiness_and_metrics() {
     .await;
     replica.shutdown.drain();
     eventually("a replica that drains is not ready", || async {
-        match TcpStream::connect(replica.http).await {
-            Ok(_) => http(replica, "/readyz")
-                .await
-                .starts_with("HTTP/1.1 503")
-                .then_some(()),
+        match try_http(replica, "/readyz").await {
+            Ok(answer) => answer.starts_with("HTTP/1.1 503").then_some(()),
             Err(_) => Some(()),
         }
     })

@@ -231,8 +231,11 @@ async fn ids_older_than_the_retention_are_refused() {
     let cluster = Cluster::start(|config| config.retention = Duration::from_millis(500)).await;
     let a = FakeParticipant::start(&cluster, "a").await;
     let replica = &cluster.replicas[cluster.follower().await];
-    let request = commit_request(&["a"], "work");
-    commit(replica, &request).await.unwrap();
+    let request = eventually("a commit before its id has expired", || async {
+        let request = commit_request(&["a"], "work");
+        commit(replica, &request).await.ok().map(|_| request)
+    })
+    .await;
     eventually("the horizon passes it", || async {
         let refused = commit(replica, &request).await.err()?;
         (refused.code == Code::IdExpired).then_some(())

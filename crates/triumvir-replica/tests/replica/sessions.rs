@@ -83,10 +83,15 @@ async fn registration_is_repeatable_and_tied_to_the_disk_id() {
     }
 }
 
+/// Lets the leader propose for some time after it has lost its followers.
+fn long_lease(config: &mut triumvir_replica::Config) {
+    config.raft.election_timeout_max = Duration::from_secs(10);
+}
+
 /// The participant was restarted at another address while its first call was pending.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_last_address_counts_although_an_earlier_registration_is_pending() {
-    let mut cluster = Cluster::start(|_| {}).await;
+    let mut cluster = Cluster::start(long_lease).await;
     let leader = cluster.leader().await;
     let followers = [(leader + 1) % 3, (leader + 2) % 3];
     for follower in followers {
@@ -123,7 +128,7 @@ async fn the_last_address_counts_although_an_earlier_registration_is_pending() {
 /// The leader has proposed the registration, and may still get a majority for it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_registration_without_a_majority_has_an_unknown_outcome() {
-    let mut cluster = Cluster::start(|_| {}).await;
+    let mut cluster = Cluster::start(long_lease).await;
     let mut leader = cluster.replicas.swap_remove(cluster.leader().await);
     for follower in &cluster.replicas {
         follower.shutdown.stop();

@@ -386,7 +386,7 @@ async fn a_removal_that_would_lose_the_majority_is_refused() {
         let peers = log.status().peers;
         peers
             .get(&down)
-            .is_some_and(|peer| peer.ack_millis.is_none_or(|age| age > 5_000))
+            .is_some_and(|peer| peer.ack_millis.is_none_or(|age| age > 10_000))
     };
     eventually(silent).await;
     let refused = within(log.remove(up, false)).await;

@@ -75,6 +75,9 @@ impl Replica {
         let (sender, state) = watch::channel(Vec::new());
         tokio::spawn(own(inbox, sender));
         let mut config = Config::new("test", id, disk);
+        // The leader stays on a slow machine, too.
+        config.election_timeout_min = std::time::Duration::from_secs(2);
+        config.election_timeout_max = std::time::Duration::from_secs(3);
         tune(&mut config);
         let log = ReplicatedLog::start(config, &database, &writer, events)
             .await

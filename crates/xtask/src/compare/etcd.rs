@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 
 use super::{Args, json, number, table};
-use crate::process::{ETCD_LOAD, build_release, root};
+use crate::process::{ETCD_LOAD, TRIUMVIR, build_release, root};
 
 /// The result of one run.
 struct Measured {
@@ -17,7 +17,8 @@ struct Measured {
 }
 
 pub(super) fn run(args: &Args) -> anyhow::Result<()> {
-    let (ours, load) = (args.build()?, build_release(ETCD_LOAD)?);
+    let (shipped, installed) = (args.build()?, build_release(TRIUMVIR)?);
+    let load = build_release(ETCD_LOAD)?;
     let columns = [
         ("etcd puts/s", 0),
         ("p50 ms", 2),
@@ -27,13 +28,28 @@ pub(super) fn run(args: &Args) -> anyhow::Result<()> {
         ("two-phase/s", 0),
         ("ratio", 2),
         ("ratio of p50", 2),
+        ("three-phase/s of cargo install", 0),
+        ("ratio", 2),
+        ("ratio of p50", 2),
     ];
     table::print(columns, &args.clients, args.pairs, |clients, reversed| {
-        let bench = |mode| bench(&ours, clients, args.seconds, mode);
-        let (etcd, (three, two)) = table::in_turn(
+        let bench = |program, mode| bench(program, clients, args.seconds, mode);
+        let ((two, three), (etcd, installed)) = table::in_turn(
             reversed,
-            || etcd(&load, clients, args.seconds),
-            || table::in_turn(reversed, || bench("three-phase"), || bench("two-phase")),
+            || {
+                table::in_turn(
+                    reversed,
+                    || bench(&shipped, "two-phase"),
+                    || bench(&shipped, "three-phase"),
+                )
+            },
+            || {
+                table::in_turn(
+                    reversed,
+                    || etcd(&load, clients, args.seconds),
+                    || bench(&installed, "three-phase"),
+                )
+            },
         )?;
         Ok([
             etcd.per_second,
@@ -44,6 +60,9 @@ pub(super) fn run(args: &Args) -> anyhow::Result<()> {
             two.per_second,
             two.per_second / etcd.per_second,
             two.p50_millis / etcd.p50_millis,
+            installed.per_second,
+            installed.per_second / etcd.per_second,
+            installed.p50_millis / etcd.p50_millis,
         ])
     })
 }

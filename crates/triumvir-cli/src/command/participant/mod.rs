@@ -71,8 +71,10 @@ const RUNTIME_KEYS: &[Key] = &[
     key("data", Kind::Path, "FOLDER", "The data folder [default: triumvir-data/NAME]"),
     key("listen", Kind::Listen, "IP:PORT", "The address to which other participants and reading clients connect. Port 0 chooses a free port at every start. Set a fixed port so that other participants can connect after a restart even if no replica runs"),
     key("http_listen", Kind::Listen, "IP:PORT", "The address for metrics and health checks over HTTP [default: none]"),
+    key("http_idle_timeout", Kind::Time, "TIME", "How long an HTTP client may neither send nor read anything before its connection is closed"),
     key("tls", Kind::Path, "FOLDER", "The folder with this participant's certificate: ca.crt, tls.crt and tls.key. `triumvir cert init` makes it [default: none, connections are not encrypted]"),
     key("tls_optional", Kind::Switch, "BOOL", "With --tls: accept connections without encryption, too. Only while a running cluster is moved to TLS"),
+    key("tls_check_interval", Kind::Time, "TIME", "How often the certificate files are checked for changes"),
     key("insecure", Kind::Switch, "BOOL", "Without --tls: open the port to other machines nevertheless. Everybody who can connect may do everything"),
     key("advertise", Kind::Address, "HOST:PORT", "The address to which other processes connect, if it differs from --listen [default: the address of --listen]"),
     key("peer_addresses", Kind::Map, "LIST", "Addresses of other participants: NAME=HOST:PORT,… They replace the addresses that the cluster reports"),
@@ -142,7 +144,7 @@ impl Running {
         log(&extra).install()?;
         let signals = Signals::new()?;
         if let Some(address) = http(&extra) {
-            crate::exporter::serve(address).await?;
+            crate::exporter::serve(address, config.http_idle_timeout).await?;
         }
         Ok(Some((config, extra, Self { signals, support })))
     }

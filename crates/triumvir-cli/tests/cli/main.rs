@@ -1,9 +1,9 @@
 //! Tests of the built binary: output, error messages and exit status. These tests need no cluster;
-//! those in `cli/running.rs` do.
+//! those in the modules do.
 
-#[path = "cli/binary.rs"]
 mod binary;
-#[path = "cli/running.rs"]
+mod demo;
+mod dev;
 mod running;
 
 use binary::{Ran, triumvir};

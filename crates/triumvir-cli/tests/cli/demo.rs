@@ -57,12 +57,15 @@ fn remove_kept_folder(output: &Output) {
 
 #[test]
 fn the_audit_passes_after_the_leader_and_a_participant_were_killed() {
-    let output = triumvir(&["demo", "--rows", "300"]);
+    // So many that orders are still in progress at each kill.
+    let output = triumvir(&["demo", "--rows", "3000"]);
     assert!(output.status.success(), "{}", text(&output));
     let report = report(&output);
     assert_eq!(report["sound"], true);
     assert_eq!(failed(&report), Vec::<&Value>::new());
-    assert_eq!(report["outcomes"]["committed"], 300);
+    assert_eq!(report["outcomes"]["committed"], 3000);
+    let is_said = text(&output).contains("from a debug build");
+    assert_eq!(is_said, cfg!(debug_assertions), "{}", text(&output));
     let outages = report["outages"]
         .as_array()
         .expect("the outages are a list");

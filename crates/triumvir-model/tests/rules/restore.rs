@@ -1,9 +1,6 @@
 //! Checks the rules by which participants join a restored cluster, and operators decide and close. `testdata/` has an
 //! execution that goes wrong without each rule. `TRIUMVIR_BLESS=1` rewrites these files.
 
-#![cfg(feature = "mutants")]
-
-#[path = "restore/model.rs"]
 mod model;
 
 use std::path::PathBuf;

@@ -3,9 +3,6 @@
 //! rule. `TRIUMVIR_BLESS=1` rewrites these files.
 //! If one shows only a symptom, such as `m17_abort_forgotten`, `m17_abort_forgotten_told` has the consequence.
 
-#![cfg(feature = "mutants")]
-
-#[path = "mutants/openings.rs"]
 mod openings;
 
 use std::path::PathBuf;

@@ -1,0 +1,4 @@
+//! Tests of the messages that processes send and store.
+
+mod conversions;
+mod stored;

@@ -1,0 +1,55 @@
+//! Runs steps that do not depend on each other, so that one run reports all failures.
+
+use std::time::Instant;
+
+use anyhow::ensure;
+
+/// The results so far.
+#[derive(Default)]
+pub(crate) struct Steps {
+    lines: Vec<String>,
+    failed: Vec<String>,
+}
+
+impl Steps {
+    /// Runs one step, and goes on if it fails.
+    pub(crate) fn run(&mut self, name: &str, step: impl FnOnce() -> anyhow::Result<()>) {
+        eprintln!("== {name}");
+        let began = Instant::now();
+        let result = step();
+        let verdict = if result.is_ok() { "passed" } else { "FAILED" };
+        let seconds = began.elapsed().as_secs();
+        self.lines.push(format!("{verdict} {seconds:5} s  {name}"));
+        if let Err(error) = result {
+            eprintln!("{error:#}");
+            self.failed.push(name.to_owned());
+        }
+    }
+
+    /// Notes a step that this machine cannot run.
+    pub(crate) fn not_run(&mut self, name: &str, why: &str) {
+        self.lines.push(format!("NOT RUN         {name}: {why}"));
+    }
+
+    /// Prints all results. Fails if a step has failed.
+    pub(crate) fn end(self) -> anyhow::Result<()> {
+        eprintln!("\n{}", self.lines.join("\n"));
+        ensure!(self.failed.is_empty(), "failed: {}", self.failed.join(", "));
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_step_runs_and_every_failure_is_named() {
+        let mut steps = Steps::default();
+        steps.run("one", || anyhow::bail!("broken"));
+        steps.run("two", || Ok(()));
+        steps.run("three", || anyhow::bail!("broken"));
+        steps.not_run("four", "no engine");
+        assert_eq!(steps.end().unwrap_err().to_string(), "failed: one, three");
+    }
+}

@@ -1,0 +1,35 @@
+//! The tests with real processes. They are one binary, so that their shared code is compiled and linked once.
+
+mod absence;
+mod allow_chaos;
+mod bad_input;
+mod chaos;
+mod clocks;
+mod conformance;
+mod console;
+mod containers;
+mod coordinators;
+mod costs;
+mod drain;
+mod faults;
+mod health;
+mod holds;
+mod http;
+mod identity;
+mod leader;
+mod mariadb;
+mod membership;
+mod memory;
+mod messages;
+mod operations;
+mod participants;
+mod partitions;
+mod patterns;
+mod postgres;
+mod python;
+mod recovery;
+mod released;
+mod removal;
+mod security;
+mod service;
+mod upgrade;

@@ -1,0 +1,66 @@
+//! Files of `triumvir backup save`. Today's program makes a cluster from them.
+
+use std::path::Path;
+
+use anyhow::{Context as _, ensure};
+use triumvir_client::{Outcome, add, expect, put};
+use triumvir_tests::{FIRST, Left, PARTICIPANTS, System, run};
+
+use super::{ABORTED, ENDED, file, setup, to_record};
+
+const RELEASES: [&str; 1] = ["3045b71"];
+
+/// Saves a cluster that has a commit, an abort, and an action of an operator.
+async fn write(backup: &Path) -> anyhow::Result<()> {
+    let mut system = System::start_with(setup().without_encryption().default_name()).await?;
+    let [orders, stock] = PARTICIPANTS;
+    let sale = system.client.transaction().id(ENDED);
+    let sale = sale.at(orders, put("1", "book")).at(stock, add("sold", 1));
+    sale.commit().await?;
+    let refused = system.client.transaction().id(ABORTED);
+    ensure!(
+        refused
+            .at(orders, expect("2", "book"))
+            .commit()
+            .await
+            .is_err()
+    );
+    system.client.abort(ABORTED).await?;
+    system.wait_settled().await?;
+    system.run_ok(&["participant", "drain", stock]).await?;
+    let backup = backup.to_string_lossy();
+    system.run_ok(&["backup", "save", &backup]).await?;
+    Ok(())
+}
+
+async fn restore(backup: &Path) -> anyhow::Result<()> {
+    let inspected = run(&["backup", "inspect", &backup.to_string_lossy()]).await?;
+    ensure!(inspected.status == Some(0), "{inspected:?}");
+    let mut system = System::of(setup().without_encryption().default_name().cluster()?)?;
+    std::fs::create_dir_all(system.cluster.slot(&FIRST)?.folder())?;
+    system.restore(Left::Backup, backup).await?;
+    let ended = system.client.outcome(ENDED).await?.outcome;
+    ensure!(ended == Some(Outcome::Committed), "{ended:?}");
+    let aborted = system.client.outcome(ABORTED).await?.outcome;
+    ensure!(matches!(aborted, Some(Outcome::Aborted(_))), "{aborted:?}");
+    let status = system.run(&["cluster", "status"]).await?.stdout;
+    ensure!(
+        PARTICIPANTS.iter().all(|name| status.contains(name)),
+        "{status}"
+    );
+    let audit = system.run_ok(&["cluster", "audit"]).await?.stdout;
+    ensure!(audit.contains("drain"), "{audit}");
+    Ok(())
+}
+
+/// Proves: a cluster that is restored from the backup of an earlier release has its outcomes, participants and audit log.
+#[tokio::test(flavor = "multi_thread")]
+async fn backups_of_a_release_are_restored() -> anyhow::Result<()> {
+    if let Some(backup) = to_record("backup") {
+        write(&backup).await?;
+    }
+    for release in RELEASES {
+        restore(&file(release, "backup")).await.context(release)?;
+    }
+    Ok(())
+}
