@@ -85,8 +85,7 @@ async fn emptied_files_are_a_lost_disk() -> anyhow::Result<()> {
         ];
         for emptied in some.into_iter().chain([&FILES[..]]) {
             // A process that has written nothing since its start does not need its log of changes.
-            let pending = system.begin();
-            system.wait_committed(pending).await?;
+            system.commit_next().await?;
             system.wait_settled().await?;
             system.cluster.kill(&process).await?;
             let folder = system.cluster.slot(&process)?.folder().to_owned();

@@ -87,7 +87,7 @@ impl Authority {
         let cluster = cluster.to_ascii_lowercase();
         // Checks the name.
         Identity::new(&cluster, Role::Operator, "x")?;
-        let (params, key) = (authority_params(&cluster)?, KeyPair::generate()?);
+        let (params, key) = (authority_params(&cluster)?, new_key()?);
         Ok(Self {
             cluster,
             certificate: params.self_signed(&key)?.pem(),
@@ -187,7 +187,7 @@ impl Authority {
         ];
         params.use_authority_key_identifier_extension = true;
         set_validity(&mut params, valid);
-        let key = KeyPair::generate()?;
+        let key = new_key()?;
         Ok(Issued {
             authority: self.certificate.clone(),
             certificate: params.signed_by(&key, &self.issuer)?.pem(),
@@ -209,6 +209,11 @@ impl Issued {
         write(&folder.join(KEY), &self.key, 0o600)?;
         write(&folder.join(CERTIFICATE), &self.certificate, 0o644)
     }
+}
+
+/// A key on the curve P-256. With rcgen's default, P-384, a handshake takes several times the CPU time.
+fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }
 
 /// The fields of the authority's certificate, without its key. [`Authority::read`] makes them again from
@@ -283,6 +288,25 @@ mod tests {
     use super::*;
 
     const DAY: Duration = Duration::from_secs(86400);
+
+    /// Earlier releases made keys on this curve.
+    #[test]
+    fn an_authority_on_p384_issues_certificates_that_are_accepted() {
+        let folder = tempfile::tempdir().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384).unwrap();
+        let params = authority_params("shop").unwrap();
+        let earlier = Authority {
+            cluster: "shop".to_owned(),
+            certificate: params.self_signed(&key).unwrap().pem(),
+            issuer: Issuer::new(params, key),
+        };
+        earlier.write(folder.path()).unwrap();
+        let authority = Authority::read(folder.path()).unwrap();
+        let own = folder.path().join("replica-1");
+        let issued = authority.issue(Role::Replica, "1", &[], DAY).unwrap();
+        issued.write(&own).unwrap();
+        Credentials::load(&own).unwrap();
+    }
 
     #[test]
     fn a_certificate_is_accepted_and_read_back() {
