@@ -12,7 +12,7 @@ use triumvir_testkit::{Mariadb, Nats, PortLease, Postgres, RabbitMq, is_mysql};
 use triumvir_tests::{binary, path, remove_variables};
 
 /// Only a suite that hangs takes as long.
-const SUITE_MAX: Duration = Duration::from_secs(300);
+const SUITE_MAX: Duration = Duration::from_secs(540);
 
 /// Runs the suite with a file. Returns the result for each promise, and whether the exit status says
 /// that all are kept.

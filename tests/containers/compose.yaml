@@ -2,6 +2,7 @@
 x-replica: &replica
   environment:
     TRIUMVIR_VOTE_TIMEOUT: 1h
+    TRIUMVIR_AWAY_AFTER: 1h
   healthcheck: &healthcheck
     interval: 5s
 x-participant: &participant

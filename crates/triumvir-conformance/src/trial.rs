@@ -61,7 +61,9 @@ impl Trial {
         config.name = "triumvir".to_owned();
         config.encryption = Encryption::None;
         config.replicas = 1;
-        config.replica_args = ["--vote-timeout", "1h"].map(Into::into).to_vec();
+        // A store may take any time to start again.
+        let patience = ["--vote-timeout", "1h", "--away-after", "1h"];
+        config.replica_args = patience.map(Into::into).to_vec();
         let cluster = Cluster::start(config).await?;
         let replica = cluster.addresses()[0];
         let relay = Relay::start(replica).await?;

@@ -266,21 +266,7 @@ impl Config {
                 problem: format!("is longer than {name_max} bytes"),
             });
         }
-        let times = [
-            ("tls_check_interval", self.tls_check_interval),
-            ("http_idle_timeout", self.http_idle_timeout),
-        ];
-        if let Some((setting, _)) = times.into_iter().find(|(_, time)| time.is_zero()) {
-            let problem = "must be greater than zero".to_owned();
-            return Err(ConfigError { setting, problem });
-        }
-        let least = 2 * PAYLOAD_BYTES_MAX;
-        if self.limits.memory_budget_bytes < least {
-            return Err(ConfigError {
-                setting: "limits.memory_budget_bytes",
-                problem: format!("must be at least {least}"),
-            });
-        }
+        self.check_numbers()?;
         let addresses = self.replicas.iter().map(|address| ("replicas", address));
         let peers = self
             .peer_addresses
@@ -325,6 +311,25 @@ impl Config {
             }),
             None => Ok(()),
         }
+    }
+
+    fn check_numbers(&self) -> Result<(), ConfigError> {
+        let times = [
+            ("tls_check_interval", self.tls_check_interval),
+            ("http_idle_timeout", self.http_idle_timeout),
+        ];
+        if let Some((setting, _)) = times.into_iter().find(|(_, time)| time.is_zero()) {
+            let problem = "must be greater than zero".to_owned();
+            return Err(ConfigError { setting, problem });
+        }
+        let least = 2 * PAYLOAD_BYTES_MAX;
+        if self.limits.memory_budget_bytes < least {
+            return Err(ConfigError {
+                setting: "limits.memory_budget_bytes",
+                problem: format!("must be at least {least}"),
+            });
+        }
+        Ok(())
     }
 }
 

@@ -29,6 +29,7 @@ const RESTART: Duration = Duration::from_secs(1);
 
 /// What runs in a process.
 #[derive(Clone, Debug)]
+#[allow(clippy::large_enum_variant, reason = "a simulation has only a few")]
 pub(crate) enum Program {
     Replica(triumvir_replica::Config),
     Participant(triumvir_participant::Config),

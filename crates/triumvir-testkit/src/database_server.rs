@@ -19,7 +19,7 @@ use crate::process::Process;
 use crate::process_group::ProcessGroup;
 
 /// How long a server may take to start.
-const START_MAX: Duration = Duration::from_secs(120);
+const START_MAX: Duration = Duration::from_secs(300);
 
 /// An operation on a database server failed.
 #[derive(Debug, thiserror::Error)]
@@ -68,6 +68,13 @@ pub(crate) struct DatabaseServer {
     /// Else `None`.
     user: Option<User>,
     folder: TempDir,
+}
+
+impl Drop for DatabaseServer {
+    fn drop(&mut self) {
+        // Children that are paused would never notice that the server has ended.
+        let _ = self.signal_all(Signal::SIGKILL);
+    }
 }
 
 impl DatabaseServer {

@@ -9,6 +9,7 @@ mod compare;
 mod deny;
 mod dist;
 mod earlier;
+mod engine;
 mod image;
 mod model;
 mod process;

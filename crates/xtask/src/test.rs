@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::process::Command;
 
+use crate::engine::Engine;
 use crate::process::{self, run};
 use crate::servers::{self, Servers};
 use crate::steps::Steps;
@@ -28,7 +29,7 @@ const TOO_OLD: &str = "test(only_old_versions)";
 
 #[derive(clap::Args, Default)]
 pub(crate) struct Args {
-    /// Run only the tests whose name contains this text, long ones too
+    /// Run only the tests whose name contains this text, long ones too. Those with containers: `containers`
     filter: Option<String>,
     /// Run the rest, which takes hours: every broken rule, new seeds, long chaos, other versions of servers, containers
     #[arg(long, conflicts_with_all = ["filter", "servers"])]
@@ -61,7 +62,7 @@ impl Tests {
         let mut tests = process::command(&self.nextest);
         tests.args(build::cargo(&["nextest", "run"]).get_args());
         // Process tests wait most of their time.
-        let threads = 4 * std::thread::available_parallelism().map_or(1, usize::from);
+        let threads = 3 * std::thread::available_parallelism().map_or(1, usize::from);
         tests.args(["--test-threads", &threads.to_string(), "--filterset", set]);
         if let Some(filter) = &self.filter {
             tests.args(["--ignore-default-filter", filter]);
@@ -88,13 +89,11 @@ impl Tests {
     }
 
     fn long(&self, steps: &mut Steps) {
-        let long = |set: &str| run(self.of(set).args(["--profile", "long"]));
-        let others = format!("not {CONTAINERS}");
-        steps.run("broken rules and soak", || long(&others));
-        match tools::no_containers() {
-            None => steps.run("containers", || long(CONTAINERS)),
-            Some(why) => steps.not_run("containers", &why),
-        }
+        let mut others = self.of(&format!("not {CONTAINERS}"));
+        steps.run("broken rules and soak", || {
+            run(others.args(["--profile", "long"]))
+        });
+        self.with_containers(steps);
         steps.run("simulator, new seeds", simulate::new_seeds);
         steps.run("chaos with broken rules", chaos_mutants::check_usual);
         self.with_mysql(OF_MARIADB, steps);
@@ -102,13 +101,20 @@ impl Tests {
         self.with(Servers::Newest, steps);
     }
 
-    fn named(&self, steps: &mut Steps, filter: &str) {
-        let mut set = "all()".to_owned();
-        if let Some(why) = tools::no_containers() {
-            set = format!("not {CONTAINERS}");
-            steps.not_run("containers", &why);
+    fn with_containers(&self, steps: &mut Steps) {
+        let mut tests = self.of(CONTAINERS);
+        tests.args(["--profile", "long"]);
+        match Engine::start() {
+            Ok(engine) => steps.run("containers", || run(engine.serve(&mut tests))),
+            Err(error) => steps.not_run("containers", &format!("{error:#}")),
         }
-        steps.run(filter, || run(&mut self.of(&set)));
+    }
+
+    fn named(&self, steps: &mut Steps, filter: &str) {
+        match filter.starts_with("containers") {
+            true => self.with_containers(steps),
+            false => steps.run(filter, || run(&mut self.of(&format!("not {CONTAINERS}")))),
+        }
     }
 
     /// Runs the tests of databases against other versions of the servers.

@@ -101,21 +101,6 @@ pub(crate) fn conda(packages: &[&str]) -> anyhow::Result<PathBuf> {
     Ok(folder.join("bin"))
 }
 
-/// Why the tests with containers cannot run here. `None` if they can.
-///
-/// An engine is a service of the machine, so this does not install one.
-pub(crate) fn no_containers() -> Option<String> {
-    let works = |program: &str, args: &[&str]| match Command::new(program).args(args).output() {
-        Ok(output) if output.status.success() => Ok(()),
-        Ok(output) => Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()),
-        Err(error) => Err(format!("cannot start {program}: {error}")),
-    };
-    let plugin = || works("docker", &["compose", "version"]);
-    let compose = || plugin().or_else(|_| works("docker-compose", &["version"]));
-    let checked = works("docker", &["info"]).and_then(|()| compose());
-    checked.err()
-}
-
 /// Whether PostgreSQL is installed where the tests look for it.
 pub(crate) fn has_postgres() -> bool {
     let debian = std::fs::read_dir("/usr/lib/postgresql")
