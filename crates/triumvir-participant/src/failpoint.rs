@@ -9,8 +9,7 @@
 //! kills the process when it reaches the point for the second time. The name of a failpoint of the
 //! storage makes the disk fail there from now on, as in `return(storage::after-force)`.
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::{Signal, raise};
 use triumvir_protocol::{Accepted, Answer, Ballot, BranchState, Force, Message, Target};
 
 use crate::frames::Envelope;
@@ -46,7 +45,8 @@ pub fn reach(point: &str) -> bool {
 
 fn signal(point: &str, signal: Signal) {
     tracing::warn!(point, %signal, "a failpoint signals this process");
-    kill(Pid::this(), signal).expect("a process may signal itself");
+    // To this thread. After a signal to the process, it would go on until another thread has taken the signal.
+    raise(signal).expect("a process may signal itself");
 }
 
 /// Called before a record is written to the journal.

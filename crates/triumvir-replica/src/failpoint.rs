@@ -7,8 +7,7 @@
 //! participant. For example, `1*off->return(kill)` kills the process when it reaches the failpoint for
 //! the second time.
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::{Signal, raise};
 use triumvir_protocol::{
     Answer, CoordinatorOutputs, Decision, Message, Milestone, Record, Request,
 };
@@ -58,7 +57,8 @@ fn end(point: &str) -> ! {
 
 fn signal(point: &str, signal: Signal) {
     tracing::warn!(point, %signal, "a failpoint signals this process");
-    kill(Pid::this(), signal).expect("a process may signal itself");
+    // To this thread. After a signal to the process, it would go on until another thread has taken the signal.
+    raise(signal).expect("a process may signal itself");
 }
 
 /// The coordinator has returned `out`, and nothing of it is carried out yet. Removes the requests that a

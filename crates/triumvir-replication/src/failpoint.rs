@@ -6,8 +6,7 @@
 //! A failpoint is configured with the action `return` of the crate `fail` and the word `kill` or
 //! `stop`. The process then sends itself SIGKILL or SIGSTOP at that step.
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::{Signal, raise};
 use openraft::EntryPayload;
 
 use crate::types::{Entry, Membership, StoredMembership};
@@ -31,7 +30,8 @@ fn reach(point: &str) {
 
 fn signal(point: &str, signal: Signal) {
     tracing::warn!(point, %signal, "a failpoint signals this process");
-    kill(Pid::this(), signal).expect("a process may signal itself");
+    // To this thread. After a signal to the process, it would go on until another thread has taken the signal.
+    raise(signal).expect("a process may signal itself");
 }
 
 fn is_joint(membership: &Membership) -> bool {
