@@ -66,8 +66,19 @@ impl Shop {
 
     /// Opens a shop on a server that already has the databases.
     pub async fn open_at(setup: Setup, server: Postgres) -> anyhow::Result<Self> {
-        let system = System::start_with(setup.databases(Self::urls(&server))).await?;
-        Ok(Self { system, server })
+        let setup = setup.databases(Self::urls(&server));
+        Self::start(setup, server).await
+    }
+
+    /// Waits for each adapter's first check: what is prepared before it may be left to an operator.
+    async fn start(setup: Setup, server: Postgres) -> anyhow::Result<Self> {
+        let system = System::start_with(setup).await?;
+        let mut shop = Self { system, server };
+        for participant in PARTICIPANTS {
+            shop.wait_logged(participant, "checked the prepared transactions")
+                .await?;
+        }
+        Ok(shop)
     }
 
     /// The names of the participants, and the URLs of their databases on `server`.
@@ -87,8 +98,7 @@ impl Shop {
             let url = format!("postgres://{ROLE}@{first},{second}/{name}");
             (name.to_owned(), url)
         });
-        let system = System::start_with(setup.databases(urls)).await?;
-        Ok(Self { system, server })
+        Self::start(setup.databases(urls), server).await
     }
 
     /// The cluster's client.

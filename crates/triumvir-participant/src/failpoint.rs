@@ -14,6 +14,8 @@ use triumvir_protocol::{Accepted, Answer, Ballot, BranchState, Force, Message, T
 
 use crate::frames::Envelope;
 
+const BEFORE_ACK: &str = "participant::before-ack-sent";
+
 /// The word that is configured for `point`, if any.
 fn configured(point: &str) -> Option<String> {
     fail::fail_point!(point, |word| Some(word.unwrap_or_default()));
@@ -73,13 +75,20 @@ pub(crate) fn forcing(force: &Force) {
     }
 }
 
+/// Whether the participant must do nothing else until `message` has reached its failpoint. An acknowledgement waits for
+/// an fsync. Meanwhile that of another participant can decide the commit, which would then be applied before this step.
+pub(crate) fn must_not_be_overtaken(message: &Message) -> bool {
+    matches!(message, Message::Answer(Answer::Ack { .. }))
+        && fail::list().iter().any(|(point, _)| point == BEFORE_ACK)
+}
+
 /// Called before messages are sent, when their records are on disk. Removes the messages to be
 /// dropped.
 pub(crate) fn sending(messages: &mut Vec<(Target, Envelope)>) {
     messages.retain(|(_, (_, _, message))| {
         let point = match message {
             Message::Answer(Answer::Yes { .. }) => "participant::before-vote-sent",
-            Message::Answer(Answer::Ack { .. }) => "participant::before-ack-sent",
+            Message::Answer(Answer::Ack { .. }) => BEFORE_ACK,
             Message::Answer(Answer::Committed { .. }) => "participant::before-committed-sent",
             Message::Visible => "participant::before-visible-sent",
             Message::Inquiry(_) => "participant::before-inquiry-sent",

@@ -163,7 +163,9 @@ impl<S: Server, F: Clone> Frame<S, F> {
     }
 
     pub(super) fn set_checked(&self) {
-        self.checked.send_replace(true);
+        if !self.checked.send_replace(true) {
+            tracing::info!("checked the prepared transactions in the database");
+        }
     }
 
     /// Says that the adapter runs the SQL of `txn`, until the result is dropped. The branch must be known before that:

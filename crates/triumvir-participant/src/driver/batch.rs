@@ -125,6 +125,14 @@ impl Submitter {
         self.outbox.deliver(send);
     }
 
+    /// Blocks this thread until the messages of all submissions are sent.
+    #[cfg(feature = "failpoints")]
+    pub(super) fn block_until_sent(&self) {
+        let (sent, wait) = std::sync::mpsc::channel::<()>();
+        self.writer.barrier(move |_| drop(sent));
+        let _ = wait.recv();
+    }
+
     /// Whether the limit of submissions that wait for the disk is reached.
     pub(super) fn is_full(&self) -> bool {
         self.in_flight.count.load(Ordering::Acquire) >= self.in_flight_max

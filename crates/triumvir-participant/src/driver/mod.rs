@@ -405,7 +405,14 @@ impl Driver {
         }
         for (target, txn, digest, message) in out.send {
             self.watch.sent(target, txn, &message);
+            #[cfg(feature = "failpoints")]
+            let is_awaited = crate::failpoint::must_not_be_overtaken(&message);
             self.batch.send(target, (txn, digest, message));
+            #[cfg(feature = "failpoints")]
+            if is_awaited {
+                self.submit();
+                self.submitter.block_until_sent();
+            }
         }
         #[cfg(feature = "mutants")]
         for (target, txn, digest, message) in out.send_unforced {
