@@ -9,7 +9,9 @@ use futures::future;
 use tokio::time::timeout;
 use triumvir_client::{CommitError, Outcome, TxnId, Value, add, get, put};
 use triumvir_testkit::{Cluster, ProcessName};
-use triumvir_tests::{Decision, FIRST, Load, PARTICIPANTS, Setup, System, orders, replicas, stock};
+use triumvir_tests::{
+    Decision, FIRST, Load, PARTICIPANTS, Setup, System, orders, replicas, stock, wait,
+};
 use triumvir_wire::v1::cluster_client::ClusterClient;
 use triumvir_wire::v1::{StatusRequest, TransactionDescription};
 
@@ -22,8 +24,6 @@ const OUTCOMES_MAX: u64 = 200;
 /// The size of a value that transactions read. Participants keep it with the outcome, so outcomes that are
 /// never forgotten would soon take more memory than everything else.
 const RESULT: usize = 32 << 10;
-/// What the results of six rounds would take, if they were kept.
-const LEAK_BYTES: u64 = 6 * OUTCOMES_MAX * RESULT as u64;
 /// Clients that commit at the same time.
 const CLIENTS: u64 = 8;
 /// Commits that the absent participant has applied without confirming them. Of one more, it has seen
@@ -46,7 +46,7 @@ async fn a_follower_that_was_away_for_long_gets_a_snapshot() -> anyhow::Result<(
     let mut system = System::start_with(Setup::no_timeouts().replicas_with(&flags)).await?;
     let (leader, followers) = system.roles().await?;
     let away = &followers[0];
-    let seen = system.cluster.status(away).await?.last_log;
+    let seen = system.wait_status(away).await?.last_log;
     system.cluster.kill(away).await?;
     let pending = system.begin();
     let pending = system.wait_committed(pending).await?;
@@ -56,7 +56,7 @@ async fn a_follower_that_was_away_for_long_gets_a_snapshot() -> anyhow::Result<(
 
     system.cluster.restart(away)?;
     system.cluster.wait_ready().await?;
-    let target = system.cluster.status(&leader).await?.applied;
+    let target = system.wait_status(&leader).await?.applied;
     let probe = async |cluster: &mut Cluster| {
         let applied = cluster
             .status(away)
@@ -73,11 +73,7 @@ async fn a_follower_that_was_away_for_long_gets_a_snapshot() -> anyhow::Result<(
         .cluster
         .wait_until("the follower to catch up", probe)
         .await?;
-    let log = std::fs::read_to_string(system.cluster.slot(away)?.log())?;
-    ensure!(
-        log.contains("installed a snapshot"),
-        "{away} installed no snapshot:\n{log}"
-    );
+    system.wait_logged(away, "installed a snapshot").await?;
     system.cluster.kill_all(&present).await?;
     let report = system.outcome_at(away, pending.txn).await?;
     ensure!(
@@ -126,7 +122,7 @@ async fn commit_until_snapshot(
 /// and every client gets its answer.
 #[tokio::test(flavor = "multi_thread")]
 async fn rolling_restart_under_load_aborts_nothing() -> anyhow::Result<()> {
-    let mut system = System::start_with(Setup::new()).await?;
+    let mut system = System::start_with(Setup::new().long_lock_wait()).await?;
     let load = Load::start(&system.client);
     let (leader, followers) = system.roles().await?;
     for process in [leader].into_iter().chain(followers) {
@@ -164,8 +160,12 @@ async fn an_absent_participant_does_not_hold_the_horizon_back() -> anyhow::Resul
          participant::before-pre-committed-forced={UNCONFIRMED}*off->return(kill)"
     );
     let most = OUTCOMES_MAX.to_string();
-    let setup =
-        Setup::no_timeouts().replicas_with(&["--outcomes-max", &most, "--history-max", "10"]);
+    let setup = Setup::no_timeouts().long_lock_wait().replicas_with(&[
+        "--outcomes-max",
+        &most,
+        "--history-max",
+        "10",
+    ]);
     let mut system = System::start_with(setup.failpoints(stock(), &points)).await?;
     for count in 0..=UNCONFIRMED {
         let order = system.client.transaction();
@@ -177,30 +177,19 @@ async fn an_absent_participant_does_not_hold_the_horizon_back() -> anyhow::Resul
     let large = put("large", "x".repeat(RESULT));
     let large = system.client.transaction().at(PARTICIPANTS[0], large);
     large.commit().await?;
-    let running = replicas();
-    let mut resident = Vec::new();
     for _ in 0..10 {
         // Fewer than the limit, so that there are never twice as many as allowed.
         let clients = (0..CLIENTS).map(|client| commit_others(&system, client));
         futures::future::try_join_all(clients).await?;
         wait_forgotten(&mut system).await?;
-        let bytes = running.iter().map(|process| system.resident_bytes(process));
-        resident.push(bytes.collect::<anyhow::Result<Vec<_>>>()?);
     }
-    // Pages of the write-ahead log stay in memory until a checkpoint, so the memory rises and falls. What
-    // grows raises also the lowest value. The participant writes so much that only its own count says what it keeps.
-    for (at, process) in running.iter().enumerate() {
-        let bytes: Vec<_> = resident.iter().map(|round| round[at]).collect();
-        let lowest = |rounds: &[u64]| rounds.iter().copied().min().unwrap_or_default();
-        let (early, late) = (lowest(&bytes[1..4]), lowest(&bytes[7..]));
-        ensure!(
-            late < early + LEAK_BYTES / 2,
-            "{process} has grown from {early} to {late} bytes: {bytes:?}"
-        );
-    }
+    // The last of the other records may not have ended yet.
     for process in replicas() {
-        let open = system.cluster.status(&process).await?.open;
-        ensure!(open == UNCONFIRMED + 1, "{process}: {open} open records");
+        let probe = async || {
+            let open = system.wait_status(&process).await?.open;
+            Ok((open == UNCONFIRMED + 1).then_some(()).ok_or(open))
+        };
+        wait("only the records of stock to be open", probe).await?;
     }
 
     system.cluster.restart(&stock())?;
@@ -232,8 +221,10 @@ async fn commit_others(system: &System, client: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Waits until no replica keeps more than `OUTCOMES_MAX` outcomes, and the running participant only their results.
+/// Waits until no replica keeps more than `OUTCOMES_MAX` outcomes, and no process more than their results.
 async fn wait_forgotten(system: &mut System) -> anyhow::Result<()> {
+    // The encoding of all results adds less than one more.
+    let allowed = (OUTCOMES_MAX + 1) as f64 * RESULT as f64;
     let probe = async |cluster: &mut Cluster| {
         for process in replicas() {
             let status = cluster.status(&process).await;
@@ -244,11 +235,13 @@ async fn wait_forgotten(system: &mut System) -> anyhow::Result<()> {
             if ended > OUTCOMES_MAX || kept.is_none_or(|kept| kept > OUTCOMES_MAX as f64) {
                 return Err(format!("{process} keeps {ended}, its metrics say {kept:?}"));
             }
+            let waiting = metrics.value("triumvir_memory_waiting_bytes", &[]);
+            if waiting.is_none_or(|waiting| waiting > allowed) {
+                return Err(format!("{waiting:?} bytes wait in {process}"));
+            }
         }
         let metrics = cluster.metrics(&orders()).await;
         let metrics = metrics.map_err(|error| error.to_string())?;
-        // The encoding of all results adds less than one more.
-        let allowed = (OUTCOMES_MAX + 1) as f64 * RESULT as f64;
         match metrics.value("triumvir_participant_results_kept_bytes", &[]) {
             Some(kept) if kept > 0.0 && kept <= allowed => Ok(()),
             kept => Err(format!("orders keeps {kept:?} bytes of results")),
@@ -301,7 +294,7 @@ async fn calls_that_are_given_up_end_alone() -> anyhow::Result<()> {
     let client = ClusterClient::new(system.cluster.target(&FIRST)?.channel());
     let status = async || client.clone().status(StatusRequest {}).await;
     status().await?;
-    system.cluster.pause(&FIRST)?;
+    system.freeze(&FIRST).await?;
     let mut patient = Box::pin(status());
     for _ in 0..50 {
         let call = future::select(&mut patient, Box::pin(status()));

@@ -4,28 +4,27 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
-use triumvir_client::{Client, Code, CommitError, draw_txn, put};
+use triumvir_client::{Client, Code, CommitError, TxnId, draw_txn, put};
 use triumvir_testkit::{Cluster, ProcessName};
-use triumvir_tests::{Setup, System, replicas};
+use triumvir_tests::{DEADLINE, Setup, System, replicas, wait};
 use triumvir_wire::v1::{Fault, InjectRequest};
 
 const HOUR: i64 = 3_600_000;
+/// Longer than a test.
+const LASTS: Duration = Duration::from_secs(600);
 
 async fn start(flags: &[&str]) -> anyhow::Result<System> {
-    let setup = Setup::clear_text().replicas_with(&["--allow-chaos"]);
+    let setup = Setup::clear_text()
+        .long_lock_wait()
+        .replicas_with(&["--allow-chaos"]);
     System::start_with(setup.replicas_with(flags)).await
 }
 
-/// Moves the clock of a replica for a while.
-async fn step(
-    system: &System,
-    replica: &ProcessName,
-    step_millis: i64,
-    lasts: Duration,
-) -> anyhow::Result<()> {
+/// Moves the clock of a replica, instead of an earlier step.
+async fn step(system: &System, replica: &ProcessName, step_millis: i64) -> anyhow::Result<()> {
     let request = InjectRequest {
         fault: Fault::ClockStep.into(),
-        lasts_millis: lasts.as_millis() as u64,
+        lasts_millis: LASTS.as_millis() as u64,
         step_millis,
         ..InjectRequest::default()
     };
@@ -57,6 +56,46 @@ async fn clocks_are_wrong(system: &mut System, wrong: bool) -> anyhow::Result<()
     Ok(system.cluster.wait_until(&what, reached).await?)
 }
 
+/// Puts all clocks three hours ahead. Waits until the ids of every replica show it, because each reads the clocks at
+/// its own time.
+async fn put_ahead(system: &mut System) -> anyhow::Result<()> {
+    for replica in replicas() {
+        step(system, &replica, 3 * HOUR).await?;
+    }
+    clocks_are_wrong(system, true).await?;
+    let later = draw_txn().millis() + HOUR.unsigned_abs();
+    for replica in replicas() {
+        let address = system.cluster.slot(&replica)?.http_address();
+        let url = format!("http://{address}/v1/transactions");
+        let probe = async || {
+            let begun = post(&url, &json!({})).await?;
+            let digits = begun["id"].as_str().context("no id")?.replace('-', "");
+            let id = TxnId::from_u128(u128::from_str_radix(&digits, 16)?);
+            Ok((id.millis() > later).then_some(()).ok_or(id))
+        };
+        wait("new ids to be ahead", probe).await?;
+    }
+    Ok(())
+}
+
+/// Sets all clocks right. Waits until every replica has applied the last horizon, on which its ids depend.
+async fn set_back(system: &mut System) -> anyhow::Result<()> {
+    for replica in replicas() {
+        step(system, &replica, 0).await?;
+    }
+    clocks_are_wrong(system, false).await?;
+    let (leader, _) = system.roles().await?;
+    for replica in replicas() {
+        let probe = async || {
+            let applied = system.wait_status(&replica).await?.applied;
+            let last = system.wait_status(&leader).await?.last_log;
+            Ok((applied >= last).then_some(()).ok_or((applied, last)))
+        };
+        wait("the log to be applied", probe).await?;
+    }
+    Ok(())
+}
+
 async fn post(url: &str, body: &Value) -> anyhow::Result<Value> {
     let request = reqwest::Client::new().post(url);
     let request = request.header("content-type", "application/json");
@@ -84,7 +123,7 @@ async fn commits_with_new_ids(system: &System) -> anyhow::Result<()> {
 async fn a_slow_clock_of_the_leader_stops_nothing() -> anyhow::Result<()> {
     let mut system = start(&[]).await?;
     let (leader, followers) = system.roles().await?;
-    step(&system, &leader, -HOUR / 2, Duration::from_secs(600)).await?;
+    step(&system, &leader, -HOUR / 2).await?;
     let named = async |cluster: &mut Cluster| {
         let status = cluster.status(&followers[0]).await;
         let problems = status.map_err(|error| error.to_string())?.problems;
@@ -107,12 +146,9 @@ async fn a_slow_clock_of_the_leader_stops_nothing() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn clocks_that_were_ahead_for_a_moment_leave_nothing_behind() -> anyhow::Result<()> {
     let mut system = start(&[]).await?;
-    for replica in replicas() {
-        step(&system, &replica, 3 * HOUR, Duration::from_secs(12)).await?;
-    }
-    clocks_are_wrong(&mut system, true).await?;
+    put_ahead(&mut system).await?;
     commits_with_new_ids(&system).await?;
-    clocks_are_wrong(&mut system, false).await?;
+    set_back(&mut system).await?;
     commits_with_new_ids(&system).await?;
     system.check_commit().await
 }
@@ -122,9 +158,7 @@ async fn clocks_that_were_ahead_for_a_moment_leave_nothing_behind() -> anyhow::R
 #[tokio::test(flavor = "multi_thread")]
 async fn new_ids_are_above_the_horizon_after_the_clocks_were_set_back() -> anyhow::Result<()> {
     let mut system = start(&["--retention", "1s"]).await?;
-    for replica in replicas() {
-        step(&system, &replica, 3 * HOUR, Duration::from_secs(20)).await?;
-    }
+    put_ahead(&mut system).await?;
     let client = system.client.clone();
     let expired = async |_: &mut Cluster| {
         let transaction = client.transaction().at("stock", put("a", "b"));
@@ -135,14 +169,17 @@ async fn new_ids_are_above_the_horizon_after_the_clocks_were_set_back() -> anyho
     };
     let what = "the horizon to follow the clocks";
     system.cluster.wait_until(what, expired).await?;
-    clocks_are_wrong(&mut system, false).await?;
+    set_back(&mut system).await?;
     commits_with_new_ids(&system).await?;
     let replicas = system
         .cluster
         .addresses()
         .into_iter()
         .map(|one| one.to_string());
-    let again = Client::builder().replicas(replicas).build()?;
+    let again = Client::builder()
+        .replicas(replicas)
+        .timeout(DEADLINE)
+        .build()?;
     again
         .transaction()
         .at("stock", put("a", "c"))

@@ -25,7 +25,7 @@ async fn leader_killed_with_the_record_in_its_own_log_alone() -> anyhow::Result<
     let (leader, followers) = system.roles().await?;
     let client = system.connect(&leader).await?;
     for follower in &followers {
-        system.cluster.pause(follower)?;
+        system.freeze(follower).await?;
     }
     let pending = client.begin();
     system
@@ -127,9 +127,9 @@ async fn two_phase_participants_wait_for_the_coordinators() -> anyhow::Result<()
 async fn a_quickly_restarted_leader_needs_a_new_term() -> anyhow::Result<()> {
     let mut system = System::start_with(Setup::no_timeouts()).await?;
     let (leader, followers) = system.roles().await?;
-    let term = system.cluster.status(&leader).await?.term;
+    let term = system.wait_status(&leader).await?.term;
     for follower in &followers {
-        system.cluster.pause(follower)?;
+        system.freeze(follower).await?;
     }
     system.cluster.kill(&leader).await?;
     system.cluster.restart(&leader)?;
@@ -147,7 +147,7 @@ async fn a_quickly_restarted_leader_needs_a_new_term() -> anyhow::Result<()> {
     }
     system.cluster.wait_ready().await?;
     let (leader, _) = system.roles().await?;
-    let status = system.cluster.status(&leader).await?;
+    let status = system.wait_status(&leader).await?;
     ensure!(status.term > term, "{leader} leads in {}", status.term);
     let pending = system.begin();
     let pending = system.wait_committed(pending).await?;

@@ -49,7 +49,7 @@ async fn count(system: &System, leader: &ProcessName) -> anyhow::Result<Counted>
             }
         }
     }
-    counted.entries = cluster.status(leader).await?.applied as f64;
+    counted.entries = system.wait_status(leader).await?.applied as f64;
     Ok(counted)
 }
 
@@ -73,6 +73,8 @@ async fn a_commit_in_two_phases_forces_and_replicates_no_more_than_its_steps() -
 /// background work.
 async fn costs_no_more_than(mode: Mode, steps: f64) -> anyhow::Result<()> {
     let setup = Setup::no_timeouts().replicas_with(&["--resend", "1h", "--resend-max", "1h"]);
+    // Otherwise, the horizon costs an entry every two seconds.
+    let setup = setup.replicas_with(&["--retention", "100years"]);
     let mut system = System::start_with(setup).await?;
     let (leader, _) = system.roles().await?;
     buy(&system, mode, 0).await?;

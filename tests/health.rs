@@ -86,7 +86,7 @@ async fn is_unready(system: &mut System, process: &ProcessName, leads: bool) -> 
 
 /// Checks that a transaction commits at this replica.
 async fn commits_at(system: &System, replica: &ProcessName) -> anyhow::Result<()> {
-    let commit = ["commit", "--at", "orders", "put:a=b"];
+    let commit = ["commit", "--at", "orders", "put:a=b", "--timeout", "60s"];
     let committed = system.run_at(replica, &commit).await?;
     ensure!(committed.status == Some(0), "{committed:?}");
     Ok(())

@@ -75,14 +75,14 @@ async fn a_replica_without_an_id_is_alive_and_not_ready() -> anyhow::Result<()> 
 /// Proves: a replica that comes back with an old copy of its folder, made while it ran, is refused. The others continue.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_with_an_old_copy_of_its_folder_is_refused() -> anyhow::Result<()> {
-    let mut system = System::start_with(Setup::no_timeouts()).await?;
+    let mut system = System::start_with(Setup::no_timeouts().long_lock_wait()).await?;
     let (_, followers) = system.roles().await?;
     let restored = &followers[0];
     let pending = system.begin();
     system.wait_committed(pending).await?;
     let folder = system.cluster.slot(restored)?.folder().to_owned();
     let backup = tempfile::tempdir()?;
-    system.cluster.pause(restored)?;
+    system.freeze(restored).await?;
     copy_files(&folder, backup.path())?;
     system.cluster.resume(restored)?;
     for _ in 0..5 {
@@ -122,7 +122,7 @@ async fn old_copy_without_the_leader(running: bool) -> anyhow::Result<()> {
         log.matches(&told).count()
     };
     match running {
-        true => system.cluster.pause(restored)?,
+        true => system.freeze(restored).await?,
         false => drop(system.cluster.kill(restored).await?),
     }
     copy_files(&folder, backup.path())?;
@@ -140,9 +140,15 @@ async fn old_copy_without_the_leader(running: bool) -> anyhow::Result<()> {
     // Forces what the others have heard.
     let pending = system.begin();
     system.wait_committed(pending).await?;
+    // The commit does not need the other follower.
+    if let ProcessName::Replica(id) = other {
+        system.wait_caught_up(*id).await?;
+    }
     system.cluster.kill_all(&replicas()).await?;
     copy_files(backup.path(), &folder)?;
     system.cluster.restart(other)?;
+    // While nobody answers, the copy counts on.
+    system.wait_status(other).await?;
     // A supervisor starts it again and again, which changes nothing.
     for _ in 0..3 {
         system.cluster.restart(restored)?;
@@ -169,12 +175,12 @@ async fn a_copy_of_a_running_replica_is_refused_without_the_leader() -> anyhow::
 /// its answers is gone. With its newest folder it goes on.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_participant_with_an_old_copy_of_its_folder_is_refused() -> anyhow::Result<()> {
-    let mut system = System::start_with(Setup::no_timeouts()).await?;
+    let mut system = System::start_with(Setup::no_timeouts().long_lock_wait()).await?;
     let pending = system.begin();
     system.wait_committed(pending).await?;
     let folder = system.cluster.slot(&stock())?.folder().to_owned();
     let (backup, newest) = (tempfile::tempdir()?, tempfile::tempdir()?);
-    system.cluster.pause(&stock())?;
+    system.freeze(&stock()).await?;
     copy_files(&folder, backup.path())?;
     system.cluster.resume(&stock())?;
     let pending = system.begin();

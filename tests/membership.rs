@@ -13,7 +13,7 @@ use triumvir_tests::{Decision, Load, Setup, System};
 /// replica.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fourth_replica_is_added_and_takes_the_place_of_a_dead_one() -> anyhow::Result<()> {
-    let mut system = System::start_with(Setup::no_timeouts()).await?;
+    let mut system = System::start_with(Setup::no_timeouts().long_lock_wait()).await?;
     let first = system.begin();
     let first = system.wait_committed(first).await?;
     let fourth = system.add_voter(4).await?;
@@ -34,7 +34,7 @@ async fn a_fourth_replica_is_added_and_takes_the_place_of_a_dead_one() -> anyhow
 /// cluster then survives the loss of another replica. The old id is refused on an empty folder.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wiped_replica_is_replaced_under_a_new_id() -> anyhow::Result<()> {
-    let mut system = System::start_with(Setup::no_timeouts()).await?;
+    let mut system = System::start_with(Setup::no_timeouts().long_lock_wait()).await?;
     let (leader, followers) = system.roles().await?;
     let [lost, other] = &followers[..] else {
         anyhow::bail!("not two followers: {followers:?}");
@@ -60,7 +60,7 @@ async fn a_wiped_replica_is_replaced_under_a_new_id() -> anyhow::Result<()> {
 /// aborted, lost or applied twice, and the removed process exits.
 #[tokio::test(flavor = "multi_thread")]
 async fn removing_the_leader_under_load_loses_nothing() -> anyhow::Result<()> {
-    let mut system = System::start_with(Setup::new()).await?;
+    let mut system = System::start_with(Setup::new().long_lock_wait()).await?;
     let load = Load::start(&system.client);
     load.wait_progress(&mut system).await?;
     let (leader, followers) = system.roles().await?;
@@ -90,13 +90,13 @@ async fn a_removed_replica_that_comes_back_is_refused() -> anyhow::Result<()> {
     };
     system.remove_member(removed).await?;
     system.wait_removed(removed).await?;
-    let term = system.cluster.status(&leader).await?.term;
+    let term = system.wait_status(&leader).await?.term;
     system.cluster.restart(removed)?;
     system.wait_removed(removed).await?;
     system.cluster.wipe(removed)?;
     system.cluster.restart(removed)?;
     system.wait_removed(removed).await?;
-    let status = system.cluster.status(&leader).await?;
+    let status = system.wait_status(&leader).await?;
     ensure!(
         status.term == term
             && Some(ProcessName::Replica(status.leader.unwrap_or(0))) == Some(leader),
@@ -118,7 +118,9 @@ async fn a_removed_replica_that_comes_back_is_refused() -> anyhow::Result<()> {
 async fn a_learner_is_not_promoted_too_early() -> anyhow::Result<()> {
     let mut system = System::start_with(Setup::no_timeouts()).await?;
     let fourth = system.add_member(4).await?;
-    let output = system.run(&["cluster", "promote", "4"]).await?;
+    // The leader waits two election timeouts before it refuses.
+    let early = ["cluster", "promote", "4", "--timeout", "60s"];
+    let output = system.run(&early).await?;
     output.expect_error(5, "TV0040", Some("not-applied"))?;
     let output = system.run(&["cluster", "promote", "5"]).await?;
     output.expect_error(5, "TV0038", Some("not-applied"))?;

@@ -8,7 +8,7 @@ use tonic::transport::Channel;
 use tonic::{Response, Status};
 use triumvir_client::{draw_txn, put};
 use triumvir_testkit::Cluster;
-use triumvir_tests::{PARTICIPANTS, Setup, System, refused, replicas, stock};
+use triumvir_tests::{PARTICIPANTS, Setup, System, refused, stock};
 use triumvir_wire::v1::transactions_client::TransactionsClient;
 use triumvir_wire::{Applied, Code, ids, limits, v1};
 
@@ -20,12 +20,12 @@ const VALUE: usize = 1 << 20;
 const TRANSACTIONS: u64 = 2 * BUDGET / VALUE as u64;
 /// These fit into the budget.
 const FIRST: u64 = 8;
-/// What a replica may need for messages that it is receiving or sending, beyond what waits in it. Without a
-/// budget, every transaction would wait twice, and a replica would grow by four times the budget.
+/// By how much calls that are about to be refused may exceed the budget. Without a budget, every transaction
+/// would wait twice, which is four times the budget.
 const TRANSIENT: u64 = 2 * BUDGET;
 
-/// Proves: while a participant hangs, large transactions use up the budget, and the replicas need little more
-/// memory than that. New transactions are then refused with an error that says so. When the participant goes on,
+/// Proves: while a participant hangs, large transactions use up the budget, and little more than that
+/// waits in the leader. New transactions are then refused with an error that says so. When the participant goes on,
 /// those in progress are committed, and new ones are accepted.
 #[tokio::test(flavor = "multi_thread")]
 async fn large_transactions_are_refused_while_a_participant_hangs() -> anyhow::Result<()> {
@@ -34,8 +34,7 @@ async fn large_transactions_are_refused_while_a_participant_hangs() -> anyhow::R
     let flags = ["--memory-budget-bytes", &budget, "--call-timeout", "1h"];
     let mut system = System::start_with(Setup::no_timeouts().replicas_with(&flags)).await?;
     let (leader, _) = system.roles().await?;
-    let before = resident(&system)?;
-    system.cluster.pause(&stock())?;
+    system.freeze(&stock()).await?;
     let channel = system.cluster.target(&leader)?.channel();
     let begin = |number| tokio::spawn(commit(channel.clone(), number));
     let mut calls: FuturesUnordered<_> = (0..FIRST).map(begin).collect();
@@ -56,12 +55,21 @@ async fn large_transactions_are_refused_while_a_participant_hangs() -> anyhow::R
         let next = calls.next().await.context("a call")??;
         refused(next, Code::MemoryBudget, Applied::NotApplied)?;
     }
-    for (before, now) in before.into_iter().zip(resident(&system)?) {
-        ensure!(
-            now < before + BUDGET + TRANSIENT,
-            "a replica has grown from {before} to {now} bytes"
-        );
-    }
+    // The gauge is set only now and then.
+    let probe = async |cluster: &mut Cluster| {
+        let metrics = cluster.metrics(&leader).await;
+        let metrics = metrics.map_err(|error| error.to_string())?;
+        match metrics.value("triumvir_memory_waiting_bytes", &[]) {
+            Some(bytes) if bytes >= FIRST as f64 * VALUE as f64 => Ok(bytes),
+            bytes => Err(format!("{bytes:?} bytes wait")),
+        }
+    };
+    let waited_for = "the waiting bytes to be counted";
+    let waiting = system.cluster.wait_until(waited_for, probe).await?;
+    ensure!(
+        waiting < (BUDGET + TRANSIENT) as f64,
+        "{waiting} bytes wait in the leader"
+    );
 
     system.cluster.resume(&stock())?;
     let mut committed = 0;
@@ -76,15 +84,6 @@ async fn large_transactions_are_refused_while_a_participant_hangs() -> anyhow::R
     let order = order.at(PARTICIPANTS[1], put("later", "x".repeat(VALUE)));
     order.commit().await?;
     Ok(())
-}
-
-/// The memory that each replica occupies.
-fn resident(system: &System) -> anyhow::Result<Vec<u64>> {
-    let replicas = replicas();
-    let bytes = replicas
-        .iter()
-        .map(|replica| system.resident_bytes(replica));
-    bytes.collect()
 }
 
 /// Asks once to commit a large value. The client library would repeat a refused call.

@@ -84,8 +84,9 @@ steps! {
 /// client is told. When the participant is back, it has nothing to do.
 #[tokio::test(flavor = "multi_thread")]
 async fn participant_killed_before_its_vote_for_too_long() -> anyhow::Result<()> {
+    // The checks commit another transaction within this timeout.
     let setup = Setup::new()
-        .replicas_with(&["--vote-timeout", "1s"])
+        .replicas_with(&["--vote-timeout", "10s"])
         .failpoints(stock(), "participant::before-vote-forced=return(kill)");
     let mut system = System::start_with(setup).await?;
     let pending = system.begin();

@@ -77,15 +77,21 @@ async fn leader_whose_connections_break() -> anyhow::Result<()> {
     // So long that no replica stands for election because the machine is busy.
     let timeouts = ["min", "max"].map(|bound| format!("--raft-election-timeout-{bound}"));
     let timeouts = [&timeouts[0], "20s", &timeouts[1], "30s"];
-    let mut system = System::start_with(Setup::new().replicas_with(&timeouts).proxies()).await?;
+    let mut system = System::start_with(
+        Setup::new()
+            .long_lock_wait()
+            .replicas_with(&timeouts)
+            .proxies(),
+    )
+    .await?;
     let leader = ProcessName::Replica(system.cluster.wait_leader().await?);
-    let before = system.cluster.status(&leader).await?;
+    let before = system.wait_status(&leader).await?;
     for _ in 0..20 {
         system.cluster.break_connections()?;
         let order = system.client.transaction();
         order.at("orders", put("42", "book")).commit().await?;
     }
-    let after = system.cluster.status(&leader).await?;
+    let after = system.wait_status(&leader).await?;
     ensure!(after.leader == before.leader && after.term == before.term);
     Ok(())
 }

@@ -186,6 +186,8 @@ async fn key_value_data_is_read_from_a_folder() -> anyhow::Result<()> {
     let setup = Setup::short_timers().without_encryption();
     let (mut system, pending) = System::start_with_all_votes(setup, Mode::TwoPhase).await?;
     pending.answer.abort();
+    // At once: a new leader would decide the transaction.
+    system.cluster.kill_all(&replicas()).await?;
     let folder = system.cluster.slot(&stock())?.folder().to_owned();
     let data = folder.display().to_string();
     let scan = ["kv", "scan", "--data", &data];
@@ -194,8 +196,7 @@ async fn key_value_data_is_read_from_a_folder() -> anyhow::Result<()> {
         refused.status == Some(2) && refused.stderr.contains("--at"),
         "{refused:?}"
     );
-    let all = [&replicas()[..], &[stock()]].concat();
-    system.cluster.kill_all(&all).await?;
+    system.cluster.kill(&stock()).await?;
     let content = || std::fs::read(folder.join("triumvir.redb"));
     let before = content()?;
     let undecided = triumvir_tests::run(&scan).await?;
@@ -208,6 +209,8 @@ async fn key_value_data_is_read_from_a_folder() -> anyhow::Result<()> {
     system.restart_missing().await?;
     system.wait_unlocked().await?;
     let is_applied = system.is_applied(pending.txn).await?;
+    // A commit is visible before it is on disk.
+    system.wait_settled().await?;
     system.cluster.kill(&stock()).await?;
     let get = ["kv", "get", "--data", &data, "book"];
     let got = triumvir_tests::run(&get).await?;

@@ -131,7 +131,7 @@ async fn check_said(system: &System, txn: TxnId) -> anyhow::Result<()> {
             log.contains("removed the participant for good"),
             "{process} does not log the removal:\n{log}"
         );
-        let status = system.cluster.status(&process).await?;
+        let status = system.wait_status(&process).await?;
         let known = status.participants.iter().find(|p| p.name == "stock");
         ensure!(
             known.is_some_and(|known| known.removed),
@@ -158,6 +158,7 @@ async fn check_said(system: &System, txn: TxnId) -> anyhow::Result<()> {
 async fn an_absent_participant_holds_at_most_half_of_the_open_records() -> anyhow::Result<()> {
     let most = OPEN_MAX.to_string();
     let setup = Setup::no_timeouts()
+        .long_lock_wait()
         .replicas_with(&["--open-max", &most])
         .failpoints(stock(), "participant::before-committed-sent=return(drop)");
     let mut system = System::start_with(setup).await?;

@@ -68,12 +68,12 @@ async fn a_cluster_is_upgraded_under_load() -> anyhow::Result<()> {
     let setup = match earlier_binary() {
         // An earlier version may lack the other settings.
         Some(earlier) => Setup::production().without_timers().binary(earlier),
-        None => Setup::new(),
+        None => Setup::new().long_lock_wait(),
     };
     let mut system = System::start_with(setup.without_encryption()).await?;
     let [first, second, third] = [1, 2, 3].map(ProcessName::Replica);
     // The level that the earlier version supports.
-    let earlier = system.cluster.status(&first).await?.feature_level_max;
+    let earlier = system.wait_status(&first).await?.feature_level_max;
     system.wait_level(earlier).await?;
     let load = Load::start(&system.client);
     let steps = [
@@ -91,7 +91,7 @@ async fn a_cluster_is_upgraded_under_load() -> anyhow::Result<()> {
         system.cluster.wait_ready().await?;
     }
     load.wait_progress(&mut system).await?;
-    let level = system.cluster.status(&first).await?.feature_level;
+    let level = system.wait_status(&first).await?.feature_level;
     ensure!(
         level == earlier,
         "raised to {level} before every replica was upgraded"

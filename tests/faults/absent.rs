@@ -8,18 +8,22 @@ use triumvir_tests::{Setup, System, stock};
 /// Then the transaction is aborted for that reason, also at the other participant.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_participant_that_is_away_aborts_by_timeout() -> anyhow::Result<()> {
-    let setup = Setup::new().replicas_with(&["--vote-timeout", "5s"]);
+    let setup = Setup::new()
+        .long_lock_wait()
+        .replicas_with(&["--vote-timeout", "5s"]);
     let mut system = System::start_with(setup).await?;
     for stands_still in [false, true] {
         if stands_still {
-            system.cluster.pause(&stock())?;
+            system.freeze(&stock()).await?;
         } else {
             system.cluster.kill(&stock()).await?;
         }
         let line = [
             "commit", "--at", "orders", "put:a=1", "--at", "stock", "put:a=1",
         ];
-        let output = system.run(&line).await?;
+        let output = system
+            .run(&[&line[..], &["--timeout", "60s"]].concat())
+            .await?;
         let error = output.expect_error(3, "TV0030", Some("not-applied"))?;
         ensure!(
             error.message.contains("stock did not vote in time"),

@@ -15,7 +15,7 @@ const COMMITS: u32 = 200;
 /// write. Checks that no acknowledged transaction is lost. Replica 1 leads.
 async fn fails(process: ProcessName, point: &str, number: u32, words: &str) -> anyhow::Result<()> {
     let points = format!("storage::{point}={COMMITS}*off->return({number})");
-    let setup = Setup::no_timeouts().failpoints(FIRST, "");
+    let setup = Setup::no_timeouts().long_lock_wait().failpoints(FIRST, "");
     let mut system = System::start_with(setup.failpoints(process.clone(), &points)).await?;
     let load = Load::start(&system.client);
     expect_exit(&mut system, &process, "TV0035", words).await?;
@@ -68,7 +68,7 @@ async fn the_disk_is_named_if_replication_stops_first() -> anyhow::Result<()> {
     let points = format!(
         "storage::after-force={COMMITS}*off->return(5);storage::before-watchers=sleep(5000)"
     );
-    let setup = Setup::no_timeouts().failpoints(FIRST, "");
+    let setup = Setup::no_timeouts().long_lock_wait().failpoints(FIRST, "");
     let mut system = System::start_with(setup.failpoints(follower.clone(), &points)).await?;
     let load = Load::start(&system.client);
     expect_exit(&mut system, &follower, "TV0035", "Input/output error").await?;

@@ -9,10 +9,12 @@ use triumvir_client::{Applied, Client, Code, CommitError, Outcome, TxnId, draw_t
 use triumvir_testkit::ProcessName;
 use triumvir_tests::{Pending, Setup, System};
 
-/// The deadline of calls that cannot succeed.
-const SHORT: Duration = Duration::from_secs(2);
+/// The deadline of calls that cannot succeed. The remaining replica must answer within it.
+const SHORT: Duration = Duration::from_secs(5);
 /// The same deadline for the command line.
-const SHORT_FLAG: [&str; 2] = ["--timeout", "2s"];
+const SHORT_FLAG: [&str; 2] = ["--timeout", "5s"];
+/// The deadline of commands that need no answer at all.
+const SHORTER_FLAG: [&str; 2] = ["--timeout", "2s"];
 /// A call that takes longer than this hangs.
 const HANGS_AFTER: Duration = Duration::from_secs(60);
 /// The number of transactions that are tried at the same time.
@@ -181,14 +183,14 @@ async fn every_command_ends_without_a_majority() -> anyhow::Result<()> {
             &["cluster", "remove", &gone],
             &["participant", "remove", "stock", "--force"],
         ] {
-            let output = system.run(&[change, &SHORT_FLAG].concat()).await?;
+            let output = system.run(&[change, &SHORTER_FLAG].concat()).await?;
             let error = output.error()?;
             let ends = matches!(output.status, Some(2 | 4 | 6));
             let says = matches!(error.applied.as_deref(), Some("unknown" | "not-applied"));
             ensure!(ends && says, "{change:?}: {output:?}");
         }
         for read in [&["list"][..], &["describe", &txn], &["outcome", &txn]] {
-            let output = system.run(&[read, &SHORT_FLAG].concat()).await?;
+            let output = system.run(&[read, &SHORTER_FLAG].concat()).await?;
             ensure!(
                 matches!(output.status, Some(0 | 4 | 6)),
                 "{read:?}: {output:?}"

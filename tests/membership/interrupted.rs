@@ -23,6 +23,7 @@ const OTHERS: [ProcessName; 2] = [ProcessName::Replica(2), ProcessName::Replica(
 /// however slow the machine is.
 fn setup(points: &str) -> Setup {
     Setup::no_timeouts()
+        .long_lock_wait()
         .failpoints(FIRST, points)
         .replicas_with(&["--raft-election-timeout-min", "2s"])
         .replicas_with(&["--raft-election-timeout-max", "3s"])
@@ -75,7 +76,7 @@ impl Change {
         let transaction = system.client.transaction().at("stock", put("k", 1));
         transaction.commit().await?;
         for process in &others {
-            let members = system.cluster.status(process).await?.members;
+            let members = system.wait_status(process).await?.members;
             let fourth = members.iter().find(|member| member.replica == 4);
             let voter = fourth.map(|member| member.voter);
             anyhow::ensure!(

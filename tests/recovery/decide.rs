@@ -60,7 +60,7 @@ async fn silence_does_not_close_a_restore() -> anyhow::Result<()> {
     refused(&system, &CLOSE, "still prepared").await?;
     let both = [orders(), stock()];
     for participant in &both {
-        system.cluster.pause(participant)?;
+        system.freeze(participant).await?;
     }
     refused(&system, &CLOSE, "connected").await?;
 

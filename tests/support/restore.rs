@@ -7,7 +7,7 @@ use anyhow::ensure;
 use triumvir_client::{Code, CommitError, Committed, State, add, draw_txn, put};
 use triumvir_testkit::ProcessName;
 
-use crate::{FIRST, PARTICIPANTS, System, orders, run, stock};
+use crate::{FIRST, PARTICIPANTS, System, orders, run, stock, wait};
 
 /// The name of the cluster. A test needs [`Setup::default_name`](crate::Setup::default_name).
 const NAME: &str = "triumvir";
@@ -153,7 +153,12 @@ impl System {
         ];
         self.cluster.set_command(&FIRST, command)?;
         self.cluster.restart(&FIRST)?;
-        Ok(())
+        // The start and the election can take longer than a command waits.
+        let probe = async || {
+            let status = self.wait_status(&FIRST).await?;
+            Ok(status.leader.map(drop).ok_or("no leader"))
+        };
+        wait("the restored cluster to have a leader", probe).await
     }
 
     /// Kills every process, restores the cluster, and starts the participants again.

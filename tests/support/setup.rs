@@ -90,6 +90,13 @@ impl Setup {
             .participants_with(&["--timers-fence", "5s", "--timers-fence-rank", "300ms"])
     }
 
+    /// Lets a transaction wait for the locks of an earlier one, whose do-commit may be late. All participants must be
+    /// key-value stores.
+    #[must_use]
+    pub fn long_lock_wait(self) -> Self {
+        self.participants_with(&["--kv-lock-wait", "1m"])
+    }
+
     /// Lets every process run `binary` until [`Cluster::set_binary`](triumvir_testkit::Cluster::set_binary)
     /// changes that.
     #[must_use]

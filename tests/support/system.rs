@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use triumvir_client::{Client, KvReader, OutcomeReport, TxnId, Value};
-use triumvir_testkit::{Cluster, ProcessName};
-use triumvir_wire::v1::State;
+use triumvir_testkit::{Cluster, ClusterError, ProcessName};
+use triumvir_wire::v1::{State, StatusResponse};
 
 use crate::order::BOOK;
-use crate::{DEADLINE, FIRST, PARTICIPANTS, Setup, replicas};
+use crate::{DEADLINE, FIRST, PARTICIPANTS, Setup, replicas, wait};
 
-/// The maximum number of elections that a test causes until the wanted replica leads.
-const MOVES_MAX: u32 = 20;
+/// The maximum number of clusters that a test starts until the first replica leads one.
+const STARTS_MAX: u32 = 20;
 
 /// A running cluster and a client of it.
 #[derive(Debug)]
@@ -36,14 +36,19 @@ impl System {
         Self::start_with(Setup::clear_text()).await
     }
 
-    /// Starts a cluster. If the first replica has failpoints, it is made the leader.
+    /// Starts a cluster. If the first replica has failpoints, it is the leader.
     pub async fn start_with(setup: Setup) -> anyhow::Result<Self> {
-        let needs_first_leader = setup.needs_first_leader();
-        let mut system = Self::of(Cluster::start(setup.config).await?)?;
-        if needs_first_leader {
-            system.move_leadership(&FIRST).await?;
+        // It leads a new cluster unless it stalls. Restarts of the others would not help: they would lose their
+        // failpoints, and hand the leadership to each other.
+        for _ in 0..STARTS_MAX {
+            let mut cluster = Cluster::start(setup.config.clone()).await?;
+            if !setup.needs_first_leader()
+                || ProcessName::Replica(cluster.wait_leader().await?) == FIRST
+            {
+                return Self::of(cluster);
+            }
         }
-        Ok(system)
+        anyhow::bail!("{FIRST} does not become leader")
     }
 
     /// A cluster with a client that knows all its replicas.
@@ -58,19 +63,16 @@ impl System {
         Ok(Self { cluster, client })
     }
 
-    /// Restarts the leader until `wanted` leads. The process of `wanted` itself is not restarted.
-    async fn move_leadership(&mut self, wanted: &ProcessName) -> anyhow::Result<()> {
-        for _ in 0..MOVES_MAX {
-            let leader = ProcessName::Replica(self.cluster.wait_leader().await?);
-            if leader == *wanted {
-                return Ok(());
-            }
-            self.cluster.terminate(&leader)?;
-            self.cluster.wait_exit(&leader).await?;
-            self.cluster.restart(&leader)?;
-            self.cluster.wait_ready().await?;
-        }
-        anyhow::bail!("{wanted} does not become leader")
+    /// The status of a replica. Waits for one that is slow, or has just been started.
+    pub async fn wait_status(&self, replica: &ProcessName) -> anyhow::Result<StatusResponse> {
+        let probe = async || Ok(self.cluster.status(replica).await);
+        wait(&format!("the status of {replica}"), probe).await
+    }
+
+    /// Pauses a process and waits until it stands still. Its threads go on until one of them has taken the signal.
+    pub async fn freeze(&mut self, process: &ProcessName) -> anyhow::Result<()> {
+        self.cluster.pause(process)?;
+        Ok(self.cluster.wait_stopped(process).await?)
     }
 
     /// The leader and the followers.
@@ -300,7 +302,7 @@ impl System {
         Ok(self.client.kv(address.to_string())?)
     }
 
-    /// Waits until the log of a process contains `words`.
+    /// Waits until the log of a process contains `words`. The process may end after that.
     pub async fn wait_logged(&mut self, process: &ProcessName, words: &str) -> anyhow::Result<()> {
         let log = self.cluster.slot(process)?.log().to_owned();
         let probe = async |_: &mut Cluster| {
@@ -309,6 +311,13 @@ impl System {
             is_there.ok_or_else(|| "not yet".to_owned())
         };
         let waited_for = format!("{process} to log {words:?}");
-        Ok(self.cluster.wait_until(&waited_for, probe).await?)
+        match self.cluster.wait_until(&waited_for, probe).await {
+            Err(ClusterError::Exited { process: ended, .. })
+                if ended == *process && std::fs::read_to_string(&log)?.contains(words) =>
+            {
+                Ok(())
+            }
+            waited => Ok(waited?),
+        }
     }
 }
