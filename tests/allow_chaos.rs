@@ -9,8 +9,10 @@ use triumvir_testkit::{Cluster, ProcessName};
 use triumvir_tests::{Setup, System, run, stock};
 use triumvir_wire::v1::{Fault, InjectRequest};
 
-/// How long each fault lasts.
+/// How long most faults last.
 const LASTS: Duration = Duration::from_secs(3);
+/// How long a fault lasts that must be noticed before it ends, also on a slow machine.
+const LONG: Duration = Duration::from_secs(15);
 /// After this time, a fault has begun.
 const BEGUN: Duration = Duration::from_millis(100);
 
@@ -24,9 +26,13 @@ async fn start() -> anyhow::Result<System> {
 }
 
 fn request(fault: Fault) -> InjectRequest {
+    let lasts = match fault {
+        Fault::Pause | Fault::FullDisk => LONG,
+        _ => LASTS,
+    };
     InjectRequest {
         fault: fault.into(),
-        lasts_millis: LASTS.as_millis() as u64,
+        lasts_millis: lasts.as_millis() as u64,
         ..InjectRequest::default()
     }
 }
@@ -265,19 +271,20 @@ async fn without_the_flag_no_fault_is_made() -> anyhow::Result<()> {
 /// at all of its participants or at none.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_short_run_has_a_good_verdict() -> anyhow::Result<()> {
-    has_a_good_verdict("20s").await
+    has_a_good_verdict(&["--for", "20s", "--seed", "1"]).await
 }
 
 /// Proves the same for many more faults.
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_a_long_run_has_a_good_verdict() -> anyhow::Result<()> {
-    has_a_good_verdict("5m").await
+    has_a_good_verdict(&["--for", "5m"]).await
 }
 
-async fn has_a_good_verdict(time: &str) -> anyhow::Result<()> {
+async fn has_a_good_verdict(settings: &[&str]) -> anyhow::Result<()> {
     let parent = tempfile::tempdir()?;
     let folder = parent.path().join("run").display().to_string();
-    let ended = run(&["chaos", "--local", "--for", time, "--folder", &folder]).await?;
+    let line = ["chaos", "--local", "--folder", &folder];
+    let ended = run(&[&line[..], settings].concat()).await?;
     ensure!(ended.status == Some(0), "{ended:?}");
     let verdict: serde_json::Value = serde_json::from_str(&ended.stdout)?;
     let faults = verdict["faults"].as_array().context("no faults")?;

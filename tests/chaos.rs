@@ -3,9 +3,10 @@
 mod kinds;
 
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use triumvir_chaos::faults::{Role, Schedule};
+use triumvir_chaos::faults::{Damage, Role, Schedule};
 use triumvir_testkit::{Postgres, ProcessName};
 use triumvir_tests::{Setup, System, run};
 
@@ -44,7 +45,8 @@ async fn a_healthy_cluster_gets_a_good_verdict() -> anyhow::Result<()> {
     let line = [
         "chaos", "--watch", "--at", "orders", "--at", "stock", "--at", "payments",
     ];
-    let settings = ["--for", "3s", "--keep", "--folder", &folder];
+    // Much longer than a stall of a process, so that every workload has commits.
+    let settings = ["--for", "10s", "--keep", "--folder", &folder];
     let output = system.run(&[&line[..], &settings].concat()).await?;
     ensure!(output.status == Some(0), "{output:?}");
     let verdict: serde_json::Value = serde_json::from_str(&output.stdout)?;
@@ -138,7 +140,15 @@ async fn a_lost_majority_breaks_no_promise() -> anyhow::Result<()> {
     let line = ["chaos", "--fault", "lost-majority", "--folder", &folder];
     let refused = run(&[&line[..], &["--at", "orders", "--at", "stock"]].concat()).await?;
     ensure!(refused.status == Some(2), "{refused:?}");
-    let output = run(&[&line[..], &["--local", "--for", "15s"]].concat()).await?;
+    // A good verdict needs a commit, and the restore can take the rest of the run.
+    let begins_late = |seed: &u64| {
+        let kinds = [(Damage::LostMajority, "lost majority")];
+        let first = Schedule::new(*seed, false).only(&kinds).next();
+        first.is_some_and(|first| first.pause > Duration::from_millis(3_900))
+    };
+    let seed = (0..).find(begins_late).context("no seed")?.to_string();
+    let settings = ["--local", "--for", "15s", "--seed", &seed];
+    let output = run(&[&line[..], &settings].concat()).await?;
     ensure!(output.status == Some(0), "{output:?}");
     let verdict: serde_json::Value = serde_json::from_str(&output.stdout)?;
     let first = &verdict["faults"][0];

@@ -80,10 +80,20 @@ impl Browser {
 
     /// Waits until a page has all these words.
     async fn wait(&self, cluster: &mut Cluster, path: &str, words: &[&str]) -> anyhow::Result<()> {
+        self.read_with(cluster, path, words).await.map(drop)
+    }
+
+    /// Reads a page as soon as it has all these words. It lacks them while a process is slow to answer.
+    async fn read_with(
+        &self,
+        cluster: &mut Cluster,
+        path: &str,
+        words: &[&str],
+    ) -> anyhow::Result<String> {
         let probe = async |_: &mut Cluster| {
             let page = self.read(path).await.map_err(|error| error.to_string())?;
             match words.iter().find(|words| !page.contains(*words)) {
-                None => Ok(()),
+                None => Ok(page),
                 Some(missing) => Err(format!("{missing:?} is missing:\n{page}")),
             }
         };
@@ -107,8 +117,7 @@ async fn only_its_own_pages_are_answered() -> anyhow::Result<()> {
         ("members", "All members answer"),
         ("audit", "You are testkit"),
     ] {
-        let text = browser.read(page).await?;
-        ensure!(text.contains(words), "{page}: {text}");
+        browser.wait(&mut system.cluster, page, &[words]).await?;
     }
     let pages = ["", "waiting", "failed", "members", "audit"];
     browser.check_screens(pages.map(str::to_owned).into_iter())?;
@@ -280,18 +289,17 @@ async fn forgotten_work_is_aborted_by_a_button() -> anyhow::Result<()> {
         "where item = …",
         "rows of stock",
     ];
-    browser
-        .wait(&mut shop.system.cluster, &page, &words)
-        .await?;
-    let text = browser.read(&page).await?;
+    let cluster = &mut shop.system.cluster;
+    let text = browser.read_with(cluster, &page, &words).await?;
     ensure!(
         !text.contains("<b>web") && !text.contains("n - 2"),
         "{text}"
     );
 
     let action = format!("{}abort/{txn}", browser.url);
-    let asked = browser.read(&format!("abort/{txn}")).await?;
-    ensure!(asked.contains("What is given up"), "{asked}");
+    browser
+        .wait(cluster, &format!("abort/{txn}"), &["What is given up"])
+        .await?;
     ensure!(
         shop.prepared().await? == [gid("stock", txn)],
         "reading the page has changed something"
@@ -425,10 +433,8 @@ async fn ten_thousand_transactions_are_counted() -> anyhow::Result<()> {
         "10001 transactions wait for the application",
         "1 database session waits behind their locks",
     ];
-    browser
-        .wait(&mut shop.system.cluster, "waiting", &words)
-        .await?;
-    let page = browser.read("waiting").await?;
+    let cluster = &mut shop.system.cluster;
+    let page = browser.read_with(cluster, "waiting", &words).await?;
     let rows = page.matches("<tr id=").count();
     ensure!(rows == 50, "{rows} rows");
     Ok(())

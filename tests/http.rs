@@ -146,7 +146,8 @@ async fn every_refusal_has_its_status_and_retry_advice() -> anyhow::Result<()> {
     expect(&commit(&system, corrected, &wrong_type).await?, 400, "no")?;
     let committed = commit(&system, corrected, &order(corrected, -9)).await?;
     ensure!(committed.0 == StatusCode::OK, "{committed:?}");
-    let large = json!({"parts": [{"at": "orders", "text": "x".repeat(9 << 20)}]});
+    // Only just too large. The server closes the connection, and a client that still sends gets no answer.
+    let large = json!({"parts": [{"at": "orders", "text": "x".repeat(8 << 20)}]});
     expect(&commit(&system, draw_txn(), &large).await?, 413, "no")?;
     let old: TxnId = TxnId::from_u128(0x0198_c1f0_7a55_7d2e_9c11_3f5b_0a4e_6c21);
     // A new cluster expires no ids until its leader raises the horizon.
@@ -177,7 +178,6 @@ async fn a_commit_not_yet_applied_everywhere_returns_accepted() -> anyhow::Resul
     let system = System::start_with(
         Setup::no_timeouts()
             .without_encryption()
-            .replicas_with(&["--applied-wait", "3s"])
             .failpoints(stock(), silent),
     )
     .await?;
@@ -188,12 +188,15 @@ async fn a_commit_not_yet_applied_everywhere_returns_accepted() -> anyhow::Resul
         body["outcome"] == "committed" && body["applying"] == json!(["stock"]),
         "{body}"
     );
-    let (_, known) = get(&system, &format!("/{txn}")).await?;
-    let participants = known["participants"].as_array().context("no list")?;
-    let awaited = participants.iter().filter(|one| one["awaited"] == true);
-    let awaited: Vec<_> = awaited.map(|one| one["name"].clone()).collect();
-    ensure!(awaited == ["stock"], "{known}");
-    Ok(())
+    // `orders` confirms the commit only when it is on its disk.
+    wait("only stock to be awaited", async || {
+        let (_, known) = get(&system, &format!("/{txn}")).await?;
+        let participants = known["participants"].as_array().context("no list")?;
+        let awaited = participants.iter().filter(|one| one["awaited"] == true);
+        let awaited: Vec<_> = awaited.map(|one| one["name"].clone()).collect();
+        Ok((awaited == ["stock"]).then_some(()).ok_or(known))
+    })
+    .await
 }
 
 /// Proves: without a majority the outcome is reported as unknown, and the client may resend the
@@ -242,6 +245,9 @@ async fn the_server_matches_its_openapi_description() -> anyhow::Result<()> {
         .arg(folder.join("http/schemathesis.toml"));
     check.args(["run", &format!("{url}/v1/openapi.json"), "--url", &url]);
     check.args(["--max-examples", "30", "--seed", "1", "--no-color"]);
+    // Neither an answer nor the making of a request has a time limit that a slow machine reaches.
+    check.args(["--request-timeout", "90"]);
+    check.args(["--suppress-health-check", "too_slow"]);
     check.current_dir(system.cluster.folder());
     let output = check
         .stdin(Stdio::null())

@@ -172,11 +172,7 @@ async fn a_support_bundle_has_everything_but_the_data() -> anyhow::Result<()> {
         .await?;
     ensure!(refused.status == Some(3), "{refused:?}");
     let (leader, followers) = system.roles().await?;
-    let log = system.cluster.slot(&leader)?.log_tail();
-    ensure!(
-        log.contains("secret-key"),
-        "the leader has not logged the refusal: {log}"
-    );
+    system.wait_logged(&leader, "secret-key").await?;
     system.cluster.kill(&followers[0]).await?;
 
     let archive = system.cluster.folder().join("bundle.tar.gz");

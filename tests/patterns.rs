@@ -6,6 +6,11 @@ use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use tokio::process::Command;
 
+/// Runs the comparison with one piece of the rare item. So it is sold out after a few orders, also on a slow machine.
+const COMPARE: &str = "import asyncio, compare
+compare.load.FEW = 1
+asyncio.run(compare.main())";
+
 /// Runs Python in the folder of the comparison. Returns its stderr.
 async fn python(args: &[&str]) -> anyhow::Result<String> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
@@ -44,7 +49,7 @@ async fn loses_nothing(pattern: &str) -> anyhow::Result<()> {
     let results = results.to_str().context("the path is no text")?;
     let program = triumvir_tests::binary();
     let program = program.to_str().context("the path is no text")?;
-    let mut args = vec!["compare.py", "--patterns", pattern, "--triumvir", program];
+    let mut args = vec!["-c", COMPARE, "--patterns", pattern, "--triumvir", program];
     args.extend([
         "--passes",
         "0",

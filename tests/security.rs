@@ -25,7 +25,7 @@ use triumvir_wire::{Applied, Code, Failure, ids, v1};
 /// The deadline of one call.
 const DEADLINE: Duration = Duration::from_secs(60);
 /// How long the certificate that ends during a test is valid: long enough to restart a participant.
-const SHORT: Duration = Duration::from_secs(20);
+const SHORT: Duration = Duration::from_secs(30);
 
 /// A channel to `process` with the certificate of somebody.
 fn channel(
@@ -277,15 +277,16 @@ async fn a_certificate_is_renewed_and_the_old_one_ends_under_load() -> anyhow::R
     let setup = Setup::new().participants_with(&["--tls-check-interval", "200ms"]);
     let mut system = System::start_with(setup).await?;
     let stock = stock();
-    system.cluster.renew(Role::Participant, "stock", SHORT)?;
     system.cluster.terminate(&stock)?;
     system.cluster.wait_exit(&stock).await?;
+    // Only the start lies between the two renewals, so that the second one is in time.
+    system.cluster.renew(Role::Participant, "stock", SHORT)?;
     system.cluster.restart(&stock)?;
     system.cluster.wait_ready().await?;
     let load = Load::start_some(&system.client, 2);
-    load.wait_progress(&mut system).await?;
     let valid = Duration::from_secs(86400);
     system.cluster.renew(Role::Participant, "stock", valid)?;
+    load.wait_progress(&mut system).await?;
     let log = system.cluster.slot(&stock)?.log().to_owned();
     let waited_for = "the connections with the old certificate to end";
     let probe = async |_: &mut triumvir_testkit::Cluster| {

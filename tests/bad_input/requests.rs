@@ -163,7 +163,7 @@ async fn an_oversized_message_is_not_read() -> anyhow::Result<()> {
 /// Nothing is applied, and the other participant releases its locks.
 #[tokio::test(flavor = "multi_thread")]
 async fn operations_that_cannot_be_applied_are_voted_down() -> anyhow::Result<()> {
-    let system = System::start_clear_text().await?;
+    let mut system = System::start_clear_text().await?;
     let [orders, stock] = PARTICIPANTS;
     let set = |value: i64| {
         let put = put("edge", value);
@@ -182,10 +182,15 @@ async fn operations_that_cannot_be_applied_are_voted_down() -> anyhow::Result<()
     cases.push((i64::MAX, Part::from(add("edge", i64::MAX)), "overflow"));
     cases.push((5, Part::from(add("edge", -6).min(0)), "minimum"));
     cases.push((5, Part::from(add("edge", 6).max(10)), "maximum"));
-    for (value, part, word) in cases {
+    for (at, (value, part, word)) in cases.into_iter().enumerate() {
         set(value).await?;
         let described = format!("{part:?}").chars().take(80).collect::<String>();
-        let order = system.client.transaction().at(orders, put("other", 1));
+        // The key of the case before may still be locked: the answer does not wait for the abort.
+        let other = format!("other-{at}");
+        let order = system
+            .client
+            .transaction()
+            .at(orders, put(other.clone(), 1));
         match order.at(stock, part).commit().await {
             Err(CommitError::Aborted { cause, .. }) if cause.word() == word => {
                 ensure!(cause.participant() == Some(stock), "{described}: {cause}");
@@ -195,7 +200,8 @@ async fn operations_that_cannot_be_applied_are_voted_down() -> anyhow::Result<()
         }
         let left = system.value(stock, "edge").await?;
         ensure!(left == Some(value.into()), "{described} left {left:?}");
+        ensure!(system.value(orders, &other).await?.is_none());
     }
-    ensure!(system.value(orders, "other").await?.is_none());
+    system.wait_unlocked().await?;
     system.check_commit().await
 }

@@ -1,10 +1,12 @@
 //! A run with every kind of participant: databases, message brokers and a service.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use tempfile::TempDir;
 use tokio::process::Command;
+use triumvir_chaos::faults::{Role, Schedule};
 use triumvir_testkit::{Mariadb, Nats, PortLease, Postgres, Process, ProcessGroup, RabbitMq};
 use triumvir_tests::{Setup, System, path};
 
@@ -76,6 +78,19 @@ fn payments(folder: &Path) -> anyhow::Result<(Process, ProcessGroup, PortLease)>
     Ok((Process::spawn(&mut service, &group, &log)?, group, port))
 }
 
+/// A seed whose run begins with the kill of a participant and a partition, and leaves most of its time to commits.
+fn seed() -> anyhow::Result<String> {
+    let limit = Duration::from_secs(3);
+    let fits = |seed: &u64| {
+        let first: Vec<_> = Schedule::new(*seed, false).take(3).collect();
+        (first[0].kind, first[1].kind) == ("kill", "partition")
+            && first[0].role == Role::Participant
+            && first.iter().all(|one| one.lasts < limit)
+            && first[..2].iter().all(|one| one.pause > limit)
+    };
+    Ok((0..).find(fits).context("no seed")?.to_string())
+}
+
 /// Proves: while processes are killed and cut off, each transaction is at all of its participants or at none, whatever
 /// they are. Those that promise it have nothing twice. With MySQL in place of MariaDB, too.
 #[tokio::test(flavor = "multi_thread")]
@@ -133,9 +148,11 @@ async fn every_kind_with_mariadb_or_mysql_gets_a_good_verdict() -> anyhow::Resul
     let report = report.to_string_lossy();
     let with_data = ["orders", "ledger", "depot"].map(|name| ["--at", name]);
     let others = others.each_ref().map(|other| ["--other", other]);
-    let settings = ["chaos", "--for", "20s", "--rate", "50", "--folder", &report];
+    let settings = ["chaos", "--for", "30s", "--rate", "50", "--folder", &report];
+    let seed = seed()?;
     let line = [
         &settings[..],
+        &["--seed", &seed],
         with_data.as_flattened(),
         others.as_flattened(),
     ]

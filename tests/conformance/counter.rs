@@ -7,7 +7,6 @@
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard};
-use std::time::Duration;
 
 use triumvir_participant::{
     BranchId, Config, DataFolder, Payload, Prepared, Recovered, Refusal, Resource, ResourceError,
@@ -20,7 +19,7 @@ enum Bug {
     None,
     /// It deletes prepared work when it starts.
     ForgetsPrepared,
-    /// It votes YES half a second before the work is on disk.
+    /// It votes YES while the work is only in memory.
     VotesEarly,
     /// If a commit is repeated, it adds again.
     AppliesTwice,
@@ -72,8 +71,11 @@ impl Counter {
         Some(Change { name, value })
     }
 
-    fn is_locked_by(&self, txn: TxnId) -> bool {
-        self.locks().values().any(|owner| *owner == txn)
+    /// The number that `txn` has locked.
+    fn locked_by(&self, txn: TxnId) -> Option<String> {
+        let locks = self.locks();
+        let found = locks.iter().find(|(_, owner)| **owner == txn);
+        found.map(|(name, _)| name.clone())
     }
 
     fn forget(&self, txn: TxnId) {
@@ -123,17 +125,7 @@ impl Resource for Counter {
         if self.bug == Bug::ShowsPrepared {
             self.write(name, value.to_string());
         }
-        if self.bug == Bug::VotesEarly {
-            let folder = self.folder.clone();
-            let (path, text) = (
-                folder.join(format!("{}.prepared", branch.txn)),
-                format!("{name} {value}"),
-            );
-            std::thread::spawn(move || {
-                std::thread::sleep(Duration::from_millis(500));
-                std::fs::write(path, text)
-            });
-        } else {
+        if self.bug != Bug::VotesEarly {
             self.write(
                 &format!("{}.prepared", branch.txn),
                 format!("{name} {value}"),
@@ -146,10 +138,10 @@ impl Resource for Counter {
     }
 
     async fn commit(&self, txn: TxnId) -> Result<Option<Write>, ResourceError> {
-        // After a vote that was early, the work may still be on its way to the disk.
-        while self.bug == Bug::VotesEarly && self.is_locked_by(txn) && self.prepared(txn).is_none()
+        if self.bug == Bug::VotesEarly
+            && let Some(name) = self.locked_by(txn)
         {
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            self.write(&name, (self.read(&name) + 1).to_string());
         }
         if let Some(change) = self.prepared(txn) {
             if self.bug == Bug::AppliesTwice {

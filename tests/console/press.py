@@ -13,6 +13,7 @@ def main() -> None:
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path="/usr/bin/chromium", args=["--no-sandbox"])
         page = browser.new_page()
+        page.set_default_timeout(90_000)
         page.goto(url)
         with page.expect_navigation():
             page.get_by_role("button", name=name).click()

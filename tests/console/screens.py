@@ -37,6 +37,9 @@ LOOK = """() => {
   return found;
 }"""
 
+# The page stays as it was loaded. An update between two keys would change the stops.
+STILL = "window.EventSource = class extends EventSource { set onmessage(_) {} }"
+
 STOPS = "document.querySelectorAll('a[href], button, input, select')"
 
 
@@ -57,6 +60,8 @@ def main() -> None:
         browser = playwright.chromium.launch(executable_path="/usr/bin/chromium", args=["--no-sandbox"])
         for scheme in ("light", "dark"):
             page = browser.new_page(color_scheme=scheme)
+            page.set_default_timeout(90_000)
+            page.add_init_script(STILL)
             page.on("console", lambda message: problems.add(message.text))
             page.on("pageerror", lambda error: problems.add(str(error)))
             for url in sys.argv[1:]:

@@ -132,7 +132,8 @@ mod tests {
             peers: vec!["a:1".to_owned()],
             only: Some(Direction::Incoming),
         };
-        begin(partition, SHORT * 10);
+        // The first read must end within this time, also on a slow machine.
+        begin(partition, Duration::from_secs(5));
         stream.write_all(b"x").await.unwrap();
         assert_eq!(peer.read_u8().await.unwrap(), b'x');
         peer.write_all(b"y").await.unwrap();

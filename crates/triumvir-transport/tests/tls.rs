@@ -258,7 +258,8 @@ async fn connections_end_when_their_authority_is_no_longer_trusted() {
 async fn a_connection_ends_with_the_certificate_of_its_caller() {
     let shop = Issuer::new("shop");
     let replica = serve(&shop.load(Role::Replica, "1")).await;
-    let web = shop.issue(Role::Client, "web", Duration::from_secs(5));
+    // Long enough to connect on a slow machine.
+    let web = shop.issue(Role::Client, "web", Duration::from_secs(15));
     ended(watch(&Credentials::load(web).unwrap(), &replica).await).await;
 }
 

@@ -208,11 +208,12 @@ fn a_file_without_valid_orders_is_a_usage_error() {
 
 #[test]
 fn the_benchmark_reports_every_round() {
+    // A round is longer than a stall of a process, so that it has commits.
     let args = [
         "bench",
         "--local",
         "--duration",
-        "1s",
+        "6s",
         "--warmup",
         "200ms",
         "--clients",

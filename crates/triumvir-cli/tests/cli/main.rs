@@ -344,7 +344,8 @@ fn a_wrong_command_line_exits_with_2() {
 
 #[test]
 fn without_a_cluster_commands_exit_with_6() {
-    let quick = ["--timeout", "200ms", "--replicas", NO_REPLICA];
+    // If the deadline interrupts the first attempt of a commit, its outcome is unknown.
+    let quick = ["--timeout", "3s", "--replicas", NO_REPLICA];
     for line in [
         &["commit", "--at", "orders", "put:42=x"][..],
         &["describe", TXN],

@@ -30,8 +30,18 @@ impl Shell {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_report_the_outcomes_of_transactions() {
-    let config = ClusterConfig::new(env!("CARGO_BIN_EXE_triumvir"))
+    let mut config = ClusterConfig::new(env!("CARGO_BIN_EXE_triumvir"))
         .with_participants(["orders", "stock"].map(str::to_owned));
+    // On a slow machine, too, no timer aborts a transaction. The leader stays: only it has the timeline.
+    let replicas = [
+        ["--vote-timeout", "1h"],
+        ["--away-after", "1h"],
+        ["--applied-wait", "10s"],
+        ["--raft-election-timeout-min", "2s"],
+        ["--raft-election-timeout-max", "3s"],
+    ];
+    config.replica_args = replicas.as_flattened().iter().map(Into::into).collect();
+    config.participant_args = ["--timers-fence", "1h"].map(Into::into).to_vec();
     let mut cluster = Cluster::start(config).await.unwrap();
     cluster.wait_ready().await.unwrap();
     let shell = Shell {

@@ -21,8 +21,8 @@ use triumvir_wire::{ids, limits, v1};
 const OVERALL: Duration = Duration::from_secs(60);
 /// The deadline of calls that are never answered.
 const SHORT: Duration = Duration::from_millis(300);
-/// The deadline of calls that are answered again and again.
-const ENOUGH: Duration = Duration::from_secs(2);
+/// The deadline of calls that are answered or refused again and again.
+const ENOUGH: Duration = Duration::from_secs(4);
 
 fn client(fakes: &[&Fake]) -> Client {
     let addresses = fakes.iter().map(|fake| fake.address.clone());
@@ -327,7 +327,7 @@ async fn with_one_replica_up_every_call_returns_its_error() {
     let follower = Fake::start(move |_, _| not_leading(&hint)).await;
     let client = Client::builder()
         .replicas([gone, follower.address.clone()])
-        .timeout(SHORT)
+        .timeout(ENOUGH)
         .build()
         .unwrap();
     for _ in 0..4 {
@@ -345,7 +345,7 @@ async fn an_outcome_stays_unknown_if_no_replica_can_be_reached() {
     let closed = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = closed.local_addr().unwrap().to_string();
     drop(closed);
-    let builder = Client::builder().replicas([address]).timeout(SHORT);
+    let builder = Client::builder().replicas([address]).timeout(ENOUGH);
     let (client, txn) = (builder.build().unwrap(), draw_txn());
     for failure in [
         client.outcome(txn).await.unwrap_err(),
@@ -469,7 +469,7 @@ async fn a_watch_ends_if_no_replica_answers_in_time() {
     let closed = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = closed.local_addr().unwrap().to_string();
     drop(closed);
-    let builder = Client::builder().replicas([address]).timeout(SHORT);
+    let builder = Client::builder().replicas([address]).timeout(ENOUGH);
     let watch = builder.build().unwrap().watch();
     let seen: Vec<_> = timeout(OVERALL, watch.collect()).await.unwrap();
     assert!(

@@ -344,14 +344,23 @@ mod tests {
         assert!(again.now_or_never().is_some());
     }
 
-    #[tokio::test]
-    async fn a_branch_can_be_cancelled_while_its_values_are_loaded() {
-        let store = large_store(&WatchedFile::default());
-        let branch = branch(1);
-        let mut prepare = Box::pin(store.prepare(branch, get(1)));
-        assert!((&mut prepare).now_or_never().is_none());
-        store.cancel(branch.txn).await;
-        assert_eq!(prepare.await.unwrap_err().code, "cancelled");
-        assert!(store.shared.lock().engine.is_idle());
+    #[test]
+    fn a_branch_can_be_cancelled_while_its_values_are_loaded() {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = runtime.enable_all().max_blocking_threads(1).build();
+        runtime.unwrap().block_on(async {
+            let store = large_store(&WatchedFile::default());
+            // The only thread that can load values is busy until the branch is cancelled.
+            let (release, released) = std::sync::mpsc::channel::<()>();
+            let busy = triumvir_storage::spawn_blocking(move || released.recv());
+            let branch = branch(1);
+            let mut prepare = Box::pin(store.prepare(branch, get(1)));
+            assert!((&mut prepare).now_or_never().is_none());
+            store.cancel(branch.txn).await;
+            release.send(()).unwrap();
+            busy.await.unwrap().unwrap();
+            assert_eq!(prepare.await.unwrap_err().code, "cancelled");
+            assert!(store.shared.lock().engine.is_idle());
+        });
     }
 }

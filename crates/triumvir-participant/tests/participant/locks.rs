@@ -85,7 +85,7 @@ async fn a_younger_transaction_is_refused_and_an_older_one_waits() {
 }
 
 #[tokio::test]
-async fn a_lock_wait_ends_at_its_limit_or_when_the_transaction_aborts() {
+async fn a_lock_wait_ends_at_its_limit() {
     let (fake, data) = (FakeReplica::start().await, tempfile::tempdir().unwrap());
     let kv = KvConfig {
         lock_wait: Duration::from_millis(20),
@@ -94,7 +94,7 @@ async fn a_lock_wait_ends_at_its_limit_or_when_the_transaction_aborts() {
     let participant =
         TestParticipant::start_kv(config("stock", data.path(), fake.address), kv).await;
     let id = fake.session("stock").await;
-    let [older, unwanted, holder] = [1, 2, 3].map(|delta| Job::one(id, &[add("a", delta)]));
+    let [older, holder] = [1, 2].map(|delta| Job::one(id, &[add("a", delta)]));
     let send = |job: &Job, request| fake.send(id, job.txn, job.terms.digest, request);
     send(&holder, holder.can_commit(id));
     assert!(matches!(
@@ -106,7 +106,29 @@ async fn a_lock_wait_ends_at_its_limit_or_when_the_transaction_aborts() {
         refusal(fake.answer(id, older.txn).await),
         ("busy".to_owned(), true)
     );
+    send(&holder, Request::Abort);
+    assert_eq!(fake.answer(id, holder.txn).await, Answer::Aborted);
+    participant.unlocked().await;
+    participant.stop().await;
+}
 
+#[tokio::test]
+async fn a_lock_wait_ends_when_the_transaction_aborts() {
+    let (fake, data) = (FakeReplica::start().await, tempfile::tempdir().unwrap());
+    let kv = KvConfig {
+        lock_wait: Duration::from_secs(3600),
+        ..KvConfig::default()
+    };
+    let participant =
+        TestParticipant::start_kv(config("stock", data.path(), fake.address), kv).await;
+    let id = fake.session("stock").await;
+    let [unwanted, holder] = [1, 2].map(|delta| Job::one(id, &[add("a", delta)]));
+    let send = |job: &Job, request| fake.send(id, job.txn, job.terms.digest, request);
+    send(&holder, holder.can_commit(id));
+    assert!(matches!(
+        fake.answer(id, holder.txn).await,
+        Answer::Yes { .. }
+    ));
     send(&unwanted, unwanted.can_commit(id));
     send(&unwanted, Request::Abort);
     let overtaken = Answer::No {

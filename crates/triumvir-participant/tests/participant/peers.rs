@@ -35,8 +35,11 @@ impl Pair {
             (ids[0], payload(&[put("order", 1)])),
             (ids[1], payload(&[add("left", 9)])),
         ]);
+        // Both get the work at once. A participant refuses it if its peer has asked about it before.
         for id in ids {
             fake.send(id, job.txn, job.terms.digest, job.can_commit(id));
+        }
+        for id in ids {
             assert!(matches!(fake.answer(id, job.txn).await, Answer::Yes { .. }));
         }
         Self {

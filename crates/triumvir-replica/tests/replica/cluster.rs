@@ -150,6 +150,7 @@ impl Cluster {
                 data: folder.path().join(replica.to_string()),
                 initial_cluster: initial_cluster.clone(),
                 vote_timeout: Duration::from_secs(20),
+                applied_wait: Duration::from_secs(10),
                 resend: Duration::from_millis(100),
                 resend_max: Duration::from_millis(400),
                 call_timeout: Duration::from_secs(30),

@@ -13,7 +13,21 @@ use crate::participant::{hello, register, registration};
 
 type Frames = mpsc::Sender<v1::ParticipantFrame>;
 
+/// Opens a session. A follower refuses it until it has applied the registration.
 async fn open(
+    replica: &Replica,
+    hello: v1::ParticipantHello,
+) -> Result<(Frames, Streaming<v1::CoordinatorFrame>), Status> {
+    eventually("the replica knows the registration", || async {
+        match try_open(replica, hello.clone()).await {
+            Err(status) if failure(&status).code == Code::NotRegistered => None,
+            opened => Some(opened),
+        }
+    })
+    .await
+}
+
+async fn try_open(
     replica: &Replica,
     hello: v1::ParticipantHello,
 ) -> Result<(Frames, Streaming<v1::CoordinatorFrame>), Status> {

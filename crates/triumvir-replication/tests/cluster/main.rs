@@ -117,6 +117,10 @@ async fn a_whole_cluster_restarts_from_disk() {
     for data in ["a", "b", "c"] {
         propose(&cluster, data).await;
     }
+    // A proposal waits only for a majority.
+    for replica in cluster.replicas() {
+        replica.applied(3).await;
+    }
     let members = cluster.replica(1).log.members();
     assert_eq!(
         members.voters.keys().copied().collect::<Vec<_>>(),
@@ -165,7 +169,7 @@ async fn a_replica_that_missed_purged_entries_catches_up_by_snapshot() {
     propose(&cluster, "after").await;
     let replica = cluster.replica(lagging);
     replica.applied(52).await;
-    assert!(replica.log.status().snapshot_index >= Some(index));
+    eventually(|| replica.log.status().snapshot_index >= Some(index)).await;
     assert!(
         replica.log.is_removed(4),
         "a received snapshot contains former members"
@@ -195,6 +199,8 @@ async fn leadership_is_transferred() {
     propose(&cluster, "a").await;
     let leader = cluster.leader().await;
     let target = cluster.other_than(leader);
+    // A replica that lacks an entry gets no votes.
+    cluster.replica(target).applied(1).await;
     let refused = cluster.replica(target).log.transfer_leadership(None).await;
     assert!(
         matches!(refused, Err(TransferError::NotLeader { .. })),

@@ -5,14 +5,14 @@ use triumvir_replication::ReplicatedLog;
 use crate::propose;
 use crate::replica::{Cluster, eventually};
 
-/// Whether the leader knows that `follower` has the last entry.
-fn knows(leader: &ReplicatedLog, follower: u64) -> bool {
+/// Whether the leader knows that `follower` has the last entry. The status can be older than the entry `index`.
+fn knows(leader: &ReplicatedLog, follower: u64, index: u64) -> bool {
     let status = leader.status();
     let matched = status
         .peers
         .get(&follower)
         .and_then(|peer| peer.matched_index);
-    matched.is_some() && matched == status.last_log_index
+    matched >= Some(index) && matched == status.last_log_index
 }
 
 /// Proves: a follower that comes back with an old copy of its folder learns that from the leader, which remembers what the
@@ -26,8 +26,8 @@ async fn an_old_copy_of_a_folder_is_refused() {
     cluster.stop(follower).await;
     let old = cluster.copy(follower);
     cluster.restart(follower).await;
-    propose(&cluster, "b").await;
-    eventually(|| knows(&cluster.replica(leader).log, follower)).await;
+    let index = propose(&cluster, "b").await;
+    eventually(|| knows(&cluster.replica(leader).log, follower, index)).await;
     cluster.stop(follower).await;
     let new = cluster.copy(follower);
 

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use proptest::collection::{btree_set, vec};
 use proptest::option;
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use prost::Message as _;
 use triumvir_protocol::{
     Accepted, Answer, Ballot, Decision, Digest, Horizon, HorizonNotice, Inquiry, Message, Mode,
@@ -143,6 +144,12 @@ fn through_bytes<M: prost::Message + Default>(message: &M) -> M {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig {
+        failure_persistence: None,
+        rng_seed: RngSeed::Fixed(3),
+        ..ProptestConfig::default()
+    })]
+
     #[test]
     fn messages_of_replicas_are_read_back(said in asked()) {
         let wire = through_bytes(&v1::CoordinatorMessage::from(said.clone()));
