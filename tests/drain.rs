@@ -1,9 +1,16 @@
 //! A participant is drained for maintenance. tests/postgres/drain.rs does the same with a database server.
 
+use std::fs::File;
+use std::process::Stdio;
+
 use anyhow::{bail, ensure};
+use tokio::process::{Child, Command};
+use tokio::time::timeout;
 use triumvir_client::CommitError;
 use triumvir_testkit::Cluster;
-use triumvir_tests::{FIRST, Setup, System, orders, replicas, stock};
+use triumvir_tests::{
+    DEADLINE, FIRST, Setup, System, binary, orders, remove_variables, replicas, stock,
+};
 use triumvir_wire::versions::feature_level_max;
 
 /// Proves: the command names the transactions that it waits for, and returns when they have ended. New ones are
@@ -15,16 +22,13 @@ async fn a_drained_participant_finishes_old_transactions_and_refuses_new_ones() 
     system.cluster.pause(&stock())?;
     let pending = system.begin();
     system.wait_vote(pending.txn, "orders").await?;
-    let draining = system.begin_run(&["participant", "drain", "orders"]);
+    let mut draining = begin_drain(&mut system, "orders", &pending.txn.to_string()).await?;
     wait_drained(&mut system, true).await?;
-    ensure!(!draining.is_finished());
+    ensure!(draining.try_wait()?.is_none());
     system.cluster.resume(&stock())?;
-    let pending = system.wait_committed(pending).await?;
-    let drained = draining.await??;
-    ensure!(
-        drained.status == Some(0) && drained.stderr.contains(&pending.txn.to_string()),
-        "{drained:?}"
-    );
+    system.wait_committed(pending).await?;
+    let drained = timeout(DEADLINE, draining.wait()).await??;
+    ensure!(drained.success(), "{drained}");
 
     system.cluster.kill(&orders()).await?;
     system.restart_missing().await?;
@@ -91,6 +95,32 @@ async fn a_participant_says_what_its_transactions_wait_for() -> anyhow::Result<(
     system.cluster.resume(&stock())?;
     system.wait_committed(pending).await?;
     Ok(())
+}
+
+/// Starts `participant drain`, and waits until it has said `words`.
+pub(crate) async fn begin_drain(
+    system: &mut System,
+    name: &str,
+    words: &str,
+) -> anyhow::Result<Child> {
+    let stderr = system.cluster.folder().join("drain.stderr");
+    let mut command = Command::new(binary());
+    remove_variables(&mut command);
+    let draining = command
+        .args(["--output", "json", "participant", "drain", name])
+        .args(system.cluster.command_options()?)
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(File::create(&stderr)?)
+        .kill_on_drop(true)
+        .spawn()?;
+    let probe = async |_: &mut Cluster| match std::fs::read_to_string(&stderr) {
+        Ok(said) if said.contains(words) => Ok(()),
+        other => Err(format!("{other:?}")),
+    };
+    let waited_for = format!("the command to say {words:?}");
+    system.cluster.wait_until(&waited_for, probe).await?;
+    Ok(draining)
 }
 
 /// Waits until the first replica reports whether `orders` is drained.

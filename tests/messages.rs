@@ -9,13 +9,44 @@ mod shop;
 
 use std::time::Duration;
 
-use tokio::time::{Instant, interval};
-use triumvir_client::{AbortCause, CommitError};
+use tokio::time::{Instant, interval, sleep};
+use triumvir_client::{AbortCause, CommitError, Transaction, TxnId, draw_txn};
+use triumvir_testkit::ProcessName;
+use triumvir_tests::{DEADLINE, Setup, System};
 
 /// NATS recognises a repeated message for this time, unless a stream has another duplicate window.
 const DUPLICATE_WINDOW: Duration = Duration::from_secs(120);
 /// A short duplicate window. It is longer than the adapter's pauses between two attempts to connect.
 const SHORT_WINDOW: Duration = Duration::from_secs(5);
+
+/// Starts a cluster with the broker at `url` as the participant `name`. Waits until the adapter has connected: before
+/// that, it refuses all messages.
+async fn start(setup: Setup, name: &str, url: String) -> anyhow::Result<System> {
+    let mut system = System::start_with(setup.database(name, url)).await?;
+    let adapter = ProcessName::participant(name);
+    system
+        .wait_logged(&adapter, "connected to the message broker")
+        .await?;
+    Ok(system)
+}
+
+/// Commits the transaction that `make` returns for an id. An adapter waits only a second for the broker's word on a new
+/// destination. If that was too short, this begins again with a new id, as an application does.
+async fn commit(make: impl Fn(TxnId) -> Transaction) -> Result<TxnId, CommitError> {
+    let until = Instant::now() + DEADLINE;
+    loop {
+        let txn = draw_txn();
+        match make(txn).commit().await {
+            Err(CommitError::Aborted { cause, .. })
+                if cause.to_string().contains("the broker cannot be asked")
+                    && Instant::now() < until =>
+            {
+                sleep(Duration::from_millis(100)).await;
+            }
+            ended => return ended.map(|_| txn),
+        }
+    }
+}
 
 /// Places an order every second until the broker has been away for longer than `time`. `order` gets the data of the
 /// order's message.

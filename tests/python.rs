@@ -42,6 +42,12 @@ async fn the_package_for_python_passes_its_tests() -> anyhow::Result<()> {
     ] {
         tests.env(format!("TRIUMVIR_{wait}"), "20s");
     }
+    // As in `Setup::new`: no timer aborts a transaction, and the leader stays.
+    tests
+        .env("TRIUMVIR_TIMERS_FENCE", "1h")
+        .env("TRIUMVIR_TIMERS_WORK", "1h")
+        .env("TRIUMVIR_RAFT_ELECTION_TIMEOUT_MIN", "2s")
+        .env("TRIUMVIR_RAFT_ELECTION_TIMEOUT_MAX", "3s");
     let output = tests
         .current_dir(package)
         .kill_on_drop(true)

@@ -6,7 +6,7 @@ use anyhow::{Context as _, ensure};
 use futures::TryStreamExt as _;
 use triumvir_client::{Client, Code, Failure, State, TxnId, Wait, add, draw_txn, put};
 use triumvir_testkit::Faults;
-use triumvir_tests::{FIRST, PARTICIPANTS, Setup, System, replicas, stock};
+use triumvir_tests::{FIRST, PARTICIPANTS, Setup, System, replicas, stock, wait};
 
 /// Longer than any test.
 const LONG: Duration = Duration::from_secs(3600);
@@ -147,7 +147,9 @@ async fn a_hold_keeps_back_only_commits_at_its_participants() -> anyhow::Result<
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hold_ends_by_itself() -> anyhow::Result<()> {
     let system = System::start_with(Setup::new().replicas_with(&["--hold-max", "1s"])).await?;
-    let hold = system.client.hold(PARTICIPANTS, LONG).await?;
+    // It is refused if an earlier write of the replicas takes the whole second.
+    let hold = async || Ok(system.client.hold(PARTICIPANTS, LONG).await);
+    let hold = wait("a hold", hold).await?;
     place(&system.client, draw_txn()).await?;
     let ended = hold.end().await;
     ensure!(

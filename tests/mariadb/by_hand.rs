@@ -47,9 +47,7 @@ async fn a_rollback_by_hand_is_never_reported_as_committed() -> anyhow::Result<(
     depot.system.cluster.wait_until(waited_for, probe).await?;
     let output = depot.system.run(&["describe", &txn.to_string()]).await?;
     ensure!(output.stdout.contains("rolled it back"), "{output:?}");
-    let log = depot.system.cluster.slot(&stock())?.log_tail();
-    ensure!(log.contains("ALARM"), "{log}");
-    Ok(())
+    depot.system.wait_logged(&stock(), "ALARM").await
 }
 
 /// Proves: committing by hand what the cluster also commits does no harm.

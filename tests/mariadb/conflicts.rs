@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 use triumvir_client::{AbortCause, draw_txn, sql};
-use triumvir_tests::vote_no;
+use triumvir_tests::{Setup, vote_no};
 
 use super::depot::{Depot, wait_sql};
 
@@ -12,12 +12,13 @@ async fn disturbed(depot: &mut Depot, meanwhile: &str, last: &str) -> anyhow::Re
     let transaction = system.client.transaction();
     let transaction = transaction
         .at("stock", sql("select n from stock"))
-        .at("stock", sql("select get_lock('gate', 9)"))
+        .at("stock", sql("select get_lock('gate', 100)"))
         .at("stock", sql(last));
-    // Holds the lock until its connection is ended.
-    let holder = server.sql("do get_lock('gate', 0), sleep(3600)");
+    // Holds the lock until its connection is ended. The adapter may still have it from the last call.
+    let holder = server.sql("do get_lock('gate', 100), sleep(3600)");
     let work = async {
-        let held = "select is_used_lock('gate') is not null";
+        let held = "select count(*) from information_schema.processlist \
+             where id = is_used_lock('gate') and info like 'do get_lock%'";
         wait_sql(system, server, held, "1").await?;
         let asked = tokio::spawn(transaction.commit());
         let waits = "select count(*) from information_schema.processlist where state = 'User lock'";
@@ -33,7 +34,9 @@ async fn disturbed(depot: &mut Depot, meanwhile: &str, last: &str) -> anyhow::Re
 /// Proves: conflicts that pass are reported as such.
 #[tokio::test(flavor = "multi_thread")]
 async fn conflicts_that_pass_are_retryable() -> anyhow::Result<()> {
-    let mut depot = Depot::open().await?;
+    // A statement waits at the gate while several programs run.
+    let setup = Setup::new().environment("TRIUMVIR_CALL_TIMEOUT", "2m");
+    let mut depot = Depot::open_with(setup).await?;
     let changed = "alter table stock.taken add column note int, algorithm = copy";
     let mut conflicts = vec![("1412", changed, "select * from taken")];
     // MariaDB 10.5 does not have it, and it is the default in later versions.

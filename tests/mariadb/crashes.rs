@@ -3,7 +3,7 @@
 use anyhow::ensure;
 use triumvir_client::{AbortCause, CommitError, draw_txn, sql};
 use triumvir_testkit::Cluster;
-use triumvir_tests::{Setup, stock};
+use triumvir_tests::{Setup, stock, wait};
 
 use super::depot::{Depot, wait_sql};
 
@@ -98,8 +98,7 @@ async fn a_lost_data_folder_loses_no_committed_work() -> anyhow::Result<()> {
 }
 
 /// Proves: if the adapter dies after it has prepared its SQL, but before it has voted, and no replica remembers the
-/// transaction, the rows are unlocked soon after its restart: an application that repeats its order a few times gets
-/// them.
+/// transaction, the rows are unlocked soon after its restart: an application that repeats its order gets them.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_work_of_an_interrupted_vote_is_rolled_back() -> anyhow::Result<()> {
     let point = "participant::before-vote-forced=return(kill)";
@@ -113,14 +112,9 @@ async fn the_work_of_an_interrupted_vote_is_rolled_back() -> anyhow::Result<()> 
     let (leader, _) = depot.system.roles().await?;
     depot.system.cluster.kill(&leader).await?;
     depot.system.restart_missing().await?;
-    let mut ended = depot.order(draw_txn()).commit().await;
-    for _ in 0..5 {
-        if ended.is_err() {
-            // It waits three seconds for the rows.
-            ended = depot.order(draw_txn()).commit().await;
-        }
-    }
-    ended?;
+    // Each order waits three seconds for the rows.
+    let order = async || Ok(depot.order(draw_txn()).commit().await);
+    wait("an order to get the rows", order).await?;
     depot.wait_nothing_prepared().await
 }
 

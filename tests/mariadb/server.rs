@@ -5,9 +5,9 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use futures::future::{select_all, try_join_all};
 use triumvir_client::draw_txn;
-use triumvir_mariadb::MariadbConfig;
+use triumvir_mariadb::{Console, MariadbConfig};
 use triumvir_testkit::{Cluster, Mariadb, is_mysql};
-use triumvir_tests::{CommandOutput, Setup, run, stock, vote_no};
+use triumvir_tests::{CommandOutput, DEADLINE, Setup, run, stock, vote_no};
 
 use super::depot::{Depot, USER, server};
 
@@ -43,8 +43,8 @@ async fn a_hanging_database_refuses_work_and_comes_back() -> anyhow::Result<()> 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_adapter_starts_without_its_database() -> anyhow::Result<()> {
     let point = "participant::before-ack-sent=return(kill)";
-    let setup = Setup::no_timeouts().failpoints(stock(), point);
-    let mut depot = Depot::open_with(setup).await?;
+    let setup = Setup::no_timeouts().replicas_with(&["--applied-wait", "1s"]);
+    let mut depot = Depot::open_with(setup.failpoints(stock(), point)).await?;
     let txn = draw_txn();
     let asked = depot.begin(txn);
     depot.system.wait_killed(&stock()).await?;
@@ -74,12 +74,14 @@ async fn committed_work_that_an_old_copy_lacks_raises_an_alarm() -> anyhow::Resu
         }
         tokio::time::sleep(PAUSE).await;
     };
+    // The answer does not wait for the journal of the adapter.
+    depot.system.wait_settled().await?;
     depot.server.stop().await?;
     depot.server.copy_data(true).await?;
     depot.server.restart().await?;
     let lost = |txn| format!("was restored and has lost this committed transaction txn={txn}");
     depot.system.wait_logged(&stock(), &lost(after)).await?;
-    let log = depot.system.cluster.slot(&stock())?.log_tail();
+    let log = std::fs::read_to_string(depot.system.cluster.slot(&stock())?.log())?;
     ensure!(!log.contains(&lost(before)), "{log}");
     Ok(())
 }
@@ -89,7 +91,8 @@ async fn committed_work_that_an_old_copy_lacks_raises_an_alarm() -> anyhow::Resu
 #[tokio::test(flavor = "multi_thread")]
 async fn work_that_a_copy_brings_back_waits_for_a_person() -> anyhow::Result<()> {
     let point = "participant::before-pre-committed-forced=return(kill)";
-    let mut depot = Depot::open_with(Setup::no_timeouts().failpoints(stock(), point)).await?;
+    let setup = Setup::no_timeouts().replicas_with(&["--applied-wait", "1s"]);
+    let mut depot = Depot::open_with(setup.failpoints(stock(), point)).await?;
     let txn = draw_txn();
     let asked = depot.begin(txn);
     depot.system.wait_killed(&stock()).await?;
@@ -237,12 +240,15 @@ async fn a_restarted_server_keeps_the_connections_of_others() -> anyhow::Result<
     depot.server.kill().await?;
     depot.server.restart().await?;
     let Depot { system, server } = &mut depot;
+    // One connection for all questions. A new one for each could get the adapter's number.
+    let console = Console::connect(&server.url_as("root", "stock"), DEADLINE).await;
+    let mut console = console.map_err(anyhow::Error::msg)?;
     let others = (0..OTHERS).map(|_| Box::pin(server.sql("do sleep(3600)")));
     let others = select_all(others);
     let work = async {
         let query = format!("select info from information_schema.processlist where id = {lock}");
-        let other = async |_: &mut Cluster| match server.sql(&query).await {
-            Ok(info) if info == "do sleep(3600)" => Ok(()),
+        let other = async |_: &mut Cluster| match console.rows(&query).await {
+            Ok(info) if info.concat() == ["do sleep(3600)"] => Ok(()),
             found => Err(format!("{found:?}")),
         };
         let waited_for = format!("somebody else's connection {lock}");

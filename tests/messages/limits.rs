@@ -7,11 +7,11 @@ use anyhow::ensure;
 use async_nats::jetstream::consumer::pull;
 use async_nats::jetstream::stream::{Config, DiscardPolicy, Stream};
 use async_nats::jetstream::{self, Context};
-use triumvir_client::{CommitError, TxnId, draw_txn, publish, put};
+use triumvir_client::{CommitError, TxnId, publish, put};
 use triumvir_testkit::{Nats, ProcessName};
 use triumvir_tests::{Setup, System, path, wait};
 
-use super::refused;
+use super::{commit, refused, start};
 
 const EVENTS: &str = "events";
 
@@ -36,7 +36,7 @@ impl Shop {
         let context = jetstream::new(options.connect(server.url()).await?);
         context.create_stream(stream("ORDERS", "orders.>")).await?;
         let url = server.url().replace("nats://", &format!("nats://{user}"));
-        let system = System::start_with(setup.database(EVENTS, url)).await?;
+        let system = start(setup, EVENTS, url).await?;
         Ok(Self {
             system,
             context,
@@ -46,11 +46,12 @@ impl Shop {
 
     /// Commits an order with one message.
     async fn order(&self, to: &str, data: &str) -> Result<TxnId, CommitError> {
-        let txn = draw_txn();
-        let order = self.system.client.transaction().id(txn);
-        let order = order.at("orders", put(txn.to_string(), "one book"));
-        let order = order.at(EVENTS, publish(to, data));
-        order.commit().await.map(|_| txn)
+        commit(|txn| {
+            let order = self.system.client.transaction().id(txn);
+            let order = order.at("orders", put(txn.to_string(), "one book"));
+            order.at(EVENTS, publish(to, data))
+        })
+        .await
     }
 
     /// Waits until a stream has exactly these messages.

@@ -6,11 +6,13 @@ use anyhow::{Context as _, ensure};
 use async_nats::ConnectOptions;
 use async_nats::header::NATS_MESSAGE_ID;
 use async_nats::jetstream::{self, stream};
+use tokio::time::timeout;
 use triumvir_client::{CommitError, Transaction, TxnId, draw_txn, expect, publish, put};
 use triumvir_testkit::{Cluster, Nats, ProcessName};
-use triumvir_tests::{FIRST, Setup, System, path};
+use triumvir_tests::{DEADLINE, Setup, System, path};
 
-use super::{DUPLICATE_WINDOW, SHORT_WINDOW, order_for, refused};
+use super::{DUPLICATE_WINDOW, SHORT_WINDOW, commit, order_for, refused, start};
+use crate::drain::begin_drain;
 
 const EVENTS: &str = "events";
 /// Kills the adapter when the broker has confirmed a message, before that is on disk.
@@ -43,7 +45,7 @@ impl Shop {
             ..stream::Config::default()
         };
         context.create_stream(config).await?;
-        let system = System::start_with(setup.database(EVENTS, server.url())).await?;
+        let system = start(setup, EVENTS, server.url()).await?;
         Ok(Self { system, server })
     }
 
@@ -57,8 +59,7 @@ impl Shop {
 
     /// Commits an order.
     async fn order(&self, data: &str) -> Result<TxnId, CommitError> {
-        let txn = draw_txn();
-        self.transaction(txn, data).commit().await.map(|_| txn)
+        commit(|txn| self.transaction(txn, data)).await
     }
 
     /// All messages in the stream, in their order.
@@ -153,10 +154,13 @@ async fn a_credentials_file_is_accepted() -> anyhow::Result<()> {
     };
     let mut stream = context.create_stream(config).await?;
     let setup = Setup::new().environment("TRIUMVIR_USER_FILE", &credentials.to_string_lossy());
-    let mut system = System::start_with(setup.database(EVENTS, server.url())).await?;
-    let order = system.client.transaction().at("orders", put("1", "book"));
-    let order = order.at(EVENTS, publish("orders.created", "one"));
-    order.commit().await?;
+    let mut system = start(setup, EVENTS, server.url()).await?;
+    commit(|txn| {
+        let order = system.client.transaction().id(txn);
+        let order = order.at("orders", put(txn.to_string(), "book"));
+        order.at(EVENTS, publish("orders.created", "one"))
+    })
+    .await?;
     let probe = async |_: &mut Cluster| match stream.info().await {
         Ok(info) if info.state.messages == 1 => Ok(()),
         found => Err(format!("{found:?}")),
@@ -208,22 +212,11 @@ async fn a_drained_adapter_has_published_everything() -> anyhow::Result<()> {
     shop.wait_stored(&[first_of(one, "one")]).await?;
     shop.server.kill().await?;
     let two = shop.order("two").await?;
-    let draining = shop.system.begin_run(&["participant", "drain", EVENTS]);
-    let probe = async |cluster: &mut Cluster| {
-        let status = cluster.status(&FIRST).await;
-        let status = status.map_err(|error| error.to_string())?;
-        let mut known = status.participants.iter();
-        let is_drained = known.any(|known| known.name == EVENTS && known.drained);
-        is_drained.then_some(()).ok_or("not yet".to_owned())
-    };
-    let waited_for = "the adapter to be drained";
-    shop.system.cluster.wait_until(waited_for, probe).await?;
+    let waits = "1 committed messages are not published yet";
+    let mut draining = begin_drain(&mut shop.system, EVENTS, waits).await?;
     shop.server.restart().await?;
-    let drained = draining.await??;
-    let has_waited = drained
-        .stderr
-        .contains("1 committed messages are not published yet");
-    ensure!(drained.status == Some(0) && has_waited, "{drained:?}");
+    let drained = timeout(DEADLINE, draining.wait()).await??;
+    ensure!(drained.success(), "{drained}");
     let stored = Shop::stored(&shop.server.url()).await?;
     ensure!(
         stored == [first_of(one, "one"), first_of(two, "two")],
@@ -314,8 +307,10 @@ async fn messages_that_cannot_be_kept_or_delivered_are_refused() -> anyhow::Resu
     let setup = Setup::new().environment("TRIUMVIR_OUTBOX_BYTES_MAX", "1000");
     let mut shop = Shop::open(setup).await?;
     let one = shop.order("one").await?;
-    let nowhere = shop.system.client.transaction();
-    let nowhere = nowhere.at(EVENTS, publish("stock.taken", "one")).commit();
+    let nowhere = commit(|txn| {
+        let nowhere = shop.system.client.transaction().id(txn);
+        nowhere.at(EVENTS, publish("stock.taken", "one"))
+    });
     let refusal = refused(nowhere.await)?;
     ensure!(
         refusal.contains("no stream") && refusal.contains("stock.taken"),

@@ -13,7 +13,7 @@ use triumvir_client::{CommitError, TxnId, draw_txn, expect, publish, put};
 use triumvir_testkit::{Cluster, ProcessName, RabbitMq};
 use triumvir_tests::{Setup, System, wait};
 
-use super::{DUPLICATE_WINDOW, SHORT_WINDOW, order_for, refused};
+use super::{DUPLICATE_WINDOW, SHORT_WINDOW, commit, order_for, refused, start};
 
 const EVENTS: &str = "events";
 const QUEUE: &str = "new-orders";
@@ -57,18 +57,33 @@ impl Shop {
         let created = channel.queue_declare(QUEUE.into(), durable, FieldTable::default());
         created.await?;
         let url = server.url().replace("guest:guest", user);
-        let system = System::start_with(setup.database(EVENTS, url)).await?;
+        let system = start(setup, EVENTS, url).await?;
         Ok(Self { system, server })
     }
 
     /// Commits an order with one message, whose content is `data`.
     async fn order(&self, to: &str, data: &str) -> Result<TxnId, CommitError> {
-        let txn = draw_txn();
-        let transaction = self.system.client.transaction().id(txn);
-        let transaction = transaction
-            .at("orders", put(txn.to_string(), "one book"))
-            .at(EVENTS, publish(to, data));
-        transaction.commit().await.map(|_| txn)
+        commit(|txn| {
+            let transaction = self.system.client.transaction().id(txn);
+            transaction
+                .at("orders", put(txn.to_string(), "one book"))
+                .at(EVENTS, publish(to, data))
+        })
+        .await
+    }
+
+    /// Waits until `count` messages have left the outbox. The adapter sends none of them again.
+    async fn wait_published(&mut self, count: u32) -> anyhow::Result<()> {
+        let probe = async |cluster: &mut Cluster| {
+            let metrics = cluster.metrics(&events()).await;
+            let metrics = metrics.map_err(|error| error.to_string())?;
+            match metrics.value("triumvir_messages_published_total", &[]) {
+                Some(published) if published >= f64::from(count) => Ok(()),
+                other => Err(format!("{other:?}")),
+            }
+        };
+        let waited_for = format!("{count} messages to be published");
+        Ok(self.system.cluster.wait_until(&waited_for, probe).await?)
     }
 
     /// Takes messages out of the queue until it has returned `count` different ones. Returns all of them.
@@ -183,8 +198,9 @@ async fn away_for(time: Duration) -> anyhow::Result<()> {
     .await?;
     shop.server.restart().await?;
     let mut received = shop.receive(wanted.len()).await?;
-    // The killed server may have stored messages without confirming them.
-    received.dedup();
+    // The killed server may have stored several messages without confirming them.
+    let mut seen = BTreeSet::new();
+    received.retain(|one| seen.insert(one.clone()));
     ensure!(received == wanted, "{received:?}");
     Ok(())
 }
@@ -230,14 +246,8 @@ async fn messages_that_the_server_does_not_take_are_refused() -> anyhow::Result<
         ),
         (publish(QUEUE, "one").header("CC", "other"), "reserved"),
     ] {
-        let refusal = refused(
-            shop.system
-                .client
-                .transaction()
-                .at(EVENTS, message)
-                .commit()
-                .await,
-        )?;
+        let transaction = shop.system.client.transaction().at(EVENTS, message);
+        let refusal = refused(commit(|txn| transaction.clone().id(txn)).await)?;
         ensure!(refusal.contains(reason), "{refusal}");
     }
     let one = shop.order(QUEUE, "one").await?;
@@ -258,6 +268,7 @@ async fn a_message_that_the_server_does_not_take_stops_no_other() -> anyhow::Res
         first_of(shop.order(topic, "zero").await?, "zero"),
         first_of(shop.order(QUEUE, "one").await?, "one"),
     ];
+    shop.wait_published(2).await?;
     shop.server.kill().await?;
     let late = shop.order(topic, "late").await?;
     wanted.push(first_of(shop.order(QUEUE, "two").await?, "two"));
@@ -271,9 +282,7 @@ async fn a_message_that_the_server_does_not_take_stops_no_other() -> anyhow::Res
     bind(&shop.server.url(), "late").await?;
     shop.server.control(&only_queues).await?;
     shop.system.restart_missing().await?;
-    let mut received = shop.receive(wanted.len()).await?;
-    // The killed server may have stored messages without confirming them.
-    received.dedup();
+    let received = shop.receive(wanted.len()).await?;
     ensure!(received == wanted, "{received:?}");
     shop.system.wait_listed(EVENTS, "refused for user").await?;
     let all = ["set_permissions", "guest", ".*", ".*", ".*"];

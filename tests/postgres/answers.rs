@@ -4,7 +4,7 @@ use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use triumvir_client::TxnId;
 use triumvir_testkit::Cluster;
-use triumvir_tests::{FIRST, PARTICIPANTS, Setup, Shop, gid};
+use triumvir_tests::{FIRST, PARTICIPANTS, Setup, Shop, gid, replicas};
 
 /// Sends a request to the HTTP interface. Returns the status and the body.
 async fn post(shop: &Shop, path: &str, body: &Value) -> anyhow::Result<(u16, Value)> {
@@ -133,20 +133,17 @@ async fn transactions_over_a_database_that_is_down_are_refused_at_once() -> anyh
     let system = triumvir_tests::System::start_with(setup).await?;
     let mut shop = Shop { system, server };
     drop(stock_server);
-    let participant = stock.to_owned();
+    // Each replica finds this out by itself, and any of them may lead.
     let probe = async |cluster: &mut Cluster| {
-        let status = cluster
-            .status(&FIRST)
-            .await
-            .map_err(|error| error.to_string())?;
-        let known = status
-            .participants
-            .iter()
-            .find(|known| known.name == participant);
-        match known {
-            Some(known) if known.trouble.contains("database") && known.away => Ok(()),
-            other => Err(format!("{other:?}")),
+        for replica in replicas() {
+            let status = cluster.status(&replica).await;
+            let status = status.map_err(|error| error.to_string())?;
+            match status.participants.iter().find(|known| known.name == stock) {
+                Some(known) if known.trouble.contains("database") && known.away => {}
+                other => return Err(format!("{replica}: {other:?}")),
+            }
         }
+        Ok(())
     };
     shop.system
         .cluster

@@ -12,7 +12,9 @@ use triumvir_tests::{PARTICIPANTS, Setup, Shop, gid};
 /// decision. Until then `stock` is paused.
 async fn finish_by_hand(verb: &str) -> anyhow::Result<(Shop, TxnId, Result<(), CommitError>)> {
     let [orders, stock] = PARTICIPANTS.map(ProcessName::participant);
-    let mut shop = Shop::open_with(Setup::no_timeouts()).await?;
+    // The answer must wait until the adapter has found out, and the cluster has recorded it.
+    let setup = Setup::no_timeouts().replicas_with(&["--applied-wait", "1m"]);
+    let mut shop = Shop::open_with(setup).await?;
     let txn = draw_txn();
     shop.prepare_both(txn).await?;
     shop.system.cluster.pause(&stock)?;

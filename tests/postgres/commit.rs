@@ -147,23 +147,24 @@ async fn work_that_cannot_be_finished_is_refused() -> anyhow::Result<()> {
     // Named like work of `orders`, but in the database of `stock`, or owned by roles that the
     // adapter cannot act for.
     let foreign = [
-        ("stock", elsewhere, "app"),
-        ("orders", others, "guest"),
-        ("orders", dropped, "gone"),
+        ("stock", elsewhere, "app", Some("other-database")),
+        ("orders", others, "guest", Some("other-role")),
+        ("orders", dropped, "gone", None),
     ];
-    for (database, txn, role) in foreign {
+    for (database, txn, role, expected) in foreign {
         let role = format!("set session authorization {role}");
         let prepare = format!("prepare transaction '{}'", gid("orders", txn));
         let work = [&role, "begin", "select txid_current()", &prepare];
         shop.server.psql(database, &work).await?;
+        // At once, before the work counts as abandoned.
+        if let Some(expected) = expected {
+            let transaction = shop.client().transaction().id(txn);
+            let ended = transaction.at("orders", prepared()).commit().await;
+            let (_, word) = refusal(ended)?;
+            ensure!(word == expected, "{word}, not {expected}");
+        }
     }
     shop.server.psql("postgres", &["drop role gone"]).await?;
-    for (txn, expected) in [(elsewhere, "other-database"), (others, "other-role")] {
-        let transaction = shop.client().transaction().id(txn);
-        let ended = transaction.at("orders", prepared()).commit().await;
-        let (_, word) = refusal(ended)?;
-        ensure!(word == expected, "{word}, not {expected}");
-    }
     shop.prepare("orders", ours, 1).await?;
     let mut left = [elsewhere, others, dropped].map(|txn| gid("orders", txn));
     left.sort();

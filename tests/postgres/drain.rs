@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 use triumvir_client::{CommitError, draw_txn};
-use triumvir_tests::{PARTICIPANTS, Setup, Shop, orders};
+use triumvir_tests::{PARTICIPANTS, Setup, Shop, orders, wait};
 
 /// The server's new limit.
 const FEWER: usize = 4;
@@ -37,6 +37,8 @@ async fn a_drained_server_restarts_with_fewer_prepared_transactions() -> anyhow:
                     ensure!(cause.to_string().contains("participant resume"), "{cause}");
                     refused += 1;
                 }
+                // A drained adapter waits only a second for the commit request.
+                Err(CommitError::Aborted { cause, .. }) if cause.word() == "decided" => {}
                 Err(error) => return Err(error.into()),
             }
         }
@@ -53,11 +55,18 @@ async fn a_drained_server_restarts_with_fewer_prepared_transactions() -> anyhow:
     shop.system.cluster.kill(&orders()).await?;
     shop.system.restart_missing().await?;
 
-    let status = run(&shop, &["cluster", "status"]).await?;
-    let status: serde_json::Value = serde_json::from_str(&status)?;
-    let known = status["participants"].as_array().into_iter().flatten();
-    let drained = known.filter(|known| known["drained"] == true).count();
-    ensure!(drained == PARTICIPANTS.len(), "{status}");
+    // A participant says that it is drained after it has connected.
+    wait("both participants to be shown as drained", async || {
+        let status = shop.system.run(&["cluster", "status"]).await?;
+        if status.status != Some(0) {
+            return Ok(Err(status));
+        }
+        let shown: serde_json::Value = serde_json::from_str(&status.stdout)?;
+        let known = shown["participants"].as_array().into_iter().flatten();
+        let drained = known.filter(|known| known["drained"] == true).count();
+        Ok((drained == PARTICIPANTS.len()).then_some(()).ok_or(status))
+    })
+    .await?;
     let txn = draw_txn();
     shop.prepare_both(txn).await?;
     let refused = shop.commit(txn).await;
@@ -82,9 +91,9 @@ async fn a_drained_server_restarts_with_fewer_prepared_transactions() -> anyhow:
     shop.check(next, true).await
 }
 
-/// Runs a command that must succeed. Returns what it printed.
-async fn run(shop: &Shop, arguments: &[&str]) -> anyhow::Result<String> {
+/// Runs a command that must succeed.
+async fn run(shop: &Shop, arguments: &[&str]) -> anyhow::Result<()> {
     let output = shop.system.run(arguments).await?;
     ensure!(output.status == Some(0), "{output:?}");
-    Ok(output.stdout)
+    Ok(())
 }

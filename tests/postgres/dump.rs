@@ -32,7 +32,8 @@ async fn committed_work_that_a_dump_lacks_raises_an_alarm() -> anyhow::Result<()
     }
     shop.prepare_both(after).await?;
     shop.commit(after).await?;
-    shop.wait_nothing_prepared().await?;
+    // The answer does not wait for the journals of the adapters.
+    shop.system.wait_settled().await?;
 
     shop.system.cluster.kill_all(&[orders(), stock()]).await?;
     for (name, dump) in dumps {

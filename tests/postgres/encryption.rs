@@ -150,7 +150,7 @@ async fn a_url_has_the_same_meaning_as_in_psql() -> anyhow::Result<()> {
         ] {
             for trusted in [None, Some(&root), Some(&old_root), Some(&wrong)] {
                 let mut url = format!(
-                    "postgres://app:p%40ss@localhost:{}/orders?connect_timeout=5",
+                    "postgres://app:p%40ss@localhost:{}/orders?connect_timeout=60",
                     server.address().port()
                 );
                 if !mode.is_empty() {

@@ -8,6 +8,9 @@ use triumvir_tests::{PARTICIPANTS, Setup, Shop, orders, stock};
 use super::dump::note;
 use super::encryption::{certificate, encrypt};
 
+/// The adapters look into work that has come back as prepared only after this time.
+const SOON: [&str; 2] = ["--orphan-after", "8s"];
+
 /// Opens a shop whose server has a standby. The adapters know both servers and use the one that
 /// accepts writes.
 async fn open(setup: Setup) -> anyhow::Result<(Shop, Postgres)> {
@@ -22,7 +25,6 @@ async fn open(setup: Setup) -> anyhow::Result<(Shop, Postgres)> {
     let standby = server.standby().await?;
     let (first, second) = (server.address(), standby.address());
     let replication = format!("postgres://postgres@{first},{second}/postgres?sslmode=require");
-    let setup = setup.participants_with(&["--orphan-after", "8s"]);
     let setup = setup.participants_with(&["--replication-url", &replication]);
     let shop = Shop::open_with_standby(setup, server, &standby).await?;
     Ok((shop, standby))
@@ -69,7 +71,8 @@ async fn cut_off(shop: &mut Shop, standby: &Postgres) -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_that_the_standby_lacks_is_repeated() -> anyhow::Result<()> {
     let point = "participant::before-ack-sent=1*return(stop)";
-    let (mut shop, standby) = open(Setup::no_timeouts().failpoints(stock(), point)).await?;
+    let setup = Setup::no_timeouts().participants_with(&SOON);
+    let (mut shop, standby) = open(setup.failpoints(stock(), point)).await?;
     let txn = draw_txn();
     shop.prepare("stock", txn, 1).await?;
     let client = shop.client().clone();
@@ -84,6 +87,8 @@ async fn a_commit_that_the_standby_lacks_is_repeated() -> anyhow::Result<()> {
     shop.system.cluster.resume(&stock())?;
     asked.await??;
     shop.wait_nothing_prepared().await?;
+    // The adapter must not repeat the commit before the test has looked.
+    shop.system.cluster.pause(&stock())?;
     shop.server.pause()?;
     standby.promote().await?;
     let _hanging = std::mem::replace(&mut shop.server, standby);
@@ -91,6 +96,7 @@ async fn a_commit_that_the_standby_lacks_is_repeated() -> anyhow::Result<()> {
         shop.prepared().await?.len() == 1,
         "the standby was to lack the commit"
     );
+    shop.system.cluster.resume(&stock())?;
     shop.wait_nothing_prepared().await?;
     let [_, taken] = shop.attempts(txn).await?;
     ensure!(taken == "1", "{taken}");
@@ -157,7 +163,8 @@ async fn committed_work_that_a_backup_lacks_raises_an_alarm() -> anyhow::Result<
 #[tokio::test(flavor = "multi_thread")]
 async fn work_that_a_restore_brings_back_waits_for_a_person() -> anyhow::Result<()> {
     let point = "participant::before-ack-sent=1*return(stop)";
-    let (mut shop, mut restored) = open(Setup::no_timeouts().failpoints(stock(), point)).await?;
+    let setup = Setup::no_timeouts().participants_with(&SOON);
+    let (mut shop, mut restored) = open(setup.failpoints(stock(), point)).await?;
     let target = [
         ("recovery_target_name", "nightly"),
         ("recovery_target_action", "promote"),
@@ -195,7 +202,7 @@ async fn work_that_a_restore_brings_back_waits_for_a_person() -> anyhow::Result<
 #[tokio::test(flavor = "multi_thread")]
 async fn work_that_a_copy_brings_back_waits_for_a_person() -> anyhow::Result<()> {
     let point = "participant::before-ack-sent=return(kill)";
-    let setup = Setup::no_timeouts().participants_with(&["--orphan-after", "8s"]);
+    let setup = Setup::no_timeouts().participants_with(&SOON);
     let mut shop = Shop::open_with(setup.failpoints(stock(), point)).await?;
     let txn = draw_txn();
     shop.prepare("stock", txn, 1).await?;
@@ -237,6 +244,8 @@ async fn committed_work_that_the_standby_lacks_raises_an_alarm() -> anyhow::Resu
     cut_off(&mut shop, &standby).await?;
     shop.prepare_both(after).await?;
     shop.commit(after).await?;
+    // The answer does not wait for the journals of the adapters.
+    shop.system.wait_settled().await?;
     shop.server.kill().await?;
     standby.promote().await?;
     shop.server = standby;
@@ -256,7 +265,8 @@ async fn committed_work_that_the_standby_lacks_raises_an_alarm() -> anyhow::Resu
 #[tokio::test(flavor = "multi_thread")]
 async fn prepared_work_that_the_standby_lacks_needs_an_operator() -> anyhow::Result<()> {
     let point = "participant::before-ack-sent=1*return(stop)";
-    let (mut shop, standby) = open(Setup::no_timeouts().failpoints(stock(), point)).await?;
+    let setup = Setup::no_timeouts().replicas_with(&["--applied-wait", "1s"]);
+    let (mut shop, standby) = open(setup.failpoints(stock(), point)).await?;
     cut_off(&mut shop, &standby).await?;
     let txn = draw_txn();
     shop.prepare("stock", txn, 1).await?;
@@ -282,14 +292,7 @@ async fn prepared_work_that_the_standby_lacks_needs_an_operator() -> anyhow::Res
     let committed = asked.await??;
     ensure!(committed.applying == ["stock"], "{committed:?}");
     shop.wait_logged("stock", "ALARM").await?;
-    let output = shop
-        .system
-        .run(&["participant", "orphans", "stock"])
-        .await?;
-    ensure!(
-        output.stdout.contains("\"for_a_person\": true"),
-        "{output:?}"
-    );
+    shop.wait_listed("stock", "\"for_a_person\": true").await?;
     let id = txn.to_string();
     let settle = [
         "participant",

@@ -91,6 +91,9 @@ async fn each_language_can_commit_at_other_participants_too() -> anyhow::Result<
         .environment("TRIUMVIR_ORPHAN_AFTER", "1h");
     let system = System::start_with(setup).await?;
     let mut shop = Shop { system, server };
+    // What is prepared before this check may be left to an operator.
+    shop.wait_logged("orders", "checked the prepared transactions")
+        .await?;
     let folder = tempfile::tempdir()?;
     let programs = others(folder.path()).await?;
 

@@ -2,8 +2,8 @@
 
 use anyhow::Context as _;
 use triumvir_client::draw_txn;
-use triumvir_testkit::{Postgres, ProcessName};
-use triumvir_tests::{Left, Setup, Shop, check_promise, share_of_steps};
+use triumvir_testkit::{Cluster, Postgres, ProcessName};
+use triumvir_tests::{FIRST, Left, PARTICIPANTS, Setup, Shop, check_promise, share_of_steps};
 
 /// Loses everything but the databases when the process has reached the step, and checks all promises.
 async fn lost_at(
@@ -24,6 +24,7 @@ async fn lost_at(
     let asked = shop.begin_commit(txn);
     shop.system.wait_step(process, point).await?;
     shop.system.lose_all(left, &backup).await?;
+    wait_adapters(&mut shop.system.cluster).await?;
 
     shop.wait_nothing_prepared().await?;
     let is_applied = shop.attempts(txn).await? == ["1", "1"];
@@ -36,6 +37,21 @@ async fn lost_at(
     shop.prepare_both(next).await?;
     shop.commit(next).await.context("the next transaction")?;
     Ok(shop.server)
+}
+
+/// Waits until both adapters have joined the restored cluster. Until then it may not know their names.
+async fn wait_adapters(cluster: &mut Cluster) -> anyhow::Result<()> {
+    let probe = async |cluster: &mut Cluster| {
+        let status = cluster.status(&FIRST).await;
+        let known = status.map_err(|error| error.to_string())?.participants;
+        for name in PARTICIPANTS {
+            if !known.iter().any(|one| one.name == name && one.session) {
+                return Err(format!("{known:?}"));
+            }
+        }
+        Ok(())
+    };
+    Ok(cluster.wait_until("the adapters to join", probe).await?)
 }
 
 async fn lost_at_each_step(left: Left, is_soak: bool) -> anyhow::Result<()> {

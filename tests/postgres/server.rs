@@ -2,10 +2,10 @@
 
 use anyhow::ensure;
 use triumvir_client::{CommitError, draw_txn};
-use triumvir_postgres::{PostgresConfig, check};
+use triumvir_postgres::{Console, PostgresConfig, check};
 use triumvir_testkit::{Cluster, Postgres};
 use triumvir_tests::{
-    CommandOutput, PARTICIPANTS, Setup, Shop, System, orders, run, stock, vote_no,
+    CommandOutput, DEADLINE, PARTICIPANTS, Setup, Shop, System, orders, run, stock, vote_no,
 };
 
 /// Proves: a hanging database does not block its adapter. New work is refused with the reason, and
@@ -57,6 +57,11 @@ async fn a_role_that_may_not_finish_the_work_refuses_it() -> anyhow::Result<()> 
     let urls = PARTICIPANTS.map(|name| (name.to_owned(), server.url_as("adapter", name)));
     let system = System::start_with(Setup::new().databases(urls)).await?;
     let mut shop = Shop { system, server };
+    // What is prepared before this check may be left to an operator.
+    for participant in PARTICIPANTS {
+        shop.wait_logged(participant, "checked the prepared transactions")
+            .await?;
+    }
     let txn = draw_txn();
     shop.prepare_both(txn).await?;
     let ended = shop.commit(txn).await;
@@ -92,7 +97,8 @@ async fn commit_soon(shop: &mut Shop) -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_adapter_starts_without_its_database() -> anyhow::Result<()> {
     let point = "participant::before-ack-sent=return(kill)";
-    let mut shop = Shop::open_with(Setup::no_timeouts().failpoints(stock(), point)).await?;
+    let setup = Setup::no_timeouts().replicas_with(&["--applied-wait", "1s"]);
+    let mut shop = Shop::open_with(setup.failpoints(stock(), point)).await?;
     let txn = draw_txn();
     shop.prepare_both(txn).await?;
     let asked = shop.begin_commit(txn);
@@ -227,8 +233,8 @@ async fn another_cluster_with_the_same_name_undoes_nothing() -> anyhow::Result<(
     other.cluster.kill_all(&[orders(), stock()]).await?;
 
     let point = "participant::before-ack-sent=return(kill)";
-    let setup = Setup::no_timeouts().failpoints(stock(), point);
-    let mut shop = Shop::open_at(setup, server).await?;
+    let setup = Setup::no_timeouts().replicas_with(&["--applied-wait", "1s"]);
+    let mut shop = Shop::open_at(setup.failpoints(stock(), point), server).await?;
     let txn = draw_txn();
     shop.prepare_both(txn).await?;
     let asked = shop.begin_commit(txn);
@@ -285,26 +291,19 @@ async fn a_slow_answer_for_an_operator_does_not_end_the_session() -> anyhow::Res
     let setup = Setup::new().participants_with(&["--call-timeout", "4s"]);
     let shop = Shop::open_with(setup).await?;
     // `participant orphans` reads this table, and commits do not.
-    let locked = [
-        "begin",
-        "lock table pg_class in access exclusive mode",
-        "select pg_sleep(15)",
-        "rollback",
-    ];
-    let locked = shop.server.psql("orders", &locked);
-    let asked = async {
-        let ask = ["participant", "orphans", "orders"];
-        while shop.system.run(&ask).await?.status == Some(0) {}
-        anyhow::Ok(())
-    };
-    let (locked, asked) = tokio::join!(locked, asked);
-    locked?;
-    asked?;
-    let log = std::fs::read_to_string(shop.system.cluster.slot(&orders())?.log())?;
-    ensure!(!log.contains("to the database is lost"), "{log}");
+    let lock = "begin; lock table pg_class in access exclusive mode";
+    let holder = Console::connect(&shop.server.url("orders"), DEADLINE).await;
+    let holder = holder.map_err(anyhow::Error::msg)?;
+    holder.run(lock).await.map_err(anyhow::Error::msg)?;
+    let ask = ["participant", "orphans", "orders"];
+    let asked = shop.system.run(&ask).await?;
+    ensure!(asked.status != Some(0), "{asked:?}");
+    holder.run("rollback").await.map_err(anyhow::Error::msg)?;
     let txn = draw_txn();
     shop.prepare_both(txn).await?;
     shop.commit(txn).await?;
+    let log = std::fs::read_to_string(shop.system.cluster.slot(&orders())?.log())?;
+    ensure!(!log.contains("to the database is lost"), "{log}");
     shop.check(txn, true).await
 }
 
