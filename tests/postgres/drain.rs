@@ -55,18 +55,7 @@ async fn a_drained_server_restarts_with_fewer_prepared_transactions() -> anyhow:
     shop.system.cluster.kill(&orders()).await?;
     shop.system.restart_missing().await?;
 
-    // A participant says that it is drained after it has connected.
-    wait("both participants to be shown as drained", async || {
-        let status = shop.system.run(&["cluster", "status"]).await?;
-        if status.status != Some(0) {
-            return Ok(Err(status));
-        }
-        let shown: serde_json::Value = serde_json::from_str(&status.stdout)?;
-        let known = shown["participants"].as_array().into_iter().flatten();
-        let drained = known.filter(|known| known["drained"] == true).count();
-        Ok((drained == PARTICIPANTS.len()).then_some(()).ok_or(status))
-    })
-    .await?;
+    wait_shown_drained(&shop).await?;
     let txn = draw_txn();
     shop.prepare_both(txn).await?;
     let refused = shop.commit(txn).await;
@@ -89,6 +78,21 @@ async fn a_drained_server_restarts_with_fewer_prepared_transactions() -> anyhow:
     shop.wait_nothing_prepared().await?;
     shop.check(txn, false).await?;
     shop.check(next, true).await
+}
+
+/// A participant says that it is drained only after it has connected.
+async fn wait_shown_drained(shop: &Shop) -> anyhow::Result<()> {
+    wait("both participants to be shown as drained", async || {
+        let status = shop.system.run(&["cluster", "status"]).await?;
+        if status.status != Some(0) {
+            return Ok(Err(status));
+        }
+        let shown: serde_json::Value = serde_json::from_str(&status.stdout)?;
+        let known = shown["participants"].as_array().into_iter().flatten();
+        let drained = known.filter(|known| known["drained"] == true).count();
+        Ok((drained == PARTICIPANTS.len()).then_some(()).ok_or(status))
+    })
+    .await
 }
 
 /// Runs a command that must succeed.
