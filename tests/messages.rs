@@ -9,10 +9,10 @@ mod shop;
 
 use std::time::Duration;
 
-use tokio::time::{Instant, interval, sleep};
+use tokio::time::{Instant, interval};
 use triumvir_client::{AbortCause, CommitError, Transaction, TxnId, draw_txn};
 use triumvir_testkit::ProcessName;
-use triumvir_tests::{DEADLINE, Setup, System};
+use triumvir_tests::{Setup, System};
 
 /// NATS recognises a repeated message for this time, unless a stream has another duplicate window.
 const DUPLICATE_WINDOW: Duration = Duration::from_secs(120);
@@ -30,22 +30,10 @@ async fn start(setup: Setup, name: &str, url: String) -> anyhow::Result<System> 
     Ok(system)
 }
 
-/// Commits the transaction that `make` returns for an id. An adapter waits only a second for the broker's word on a new
-/// destination. If that was too short, this begins again with a new id, as an application does.
-async fn commit(make: impl Fn(TxnId) -> Transaction) -> Result<TxnId, CommitError> {
-    let until = Instant::now() + DEADLINE;
-    loop {
-        let txn = draw_txn();
-        match make(txn).commit().await {
-            Err(CommitError::Aborted { cause, .. })
-                if cause.to_string().contains("the broker cannot be asked")
-                    && Instant::now() < until =>
-            {
-                sleep(Duration::from_millis(100)).await;
-            }
-            ended => return ended.map(|_| txn),
-        }
-    }
+/// Commits the transaction that `make` returns for a new id.
+async fn commit(make: impl FnOnce(TxnId) -> Transaction) -> Result<TxnId, CommitError> {
+    let txn = draw_txn();
+    make(txn).commit().await.map(|_| txn)
 }
 
 /// Places an order every second until the broker has been away for longer than `time`. `order` gets the data of the

@@ -82,7 +82,12 @@ async fn attempts(
         };
         let pause = pauses.next().unwrap_or_default();
         let in_time = Instant::now() + pause + min_time < deadline;
-        if !(retry && cause.is_retryable() && in_time && attempts < u32::MAX) {
+        let again = retry && cause.is_retryable() && in_time && attempts < u32::MAX;
+        if again {
+            sleep(pause).await;
+        }
+        // The pause may have taken longer.
+        if !again || Instant::now() + min_time >= deadline {
             return Err(CommitError::Aborted {
                 txn,
                 cause,
@@ -90,7 +95,6 @@ async fn attempts(
             });
         }
         tracing::debug!(%txn, %cause, attempts, "the transaction was aborted; trying again");
-        sleep(pause).await;
         let first_attempt = Some(first_attempt.unwrap_or(txn));
         attempt = Attempt {
             txn: replicas.ids.draw(),

@@ -13,7 +13,7 @@ use crate::trial::{Crash, Trial};
 const TOGETHER: usize = 6;
 /// How long a second transaction on the same data may run before the first one ends. Most stores let it
 /// wait, or refuse it.
-const CONFLICT: Duration = Duration::from_millis(300);
+const CONFLICT: Duration = Duration::from_secs(2);
 
 pub(crate) async fn commit(trial: &mut Trial) -> Kept {
     let number = trial.number();

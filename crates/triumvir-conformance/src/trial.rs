@@ -20,7 +20,7 @@ use crate::subject::Subject;
 /// The pause before refused work is tried again.
 const RETRY: Duration = Duration::from_millis(100);
 /// How long a reader may wait for undecided data. Longer waits count as *not visible*.
-const LOOK_MAX: Duration = Duration::from_secs(2);
+const LOOK_MAX: Duration = Duration::from_secs(5);
 
 /// A cluster, and the participant under test.
 ///

@@ -109,7 +109,7 @@ enum End {
 impl End {
     /// How the cluster has decided.
     async fn of(source: &Source, txn: TxnId) -> Self {
-        let described = source.client().describe(txn).await.ok();
+        let described = source.patient_client().describe(txn).await.ok();
         let outcome = described.and_then(|described| described.outcome);
         match outcome.map(|outcome| outcome.decision()) {
             Some(v1::Decision::Commit) => Self::Committed,

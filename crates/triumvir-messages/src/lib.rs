@@ -26,6 +26,7 @@ mod refused;
 mod resource;
 mod routes;
 mod shared;
+mod silence;
 mod usage;
 
 pub use broker::{Broker, BrokerError, Connection, Mark, Message, Route, read_user};

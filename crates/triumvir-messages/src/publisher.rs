@@ -9,7 +9,6 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::convert::Infallible;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -19,6 +18,7 @@ use triumvir_participant::{StorageError, TxnId, Writes};
 use crate::journal::Waiting;
 use crate::refused::describe;
 use crate::shared::Shared;
+use crate::silence::silence;
 use crate::usage::Size;
 use crate::{Broker, BrokerError, Connection, Mark, Message};
 
@@ -325,21 +325,11 @@ impl<B: Broker> Shared<B> {
         connection: &B::Connection,
         answer: impl Future<Output = Result<T, BrokerError>>,
     ) -> Result<T, BrokerError> {
-        let (mut answer, mut logged) = (pin!(answer), false);
-        loop {
-            let answered = self.in_time(async { Ok(answer.as_mut().await) }).await;
-            match (answered, connection.blocked()) {
-                (Ok(answer), _) => return answer,
-                (Err(error), None) => return Err(error),
-                (Err(_), Some(why)) if !logged => {
-                    tracing::warn!(
-                        why,
-                        "the message broker asks to wait; committed messages wait"
-                    );
-                    logged = true;
-                }
-                (Err(_), Some(_)) => {}
-            }
+        let silence = silence(self.config.call_timeout, || connection.blocked());
+        tokio::select! {
+            biased;
+            answer = answer => answer,
+            () = silence => Err(BrokerError::Lost("the broker does not answer".to_owned())),
         }
     }
 }

@@ -14,9 +14,12 @@ use crate::{Broker, BrokerError, Connection as _, Message, Route};
 /// How long an answer of the broker is used without asking again.
 const FRESH: Duration = Duration::from_secs(10);
 
-/// How long a vote waits for the broker's answer. A known destination is then used without it, because a
-/// broker that hangs must not delay transactions.
+/// How long a vote waits for the broker's answer about a known destination. It is then used without the answer,
+/// because a broker that hangs must not delay transactions.
 const ASK_MAX: Duration = Duration::from_secs(1);
+
+/// The same for a new destination, which is refused without the answer. Less than the default vote timeout.
+const ASK_NEW_MAX: Duration = Duration::from_secs(4);
 
 /// How many refused destinations are remembered.
 const REFUSED_MAX: usize = 1_000;
@@ -135,7 +138,8 @@ impl<B: Broker> Shared<B> {
         if fresh {
             return Ok(());
         }
-        match self.ask_route(message).await {
+        let time = if known { ASK_MAX } else { ASK_NEW_MAX };
+        match self.ask_route(message, time).await {
             Ok(route) => {
                 self.routes.refused().remove(to);
                 self.learn(route, message.bytes()).await
@@ -166,14 +170,14 @@ impl<B: Broker> Shared<B> {
         Ok(())
     }
 
-    async fn ask_route(&self, message: &Message) -> Result<Route, BrokerError> {
+    async fn ask_route(&self, message: &Message, time: Duration) -> Result<Route, BrokerError> {
         let lost = |why: &str| BrokerError::Lost(why.to_owned());
         let connection = self.connection.borrow().clone();
         let connection = connection.ok_or_else(|| lost("there is no connection"))?;
         if let Some(why) = connection.blocked() {
             return Err(BrokerError::Lost(why));
         }
-        let asked = timeout(ASK_MAX, connection.accepts(message)).await;
+        let asked = timeout(time, connection.accepts(message)).await;
         asked.unwrap_or_else(|_| Err(lost("it does not answer")))
     }
 }

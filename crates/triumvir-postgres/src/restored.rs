@@ -3,10 +3,11 @@
 //! The database has a note up to when it is complete, which copies and dumps take along. The data folder remembers the
 //! last note, and in which database it was.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::SystemTime;
 
 use redb::{TableDefinition, TableError};
+use tokio::sync::Mutex;
 use triumvir_participant::{StorageError, TxnId, Write, Writes};
 use triumvir_wire::v1::PostgresBranch;
 
@@ -25,15 +26,9 @@ const LATEST: usize = 1000;
 /// it was complete, in milliseconds since the Unix epoch. 0 if there is no note in this database yet.
 type Note = (u64, u32, u64);
 
-/// The latest commit when the last note was written.
-#[derive(Debug)]
-pub(crate) struct Noted(AtomicU64);
-
-impl Default for Noted {
-    fn default() -> Self {
-        Self(AtomicU64::new(u64::MAX))
-    }
-}
+/// The latest commit when the last note was written. Locked while one is written.
+#[derive(Debug, Default)]
+pub(crate) struct Noted(Mutex<Option<u64>>);
 
 /// Raises an alarm for each committed transaction that the database may lack. Remembers in which database the adapter
 /// works now.
@@ -42,7 +37,7 @@ pub(crate) async fn report(
     session: &Session,
     writes: &Writes,
 ) -> anyhow::Result<()> {
-    shared.noted.0.store(u64::MAX, Relaxed);
+    *shared.noted.0.lock().await = None;
     let lent = shared.frame.questioner(session).await?;
     let complete = mark::noted(&lent.connection, &shared.names).await?;
     lent.give_back();
@@ -123,8 +118,9 @@ fn last(branches: &Branches) -> Result<Option<Note>, StorageError> {
 
 /// Notes in the database up to when it is complete, if something was committed since the last note.
 pub(crate) async fn note(shared: &Shared, session: &Session, writes: &Writes) {
-    let latest = shared.branches.last_commit.load(Relaxed);
-    if shared.noted.0.swap(latest, Relaxed) == latest {
+    let mut last = shared.noted.0.lock().await;
+    let latest = Some(shared.branches.last_commit.load(Relaxed));
+    if *last == latest {
         return;
     }
     // What has this time or an earlier one is committed in the database already.
@@ -137,7 +133,8 @@ pub(crate) async fn note(shared: &Shared, session: &Session, writes: &Writes) {
         writes.force(remember((system, database, until))).await?;
         anyhow::Ok(())
     };
-    if let Err(error) = noted.await {
-        tracing::debug!(%error, "cannot note up to when the database is complete");
+    match noted.await {
+        Ok(()) => *last = latest,
+        Err(error) => tracing::debug!(%error, "cannot note up to when the database is complete"),
     }
 }

@@ -5,9 +5,12 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use tokio::time::{Instant, sleep};
 use triumvir_client::{Client, Code};
 use triumvir_terminal::failure::Failure;
 use triumvir_testkit::{Cluster, Histogram, Metrics, Usage};
+
+const ELECTION_MAX: Duration = Duration::from_secs(5);
 
 /// Names of the replicas' metrics.
 mod names {
@@ -130,7 +133,19 @@ impl Reading {
     }
 }
 
+/// The index of the leader's last entry. Waits for an election that has just begun.
 async fn last_log(client: &Client) -> anyhow::Result<u64> {
+    let until = Instant::now() + ELECTION_MAX;
+    while Instant::now() < until {
+        if let Some(index) = last_log_of_leader(client).await? {
+            return Ok(index);
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+    Err(Failure::from(triumvir_client::Failure::from(Code::NoLeader)).into())
+}
+
+async fn last_log_of_leader(client: &Client) -> anyhow::Result<Option<u64>> {
     let replicas = client.status().await;
     let failures = replicas
         .iter()
@@ -144,10 +159,8 @@ async fn last_log(client: &Client) -> anyhow::Result<u64> {
         .iter()
         .filter_map(|replica| replica.status.as_ref().ok());
     let leading = answers.filter(|status| status.leader == Some(status.replica));
-    leading
-        .max_by_key(|status| status.term)
-        .map(|status| status.last_log)
-        .ok_or_else(|| Failure::from(triumvir_client::Failure::from(Code::NoLeader)).into())
+    let leader = leading.max_by_key(|status| status.term);
+    Ok(leader.map(|status| status.last_log))
 }
 
 #[cfg(test)]
