@@ -330,7 +330,7 @@ async fn different_data_is_never_called_well() -> anyhow::Result<()> {
     let browser = Browser::open(&shop.system).await?;
     let txn = draw_txn();
     shop.prepare_both(txn).await?;
-    shop.system.cluster.pause(&stock)?;
+    shop.system.freeze(&stock).await?;
     let asked = shop.begin_commit(txn);
     shop.system.wait_branch(txn, "orders", "yes").await?;
     let undo = format!("rollback prepared '{}'", gid("orders", txn));

@@ -19,7 +19,7 @@ use triumvir_wire::versions::feature_level_max;
 async fn a_drained_participant_finishes_old_transactions_and_refuses_new_ones() -> anyhow::Result<()>
 {
     let mut system = System::start_with(Setup::no_timeouts()).await?;
-    system.cluster.pause(&stock())?;
+    system.freeze(&stock()).await?;
     let pending = system.begin();
     system.wait_vote(pending.txn, "orders").await?;
     let mut draining = begin_drain(&mut system, "orders", &pending.txn.to_string()).await?;
@@ -82,7 +82,7 @@ async fn a_participant_that_is_away_is_drained_when_it_is_back() -> anyhow::Resu
 #[tokio::test(flavor = "multi_thread")]
 async fn a_participant_says_what_its_transactions_wait_for() -> anyhow::Result<()> {
     let mut system = System::start_with(Setup::no_timeouts()).await?;
-    system.cluster.pause(&stock())?;
+    system.freeze(&stock()).await?;
     let pending = system.begin();
     system.wait_vote(pending.txn, "orders").await?;
     system

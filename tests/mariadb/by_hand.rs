@@ -14,7 +14,7 @@ async fn finish_by_hand(
 ) -> anyhow::Result<(Depot, TxnId, Result<Committed, CommitError>)> {
     let mut depot = Depot::open_with(Setup::no_timeouts()).await?;
     let txn = draw_txn();
-    depot.system.cluster.pause(&orders())?;
+    depot.system.freeze(&orders()).await?;
     let asked = depot.begin(txn);
     depot.system.wait_branch(txn, "stock", "yes").await?;
     // Another connection can finish the work only after the adapter has closed its own.

@@ -236,7 +236,7 @@ async fn a_restarted_server_keeps_the_connections_of_others() -> anyhow::Result<
     let mut depot = Depot::open_at(Setup::new(), server, url).await?;
     let lock = "select is_used_lock('triumvir/stock')";
     let lock = depot.server.sql(lock).await?;
-    depot.system.cluster.pause(&stock())?;
+    depot.system.freeze(&stock()).await?;
     depot.server.kill().await?;
     depot.server.restart().await?;
     let Depot { system, server } = &mut depot;

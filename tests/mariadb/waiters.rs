@@ -62,7 +62,7 @@ async fn sessions_are_shown_with_the_work_that_they_wait_for() -> anyhow::Result
     let mut depot = Depot::open_with(Setup::no_timeouts()).await?;
     let items = "insert into stock.stock values ('pen', 1000), ('ink', 1000)";
     depot.server.sql(&format!("{items}; {GRANTS}")).await?;
-    depot.system.cluster.pause(&orders())?;
+    depot.system.freeze(&orders()).await?;
     prepare(&mut depot, "book").await?;
     let pen = prepare(&mut depot, "pen").await?;
 

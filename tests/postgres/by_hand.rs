@@ -17,7 +17,7 @@ async fn finish_by_hand(verb: &str) -> anyhow::Result<(Shop, TxnId, Result<(), C
     let mut shop = Shop::open_with(setup).await?;
     let txn = draw_txn();
     shop.prepare_both(txn).await?;
-    shop.system.cluster.pause(&stock)?;
+    shop.system.freeze(&stock).await?;
     let client = shop.client().clone();
     let asked = tokio::spawn(async move {
         let [orders, stock] = PARTICIPANTS;
@@ -82,7 +82,7 @@ async fn a_copy_after_a_commit_by_hand_is_undone() -> anyhow::Result<()> {
     let mut shop = Shop::open_with(Setup::no_timeouts()).await?;
     let txn = draw_txn();
     shop.prepare_both(txn).await?;
-    shop.system.cluster.pause(&stock)?;
+    shop.system.freeze(&stock).await?;
     let asked = shop.begin_commit(txn);
     shop.system.wait_branch(txn, "orders", "yes").await?;
     // For so long after its vote, the adapter relies on the name.
@@ -104,7 +104,7 @@ async fn a_commit_by_hand_of_what_is_aborted_is_never_reported_as_aborted() -> a
     let mut shop = Shop::open_with(Setup::no_timeouts()).await?;
     let txn = draw_txn();
     shop.prepare_both(txn).await?;
-    shop.system.cluster.pause(&stock)?;
+    shop.system.freeze(&stock).await?;
     let asked = shop.begin_commit(txn);
     shop.system.wait_branch(txn, "orders", "yes").await?;
     let finish = format!("commit prepared '{}'", gid("orders", txn));

@@ -88,7 +88,7 @@ async fn a_commit_that_the_standby_lacks_is_repeated() -> anyhow::Result<()> {
     asked.await??;
     shop.wait_nothing_prepared().await?;
     // The adapter must not repeat the commit before the test has looked.
-    shop.system.cluster.pause(&stock())?;
+    shop.system.freeze(&stock()).await?;
     shop.server.pause()?;
     standby.promote().await?;
     let _hanging = std::mem::replace(&mut shop.server, standby);

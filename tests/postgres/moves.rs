@@ -36,7 +36,7 @@ async fn an_adapter_lost_before_the_decision_aborts() -> anyhow::Result<()> {
     let mut shop = Shop::open_with(Setup::no_timeouts()).await?;
     let txn = draw_txn();
     shop.prepare_both(txn).await?;
-    shop.system.cluster.pause(&orders())?;
+    shop.system.freeze(&orders()).await?;
     let asked = shop.begin_commit(txn);
     shop.system.wait_branch(txn, "stock", "yes").await?;
     shop.system.cluster.kill(&stock()).await?;
@@ -127,7 +127,7 @@ async fn an_adapter_that_was_cut_off_is_replaced_under_load() -> anyhow::Result<
         });
     }
     wait_placed(&mut shop, &placed_so_far, 5).await?;
-    shop.system.cluster.pause(&stock())?;
+    shop.system.freeze(&stock()).await?;
     // The server has noticed that it cannot reach the adapter's machine.
     let end = "select count(pg_terminate_backend(pid)) from pg_stat_activity \
                where application_name = 'triumvir/stock'";

@@ -119,7 +119,7 @@ async fn write(archive: &Path) -> anyhow::Result<()> {
     for process in voted.iter().chain([&triumvir_tests::orders()]) {
         system.wait_killed(process).await?;
     }
-    system.cluster.pause(&rabbitmq)?;
+    system.freeze(&rabbitmq).await?;
     let undecided = system.client.transaction().id(UNDECIDED);
     let undecided = undecided
         .at(ADAPTERS[2], publish(MESSAGES, "never"))

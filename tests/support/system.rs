@@ -118,13 +118,6 @@ impl System {
         Ok(())
     }
 
-    /// The memory that a process occupies, in bytes.
-    pub fn resident_bytes(&self, process: &ProcessName) -> anyhow::Result<u64> {
-        let pid = self.cluster.slot(process)?.pid().context("it runs")?;
-        let pages = procfs::process::Process::new(pid)?.statm()?.resident;
-        Ok(pages * procfs::page_size())
-    }
-
     /// Starts every process that does not run, and waits until the cluster is ready.
     pub async fn restart_missing(&mut self) -> anyhow::Result<()> {
         let slots = self

@@ -110,9 +110,11 @@ impl Cluster {
             ProcessName::Participant(name) => Expected::named(Role::Participant, name),
         };
         let address = self.slot(process)?.address().to_string();
-        let target = self
-            .credentials()
-            .target(&address, expected, Timeouts::default());
+        let timeouts = Timeouts {
+            connect: self.config.deadline,
+            ..Timeouts::default()
+        };
+        let target = self.credentials().target(&address, expected, timeouts);
         Ok(target.expect("a socket address makes a URI"))
     }
 

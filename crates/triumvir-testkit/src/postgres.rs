@@ -38,6 +38,8 @@ impl Postgres {
         initdb.args(["--auth", "trust", "--username", "postgres", "--no-sync"]);
         run(initdb.arg("--pgdata").arg(&data)).await?;
         server.configure(&[("max_prepared_transactions", "100")])?;
+        // A killed server would leave its segments in /dev/shm.
+        server.configure(&[("dynamic_shared_memory_type", "mmap")])?;
         server.configure(settings)?;
         server.restart().await?;
         Ok(server)

@@ -100,12 +100,16 @@ pub fn remove_settings(command: &mut Command, kept: &[&str]) {
     }
 }
 
-/// Whether the process `pid` is stopped, as by SIGSTOP.
+/// Whether every thread of the process `pid` is stopped, as by SIGSTOP.
 pub(crate) fn is_stopped(pid: i32) -> bool {
     let process = procfs::process::Process::new(pid);
-    let stat = process.and_then(|process| process.stat());
-    stat.and_then(|stat| stat.state())
-        .is_ok_and(|state| state == ProcState::Stopped)
+    let threads = process.and_then(|process| process.tasks());
+    threads.is_ok_and(|mut threads| {
+        threads.all(|thread| {
+            let state = thread.and_then(|thread| thread.stat()?.state());
+            state.is_ok_and(|state| state == ProcState::Stopped)
+        })
+    })
 }
 
 impl Drop for Process {

@@ -80,13 +80,17 @@ fn main() -> anyhow::Result<()> {
         Task::Upgrade(args) => upgrade::run_upgrade(&args),
         Task::Ci => {
             let mut steps = Steps::default();
+            // It waits for downloads, and needs only one core.
+            let python = std::thread::spawn(python::check);
             steps.run("format", || process::cargo(["fmt", "--all", "--check"]));
             steps.run("tidy", tidy::run);
             steps.run("clippy", || {
                 let mut lint = build::cargo(&["clippy", "--all-targets", "--profile", "test"]);
                 process::run(lint.args(["--", "-D", "warnings"]))
             });
-            steps.run("ruff and mypy", python::check);
+            steps.run("ruff and mypy", || {
+                python.join().expect("it does not panic")
+            });
             steps.run("deny", deny::run);
             test::add(&test::Args::default(), &mut steps);
             steps.end()
