@@ -15,7 +15,7 @@ use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
 use crate::ports::PortLease;
-use crate::process::Process;
+use crate::process::{Process, is_stopped};
 use crate::process_group::ProcessGroup;
 
 /// How long a server may take to start.
@@ -208,6 +208,16 @@ impl DatabaseServer {
         let stats = processes.filter_map(|process| process.ok()?.stat().ok());
         pids.extend(stats.filter(|stat| stat.ppid == own).map(|stat| stat.pid));
         Ok(pids)
+    }
+
+    /// Stops the server and its children. Blocks until no thread of the server can answer any more.
+    pub(crate) fn pause(&self) -> Result<(), DatabaseServerError> {
+        let server = self.pids()?[0];
+        self.signal_all(Signal::SIGSTOP)?;
+        while is_alive(server) && !is_stopped(server) {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        Ok(())
     }
 
     /// Signals the server and its children.

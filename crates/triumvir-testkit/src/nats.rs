@@ -91,7 +91,7 @@ impl Nats {
     ///
     /// The server does not run.
     pub fn pause(&self) -> Result<(), DatabaseServerError> {
-        self.server.signal_all(Signal::SIGSTOP)
+        self.server.pause()
     }
 
     /// Resumes a paused server.

@@ -187,7 +187,7 @@ impl Postgres {
     ///
     /// The server does not run.
     pub fn pause(&self) -> Result<(), DatabaseServerError> {
-        self.server.signal_all(Signal::SIGSTOP)
+        self.server.pause()
     }
 
     /// Resumes a paused server.
