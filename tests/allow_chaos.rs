@@ -6,7 +6,7 @@ use anyhow::{Context as _, ensure};
 use tokio::time::sleep;
 use triumvir_client::{Code, put};
 use triumvir_testkit::{Cluster, ProcessName};
-use triumvir_tests::{Setup, System, run, stock};
+use triumvir_tests::{Setup, System, run_for, stock};
 use triumvir_wire::v1::{Fault, InjectRequest};
 
 /// How long most faults last.
@@ -271,20 +271,22 @@ async fn without_the_flag_no_fault_is_made() -> anyhow::Result<()> {
 /// at all of its participants or at none.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_short_run_has_a_good_verdict() -> anyhow::Result<()> {
-    has_a_good_verdict(&["--for", "20s", "--seed", "1"]).await
+    has_a_good_verdict(20, &["--seed", "1"]).await
 }
 
 /// Proves the same for many more faults.
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_a_long_run_has_a_good_verdict() -> anyhow::Result<()> {
-    has_a_good_verdict(&["--for", "5m"]).await
+    has_a_good_verdict(300, &[]).await
 }
 
-async fn has_a_good_verdict(settings: &[&str]) -> anyhow::Result<()> {
+async fn has_a_good_verdict(seconds: u64, settings: &[&str]) -> anyhow::Result<()> {
     let parent = tempfile::tempdir()?;
     let folder = parent.path().join("run").display().to_string();
-    let line = ["chaos", "--local", "--folder", &folder];
-    let ended = run(&[&line[..], settings].concat()).await?;
+    let time = format!("{seconds}s");
+    let line = ["chaos", "--local", "--for", &time, "--folder", &folder];
+    let line = [&line[..], settings].concat();
+    let ended = run_for(Duration::from_secs(seconds), &line).await?;
     ensure!(ended.status == Some(0), "{ended:?}");
     let verdict: serde_json::Value = serde_json::from_str(&ended.stdout)?;
     let faults = verdict["faults"].as_array().context("no faults")?;

@@ -30,7 +30,7 @@ pub use refusal::refused;
 pub use repository::{path, python};
 pub use restore::{Left, check_promise, share_of_steps};
 pub use setup::Setup;
-pub use shell::{CommandError, CommandOutput, binary, remove_variables, run};
+pub use shell::{CommandError, CommandOutput, binary, remove_variables, run, run_for};
 pub use shop::{Shop, Worker, gid};
 pub use system::System;
 use triumvir_testkit::ProcessName;

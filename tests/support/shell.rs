@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::process::Stdio;
+use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use tokio::process::Command;
@@ -150,6 +151,11 @@ impl System {
 
 /// Runs a command until it ends, with JSON output.
 pub async fn run(line: &[&str]) -> anyhow::Result<CommandOutput> {
+    run_for(Duration::ZERO, line).await
+}
+
+/// Like [`run`], for a command that is meant to take `time`.
+pub async fn run_for(time: Duration, line: &[&str]) -> anyhow::Result<CommandOutput> {
     let mut command = Command::new(binary());
     command
         .args(["--output", "json"])
@@ -158,7 +164,7 @@ pub async fn run(line: &[&str]) -> anyhow::Result<CommandOutput> {
         .kill_on_drop(true);
     remove_variables(&mut command);
     // `triumvir chaos` waits up to two minutes until nothing is in doubt.
-    let ended = timeout(3 * DEADLINE, command.output()).await;
+    let ended = timeout(time + 3 * DEADLINE, command.output()).await;
     let output = ended.with_context(|| format!("{line:?} does not end"))??;
     Ok(CommandOutput {
         status: output.status.code(),
