@@ -3,7 +3,9 @@
 use std::error::Error;
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
-use std::thread::available_parallelism;
+use std::panic::resume_unwind;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread::{ScopedJoinHandle, available_parallelism};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
@@ -108,34 +110,47 @@ enum Time {
 /// Prints the result of each run. Fails if a property is violated, if a run with [`Time::Total`]
 /// did not visit every state, or if a complete run did not reach a state that it must reach.
 fn check(runs: Vec<Named>, time: Time) -> Result<(), Box<dyn Error>> {
-    let mut failed = Vec::new();
-    let all = Instant::now();
-    for (name, bounds) in runs {
-        let began = Instant::now();
-        let (time, whole) = match time {
-            Time::Each(time) => (time, false),
-            Time::Total(time) => (time.saturating_sub(all.elapsed()), true),
-        };
-        let limits = Limits {
-            threads: available_parallelism()?.get(),
-            time,
-            states: usize::MAX,
-            shortest: whole,
-        };
-        let found = run(bounds, limits);
-        let seconds = began.elapsed().as_secs();
-        writeln!(std::io::stdout(), "{name}: {found}; {seconds} s")?;
-        if let Some(why) = fault(&found, whole) {
-            failed.push(format!("{name} {why}"));
+    let cores = available_parallelism()?.get();
+    // Threads that share a run need a fifth more CPU time than threads that have one each.
+    let (workers, threads) = match time {
+        Time::Each(_) => (1, cores),
+        Time::Total(_) => (cores, 1),
+    };
+    let (all, next) = (Instant::now(), AtomicUsize::new(0));
+    let work = || -> std::io::Result<Vec<String>> {
+        let mut failed = Vec::new();
+        while let Some((name, bounds)) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
+            let began = Instant::now();
+            let (time, whole) = match time {
+                Time::Each(time) => (time, false),
+                Time::Total(time) => (time.saturating_sub(all.elapsed()), true),
+            };
+            let limits = Limits {
+                threads,
+                time,
+                states: usize::MAX,
+                shortest: whole,
+            };
+            let found = run(bounds.clone(), limits);
+            let seconds = began.elapsed().as_secs();
+            writeln!(std::io::stdout(), "{name}: {found}; {seconds} s")?;
+            failed.extend(fault(&found, whole).map(|why| format!("{name} {why}")));
+            if whole && !found.complete {
+                break;
+            }
         }
-        if whole && !found.complete {
-            break;
-        }
+        Ok(failed)
+    };
+    let failed = std::thread::scope(|scope| {
+        let workers: Vec<_> = (0..workers).map(|_| scope.spawn(work)).collect();
+        let ends = workers.into_iter().map(ScopedJoinHandle::join);
+        ends.map(|end| end.unwrap_or_else(|panic| resume_unwind(panic)))
+            .collect::<Result<Vec<_>, _>>()
+    });
+    match failed?.concat() {
+        failed if failed.is_empty() => Ok(()),
+        failed => Err(failed.join("; ").into()),
     }
-    if failed.is_empty() {
-        return Ok(());
-    }
-    Err(failed.join("; ").into())
 }
 
 /// Why a run has failed, if it has.

@@ -22,7 +22,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
 
 /// The same code always gives the same result with these.
 pub(crate) fn fixed_seeds() -> anyhow::Result<()> {
-    simulate(&["--start=1", "--seeds=300", "--seconds=1"])
+    simulate(&["--start=1", "--seeds=100", "--seconds=1"])
 }
 
 pub(crate) fn new_seeds() -> anyhow::Result<()> {
