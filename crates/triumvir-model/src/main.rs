@@ -26,6 +26,9 @@ enum Command {
         /// Time limit in seconds for all runs together. Default: `TRIUMVIR_MODEL_SECONDS`, or 1200.
         #[arg(long)]
         seconds: Option<u64>,
+        /// Leave out the run with this name.
+        #[arg(long, value_name = "RUN")]
+        skip: Vec<String>,
     },
     /// Run the long runs.
     Long {
@@ -56,9 +59,11 @@ enum Command {
 
 fn main() -> Result<(), Box<dyn Error>> {
     match Command::parse() {
-        Command::Short { seconds } => {
+        Command::Short { seconds, skip } => {
             let all = seconds.map_or_else(time_limit, Duration::from_secs);
-            check(short(), Time::Total(all))
+            let mut runs = short();
+            runs.retain(|(name, _)| !skip.iter().any(|skipped| skipped == name));
+            check(runs, Time::Total(all))
         }
         Command::Long { seconds } => check(long(), Time::Each(Duration::from_secs(seconds))),
         Command::Run { name, seconds } => {

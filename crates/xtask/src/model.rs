@@ -1,7 +1,7 @@
 //! Runs the model checker on the protocol core, with all rules and with each rule broken.
 
-use std::io::Write as _;
 use std::process::{Child, Stdio};
+use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 
@@ -32,12 +32,30 @@ pub(crate) fn begin_short() -> anyhow::Result<Child> {
     Ok(nice.stdout(Stdio::piped()).spawn()?)
 }
 
-/// Waits for these runs, and prints their results.
-pub(crate) fn end(runs: Child) -> anyhow::Result<()> {
+/// Waits for these runs, and prints their results. On a busy machine they would never end, so after
+/// a while those that have not passed run again, with the usual priority.
+pub(crate) fn end(mut runs: Child) -> anyhow::Result<()> {
+    let until = Instant::now() + Duration::from_secs(40);
+    while runs.try_wait()?.is_none() && Instant::now() < until {
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    runs.kill()?;
     let output = runs.wait_with_output()?;
-    std::io::stdout().write_all(&output.stdout)?;
-    ensure!(output.status.success(), "the model: {}", output.status);
-    Ok(())
+    let report = String::from_utf8_lossy(&output.stdout);
+    print!("{report}");
+    if output.status.code().is_some() {
+        ensure!(output.status.success(), "the model: {}", output.status);
+        return Ok(());
+    }
+    let mut args = vec!["short", "--seconds", "7200"];
+    args.extend(passed(&report).flat_map(|name| ["--skip", name]));
+    checker(&args)
+}
+
+/// The names of the runs that have visited all states without a fault.
+fn passed(report: &str) -> impl Iterator<Item = &str> {
+    let lines = report.lines().filter_map(|line| line.split_once(": "));
+    lines.filter_map(|(name, found)| found.contains(", all visited; ").then_some(name))
 }
 
 pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
@@ -51,4 +69,15 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
         checker(&["long"])?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn only_runs_without_a_fault_are_skipped() {
+        let report = "a, b: 1 states (2 generated), depth 3, all visited; 0 s\n\
+                      c: 1 states (2 generated), depth 3, not all visited; 0 s\n\
+                      d: 1 states (2 generated), depth 3, all visited, not reached: x; 0 s\n";
+        assert_eq!(super::passed(report).collect::<Vec<_>>(), ["a, b"]);
+    }
 }
