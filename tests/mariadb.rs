@@ -1,5 +1,6 @@
 //! A MariaDB database as a participant, on a real server. The other participant is a key-value store.
 
+mod application;
 mod by_hand;
 mod commit;
 mod conflicts;

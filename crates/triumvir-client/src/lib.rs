@@ -73,6 +73,7 @@ pub use watch::{Watch, WatchEvent};
 
 pub use triumvir_protocol::{Mode, NoReason, TxnId};
 pub use triumvir_transport::{Credentials, CredentialsError};
+pub use triumvir_wire::document::branch::Branch;
 pub use triumvir_wire::document::prepared::statement as prepare_statement;
 pub use triumvir_wire::v1::{
     ListResponse, RemoveParticipantResponse, State, StatusResponse, TransactionDescription,

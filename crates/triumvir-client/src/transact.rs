@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use triumvir_protocol::TxnId;
+use triumvir_wire::document::branch::Branch;
 use triumvir_wire::document::prepared;
 
 use crate::call::{min_time, pauses};
@@ -60,8 +61,23 @@ impl Attempt {
         self.number
     }
 
-    /// Adds `participant` to the transaction. Returns the statement that the application must send
-    /// to the participant's database instead of COMMIT.
+    /// Adds the PostgreSQL database `participant` to the transaction. Returns the statements that the
+    /// application sends around its work there.
+    #[must_use]
+    pub fn postgres(&self, participant: &str) -> Branch {
+        self.at(participant, Part::Prepared(Vec::new()));
+        Branch::postgres(participant, self.txn, "")
+    }
+
+    /// Like [`Attempt::postgres`], for MariaDB and MySQL.
+    #[must_use]
+    pub fn mysql(&self, participant: &str) -> Branch {
+        self.at(participant, Part::Prepared(Vec::new()));
+        Branch::mysql(participant, self.txn)
+    }
+
+    /// Like [`Attempt::postgres`], but returns only the statement that replaces COMMIT. Without the guard,
+    /// a stray COMMIT in the work commits half of the transaction.
     #[must_use]
     pub fn prepare(&self, participant: &str) -> String {
         self.at(participant, Part::Prepared(Vec::new()));
@@ -110,12 +126,14 @@ impl Client {
     /// let (orders, stock) = (&orders, &stock);
     /// let committed = client
     ///     .transact(|attempt| async move {
-    ///         orders.run("BEGIN").await?;
+    ///         let branch = attempt.postgres("orders");
+    ///         orders.run(&format!("BEGIN; {}", branch.first.join("; "))).await?;
     ///         orders.run("INSERT INTO orders (item) VALUES ('book')").await?;
-    ///         orders.run(&attempt.prepare("orders")).await?;
-    ///         stock.run("BEGIN").await?;
+    ///         orders.run(&branch.last.join("; ")).await?;
+    ///         let branch = attempt.postgres("stock");
+    ///         stock.run(&format!("BEGIN; {}", branch.first.join("; "))).await?;
     ///         stock.run("UPDATE stock SET n = n - 1 WHERE item = 'book'").await?;
-    ///         stock.run(&attempt.prepare("stock")).await?;
+    ///         stock.run(&branch.last.join("; ")).await?;
     ///         Ok::<_, std::io::Error>(())
     ///     })
     ///     .await?;

@@ -10,12 +10,12 @@ use triumvir_participant::TxnId;
 use triumvir_protocol::Decision;
 
 use crate::connection::{Connection, DatabaseError};
-use crate::guard::end;
+use crate::guard::{Kill, end};
 use crate::marker::{self, Prepared, State};
 use crate::shared::Shared;
 
 /// The error number for an XID that the server does not know.
-const UNKNOWN_XID: u16 = 1397;
+pub(crate) const UNKNOWN_XID: u16 = 1397;
 
 impl Shared {
     /// Carries out a decision. Retries for as long as it takes.
@@ -77,14 +77,22 @@ impl Shared {
         decision: Decision,
     ) -> Result<Step, DatabaseError> {
         let (participant, xid) = (&self.xids.participant, self.xids.sql(txn));
-        if let State::Prepared(Prepared { owner, .. }) =
-            marker::state(connection, participant, txn).await?
+        if let State::Prepared(Prepared {
+            owner,
+            from_request,
+            ..
+        }) = marker::state(connection, participant, txn).await?
         {
             if let Some(owner) = owner {
                 // While this connection is open, the server answers that it does not know the
                 // transaction, or even that it has committed it.
-                end(connection, owner).await?;
-                return Ok(Step::Again);
+                match end(connection, owner).await? {
+                    Kill::Gone => {}
+                    // The number belongs to somebody else after a failover: the owner was a connection
+                    // of the adapter, or the vote has seen it end.
+                    Kill::Denied if from_request || decision == Decision::Commit => {}
+                    Kill::Ending | Kill::Denied => return Ok(Step::Again),
+                }
             }
             match finish(connection, &xid, decision).await {
                 Err(error) if error.is(&UNKNOWN_XID) => {}

@@ -222,12 +222,26 @@ impl database::Server for Guard {
     }
 }
 
-/// Ends a connection of the adapter's user, if it still exists.
-pub(crate) async fn end(connection: &mut Connection, id: u64) -> Result<(), DatabaseError> {
+/// What the server says about a connection that the adapter wants to end.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Kill {
+    /// It did not exist any more.
+    Gone,
+    /// It is about to end.
+    Ending,
+    /// It is open, and belongs to another user.
+    Denied,
+}
+
+/// Ends a connection. Unlike the process list, the answer also shows those of other users.
+pub(crate) async fn end(connection: &mut Connection, id: u64) -> Result<Kill, DatabaseError> {
     const UNKNOWN: u16 = 1094;
+    const NOT_OWNER: u16 = 1095;
     match connection.execute(&format!("KILL CONNECTION {id}")).await {
-        Err(error) if !error.is(&UNKNOWN) => Err(error),
-        _ => Ok(()),
+        Ok(()) => Ok(Kill::Ending),
+        Err(error) if error.is(&UNKNOWN) => Ok(Kill::Gone),
+        Err(error) if error.is(&NOT_OWNER) => Ok(Kill::Denied),
+        Err(error) => Err(error),
     }
 }
 

@@ -1,9 +1,9 @@
 //! A MariaDB database as a participant.
 //!
-//! A commit request contains SQL. This adapter runs it in an XA transaction, prepares this
-//! transaction, votes, and finishes it with `XA COMMIT` or `XA ROLLBACK`. Applications cannot prepare
-//! their own transactions here, as they can in PostgreSQL: if a connection pool resets the connection
-//! that has prepared a transaction, `XA COMMIT` answers OK and commits nothing.
+//! An application prepares an XA transaction on its own connection, or this adapter prepares one with the SQL
+//! of a commit request. The adapter votes, and finishes it with `XA COMMIT` or `XA ROLLBACK`. In MariaDB it
+//! does so from another connection only after the first one is closed: if a pool has reset that one,
+//! `XA COMMIT` answers OK and commits nothing.
 //!
 //! [`Mariadb`] is the [`Resource`](triumvir_participant::Resource) for the participant's runtime.
 //!
@@ -11,6 +11,7 @@
 //! inserts a row into the table `triumvir_branch`, its *marker*. The transaction is committed if and
 //! only if other connections see its marker.
 
+mod application;
 mod branches;
 mod config;
 mod connection;

@@ -5,6 +5,9 @@
 //! - If the marker exists, but is not committed, the branch is prepared.
 //! - If there is no marker, the branch was rolled back, or never prepared.
 //!
+//! `connection` is the id of the adapter's connection. An application writes the negative id of its own, or 0 in
+//! MySQL, where a prepared branch belongs to no connection.
+//!
 //! The primary key also refuses to run a committed transaction again.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,9 +45,11 @@ pub(crate) enum State {
 /// A branch that is not committed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Prepared {
-    /// The connection that has prepared it, if it is still open. In MariaDB, no other connection can finish the
+    /// The connection that has prepared it, if it may still be open. In MariaDB, no other connection can finish the
     /// branch before it is closed.
     pub(crate) owner: Option<u64>,
+    /// Whether the adapter has prepared it, and not an application.
+    pub(crate) from_request: bool,
     pub(crate) age: Duration,
 }
 
@@ -146,19 +151,20 @@ pub(crate) async fn prepared(
     // wrong in the night in which clocks are set back.
     let query = format!(
         "SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED; \
-         SELECT b.txn, p.id, CAST(greatest(0, unix_timestamp() - unix_timestamp(b.began)) AS UNSIGNED) \
-         FROM {TABLE} b LEFT JOIN information_schema.processlist p ON p.id = b.connection \
-            AND unix_timestamp(b.began) >= unix_timestamp() - (SELECT variable_value \
+         SELECT b.txn, b.connection, CAST(greatest(0, unix_timestamp() - unix_timestamp(b.began)) AS UNSIGNED), \
+            unix_timestamp(b.began) >= unix_timestamp() - (SELECT variable_value \
                 FROM /*M! information_schema. */ /*!80000 performance_schema. */ global_status WHERE variable_name = 'UPTIME') \
-         WHERE b.participant = '{participant}' AND b.txn IN ({})",
+         FROM {TABLE} b WHERE b.participant = '{participant}' AND b.txn IN ({})",
         list(txns)
     );
-    let rows = connection
-        .rows::<(String, Option<u64>, u64)>(&query)
-        .await?;
-    let read = |(id, owner, age): (String, _, _)| {
-        let age = Duration::from_secs(age);
-        Some((parse(&id)?, Prepared { owner, age }))
+    let rows = connection.rows::<(String, i64, u64, bool)>(&query).await?;
+    let read = |(id, connection, age, since_start): (String, i64, _, bool)| {
+        let prepared = Prepared {
+            owner: (since_start && connection != 0).then_some(connection.unsigned_abs()),
+            from_request: connection > 0,
+            age: Duration::from_secs(age),
+        };
+        Some((parse(&id)?, prepared))
     };
     Ok(rows.into_iter().filter_map(read).collect())
 }

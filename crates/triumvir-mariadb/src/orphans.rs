@@ -77,7 +77,7 @@ impl Database for Shared {
             id: Some(txn),
             key: txn.as_u128(),
             ours: true,
-            from_request: true,
+            from_request: marked.get(&txn).is_some_and(|one| one.from_request),
             owner: String::new(),
             age: marked.get(&txn).map(|one| one.age).unwrap_or_default(),
             waits: Waits::For(CLUSTER.into()),
@@ -106,6 +106,7 @@ impl Database for Shared {
         found: &BTreeMap<String, Orphan>,
     ) -> anyhow::Result<()> {
         self.runners.close_waiting();
+        self.inherit(found).await?;
         let mut known = *lock(&self.known);
         if known.compared != Some(session.number) {
             let prepared = found.values().map(|orphan| orphan.found.txn).collect();
@@ -141,6 +142,14 @@ impl Database for Shared {
                 commit @ Verdict::Commit(_) => unless_restored(self, round, txn, commit),
                 verdict => verdict,
             },
+            false
+                if matches!(
+                    self.frame.journal.branch(txn),
+                    Ok(JournalledBranch::Refused)
+                ) =>
+            {
+                Verdict::RollBack("refused")
+            }
             false => Verdict::LeaveToOperator(
                 "it has no row in triumvir_branch, so this adapter has not prepared it",
             ),
@@ -149,21 +158,24 @@ impl Database for Shared {
 
     async fn finish(
         &self,
-        _: &Session,
+        session: &Session,
         _: &str,
         orphan: &Orphan,
         decision: Decision,
     ) -> Result<Step, DatabaseError> {
-        self.try_conclude(orphan.found.txn, decision).await
+        let Listed { txn, is_marked } = orphan.found;
+        match (is_marked, decision) {
+            (false, Decision::Abort) => self.undo_unmarked(session, txn).await,
+            _ => self.try_conclude(txn, decision).await,
+        }
     }
 
     fn call_timeout(&self) -> Duration {
         self.call_timeout
     }
 
-    /// Applications prepare nothing here, so no commit request is missing.
     fn orphan_after(&self) -> Duration {
-        Duration::MAX
+        self.orphan_after
     }
 }
 
@@ -180,6 +192,8 @@ fn lock(known: &Mutex<Known>) -> MutexGuard<'_, Known> {
 /// | undecided | waits. After some seconds it asks the cluster to abort the transaction if there is no record of it |
 /// | no longer known | does nothing, and raises an alarm: a person must decide |
 ///
+/// For the branch of an application, *committed* is not enough: see [`Shared::without_vote`].
+///
 /// It also leaves to a person what was prepared before this cluster first knew the participant's name.
 async fn judge(
     shared: &Shared,
@@ -188,29 +202,45 @@ async fn judge(
     orphan: &Orphan,
     patient: bool,
 ) -> Verdict {
-    match shared.frame.journal.branch(txn) {
-        Ok(JournalledBranch::Unknown) => {}
-        Ok(JournalledBranch::Live) => return Verdict::Wait(CLUSTER),
-        Ok(JournalledBranch::Refused) => return Verdict::RollBack("refused"),
-        Ok(JournalledBranch::Committed) => return Verdict::Commit("undone-by-the-server"),
-        Err(_) => return Verdict::Wait(FOLDER),
+    if let Some(verdict) = by_journal(shared, txn) {
+        return verdict;
     }
     let ending = match patient {
         true => shared.frame.cluster.decide(txn).await,
         false => shared.frame.cluster.ending(txn).await,
     };
+    // The participant may have voted in the meantime.
+    if let Some(verdict) = by_journal(shared, txn) {
+        return verdict;
+    }
     match ending {
         Err(_) => Verdict::Wait("the cluster to answer"),
-        Ok(Ending::Open) => Verdict::Wait(CLUSTER),
+        Ok(Ending::Open) if orphan.from_request => Verdict::Wait(CLUSTER),
+        Ok(Ending::Open) => Verdict::Wait("a commit request"),
         Ok(_) if orphan.age > round.name_age => Verdict::LeaveToOperator(
             "it is older than this participant's name in the cluster, and may belong to another cluster",
         ),
         Ok(Ending::Aborted) => Verdict::RollBack("aborted"),
+        Ok(ending) if !orphan.from_request => shared.without_vote(txn, orphan.age, ending).await,
         // The cluster would not have committed without the vote for this work.
         Ok(Ending::Committed) => Verdict::Commit("lost-data-folder"),
         Ok(Ending::Expired) => Verdict::LeaveToOperator(
             "the cluster has forgotten the transaction, and this data folder never knew it",
         ),
+    }
+}
+
+/// The verdict if the data folder alone is sufficient.
+fn by_journal(shared: &Shared, txn: TxnId) -> Option<Verdict> {
+    if shared.branches.is_live(txn) {
+        return Some(Verdict::Wait(CLUSTER));
+    }
+    match shared.frame.journal.branch(txn) {
+        Ok(JournalledBranch::Unknown) => None,
+        Ok(JournalledBranch::Live) => Some(Verdict::Wait(CLUSTER)),
+        Ok(JournalledBranch::Refused) => Some(Verdict::RollBack("refused")),
+        Ok(JournalledBranch::Committed) => Some(Verdict::Commit("undone-by-the-server")),
+        Err(_) => Some(Verdict::Wait(FOLDER)),
     }
 }
 

@@ -9,15 +9,16 @@ use triumvir_adapter::database::{self, Frame, Pool};
 use triumvir_adapter::{Cluster, End, Operators, Statements, malformed};
 use triumvir_client::BuildError;
 use triumvir_participant::{
-    BranchId, DataFolder, ParticipantKind, Payload, Prepared, Recovered, Refusal, Registered,
-    Resource, ResourceError, StorageError, TxnId, Unfinished, Write,
+    BranchId, DataFolder, JournalledBranch, ParticipantKind, Payload, Prepared, Recovered, Refusal,
+    Registered, Resource, ResourceError, StorageError, TxnId, Unfinished, Write,
 };
 use triumvir_protocol::Decision;
 use triumvir_transport::CredentialsError;
-use triumvir_wire::document::prepared;
+use triumvir_wire::document::{branch, prepared};
 use triumvir_wire::v1::prepared_work_server::PreparedWorkServer;
 
 use crate::MariadbConfig;
+use crate::application::Inheritance;
 use crate::branches::{self, Branches};
 use crate::connection::DatabaseError;
 use crate::guard::{Guard, Problem};
@@ -61,10 +62,14 @@ pub enum StartError {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Part {
-    sql: Statements,
+    prepared: Option<prepared::Pieces>,
+    sql: Option<Statements>,
 }
 
 impl Mariadb {
+    /// How long the branch of an application waits for its commit request, by default.
+    pub const ORPHAN_AFTER: Duration = Duration::from_secs(30);
+
     /// Starts the adapter for the participant that owns `folder`. It connects in the background and
     /// needs a tokio runtime.
     ///
@@ -75,6 +80,20 @@ impl Mariadb {
         participant: &triumvir_participant::Config,
         folder: &DataFolder,
         config: &MariadbConfig,
+    ) -> Result<Self, StartError> {
+        Self::start_with(participant, folder, config, Self::ORPHAN_AFTER)
+    }
+
+    /// Like [`start`](Self::start), with another time than [`ORPHAN_AFTER`](Self::ORPHAN_AFTER).
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`].
+    pub fn start_with(
+        participant: &triumvir_participant::Config,
+        folder: &DataFolder,
+        config: &MariadbConfig,
+        orphan_after: Duration,
     ) -> Result<Self, StartError> {
         let name = &participant.name;
         if !prepared::is_plain(name) {
@@ -98,11 +117,13 @@ impl Mariadb {
                 participant: name.clone(),
             },
             call_timeout: config.call_timeout,
+            orphan_after,
             database: folder.database().clone(),
             branches: Branches::default(),
             runners: Runners::new(config.connections),
             finishers: Pool::new(config.connections),
             known: Mutex::default(),
+            inheritance: Inheritance::default(),
         });
         database::search(&shared);
         Ok(Self { shared })
@@ -192,27 +213,32 @@ fn still_prepared() -> Refusal {
     Refusal::new("unavailable", detail).retryable()
 }
 
-fn parse(payload: &[u8]) -> Result<Statements, Refusal> {
+/// The SQL of a part. `None` if the application has prepared its own branch.
+fn parse(payload: &[u8]) -> Result<Option<Statements>, Refusal> {
     if payload.first() != Some(&b'{') {
         return Err(malformed(
-            "this participant is a MariaDB or MySQL database: it accepts SQL, but no key-value operations",
+            "this participant is a MariaDB or MySQL database: it accepts prepared transactions and SQL, but no key-value operations",
         ));
     }
-    let part: Part = serde_json::from_slice(payload).map_err(|error| {
-        malformed(format!(
-            "{error}. A MariaDB or MySQL database accepts only `sql`, not `prepared`"
-        ))
-    })?;
-    statements::check(&part.sql)?;
-    Ok(part.sql)
+    let part: Part =
+        serde_json::from_slice(payload).map_err(|error| malformed(error.to_string()))?;
+    match (part.prepared, part.sql) {
+        (Some(pieces), None) if pieces.0 == [""] => Ok(None),
+        (Some(_), None) => Err(malformed(
+            "MariaDB and MySQL have no pieces: write `\"prepared\": true`",
+        )),
+        (None, Some(sql)) => statements::check(&sql).map(|()| Some(sql)),
+        _ => Err(malformed("the part needs either `prepared` or `sql`")),
+    }
 }
 
 impl Resource for Mariadb {
     fn kind(&self) -> ParticipantKind {
+        let xid = branch::xid(&self.shared.xids.participant, "{txn}");
         ParticipantKind {
             name: "mariadb".into(),
             awaited: true,
-            prepare: "".into(),
+            prepare: format!("XA PREPARE {xid}").into(),
         }
     }
 
@@ -236,6 +262,32 @@ impl Resource for Mariadb {
         triumvir_adapter::unfinished(&*self.shared).await
     }
 
+    async fn unclaimed(&self, txn: TxnId) -> Vec<String> {
+        let shared = &self.shared;
+        let is_unknown = !shared.branches.is_live(txn)
+            && matches!(
+                shared.frame.journal.branch(txn),
+                Ok(JournalledBranch::Unknown)
+            );
+        // After an error, the participant reports that its database cannot be used.
+        match is_unknown && matches!(shared.is_prepared(txn).await, Ok(true)) {
+            true => vec![shared.xids.sql(txn)],
+            false => Vec::new(),
+        }
+    }
+
+    fn refused(&self, txn: TxnId) {
+        let shared = self.shared.clone();
+        tokio::spawn(async move {
+            if shared.branches.is_live(txn) {
+                return; // The refused request had other content. This branch may still commit.
+            }
+            if let Err(error) = shared.undo_refused(txn).await {
+                tracing::debug!(%txn, %error, "cannot roll back a refused transaction now; trying later");
+            }
+        });
+    }
+
     /// The database itself has kept the prepared transactions.
     async fn recover(&self, live: Vec<Recovered>) -> Result<Option<Write>, ResourceError> {
         for Recovered { branch, .. } in live {
@@ -247,6 +299,9 @@ impl Resource for Mariadb {
     async fn prepare(&self, branch: BranchId, work: Payload) -> Result<Prepared, Refusal> {
         let statements = parse(&work)?;
         let _voting = self.shared.frame.voting(branch.txn);
+        let Some(statements) = statements else {
+            return self.shared.vote(branch.txn).await;
+        };
         let vote = self.shared.run(branch.txn, &statements).await;
         self.shared.runners.voted(branch.txn);
         vote
@@ -286,13 +341,15 @@ mod tests {
 
     #[test]
     fn only_statements_that_stay_in_the_transaction_are_accepted() {
-        assert_eq!(
-            parse(br#"{"sql":[{"text":"select 1"}]}"#).unwrap().0.len(),
-            1
+        assert!(
+            parse(br#"{"sql":[{"text":"select 1"}]}"#)
+                .unwrap()
+                .is_some()
         );
+        assert!(parse(br#"{"prepared":true}"#).unwrap().is_none());
         for text in [
             "",
-            r#"{"prepared":true}"#,
+            r#"{"prepared":["a"]}"#,
             r#"{"sql":[]}"#,
             r#"{"sql":[{"text":"select 1"},{"text":"begin"}]}"#,
             r#"{"sql":[{"text":"lock tables stock write"}]}"#,

@@ -87,7 +87,20 @@ pub(crate) async fn report(
 /// Whether a restore is why `txn` is prepared. The other databases may have been restored, too, so that nobody else has
 /// the transaction any more.
 pub(crate) fn has_brought_back(database: &Database, txn: TxnId) -> Result<bool, StorageError> {
-    match database.read()?.open_table(BROUGHT_BACK) {
+    has(database, BROUGHT_BACK, txn)
+}
+
+/// Whether `txn` was committed here, as far as the data folder remembers.
+pub(crate) fn was_committed(database: &Database, txn: TxnId) -> Result<bool, StorageError> {
+    has(database, COMMITTED, txn)
+}
+
+fn has(
+    database: &Database,
+    table: TableDefinition<'_, u128, ()>,
+    txn: TxnId,
+) -> Result<bool, StorageError> {
+    match database.read()?.open_table(table) {
         Ok(table) => Ok(table.get(txn.as_u128())?.is_some()),
         Err(TableError::TableDoesNotExist(_)) => Ok(false),
         Err(error) => Err(error.into()),

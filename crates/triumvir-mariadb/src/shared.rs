@@ -6,6 +6,7 @@ use std::time::Duration;
 use triumvir_adapter::database::{Frame, Lent, Pool, Server as _};
 use triumvir_participant::Database;
 
+use crate::application::Inheritance;
 use crate::branches::Branches;
 use crate::connection::{Connection, DatabaseError};
 use crate::guard::{Guard, Session};
@@ -19,6 +20,7 @@ pub struct Shared {
     pub(crate) frame: Frame<Guard, Listed>,
     pub(crate) xids: Xids,
     pub(crate) call_timeout: Duration,
+    pub(crate) orphan_after: Duration,
     pub(crate) database: Database,
     pub(crate) branches: Branches,
     pub(crate) runners: Runners,
@@ -26,6 +28,7 @@ pub struct Shared {
     /// of the same transactions.
     pub(crate) finishers: Pool<Connection>,
     pub(crate) known: Mutex<Known>,
+    pub(crate) inheritance: Inheritance,
 }
 
 impl Shared {

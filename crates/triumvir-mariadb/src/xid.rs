@@ -1,10 +1,8 @@
 //! The names (XIDs) of this participant's XA transactions.
 
 use triumvir_participant::TxnId;
+use triumvir_wire::document::branch::{self, XA_FORMAT as FORMAT};
 use uuid::Uuid;
-
-/// The format id of all our XA transactions. The adapter touches no other.
-const FORMAT: i64 = 1_414_943_281;
 
 /// The XIDs of one participant. The first part is the transaction id, the second the participant's
 /// name.
@@ -16,7 +14,7 @@ pub(crate) struct Xids {
 impl Xids {
     /// The XID of a branch in SQL. `XA RECOVER FORMAT='SQL'` shows it in the same form.
     pub(crate) fn sql(&self, txn: TxnId) -> String {
-        format!("'{txn}','{}',{FORMAT}", self.participant)
+        branch::xid(&self.participant, txn)
     }
 
     /// The transaction id in a row of `XA RECOVER`. `None` if the XID is not one of ours.

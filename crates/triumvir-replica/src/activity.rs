@@ -1,16 +1,21 @@
 //! Counts the transactions of the last hour by minute, for operators. The minute is that of the transaction's id: so a
 //! replica that applies its log again after a restart counts the same.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use triumvir_protocol::{Failed, TxnId};
 use triumvir_wire::v1::Minute;
 
 /// How many minutes are kept.
 const KEPT: usize = 60;
+/// How many of the transactions that were turned away are remembered.
+const TURNED_AWAY_MAX: usize = 10_000;
 
 #[derive(Debug, Default)]
-pub(crate) struct Activity(BTreeMap<u64, Minute>);
+pub(crate) struct Activity {
+    minutes: BTreeMap<u64, Minute>,
+    turned_away: BTreeSet<TxnId>,
+}
 
 impl Activity {
     pub(crate) fn committed(&mut self, txn: TxnId) {
@@ -25,22 +30,27 @@ impl Activity {
         }
     }
 
-    /// Counts a request that was refused at once, because a participant is away.
-    pub(crate) fn turned_away(&mut self, txn: TxnId) {
-        self.minute(txn).failed += 1;
+    /// Counts work that was refused at once, because a participant is away. All its attempts count as one.
+    pub(crate) fn turned_away(&mut self, first_attempt: TxnId) {
+        if self.turned_away.insert(first_attempt) {
+            self.minute(first_attempt).failed += 1;
+        }
+        if self.turned_away.len() > TURNED_AWAY_MAX {
+            self.turned_away.pop_first();
+        }
     }
 
     /// The minutes in which there were transactions, the oldest first.
     pub(crate) fn minutes(&self) -> Vec<Minute> {
-        self.0.values().copied().collect()
+        self.minutes.values().copied().collect()
     }
 
     fn minute(&mut self, txn: TxnId) -> &mut Minute {
         let minute = txn.millis() / 60_000;
-        if self.0.len() >= KEPT && !self.0.contains_key(&minute) {
-            self.0.pop_first();
+        if self.minutes.len() >= KEPT && !self.minutes.contains_key(&minute) {
+            self.minutes.pop_first();
         }
-        self.0.entry(minute).or_insert_with(|| Minute {
+        self.minutes.entry(minute).or_insert_with(|| Minute {
             at_millis: minute * 60_000,
             ..Minute::default()
         })
@@ -50,6 +60,15 @@ impl Activity {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn work_that_is_turned_away_again_counts_once() {
+        let mut activity = Activity::default();
+        for millis in [1, 2, 1, 1] {
+            activity.turned_away(TxnId::at_millis(millis));
+        }
+        assert_eq!(activity.minutes()[0].failed, 2);
+    }
 
     #[test]
     fn the_last_minutes_are_kept() {

@@ -360,6 +360,10 @@ pub(crate) enum Input {
     ListAudit {
         reply: oneshot::Sender<Vec<AuditEntry>>,
     },
+    /// Name the participants that are away, with the reason.
+    Away {
+        reply: oneshot::Sender<std::collections::BTreeMap<String, String>>,
+    },
     /// Describe one transaction.
     Describe {
         txn: TxnId,

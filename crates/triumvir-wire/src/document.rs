@@ -3,6 +3,7 @@
 //! The document is the payload of the part, and the transaction's digest covers it. Repeated
 //! requests must have the same digest, so every document is converted to its [`canonical`] form.
 
+pub mod branch;
 pub mod kv;
 pub mod prepared;
 pub mod publish;
@@ -37,7 +38,7 @@ pub fn check(kind: &str, payload: &[u8]) -> Result<(), String> {
     for (field, value) in &fields {
         let text = value.get();
         let checked = match (kind, field.as_str()) {
-            ("postgres", "prepared") => known::<prepared::Pieces>(text),
+            ("postgres" | "mariadb", "prepared") => known::<prepared::Pieces>(text),
             ("postgres" | "mariadb", "sql") => known::<sql::Statements>(text),
             ("kv", "operations") => known::<Vec<kv::Operation>>(text),
             ("nats" | "rabbitmq", "publish") => {
@@ -51,7 +52,8 @@ pub fn check(kind: &str, payload: &[u8]) -> Result<(), String> {
         };
         checked.map_err(|error| format!("`{field}`: {error}"))?;
     }
-    match kind == "postgres" && fields.contains_key("prepared") && fields.contains_key("sql") {
+    let is_database = matches!(kind, "postgres" | "mariadb");
+    match is_database && fields.contains_key("prepared") && fields.contains_key("sql") {
         true => Err("a part has either `prepared` or `sql`".to_owned()),
         false => Ok(()),
     }

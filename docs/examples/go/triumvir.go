@@ -51,6 +51,14 @@ var (
 type Transaction struct {
 	ID      string
 	Prepare map[string]string
+	// By participant, First follows BEGIN, and Last replaces COMMIT. Between them, PostgreSQL refuses
+	// a stray COMMIT. Prepare has no such guard.
+	First, Last map[string]string
+}
+
+type participant struct {
+	Name, Prepare string
+	First, Last   []string
 }
 
 // Triumvir calls the replicas of a cluster.
@@ -87,7 +95,7 @@ func New(replicas []string, credentials string) (*Triumvir, error) {
 type answer struct {
 	status       int
 	ID           string `json:"id"`
-	Participants []struct{ Name, Prepare string }
+	Participants []participant
 	Applied      string
 	Retry        string
 	Detail       string
@@ -160,9 +168,11 @@ func (t *Triumvir) Begin(ctx context.Context, participants []string) (Transactio
 	if got.status != http.StatusOK {
 		return Transaction{}, got.as(ErrRefused)
 	}
-	transaction := Transaction{got.ID, map[string]string{}}
+	transaction := Transaction{got.ID, map[string]string{}, map[string]string{}, map[string]string{}}
 	for _, one := range got.Participants {
 		transaction.Prepare[one.Name] = one.Prepare
+		transaction.First[one.Name] = strings.Join(one.First, "; ")
+		transaction.Last[one.Name] = strings.Join(one.Last, "; ")
 	}
 	return transaction, nil
 }

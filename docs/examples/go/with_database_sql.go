@@ -18,13 +18,16 @@ import (
 const settings = " sslmode=disable options='-c lock_timeout=5s'"
 
 // Does the work in a transaction and prepares it.
-func prepared(ctx context.Context, db *sql.DB, statement string, work func(*sql.Tx) error) error {
+func prepared(ctx context.Context, transaction Transaction, name string, db *sql.DB, work func(*sql.Tx) error) error {
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
 		return err
 	}
-	if err = work(tx); err == nil {
-		_, err = tx.ExecContext(ctx, statement)
+	if _, err = tx.ExecContext(ctx, transaction.First[name]); err == nil {
+		err = work(tx)
+	}
+	if err == nil {
+		_, err = tx.ExecContext(ctx, transaction.Last[name])
 	}
 	if err != nil {
 		_ = tx.Rollback()
@@ -38,14 +41,14 @@ func prepared(ctx context.Context, db *sql.DB, statement string, work func(*sql.
 
 func placeOrder(ctx context.Context, triumvir *Triumvir, orders, stock *sql.DB, number, item string) error {
 	return triumvir.Transact(ctx, []string{"orders", "stock"}, func(transaction Transaction) error {
-		err := prepared(ctx, orders, transaction.Prepare["orders"], func(tx *sql.Tx) error {
+		err := prepared(ctx, transaction, "orders", orders, func(tx *sql.Tx) error {
 			_, err := tx.ExecContext(ctx, "insert into placed_orders values ($1, $2)", number, item)
 			return err
 		})
 		if err != nil {
 			return err
 		}
-		return prepared(ctx, stock, transaction.Prepare["stock"], func(tx *sql.Tx) error {
+		return prepared(ctx, transaction, "stock", stock, func(tx *sql.Tx) error {
 			const take = "update items set in_stock = in_stock - 1 where name = $1 and in_stock > 0"
 			taken, err := tx.ExecContext(ctx, take, item)
 			if err != nil {

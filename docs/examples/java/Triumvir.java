@@ -51,8 +51,16 @@ public final class Triumvir {
 
     private static final ObjectMapper JSON = new ObjectMapper();
 
-    /** `prepare` has, by participant, the statement that ends the work there, in place of COMMIT. */
-    public record Transaction(String id, Map<String, String> prepare) {}
+    /**
+     * By participant, `first` has the SQL that follows BEGIN, and `last` that which replaces COMMIT.
+     * Between them, PostgreSQL refuses a stray COMMIT. `prepare` replaces COMMIT without this guard.
+     */
+    public record Transaction(
+            String id, Map<String, String> prepare, Map<String, String> first, Map<String, String> last) {
+        public Transaction(String id, Map<String, String> prepare) {
+            this(id, prepare, Map.of(), Map.of());
+        }
+    }
 
     /** The application's work in all databases, up to PREPARE TRANSACTION. */
     public interface Work {
@@ -200,10 +208,20 @@ public final class Triumvir {
             throw new Refused(answer.body());
         }
         Map<String, String> prepare = new HashMap<>();
+        Map<String, String> first = new HashMap<>();
+        Map<String, String> last = new HashMap<>();
         for (JsonNode one : answer.body().get("participants")) {
             prepare.put(one.get("name").asText(), one.get("prepare").asText());
+            first.put(one.get("name").asText(), script(one.path("first")));
+            last.put(one.get("name").asText(), script(one.path("last")));
         }
-        return new Transaction(answer.body().get("id").asText(), prepare);
+        return new Transaction(answer.body().get("id").asText(), prepare, first, last);
+    }
+
+    private static String script(JsonNode statements) {
+        var texts = new ArrayList<String>();
+        statements.forEach(statement -> texts.add(statement.asText()));
+        return String.join("; ", texts);
     }
 
     /**

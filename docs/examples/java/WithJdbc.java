@@ -10,25 +10,25 @@ public final class WithJdbc {
     }
 
     /** Does the work in a transaction and prepares it. */
-    private static void prepared(String database, String statement, Work work) throws SQLException {
+    private static void prepared(Triumvir.Transaction transaction, String database, Work work)
+            throws SQLException {
         try (Connection connection = DriverManager.getConnection(Settings.url(database))) {
-            // A new connection commits every statement by itself. PREPARE TRANSACTION would then do
-            // nothing, and report no error.
             connection.setAutoCommit(false);
+            connection.createStatement().execute(transaction.first().get(database));
             work.run(connection);
-            connection.createStatement().execute(statement);
+            connection.createStatement().execute(transaction.last().get(database));
         }
     }
 
     static void placeOrder(Triumvir triumvir, int number, String item) throws Exception {
         triumvir.transact(List.of("orders", "stock"), transaction -> {
-            prepared("orders", transaction.prepare().get("orders"), orders -> {
+            prepared(transaction, "orders", orders -> {
                 var insert = orders.prepareStatement("insert into placed_orders values (?, ?)");
                 insert.setInt(1, number);
                 insert.setString(2, item);
                 insert.executeUpdate();
             });
-            prepared("stock", transaction.prepare().get("stock"), stock -> {
+            prepared(transaction, "stock", stock -> {
                 var take = stock.prepareStatement(
                         "update items set in_stock = in_stock - 1 where name = ? and in_stock > 0");
                 take.setString(1, item);

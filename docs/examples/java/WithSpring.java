@@ -21,18 +21,20 @@ public final class WithSpring {
     static void placeOrder(Triumvir triumvir, int number, String item) throws Exception {
         triumvir.transact(List.of("orders", "stock"), transaction -> {
             ORDERS.transaction().execute(status -> {
+                ORDERS.jdbc().execute(transaction.first().get("orders"));
                 ORDERS.jdbc().update("insert into placed_orders values (?, ?)", number, item);
-                ORDERS.jdbc().execute(transaction.prepare().get("orders"));
+                ORDERS.jdbc().execute(transaction.last().get("orders"));
                 return null;
             });
             STOCK.transaction().execute(status -> {
+                STOCK.jdbc().execute(transaction.first().get("stock"));
                 int taken = STOCK.jdbc().update(
                         "update items set in_stock = in_stock - 1 where name = ? and in_stock > 0",
                         item);
                 if (taken == 0) {
                     throw new IllegalStateException(item + " is out of stock");
                 }
-                STOCK.jdbc().execute(transaction.prepare().get("stock"));
+                STOCK.jdbc().execute(transaction.last().get("stock"));
                 return null;
             });
         });

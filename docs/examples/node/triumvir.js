@@ -62,8 +62,9 @@ class Triumvir {
 
   /**
    * Does the work and commits it at all participants, or at none. `work` gets the transaction: its
-   * `id`, and in `prepare`, by participant, the statement that ends the work there, in place of
-   * COMMIT. If a failure may pass, `work` is called again with a new transaction. `others` are the
+   * `id`, and by participant the SQL that follows BEGIN (`first`) and that which replaces COMMIT
+   * (`last`). Between them, PostgreSQL refuses a stray COMMIT; `prepare` has no such guard.
+   * If a failure may pass, `work` is called again with a new transaction. `others` are the
    * parts of participants that do their work themselves, for example
    * `{ at: "events", publish: [{ to: "orders.created", data: 42 }] }`.
    */
@@ -95,7 +96,10 @@ class Triumvir {
     const [status, answer] = await this.#post("", { participants });
     if (status !== 200) throw new Refused(JSON.stringify(answer));
     const prepare = answer.participants.map((one) => [one.name, one.prepare]);
-    return { id: answer.id, prepare: Object.fromEntries(prepare) };
+    const scripts = (key) =>
+      Object.fromEntries(answer.participants.map((one) => [one.name, one[key]?.join("; ")]));
+    const [first, last] = [scripts("first"), scripts("last")];
+    return { id: answer.id, prepare: Object.fromEntries(prepare), first, last };
   }
 
   /**

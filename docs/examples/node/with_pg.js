@@ -2,7 +2,7 @@
 // Places an order in two databases with pg (node-postgres): node with_pg.js NUMBER ITEM
 
 const { Pool } = require("pg");
-const { Triumvir, checkPrepared } = require("./triumvir");
+const { Triumvir } = require("./triumvir");
 
 const triumvir = new Triumvir();
 
@@ -17,12 +17,12 @@ for (const pool of [orders, stock]) {
 }
 
 /** Does the work in a transaction and prepares it. All of it must use the same client. */
-async function prepared(pool, statement, work) {
+async function prepared(transaction, name, pool, work) {
   const client = await pool.connect();
   try {
-    await client.query("BEGIN");
+    await client.query(`BEGIN; ${transaction.first[name]}`);
     await work(client);
-    checkPrepared(await client.query(statement));
+    await client.query(transaction.last[name]);
     client.release();
   } catch (error) {
     // Closes the connection, which rolls the transaction back.
@@ -32,11 +32,11 @@ async function prepared(pool, statement, work) {
 }
 
 async function placeOrder(number, item) {
-  await triumvir.transact(["orders", "stock"], async ({ prepare }) => {
-    await prepared(orders, prepare.orders, async (client) => {
+  await triumvir.transact(["orders", "stock"], async (transaction) => {
+    await prepared(transaction, "orders", orders, async (client) => {
       await client.query("insert into placed_orders values ($1, $2)", [number, item]);
     });
-    await prepared(stock, prepare.stock, async (client) => {
+    await prepared(transaction, "stock", stock, async (client) => {
       const taken = await client.query(
         "update items set in_stock = in_stock - 1 where name = $1 and in_stock > 0",
         [item],

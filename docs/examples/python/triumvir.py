@@ -12,7 +12,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from http.client import HTTPConnection, HTTPException, HTTPSConnection, InvalidURL
 from typing import Any, Literal
 
@@ -61,6 +61,10 @@ class Transaction:
     id: str
     # By participant: the statement that ends the work there, in place of COMMIT.
     prepare: dict[str, str]
+    # The same with a guard: `first` follows BEGIN, and `last` replaces COMMIT. Between them,
+    # PostgreSQL refuses a stray COMMIT.
+    first: dict[str, str] = field(default_factory=dict)
+    last: dict[str, str] = field(default_factory=dict)
 
 
 def check_prepared(command_tag: str | None) -> None:
@@ -132,7 +136,11 @@ class Triumvir:
         if status != 200:
             raise Refused(answer)
         prepare = {one["name"]: one["prepare"] for one in answer["participants"]}
-        return Transaction(answer["id"], prepare)
+        first, last = (
+            {one["name"]: "; ".join(one.get(key, [])) for one in answer["participants"]}
+            for key in ("first", "last")
+        )
+        return Transaction(answer["id"], prepare, first, last)
 
     def commit(
         self,

@@ -164,7 +164,10 @@ fn spawn(
             command.args(["participant", kind, "--name", name]);
             command.args(["--replicas", &ports.grpc().join(",")]);
             if kind == "postgres" {
-                command.args(["--allow-sql", "--orphan-after", ORPHAN_AFTER]);
+                command.arg("--allow-sql");
+            }
+            if matches!(kind, "postgres" | "mariadb") {
+                command.args(["--orphan-after", ORPHAN_AFTER]);
             }
             command.envs(url.map(|url| ("TRIUMVIR_URL", url)));
         }

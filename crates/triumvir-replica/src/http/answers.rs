@@ -7,6 +7,7 @@ use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use triumvir_protocol::TxnId;
+use triumvir_wire::document::branch::Branch;
 use triumvir_wire::{Code, Failure, ids, message, v1};
 
 use super::problem::{Problem, Retry};
@@ -28,6 +29,8 @@ impl<T: Serialize> IntoResponse for Json<T> {
 pub(super) struct Begun {
     pub(super) id: String,
     pub(super) participants: Vec<Participant>,
+    /// Whether the answering replica leads. If not, a client can save time by asking another one.
+    pub(super) leader: bool,
 }
 
 /// How an application prepares its own transaction at a participant.
@@ -35,9 +38,13 @@ pub(super) struct Begun {
 pub(super) struct Participant {
     pub(super) name: String,
     pub(super) kind: String,
-    /// The SQL statement with which the application must end its transaction there, instead of COMMIT.
-    /// `None` if the application sends its operations in the commit request instead.
+    /// One SQL statement that prepares a transaction without a guard. `None` if there is no such statement.
     pub(super) prepare: Option<String>,
+    /// No statements if the application sends its operations in the commit request instead.
+    #[serde(flatten)]
+    pub(super) branch: Branch,
+    /// Why the participant is away, if it is.
+    pub(super) away: Option<String>,
 }
 
 /// A committed transaction.
@@ -49,6 +56,8 @@ pub(super) struct Committed {
     applying: Vec<String>,
     /// The results of each participant's part.
     results: BTreeMap<String, Option<Box<RawValue>>>,
+    /// As in [`Begun`].
+    leader: bool,
 }
 
 /// Why a transaction was aborted.
@@ -144,7 +153,10 @@ impl Ended {
 }
 
 /// The response to a commit.
-pub(super) fn committed(response: v1::CommitResponse) -> Result<Json<Committed>, Problem> {
+pub(super) fn committed(
+    response: v1::CommitResponse,
+    leader: bool,
+) -> Result<Json<Committed>, Problem> {
     check_ended_as_decided(&response.ended_otherwise)?;
     let outcome = response.outcome.unwrap_or_default();
     match outcome.decision() {
@@ -166,6 +178,7 @@ pub(super) fn committed(response: v1::CommitResponse) -> Result<Json<Committed>,
         outcome: "committed",
         applying: response.applying,
         results: response.results.into_iter().map(json).collect(),
+        leader,
     };
     Ok(Json(status, committed))
 }

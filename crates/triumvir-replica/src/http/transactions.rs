@@ -1,6 +1,7 @@
 //! The HTTP API for transactions, for applications in any language. Each call is the gRPC call of the same
 //! name, in JSON.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,12 +13,14 @@ use axum::routing::{get, post};
 use axum::{Extension, Router};
 use tokio::time::{Instant, timeout_at};
 use triumvir_transport::Origin;
+use triumvir_wire::document::branch::Branch;
 use triumvir_wire::{Code, Failure, ids, v1};
 
 use super::answers::{self, Begun, Json, Participant};
 use super::problem::Problem;
 use super::{holds, requests, watch};
 use crate::drawn;
+use crate::messages::Input;
 use crate::service::{Call, TransactionsService};
 use crate::shared::Shared;
 use crate::view::{Directory, View};
@@ -67,6 +70,19 @@ impl Api {
         self.shared.view().directory
     }
 
+    fn leads(&self) -> bool {
+        self.shared.view.borrow().leading.is_some()
+    }
+
+    /// Those of `names` that are away, with the reason. Each replica has a session with each participant.
+    async fn away(&self, names: &[String]) -> BTreeMap<String, String> {
+        if names.is_empty() {
+            return BTreeMap::new();
+        }
+        let away = self.shared.ask(|reply| Input::Away { reply }).await;
+        away.unwrap_or_default()
+    }
+
     pub(super) async fn body(
         &self,
         headers: &HeaderMap,
@@ -90,15 +106,24 @@ async fn begin(
     let asked: requests::Begin = requests::optional(&body)?;
     let txn = drawn::with_names(api.shared.clock.new_txn(), &asked.participants);
     let directory = api.directory(&asked.participants).await;
+    let away = api.away(&asked.participants).await;
     let participant = |name: String| {
         let kind = directory.kind(&name).ok_or_else(|| {
             Problem::from(Failure::new(Code::UnknownParticipant, format!("{name:?}")))
         })?;
         let prepare = kind.prepare.replace("{txn}", &txn.to_string());
+        let (prepare, branch) = match &*kind.name {
+            _ if prepare.is_empty() => (None, Branch::default()),
+            "postgres" => (Some(prepare), Branch::postgres(&name, txn, "")),
+            "mariadb" => (None, Branch::mysql(&name, txn)),
+            _ => (Some(prepare), Branch::default()),
+        };
         Ok(Participant {
+            away: away.get(&name).cloned(),
             name,
             kind: kind.name.to_string(),
-            prepare: Some(prepare).filter(|text| !text.is_empty()),
+            prepare,
+            branch,
         })
     };
     let participants: Result<_, Problem> =
@@ -106,6 +131,7 @@ async fn begin(
     let begun = Begun {
         id: txn.to_string(),
         participants: participants?,
+        leader: api.leads(),
     };
     Ok(Json(StatusCode::OK, begun))
 }
@@ -125,7 +151,7 @@ async fn commit(
         .and_then(|value| value.to_str().ok());
     request.trace_parent = trace_parent.unwrap_or_default().to_owned();
     let call = api.call(origin, Code::OutcomeUnknown);
-    answers::committed(api.service.commit(call, request).await?)
+    answers::committed(api.service.commit(call, request).await?, api.leads())
 }
 
 async fn abort(

@@ -1,7 +1,7 @@
 //! Participants that are away: not connected, or without their database. New transactions that name one are refused
 //! at once, so that they lock nothing elsewhere. A restart within `away_after` costs nothing.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use triumvir_protocol::{ParticipantId, Phase, Registration, Terms};
 
@@ -16,6 +16,17 @@ impl Owner {
         let trouble = self.sessions.trouble(participant);
         known.is_some_and(Registration::is_current)
             && trouble.is_some_and(|(since, _)| since >= self.config.away_after)
+    }
+
+    /// The names of the participants that are away, with the reason.
+    pub(super) fn those_away(&self) -> BTreeMap<String, String> {
+        let known = self.decisions.participants().iter();
+        let away = known.filter(|(id, _)| self.is_away(**id));
+        away.filter_map(|(id, known)| {
+            let (_, why) = self.sessions.trouble(*id)?;
+            Some((known.name.to_string(), why.to_owned()))
+        })
+        .collect()
     }
 
     /// The refusal of a new transaction with these `terms`, if one of its participants is away.

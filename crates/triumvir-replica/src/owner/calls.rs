@@ -59,6 +59,7 @@ impl Owner {
             Input::List { query, reply } => drop(reply.send(self.list(query))),
             Input::FindCommit { after, reply } => drop(reply.send(self.find_commit(after))),
             Input::ReadCommits { after, reply } => drop(reply.send(self.read_commits(after))),
+            Input::Away { reply } => drop(reply.send(self.those_away())),
             Input::Status { reply } => drop(reply.send(self.replica_status())),
             Input::Open {
                 hello,
@@ -175,7 +176,7 @@ impl Owner {
         let (txn, terms) = (submission.txn, submission.terms.clone());
         if let Some(refusal) = self.commit_refusal(&submission) {
             if matches!(refusal, Answered::Away { .. }) {
-                self.activity.turned_away(txn);
+                self.activity.turned_away(submission.age);
             }
             let _ = reply.send(refusal);
             return;

@@ -16,9 +16,10 @@ use crate::output::Output;
 use crate::settings::{Key, Kind, Process, Settings};
 
 pub(crate) const HELP: &str = "\
-The commit request contains the SQL for this database. This process runs it in its own
-transaction, votes, and then commits or rolls back. So everybody who may commit
-transactions can change the database with the rights of the user in --url.
+An application prepares an XA transaction on its own connection, or the commit request
+contains the SQL for this database. This process votes, and then commits or rolls back.
+Everybody who may commit transactions can change the database with the rights of the user
+in --url.
 
 Example:
   triumvir participant mariadb --name stock --url mysql://app@db1/stock
@@ -50,6 +51,8 @@ pub(crate) struct MariadbExtra {
     connections: usize,
     #[serde(with = "humantime_serde")]
     call_timeout: Duration,
+    #[serde(with = "humantime_serde")]
+    orphan_after: Duration,
 }
 
 impl Default for MariadbExtra {
@@ -67,6 +70,7 @@ impl Default for MariadbExtra {
             url,
             connections,
             call_timeout,
+            orphan_after: Mariadb::ORPHAN_AFTER,
         }
     }
 }
@@ -103,6 +107,7 @@ const KEYS: &[Key] = &[
     key("url", Kind::Text, "URL", "The database: mysql://USER@HOST/DATABASE [required]"),
     key("connections", Kind::Number, "N", "How many transactions run SQL at the same time. The adapter opens up to three times as many connections"),
     key("call_timeout", Kind::Time, "TIME", "The timeout for one SQL statement"),
+    key("orphan_after", Kind::Time, "TIME", "How long a prepared transaction waits for its commit request before it is rolled back"),
 ];
 
 /// Runs the participant until a signal.
@@ -117,7 +122,7 @@ pub(crate) async fn run(settings: &Args, output: &Output) -> anyhow::Result<Exit
             connections: extra.connections,
             call_timeout: extra.call_timeout,
         };
-        Mariadb::start(config, folder, &database)
+        Mariadb::start_with(config, folder, &database, extra.orphan_after)
     })
     .await
 }

@@ -1,0 +1,93 @@
+//! The SQL with which an application runs its branch of a transaction on its own connection.
+//!
+//! The client packages have the same statements, so that they need no request to begin.
+
+use serde::Serialize;
+use triumvir_protocol::TxnId;
+
+use super::prepared;
+
+/// The format id of all our XA transactions.
+pub const XA_FORMAT: i64 = 1_414_943_281;
+
+/// The statements around the work of an application in one database. Send each one by itself, in this order.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+#[non_exhaustive]
+pub struct Branch {
+    /// Before the work. In PostgreSQL they follow BEGIN, and in MariaDB and MySQL they replace it. After them, the
+    /// server refuses a stray COMMIT.
+    pub first: Vec<String>,
+    /// After the work, instead of COMMIT. They fail if the transaction has ended or failed in between.
+    pub last: Vec<String>,
+    /// After an error, instead of `last`, but only if `first` has succeeded. Go on if one of them fails.
+    pub rollback: Vec<String>,
+    /// Whether the connection must be closed after `last`, and not go back to a pool. In MariaDB, nobody else can
+    /// commit the branch before that. MySQL does not need it.
+    pub disconnect: bool,
+}
+
+impl Branch {
+    /// For PostgreSQL. `piece` is empty unless the application prepares several pieces at one participant.
+    #[must_use]
+    pub fn postgres(participant: &str, txn: TxnId, piece: &str) -> Self {
+        // The name has the id, so that nobody prepares the work of another transaction on a shared connection.
+        let guard = format!("triumvir_{:032x}", txn.as_u128());
+        // COMMIT evaluates a holdable cursor, and this one fails. With the backend's number, it does not fail earlier.
+        let declare = format!(
+            "DECLARE {guard} CURSOR WITH HOLD FOR \
+             SELECT ('COMMIT inside a distributed transaction, backend ' || pg_backend_pid())::int"
+        );
+        Self {
+            first: vec![declare],
+            last: vec![
+                format!("CLOSE {guard}"),
+                prepared::statement(participant, txn, piece),
+            ],
+            rollback: vec!["ROLLBACK".to_owned()],
+            disconnect: false,
+        }
+    }
+
+    /// For MariaDB and MySQL.
+    #[must_use]
+    pub fn mysql(participant: &str, txn: TxnId) -> Self {
+        let (xid, name) = (xid(participant, txn), literal(participant));
+        // Only MariaDB reads the comment. The sign tells the adapter that the connection is not its own.
+        let marker = format!(
+            "INSERT INTO triumvir_branch (participant, txn, connection) \
+             VALUES ({name}, '{txn}', /*M! -connection_id() + */ 0)"
+        );
+        Self {
+            first: vec![format!("XA START {xid}")],
+            last: vec![marker, format!("XA END {xid}"), format!("XA PREPARE {xid}")],
+            rollback: vec![format!("XA END {xid}"), format!("XA ROLLBACK {xid}")],
+            disconnect: true,
+        }
+    }
+}
+
+/// The XID of a branch in SQL. `XA RECOVER FORMAT='SQL'` shows it in the same form.
+#[must_use]
+pub fn xid(participant: &str, txn: impl std::fmt::Display) -> String {
+    format!("'{txn}',{},{XA_FORMAT}", literal(participant))
+}
+
+/// A text in SQL, whatever the session's `sql_mode` says about backslashes.
+fn literal(text: &str) -> String {
+    if prepared::is_plain(text) {
+        return format!("'{text}'");
+    }
+    let digits: String = text.bytes().map(|byte| format!("{byte:02x}")).collect();
+    format!("X'{digits}'")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_stays_text() {
+        assert_eq!(xid("stock", 1), "'1','stock',1414943281");
+        assert_eq!(xid("\\';", 1), "'1',X'5c273b',1414943281");
+    }
+}
