@@ -1,20 +1,95 @@
-//! Runs the tests of the package for Python, with a PostgreSQL server.
+//! Runs the tests of the package for Python, with real database servers. They start clusters themselves, as those of an
+//! application do.
 
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 use tokio::process::Command;
-use triumvir_testkit::Postgres;
+use triumvir_testkit::{Mariadb, Postgres};
 use triumvir_tests::{PARTICIPANTS, binary, path, python};
 
-/// Proves: what the package promises in `crates/triumvir-python`. Its tests start clusters themselves, as those of an
-/// application do.
+const CONTRACT: [&str; 2] = ["tests/test_contract.py", "tests/test_careless.py"];
+/// The variable with the number of random programs for each driver, and its value for a long run.
+const MANY_PROGRAMS: (&str, &str) = ("TRIUMVIR_PROGRAMS", "400");
+
+/// Proves: what the package promises beside the contract.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_package_for_python_passes_its_tests() -> anyhow::Result<()> {
+    let others = ["--ignore", CONTRACT[0], "--ignore", CONTRACT[1]];
+    with_postgres(pytest(&others)?).await
+}
+
+/// Proves: docs/contract.md holds with each driver for PostgreSQL.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_contract_holds_with_postgres() -> anyhow::Result<()> {
+    with_postgres(pytest(&CONTRACT)?).await
+}
+
+/// Proves: docs/contract.md holds with each driver for MariaDB and MySQL.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_contract_holds_with_mysql() -> anyhow::Result<()> {
+    with_mysql(pytest(&CONTRACT)?).await
+}
+
+/// Proves: the two services of the example for `FastAPI` pass their own tests.
+#[tokio::test(flavor = "multi_thread")]
+async fn two_services_share_a_transaction() -> anyhow::Result<()> {
+    with_postgres(pytest(&["../../docs/examples/python/fastapi"])?).await
+}
+
+/// Proves: the recipe for Django's test databases works.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_django_project_tests_with_a_cluster() -> anyhow::Result<()> {
+    let project = "../../docs/examples/python/django_tests";
+    with_postgres(pytest(&["-p", "pytest_django.plugin", project])?).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_careless_programs() -> anyhow::Result<()> {
+    let [mut postgres, mut mysql] = [pytest(&CONTRACT[1..])?, pytest(&CONTRACT[1..])?];
+    postgres.envs([MANY_PROGRAMS]);
+    mysql.envs([MANY_PROGRAMS]);
+    tokio::try_join!(with_postgres(postgres), with_mysql(mysql)).map(drop)
+}
+
+async fn with_postgres(mut tests: Command) -> anyhow::Result<()> {
     let server = Postgres::start(&[]).await?;
     let databases = PARTICIPANTS.map(|name| format!("create database {name} owner app"));
-    let statements = ["create role app login", &databases[0], &databases[1]];
+    let statements = [
+        "create role app login createdb",
+        &databases[0],
+        &databases[1],
+    ];
     server.psql("postgres", &statements).await?;
+    tests
+        .env("PGHOST", server.address().ip().to_string())
+        .env("PGPORT", server.address().port().to_string())
+        .env("PGUSER", "app");
+    pass(tests).await
+}
+
+async fn with_mysql(mut tests: Command) -> anyhow::Result<()> {
+    let server = Mariadb::start(&[]).await?;
+    let users = "create user app, shop; grant usage /*!80000 , xa_recover_admin */ on *.* to app";
+    server.sql(users).await?;
+    for name in PARTICIPANTS {
+        let database = format!(
+            "create database {name}; grant all on {name}.* to app; grant select, insert, update on {name}.* to shop"
+        );
+        server.sql(&database).await?;
+    }
+    tests.env("MYSQL_TCP_PORT", server.address().port().to_string());
+    pass(tests).await
+}
+
+async fn pass(mut tests: Command) -> anyhow::Result<()> {
+    let output = tests.kill_on_drop(true).output().await?;
+    let report = String::from_utf8_lossy(&output.stdout);
+    ensure!(output.status.success(), "{report}");
+    Ok(())
+}
+
+fn pytest(args: &[&str]) -> anyhow::Result<Command> {
     let package = path("crates/triumvir-python").canonicalize()?;
     let program = binary();
     let programs = program.parent().map(Path::as_os_str);
@@ -26,14 +101,20 @@ async fn the_package_for_python_passes_its_tests() -> anyhow::Result<()> {
     let mut tests = Command::new(&line[0]);
     tests
         .arg(&line[1])
-        .args(["-p", "triumvir.testing.fixtures", "-p", "no:cacheprovider"]);
+        .args([
+            "-p",
+            "triumvir.testing.fixtures",
+            "-p",
+            "no:cacheprovider",
+            "--tb=short",
+        ])
+        .args(args);
     tests
         .env("PYTHONPATH", package.join("src"))
         .env("PYTHONDONTWRITEBYTECODE", "1")
+        .env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
         .env("PATH", search)
-        .env("PGHOST", server.address().ip().to_string())
-        .env("PGPORT", server.address().port().to_string())
-        .env("PGUSER", "app");
+        .env_remove("MYSQL_TCP_PORT");
     for wait in [
         "VOTE_TIMEOUT",
         "AWAY_AFTER",
@@ -48,12 +129,6 @@ async fn the_package_for_python_passes_its_tests() -> anyhow::Result<()> {
         .env("TRIUMVIR_TIMERS_WORK", "1h")
         .env("TRIUMVIR_RAFT_ELECTION_TIMEOUT_MIN", "2s")
         .env("TRIUMVIR_RAFT_ELECTION_TIMEOUT_MAX", "3s");
-    let output = tests
-        .current_dir(package)
-        .kill_on_drop(true)
-        .output()
-        .await?;
-    let report = String::from_utf8_lossy(&output.stdout);
-    ensure!(output.status.success(), "{report}");
-    Ok(())
+    tests.current_dir(package);
+    Ok(tests)
 }

@@ -1,13 +1,16 @@
-"""The shop's databases on the PostgreSQL server that PGHOST, PGPORT and PGUSER name, and a cluster for them."""
+"""The shop's databases on the server that `servers.py` finds, and a cluster for them."""
 
 import json
 import os
 import signal
 import subprocess
-import time
+from contextlib import contextmanager
+from pathlib import Path
 
 import psycopg
 import pytest
+import servers
+from gateway import post
 
 from triumvir.testing import LocalCluster
 from triumvir.testing.cluster import program
@@ -36,19 +39,13 @@ class Shop:
 
     def prepared(self) -> list[str]:
         """What stays prepared. The cluster answers an abort before the databases have undone their work."""
-        query = "select gid from pg_prepared_xacts where gid like 'triumvir/%'"
-        # After ten minutes, the adapters would roll it back also without an abort.
-        until = time.monotonic() + 90
-        while (names := self.query("orders", query)) and time.monotonic() < until:
-            time.sleep(0.02)
-        return names
+        return servers.left_prepared()
 
 
 @pytest.fixture(scope="session")
 def triumvir_participants():
-    server = "{PGUSER}@{PGHOST}:{PGPORT}".format_map(os.environ)
-    urls = {name: f"postgres://{server}/{name}" for name in TABLES}
-    return {**urls, "keys": "kv"}
+    servers.create_tables()
+    return {**{name: servers.url(name) for name in TABLES}, "keys": "kv"}
 
 
 @pytest.fixture
@@ -61,6 +58,15 @@ def shop():
     shop = Shop()
     yield shop
     assert shop.prepared() == []
+
+
+@pytest.fixture
+def stack(request, triumvir_cluster):
+    """The driver that the test names as a parameter. Afterwards, nothing may stay prepared."""
+    request.param.open()
+    yield request.param
+    request.param.close()
+    assert servers.left_prepared() == []
 
 
 def run(cluster: LocalCluster, *command: str) -> str:
@@ -78,3 +84,29 @@ def kill_leader(cluster: LocalCluster) -> None:
         status = json.loads(run(cluster, "cluster", "status", "--output", "json"))
         leaders = [replica["pid"] for replica in status["replicas"] if replica["role"] == "leader"]
     os.kill(leaders[0], signal.SIGKILL)
+
+
+@contextmanager
+def away(cluster: LocalCluster, participant: str):
+    """Stops the process of a participant. Begins when all replicas say that it is away, and ends when none does."""
+
+    def reasons():
+        answers = (post(one, "/v1/transactions", {"participants": [participant]})[1] for one in cluster.replicas)
+        return [answer["participants"][0]["away"] for answer in answers]
+
+    def is_wanted(process):
+        try:
+            return wanted in (process / "cmdline").read_bytes()
+        except OSError:
+            return False
+
+    port = int(cluster.replicas[0].rpartition(":")[2]) - 100
+    wanted = f"--name\0{participant}\0--replicas\000127.0.0.1:{port},".encode()
+    [process] = [int(process.name) for process in Path("/proc").glob("[0-9]*") if is_wanted(process)]
+    os.kill(process, signal.SIGSTOP)
+    try:
+        assert servers.until(lambda: all(reasons()))
+        yield
+    finally:
+        os.kill(process, signal.SIGCONT)
+        assert servers.until(lambda: not any(reasons()))

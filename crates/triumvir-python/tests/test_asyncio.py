@@ -1,6 +1,7 @@
 """`AsyncTriumvir` with asyncpg, psycopg and SQLAlchemy."""
 
 import asyncio
+from contextlib import suppress
 
 import asyncpg
 import psycopg
@@ -105,3 +106,47 @@ def test_failures_have_the_same_errors(shop):
 
     asyncio.run(main())
     assert shop.orders() == []
+
+
+def test_a_task_that_is_left_over_commits_nothing(shop):
+    @triumvir.transaction
+    async def order(transaction):
+        async with transaction.at("orders", await psycopg.AsyncConnection.connect(dbname="orders")) as orders:
+            await orders.execute(INSERT.format(1))
+
+    async def main():
+        has_failed = asyncio.Event()
+
+        async def late():
+            await has_failed.wait()
+            await order()
+
+        with pytest.raises(LookupError):
+            async with triumvir.begin():
+                task = asyncio.create_task(late())
+                raise LookupError
+        has_failed.set()
+        with pytest.raises(NotPrepared, match="has ended"):
+            await task
+
+    asyncio.run(main())
+    assert shop.orders() == []
+
+
+def test_a_task_that_starts_during_the_commit_waits_for_its_outcome(shop):
+    @triumvir.transaction
+    async def order(transaction, number):
+        async with transaction.at("orders", await psycopg.AsyncConnection.connect(dbname="orders")) as orders:
+            await orders.execute(INSERT.format(number))
+
+    async def main(number, operation):
+        with suppress(Refused):
+            async with triumvir.begin() as transaction:
+                transaction.add("keys", operations=[operation])
+                task = asyncio.create_task(order(number))
+        await task
+
+    with pytest.raises(NotPrepared, match="has ended"):
+        asyncio.run(main(1, {"expect": {"key": "absent", "value": 1}}))
+    asyncio.run(main(2, {"get": {"key": "absent"}}))
+    assert shop.orders() == [2]

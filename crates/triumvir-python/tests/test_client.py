@@ -9,9 +9,11 @@ from contextlib import closing
 import psycopg
 import psycopg2
 import pytest
+import servers
 from conftest import kill_leader, run
 
 from triumvir import NotPrepared, Refused, Triumvir, Unavailable, Unknown
+from triumvir.testing import LocalCluster
 
 pytestmark = pytest.mark.usefixtures("triumvir_cluster")
 triumvir = Triumvir()
@@ -201,3 +203,55 @@ def test_the_log_says_what_is_repeated(shop, triumvir_cluster, caplog):
     caplog.set_level(logging.INFO)
     Triumvir(["127.0.0.1:1", *triumvir_cluster.replicas]).transact(lambda transaction: None)
     assert "asking another replica: 127.0.0.1:1 has not answered" in caplog.text
+
+
+def test_the_variable_of_the_command_line_works_with_both_kinds_of_ports(triumvir_cluster, monkeypatch):
+    monkeypatch.delenv("REPLICAS")
+    for below in (0, 100):
+        ports = (int(replica.rpartition(":")[2]) - below for replica in triumvir_cluster.replicas)
+        monkeypatch.setenv("TRIUMVIR_REPLICAS", ",".join(f"127.0.0.1:{port}" for port in ports))
+        Triumvir().transact(lambda transaction: transaction.add("keys", operations=[{"get": {"key": "1"}}]))
+    with pytest.raises(Unavailable, match="must be the HTTP ports"):
+        Triumvir(os.environ["TRIUMVIR_REPLICAS"], patience=0.1).transact(lambda transaction: None)
+
+
+def test_hooks_run_once_after_the_commit(shop):
+    sent, calls = [], []
+
+    def work(transaction):
+        calls.append(place_order(1))
+        transaction.on_commit(lambda: sent.append(shop.orders()))
+        transaction.on_commit(lambda: Triumvir(["127.0.0.1:1"], patience=0).transact(print))
+        if len(calls) == 1:
+            raise ConnectionError
+
+    with pytest.raises(Unavailable) as raised:
+        Triumvir(retry_on=[Exception]).transact(work)
+    assert (len(calls), sent, raised.value.triumvir_outcome) == (2, [[1]], "committed")
+
+
+def test_the_level_of_a_connection_with_autocommit_counts(shop):
+    connection = psycopg.connect(dbname="orders", autocommit=True)
+    connection.isolation_level = psycopg.IsolationLevel.SERIALIZABLE
+    with triumvir.begin() as transaction, transaction.at("orders", connection):
+        assert connection.execute("show transaction_isolation").fetchone() == ("serializable",)
+
+
+def test_a_connection_that_is_read_only_keeps_its_own_error(shop):
+    connection = psycopg.connect(dbname="orders")
+    connection.read_only = True
+    with pytest.raises(psycopg.errors.ReadOnlySqlTransaction), triumvir.begin() as transaction:
+        with transaction.at("orders", connection):
+            connection.execute("insert into placed_orders values (1, 'book')")
+
+
+def test_a_local_cluster_leaves_nothing_prepared():
+    with LocalCluster({"left": servers.url("postgres")}) as cluster:
+        client = Triumvir(cluster.replicas)
+        # After this, the adapter has checked the database.
+        client.transact(lambda transaction: transaction.add("left", sql=[{"text": "select 1"}]))
+        txn = client.transact(lambda transaction: transaction.id)
+        with client.join(txn).at("left", psycopg.connect(dbname="postgres")):
+            pass
+        assert servers.prepared() == [f"triumvir/left/{txn}"]
+    assert servers.prepared() == []

@@ -1,54 +1,23 @@
 """`triumvir.django.atomic` in a project with two databases."""
 
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+
 import django
 import pytest
-from django.conf import settings
-from django.db import OperationalError, models
+from django.db import IntegrityError, OperationalError, connections
 from django.db import transaction as plain
 from django.db.models import F
+from django.http import HttpResponse
+from django.test import Client, TestCase, TransactionTestCase, override_settings
+from django.urls import path
+from project import Item, Order
+
+from triumvir import NotPrepared, Triumvir
+from triumvir.django import atomic, current
 
 pytestmark = pytest.mark.usefixtures("triumvir_cluster")
-
-
-class Router:
-    """Finds the database of each model."""
-
-    def db_for_read(self, model, **hints):
-        return {"Order": "orders", "Item": "stock"}[model.__name__]
-
-    db_for_write = db_for_read
-
-
-POSTGRES = "django.db.backends.postgresql"
-settings.configure(
-    DATABASES={
-        "default": {},
-        "orders": {"ENGINE": POSTGRES, "NAME": "orders"},
-        "stock": {"ENGINE": POSTGRES, "NAME": "stock"},
-    },
-    DATABASE_ROUTERS=[Router()],
-)
-django.setup()
-
-from triumvir.django import atomic, current  # noqa: E402
-
-
-class Order(models.Model):
-    number = models.IntegerField(primary_key=True)
-    item = models.TextField()
-
-    class Meta:
-        app_label = "shop"
-        db_table = "placed_orders"
-
-
-class Item(models.Model):
-    name = models.TextField(primary_key=True)
-    in_stock = models.IntegerField()
-
-    class Meta:
-        app_label = "shop"
-        db_table = "items"
 
 
 @pytest.fixture(autouse=True)
@@ -105,7 +74,7 @@ def test_a_block_inside_another_one_is_refused(shop):
     with pytest.raises(RuntimeError, match="non_atomic_requests"), plain.atomic("orders"), atomic("orders"):
         order(1)
     with pytest.raises(TypeError, match="name the databases"):
-        atomic(order)
+        atomic(["orders"])
     assert shop.orders() == []
 
 
@@ -117,3 +86,207 @@ def test_with_the_fake_it_works_inside_the_block_of_a_test_case(shop, triumvir_f
         raise LookupError
     assert [list(one.parts) for one in triumvir_fake.committed] == [["stock", "orders"]]
     assert shop.orders() == []
+
+
+def test_the_forms_of_django_cover_all_databases_and_never_retry(shop):
+    calls = []
+
+    def fail():
+        calls.append(order(1))
+        raise OperationalError("the connection is lost")
+
+    for decorator in (atomic, atomic(), atomic(savepoint=False, durable=True), atomic("orders", "stock", retry=False)):
+        with pytest.raises(OperationalError):
+            decorator(fail)()
+    atomic(order)(2)
+    assert (len(calls), shop.orders(), shop.books()) == (4, [2], 9)
+
+
+@pytest.mark.parametrize("inner", [atomic, lambda: plain.atomic("orders"), lambda: plain.atomic("stock")])
+def test_a_nested_block_is_a_savepoint_in_all_databases(shop, inner):
+    sent = []
+    with atomic() as transaction:
+        order(1)
+        with pytest.raises(IntegrityError), inner():
+            for alias in ("orders", "stock", "default"):
+                plain.on_commit(lambda: sent.append("undone"), using=alias)
+            current().add("keys", operations=[{"put": {"key": "undone", "value": 1}}])
+            order(2)
+            order(1)
+        with inner():
+            order(3)
+            plain.on_commit(lambda: sent.append(shop.orders()))
+    assert (shop.orders(), shop.books(), sent) == ([1, 3], 8, [[1, 3]])
+    assert "keys" not in transaction.parts
+
+
+def test_a_nested_block_can_name_another_database(shop):
+    with atomic("orders"):
+        with suppress(LookupError), atomic("orders"), atomic("stock"):
+            order(1)
+            raise LookupError
+        order(2)
+    assert (shop.orders(), shop.books()) == ([2], 9)
+
+
+@pytest.mark.parametrize("alias", ["orders", "stock", "default"])
+def test_set_rollback_rolls_back_all_databases(shop, alias):
+    @atomic("orders", "stock")
+    def try_out(number):
+        order(number)
+        plain.set_rollback(True, using=alias)
+        return "tried"
+
+    assert try_out(1) == "tried"
+    with atomic():
+        order(2)
+        try_out(3)
+    assert (shop.orders(), shop.books()) == ([2], 9)
+
+
+def test_get_rollback_covers_all_databases(shop):
+    with atomic():
+        assert not plain.get_rollback("stock")
+        with suppress(LookupError), atomic("stock", savepoint=False):
+            raise LookupError
+        assert all(plain.get_rollback(alias) for alias in ("orders", "stock", "default"))
+
+
+def test_the_arguments_of_django_need_no_keywords(shop):
+    with atomic(None, True, True):
+        order(1)
+        with pytest.raises(RuntimeError, match="durable"), atomic("orders", True, True):
+            order(2)
+        with suppress(LookupError), atomic("orders", False):
+            raise LookupError
+    assert (shop.orders(), shop.books()) == ([], 10)
+
+
+def test_a_failure_that_is_caught_is_not_called_success(shop):
+    with pytest.raises(NotPrepared, match="orders: a statement"), atomic():
+        order(1)
+        with suppress(IntegrityError):
+            Order.objects.create(number=1)
+    assert (shop.orders(), shop.books()) == ([], 10)
+
+
+def test_inside_a_transaction_of_the_client_the_hooks_wait_for_that_one(shop):
+    sent = []
+    with Triumvir().begin():
+        with atomic():
+            order(1)
+            plain.on_commit(lambda: sent.append(shop.orders()), using="stock")
+        assert sent == []
+    assert sent == [[1]]
+
+
+def test_threads_share_an_atomic_object(shop):
+    shared, both_are_inside = atomic("orders"), threading.Barrier(2, timeout=90)
+
+    def place(number):
+        with suppress(LookupError), shared, shared:
+            Order.objects.create(number=number, item="book")
+            both_are_inside.wait()
+            if number == 2:
+                raise LookupError
+        connections.close_all()
+
+    with ThreadPoolExecutor(2) as threads:
+        list(threads.map(place, [1, 2]))
+    assert shop.orders() == [1]
+
+
+def test_the_isolation_level_and_the_wrong_kind_of_function(shop):
+    async def coroutine():
+        pass
+
+    with atomic(isolation="serializable"), connections["stock"].cursor() as cursor:
+        assert cursor.execute("show transaction_isolation").fetchone() == ("serializable",)
+    with pytest.raises(TypeError, match="async def"):
+        atomic(coroutine)
+
+
+def test_aliases_are_mapped_to_participants(shop, monkeypatch):
+    monkeypatch.setitem(connections.settings, "the_orders", connections.settings["orders"])
+    with override_settings(TRIUMVIR={"databases": {"the_orders": "orders"}}), atomic() as transaction:
+        Order.objects.using("the_orders").create(number=1, item="book")
+    connections["the_orders"].close()
+    assert (list(transaction.parts), shop.orders()) == (["orders"], [1])
+
+
+def view(request, number):
+    order(number)
+    if number == 2:
+        raise OperationalError("the connection is lost")
+    if number == 3:
+        # As the exception handler of Django REST framework does.
+        plain.set_rollback(True, using="orders")
+    return HttpResponse()
+
+
+urlpatterns = [path("<int:number>", view)]
+
+
+def test_atomic_requests_are_one_transaction(shop, monkeypatch):
+    for alias in ("orders", "stock"):
+        monkeypatch.setitem(connections.settings[alias], "ATOMIC_REQUESTS", True)
+    browser = Client(raise_request_exception=False)
+    assert [browser.post(f"/{number}").status_code for number in (1, 2, 3)] == [200, 500, 200]
+    assert (shop.orders(), shop.books()) == ([1], 9)
+
+
+def test_a_test_case_needs_no_cluster(shop):
+    class Case(TestCase):
+        databases = frozenset({"orders", "stock"})
+
+    blocks = Case._enter_atomics()
+    with Case.captureOnCommitCallbacks(using="orders") as hooks, atomic(durable=True):
+        order(1)
+        plain.on_commit(print, using="orders")
+    assert (Order.objects.count(), hooks) == (1, [print])
+    Case._rollback_atomics(blocks)
+    assert shop.orders() == []
+
+
+@pytest.mark.parametrize("base", [TestCase, TransactionTestCase])
+def test_a_block_without_names_covers_only_the_databases_of_the_test(shop, base):
+    class Case(base):
+        databases = frozenset({"orders"})
+
+    Case.setUpClass()
+    try:
+        with atomic() as transaction:
+            Order.objects.create(number=1, item="book")
+    finally:
+        Case.tearDownClass()
+        Case.doClassCleanups()
+    assert list(transaction.parts) == ["orders"]
+
+
+def test_a_nested_block_without_names_covers_all_databases(shop):
+    with pytest.raises(LookupError), atomic("orders"):
+        atomic(order)(1)
+        raise LookupError
+    assert (shop.orders(), shop.books()) == ([], 10)
+
+
+def test_other_failures_that_are_caught_are_not_called_success(shop):
+    with pytest.raises(NotPrepared), atomic():
+        order(1)
+        with suppress(ValueError):
+            Order.objects.create(number="no number")
+    with pytest.raises(NotPrepared), atomic():
+        order(1)
+        with plain.atomic("orders"), suppress(IntegrityError):
+            Item.objects.create(name="book", in_stock=1)
+    assert (shop.orders(), shop.books()) == ([], 10)
+
+
+@pytest.mark.parametrize(("end", "orders"), [(plain.savepoint_commit, [1]), (plain.savepoint_rollback, [])])
+def test_savepoints_by_hand_in_each_database(shop, end, orders):
+    with atomic():
+        savepoints = {alias: plain.savepoint(alias) for alias in ("orders", "stock")}
+        order(1)
+        for alias, savepoint in savepoints.items():
+            end(savepoint, alias)
+    assert (shop.orders(), shop.books()) == (orders, 10 - len(orders))

@@ -7,8 +7,9 @@ import pytest
 from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
 
-from triumvir import Conflict, Refused, Unknown
+from triumvir import Conflict, Error, Refused, Unavailable, Unknown
 from triumvir.exchange import Answer, Branches, Cluster, NoAnswer, Pause
+from triumvir.ids import new_id
 from triumvir.streams import read
 
 COMMITTED = {"results": {}, "applying": []}
@@ -106,3 +107,53 @@ def test_asyncio_reads_answers_in_chunks():
         assert await read(reader) == (Answer(503, b"{}"), False)
 
     asyncio.run(main())
+
+
+def finish(steps, *answers):
+    """Gives the answers. Returns the paths of the requests, and the result or the error."""
+    paths, step = [], next(steps)
+    try:
+        for given in answers:
+            step = next(steps) if isinstance(step, Pause) else step
+            paths.append(step.path.rpartition("/")[2])
+            step = steps.throw(given) if isinstance(given, Exception) else steps.send(given)
+    except StopIteration as end:
+        return paths, end.value
+    except Error as error:
+        return paths, type(error)
+    return paths, step
+
+
+AWAY = answer(503, {"retry": "same-request", "applied": "not-applied", "code": "TV0057"})
+TOO_LATE = answer(409, {"retry": "no"})
+
+
+@pytest.mark.parametrize(
+    ("answers", "paths", "result"),
+    [
+        ([AWAY], ["commit"], Unavailable),
+        ([NoAnswer("gone"), AWAY, answer(200, {"outcome": "aborted"})], ["commit", "commit", "abort"], Unavailable),
+        ([NoAnswer("gone"), AWAY, TOO_LATE, answer(200, COMMITTED)], ["commit", "commit", "abort", "commit"], None),
+        ([NoAnswer("gone"), AWAY, answer(403, FORBIDDEN)], ["commit", "commit", "abort"], Unknown),
+    ],
+)
+def test_a_participant_that_is_away_says_nothing_about_the_request_before(answers, paths, result):
+    work = Branches(new_id(1), "first", {"orders": {"prepared": True}})
+    assert finish(Cluster(["a:1", "b:2"], 60).commit(work), *answers) == (paths, result)
+
+
+def test_a_commit_that_has_reached_nobody_is_not_in_doubt():
+    assert finish(commit(patience=-1), NoAnswer("refused", was_sent=False)) == (["commit"], Unavailable)
+
+
+def test_the_client_finds_the_leader_and_avoids_a_silent_replica():
+    cluster, asked = Cluster(["a:1", "b:2", "c:3"], 60), []
+    for _ in range(4):
+        steps = cluster.commit(Branches("new", "new", {"keys": {}}))
+        request = next(steps)
+        if request.replica == "b:2":
+            request = steps.throw(NoAnswer("refused", was_sent=False))
+        asked.append(request.replica)
+        with pytest.raises(StopIteration):
+            steps.send(answer(200, {**COMMITTED, "leader": len(asked) > 2}))
+    assert asked == ["a:1", "c:3", "a:1", "a:1"]

@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 
-from triumvir import AsyncTriumvir, Conflict, Refused, Triumvir, Unavailable, Unknown
+from triumvir import AsyncTriumvir, Conflict, NotPrepared, Refused, Triumvir, Unavailable, Unknown
 
 triumvir = Triumvir()
 
@@ -85,3 +85,50 @@ def test_asyncio(triumvir_fake):
     asyncio.run(client.transact(work))
     assert (connection.execute.await_count, connection.commit.await_count) == (2, 1)
     assert asyncio.run(client.abort(triumvir_fake.committed[0].id)) == "committed"
+
+
+@pytest.mark.parametrize("method", ["commit", "rollback"])
+@pytest.mark.parametrize("connect", [sqlite3.connect, lambda path: MagicMock()])
+def test_the_end_of_a_transaction_in_a_block_is_refused(orders, triumvir_fake, method, connect):
+    with pytest.raises(NotPrepared, match=f"(?i){method}"), triumvir.begin() as transaction:
+        with transaction.at("orders", connect(orders)) as connection:
+            connection.execute("insert into placed values (1)")
+            getattr(connection, method)()
+            connection.execute("insert into placed values (2)")
+    assert (placed(orders), triumvir_fake.committed) == ([], [])
+
+
+@pytest.mark.parametrize(
+    ("part", "error"),
+    [
+        ({"pubish": [{"to": "a", "data": 1}]}, Refused),
+        ({"publish": [{"to": "a", "dta": 1}]}, Refused),
+        ({"publish": {"to": "a", "data": 1}}, Refused),
+        ({"request": {1, 2}}, TypeError),
+    ],
+)
+def test_wrong_parts_are_refused(orders, triumvir_fake, part, error):
+    with pytest.raises(error), triumvir.begin() as transaction:
+        place_order(orders, 1)
+        transaction.add("other", **part)
+    assert (placed(orders), triumvir_fake.committed) == ([], [])
+
+
+def test_a_service_can_join(orders, triumvir_fake):
+    def insert(txn, number):
+        with triumvir.join(txn).at("orders", sqlite3.connect(orders)) as connection:
+            connection.execute("insert into placed values (?)", [number])
+
+    with pytest.raises(Refused, match="lacks add"), triumvir.begin() as transaction:
+        insert(transaction.id, 1)
+    with triumvir.begin() as transaction:
+        transaction.add("orders", prepared=True)
+        insert(transaction.id, 2)
+        assert placed(orders) == []
+    assert placed(orders) == [2]
+
+
+def test_a_missing_table_is_not_retried(tmp_path, triumvir_fake, caplog):
+    with pytest.raises(sqlite3.OperationalError, match="no such table"):
+        place_order(tmp_path / "empty", 1)
+    assert "again" not in caplog.text

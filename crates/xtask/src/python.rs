@@ -3,28 +3,22 @@
 use crate::process::{self, root};
 use crate::tools;
 
-/// The examples. Those beside them use one file that applications copy.
-const EXAMPLES: &str = "../../docs/examples/python/client";
+/// What is checked beside the package. The other examples use one file that applications copy.
+const OTHERS: [&str; 4] = [
+    "../../docs/examples/python/client",
+    "../../docs/examples/python/django_tests",
+    "../../docs/examples/python/fastapi",
+    "../../benches/python",
+];
 
 pub(crate) fn check() -> anyhow::Result<()> {
     let programs = tools::python()?;
     let package = root().join("crates/triumvir-python");
-    let lines: [&[&str]; 3] = [
-        &["ruff", "check", "--config", "pyproject.toml", ".", EXAMPLES],
-        &[
-            "ruff",
-            "format",
-            "--check",
-            "--config",
-            "pyproject.toml",
-            ".",
-            EXAMPLES,
-        ],
-        &["mypy"],
-    ];
-    for line in lines {
-        let mut check = process::command(programs.join(line[0]));
-        process::run(check.args(&line[1..]).current_dir(&package))?;
+    let lints: [&[&str]; 2] = [&["check"], &["format", "--check"]];
+    for lint in lints {
+        let mut ruff = process::command(programs.join("ruff"));
+        ruff.args(lint).args(["--config", "pyproject.toml", "."]);
+        process::run(ruff.args(OTHERS).current_dir(&package))?;
     }
-    Ok(())
+    process::run(process::command(programs.join("mypy")).current_dir(&package))
 }

@@ -126,6 +126,18 @@ pub(crate) fn python() -> anyhow::Result<PathBuf> {
         install(&["python3-venv"])?;
         ensure!(make_environment(&folder), "python3 -m venv fails");
     }
+    // mysqlclient has no wheel for Linux.
+    let runs = |program, arg| {
+        Command::new(program)
+            .arg(arg)
+            .output()
+            .is_ok_and(|ran| ran.status.success())
+    };
+    if !(runs("pkg-config", "libmariadb") || runs("pkg-config", "mysqlclient"))
+        || !runs("python3-config", "--includes")
+    {
+        install(&["libmariadb-dev", "pkg-config", "python3-dev"])?;
+    }
     let mut pip = Command::new(programs.join("python"));
     pip.args([
         "-m",

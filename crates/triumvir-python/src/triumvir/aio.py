@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
-from typing import TYPE_CHECKING, Any, TypeVar
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from typing import TYPE_CHECKING, Any, TypeVar, overload
 
-from .databases import prepared_async
-from .errors import Error
-from .exchange import ABORT_PATIENCE, Branches, NoAnswer, Outcome, Request, Steps
-from .settings import Client, to_undo
+from . import drivers
+from .base import Client
+from .decorating import Work, check_function, finished
+from .exchange import IsConnected, Outcome, Pause, Request
+from .steps import Steps, clean_up, run_async
 from .streams import Streams
+from .transaction import Branches, Isolation, Visit, inside
 
 if TYPE_CHECKING:
     from typing_extensions import Concatenate, ParamSpec
@@ -21,42 +24,57 @@ if TYPE_CHECKING:
 
 C = TypeVar("C")
 R = TypeVar("R")
+S = TypeVar("S")
 
 
 class AsyncTransaction(Branches):
     """One transaction over several databases, brokers and services."""
 
-    def __init__(self, client: AsyncTriumvir, txn: str, first_attempt: str) -> None:
-        super().__init__(txn, first_attempt)
+    def __init__(self, client: AsyncTriumvir, of: Branches) -> None:
+        super().__init__(of.id, of.first_attempt, of.parts, of.results, of._state)
         self._client = client
 
-    def at(self, participant: str, connection: AbstractAsyncContextManager[C]) -> AbstractAsyncContextManager[C]:
+    def at(
+        self,
+        participant: str,
+        connection: AbstractAsyncContextManager[C],
+        *,
+        isolation: Isolation | None = None,
+        savepoint: bool = False,
+    ) -> AbstractAsyncContextManager[C]:
         """Works in a database. Write `async with transaction.at("orders", X) as c:` in place of `async with X as c:`.
 
         X is a connection from a pool of asyncpg, an asynchronous connection of psycopg, or an asynchronous
-        connection or session of SQLAlchemy. What the block does is committed together with the whole transaction.
-        An error undoes all of it.
+        connection or session of SQLAlchemy. Everything else is as in `Transaction.at`.
         """
-        return self._client._branch(self, participant, connection)
+        return self._client._visit(Visit(self, participant, isolation, savepoint), connection)
 
 
 class AsyncTriumvir(Client):
-    """A client of a cluster. All tasks can share it. Its methods are those of `Triumvir`."""
+    """A client of a cluster. All tasks and event loops can share it. Its methods are those of `Triumvir`."""
 
     @functools.cached_property
     def _streams(self) -> Streams:
         return Streams(self._credentials)
 
+    @overload
     def transaction(
         self, work: Callable[Concatenate[AsyncTransaction, P], Awaitable[R]]
-    ) -> Callable[P, Coroutine[Any, Any, R]]:
-        """Decorates a function whose work is committed everywhere, or nowhere. See `transact`."""
+    ) -> Callable[P, Coroutine[Any, Any, R]]: ...
 
-        @functools.wraps(work)
-        async def transacted(*args: P.args, **kwargs: P.kwargs) -> R:
-            return await self.transact(work, *args, **kwargs)
+    @overload
+    def transaction(
+        self, work: Callable[Concatenate[S, AsyncTransaction, P], Awaitable[R]]
+    ) -> Callable[Concatenate[S, P], Coroutine[Any, Any, R]]: ...
 
-        return transacted
+    def transaction(self, work: Callable[..., Any]) -> Callable[..., Any]:
+        """Decorates a function or a method whose work is committed everywhere, or nowhere. See `transact`."""
+        function = Work(work, is_async=True)
+
+        async def transacted(*args: Any, **kwargs: Any) -> Any:
+            return await self.transact(function.bind(args, kwargs))
+
+        return function.wraps(transacted)
 
     async def transact(
         self, work: Callable[Concatenate[AsyncTransaction, P], Awaitable[R]], *args: P.args, **kwargs: P.kwargs
@@ -64,36 +82,41 @@ class AsyncTriumvir(Client):
         """Calls `work` with a new transaction, and commits what it has done: everywhere, or nowhere.
 
         If a failure may pass, it calls `work` again. Only one call is committed. Anything else that the work does,
-        such as sending an e-mail, belongs after this.
+        such as sending an e-mail, belongs after this. Inside another transaction, the work joins that one.
         """
+        check_function(work, is_async=True)
+        if await self._run(self._outer(can_wait=True)):
+            async with self.begin() as transaction:
+                return await awaited(work(transaction, *args, **kwargs))
         attempts = self._attempts()
         while True:
             try:
-                async with self.begin(attempts.first) as transaction:
-                    attempts.first = attempts.first or transaction.id
-                    return await work(transaction, *args, **kwargs)
+                async with self._attempt(attempts.first) as transaction:
+                    attempts.last = transaction
+                    result = await awaited(work(transaction, *args, **kwargs))
             except Exception as error:
-                pause = attempts.pause_after(error)
-            await asyncio.sleep(pause)
+                await self._run(attempts.wait_after(error))
+            else:
+                await run_async(self._call_hooks(transaction))
+                return result
 
     @asynccontextmanager
     async def begin(self, first_attempt: str | None = None) -> AsyncIterator[AsyncTransaction]:
         """One attempt: a block whose work is committed at its end. After `Conflict`, the caller can try it again."""
-        txn = await self._draw()
-        transaction = AsyncTransaction(self, txn, first_attempt or txn)
-        try:
+        if outer := await self._run(self._outer(can_wait=True)):
+            with outer._state.watch("a nested transaction"):
+                yield AsyncTransaction(self, outer)
+            return
+        async with self._attempt(first_attempt) as transaction:
             yield transaction
-            await self._commit(transaction)
-        except BaseException as error:
-            await self._give_up(transaction, error)
-            raise
+        await run_async(self._call_hooks(transaction))
 
     def join(self, txn: str) -> AsyncTransaction:
         """The transaction of another service, so that this one can work `at` its own database.
 
         The other service passes the id, adds this part with `add("stock", prepared=True)`, and commits.
         """
-        return AsyncTransaction(self, txn, txn)
+        return AsyncTransaction(self, self._foreign(txn))
 
     async def abort(self, txn: str, participants: Sequence[str] = ()) -> Outcome:
         """Aborts a transaction unless it is committed. Returns `aborted`, `committed` or `expired`.
@@ -106,44 +129,51 @@ class AsyncTriumvir(Client):
         """Closes the connections. The next call opens new ones."""
         self._streams.close()
 
-    async def _draw(self) -> str:
-        return await self._run(self._cluster.draw())
+    @asynccontextmanager
+    async def _attempt(self, first_attempt: str | None) -> AsyncIterator[AsyncTransaction]:
+        transaction = AsyncTransaction(self, await self._run(self._new(first_attempt)))
+        try:
+            with inside(transaction):
+                yield transaction
+            await self._run(self._commit(transaction))
+        except BaseException as error:
+            transaction._state.stop()
+            await clean_up(self._run(self._give_up(transaction, error)), error)
+            raise
 
     @asynccontextmanager
-    async def _branch(
-        self, transaction: AsyncTransaction, participant: str, connection: AbstractAsyncContextManager[C]
-    ) -> AsyncIterator[C]:
-        async with connection as opened:
-            await self._run(self._cluster.check(participant))
-            async with prepared_async(opened, transaction.gid(participant)):
+    async def _visit(self, visit: Visit, connection: AbstractAsyncContextManager[C]) -> AsyncIterator[C]:
+        with visit:
+            async with self._branch(visit, connection) as opened:
                 yield opened
-                transaction.add(participant, prepared=True)
 
-    async def _commit(self, transaction: AsyncTransaction) -> None:
-        await self._run(self._cluster.commit(transaction))
-
-    async def _give_up(self, transaction: AsyncTransaction, error: BaseException) -> None:
-        """Lets the databases undo what they have prepared. Without this they do it after 30 seconds."""
-        participants = to_undo(transaction, error)
-        if participants:
-            with suppress(Error):
-                await self._run(self._cluster.abort(transaction.id, participants, ABORT_PATIENCE))
+    @asynccontextmanager
+    async def _branch(self, visit: Visit, connection: AbstractAsyncContextManager[C]) -> AsyncIterator[C]:
+        async with connection as opened:
+            visit.is_closed_after |= opened is connection
+            branch = drivers.branch(opened, visit, await self._run(self._cluster.check(visit.participant)))
+            async with branch.async_block():
+                yield opened
 
     async def _run(self, steps: Steps[R]) -> R:
-        """Does what the steps say."""
-        try:
-            step = next(steps)
-            while True:
-                if isinstance(step, Request):
-                    try:
-                        answer = await self._streams.send(step)
-                    except NoAnswer as error:
-                        step = steps.throw(error)
-                    else:
-                        step = steps.send(answer)
-                else:
-                    await asyncio.sleep(step.seconds)
-                    step = next(steps)
-        except StopIteration as end:
-            result: R = end.value
-            return result
+        return await run_async(steps, self._do)
+
+    def _do(self, step: Any) -> Any:
+        if isinstance(step, Request):
+            return self._streams.send(step)
+        if isinstance(step, IsConnected):
+            return self._streams.is_connected(step.replica)
+        if isinstance(step, Pause):
+            return asyncio.sleep(step.seconds)
+        return step
+
+
+async def awaited(result: Awaitable[R]) -> R:
+    if not inspect.isawaitable(result):
+        finished(result)
+        raise TypeError("this function is no `async def`: use Triumvir, not AsyncTriumvir")
+    value = await result
+    if inspect.iscoroutine(value):
+        value.close()
+        raise TypeError("the function returns a coroutine, which would run after the transaction: await it")
+    return value

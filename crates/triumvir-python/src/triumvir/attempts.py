@@ -1,4 +1,4 @@
-"""Decides whether work that has failed is done again."""
+"""Decides whether work that has failed is done again, and when."""
 
 from __future__ import annotations
 
@@ -8,14 +8,19 @@ import re
 import time
 from collections.abc import Iterator, Sequence
 
-from .errors import Conflict, Unknown
-from .exchange import PAUSE, PAUSE_MAX
+from .errors import Conflict, Unavailable, Unknown
+from .exchange import PAUSE, PAUSE_MAX, Cluster, Pause
+from .steps import Steps
+from .transaction import Branches
 
 log = logging.getLogger("triumvir")
 
 # The classes of SQLSTATE that pass: lost connections, deadlocks and conflicts, too many connections or prepared
 # transactions, and a server that starts or stops. 55P03 is a lock timeout.
 PASSING = re.compile("08|40|53|57P0[123]|55P03")
+# The same in MariaDB and MySQL, where most errors have only the SQLSTATE HY000. Those from 2000 are the driver's.
+PASSING_NUMBERS = {1020, 1040, 1053, 1205, 1213, 1402, 1613, 1614, 1927, 2002, 2003, 2006, 2013, 2055, 3572, 4031}
+MYSQL_DRIVERS = ("pymysql", "MySQLdb", "asyncmy")
 # Drivers report a wrong password like a lost connection. But it does not pass.
 HOPELESS = re.compile(
     'password authentication failed|no password supplied|no pg_hba.conf entry|(role|database) ".*" does not exist'
@@ -25,44 +30,70 @@ HOPELESS = re.compile(
 class Attempts:
     """The attempts at the same work."""
 
-    def __init__(self, patience: float, retry_on: Sequence[type[Exception]]) -> None:
-        self.first: str | None = None
-        """The id of the first one."""
-        self._until = time.monotonic() + patience
+    def __init__(self, cluster: Cluster, retry_on: Sequence[type[Exception]]) -> None:
+        self.last: Branches | None = None
+        self._cluster = cluster
+        self._until = time.monotonic() + cluster.patience
         self._retry_on = tuple(retry_on)
         self._pause = PAUSE
 
-    def pause_after(self, error: Exception) -> float:
-        """The seconds to wait before the next attempt. Raises `error` if there is none."""
-        if isinstance(error, Unknown):
-            # Even if `retry_on` includes it: the work could be applied twice.
+    @property
+    def first(self) -> str | None:
+        """The id of the first one."""
+        return self.last.first_attempt if self.last else None
+
+    def wait_after(self, error: Exception) -> Steps[None]:
+        """Waits for the next attempt. Raises `error` if there is none."""
+        # Even if `retry_on` includes the error: the work could be applied twice.
+        if (self.last and self.last._state.phase != "aborted") or any(isinstance(e, Unknown) for e in causes(error)):
             raise error
         if time.monotonic() > self._until or not (isinstance(error, self._retry_on) or may_pass(error)):
             raise error
         log.warning("doing the work again: %s", error)
-        pause = self._pause * random.uniform(0.5, 1)
-        self._pause = min(2 * self._pause, PAUSE_MAX)
-        return pause
+        away = [name for cause in causes(error) if isinstance(cause, Unavailable) for name in cause.participants]
+        while True:
+            yield Pause(self._pause * random.uniform(0.5, 1))
+            self._pause = min(2 * self._pause, PAUSE_MAX)
+            if not away or (yield from self._cluster.is_back(away)):
+                return
+            if time.monotonic() > self._until:
+                raise error
 
 
 def may_pass(error: BaseException) -> bool:
-    """Whether the same work may succeed later."""
-    return isinstance(error, Conflict) or any(map(passes, causes(error)))
+    """Whether the same work may succeed later. The innermost error with a code decides."""
+    chain = list(causes(error))
+    if isinstance(error, Conflict) or any(isinstance(one, Unavailable) and one.participants for one in chain):
+        return True
+    for cause in reversed(chain):
+        if number := mysql_number(cause):
+            return number in PASSING_NUMBERS
+        if state := sqlstate(cause):
+            return bool(PASSING.match(state))
+        if type(cause).__module__ == "sqlite3":
+            return "is locked" in str(cause)
+    return any(map(is_lost_connection, chain))
 
 
 def causes(error: BaseException | None) -> Iterator[BaseException]:
     """An error and those below it. SQLAlchemy and Django wrap the errors of drivers."""
-    while error:
+    seen = set()
+    while error is not None and id(error) not in seen:
+        seen.add(id(error))
         yield error
         error = error.__cause__
 
 
-def passes(error: BaseException) -> bool:
-    """Whether this is an error of a database driver that may pass."""
-    state = getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)
-    if state:
-        return bool(PASSING.match(state))
-    # PEP 249 gives this class the same name in every driver. Without a state, the connection is lost.
+def sqlstate(error: BaseException) -> str | None:
+    return getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)
+
+
+def mysql_number(error: BaseException) -> int | None:
+    number = error.args[0] if error.args and type(error).__module__.startswith(MYSQL_DRIVERS) else None
+    return number if isinstance(number, int) else None
+
+
+def is_lost_connection(error: BaseException) -> bool:
+    # PEP 249 gives this class the same name in every driver.
     names = {base.__name__ for base in type(error).__mro__}
-    lost = "OperationalError" in names or isinstance(error, ConnectionError)
-    return lost and not HOPELESS.search(str(error))
+    return ("OperationalError" in names or isinstance(error, ConnectionError)) and not HOPELESS.search(str(error))

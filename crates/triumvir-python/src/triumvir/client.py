@@ -5,14 +5,16 @@ from __future__ import annotations
 import functools
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager, suppress
-from typing import TYPE_CHECKING, TypeVar
+from contextlib import AbstractContextManager, contextmanager
+from typing import TYPE_CHECKING, Any, TypeVar, overload
 
+from . import drivers
+from .base import Client
 from .connections import Connections
-from .databases import prepared
-from .errors import Error
-from .exchange import ABORT_PATIENCE, Branches, NoAnswer, Outcome, Request, Steps
-from .settings import Client, to_undo
+from .decorating import Work, check_function, finished
+from .exchange import IsConnected, Outcome, Pause, Request
+from .steps import Steps, run
+from .transaction import Branches, Isolation, Visit, inside
 
 if TYPE_CHECKING:
     from typing_extensions import Concatenate, ParamSpec
@@ -21,74 +23,94 @@ if TYPE_CHECKING:
 
 C = TypeVar("C")
 R = TypeVar("R")
+S = TypeVar("S")
 
 
 class Transaction(Branches):
     """One transaction over several databases, brokers and services."""
 
-    def __init__(self, client: Triumvir, txn: str, first_attempt: str) -> None:
-        super().__init__(txn, first_attempt)
+    def __init__(self, client: Triumvir, of: Branches) -> None:
+        super().__init__(of.id, of.first_attempt, of.parts, of.results, of._state)
         self._client = client
 
-    def at(self, participant: str, connection: AbstractContextManager[C]) -> AbstractContextManager[C]:
+    def at(
+        self,
+        participant: str,
+        connection: AbstractContextManager[C],
+        *,
+        isolation: Isolation | None = None,
+        savepoint: bool = False,
+    ) -> AbstractContextManager[C]:
         """Works in a database. Write `with transaction.at("orders", X) as c:` in place of `with X as c:`.
 
-        X is a connection of psycopg or psycopg2, or a connection or a session of SQLAlchemy. What the block does
-        is committed together with the whole transaction. An error undoes all of it.
+        X is a connection of psycopg, psycopg2, PyMySQL or mysqlclient, or a connection or a session of SQLAlchemy.
+        What the block does is committed together with the whole transaction. An error in it rolls back all of that,
+        even if it is caught. With `savepoint`, it rolls back only this block.
         """
-        return self._client._branch(self, participant, connection)
+        return self._client._visit(Visit(self, participant, isolation, savepoint), connection)
+
+    def on_commit(self, function: Callable[[], object]) -> None:
+        check_function(function, is_async=False)
+        super().on_commit(function)
 
 
 class Triumvir(Client):
-    """A client of a cluster. Threads can share it."""
+    """A client of a cluster. Threads and forked processes can share it."""
 
     @functools.cached_property
     def _connections(self) -> Connections:
         return Connections(self._credentials)
 
-    def transaction(self, work: Callable[Concatenate[Transaction, P], R]) -> Callable[P, R]:
-        """Decorates a function whose work is committed everywhere, or nowhere. See `transact`."""
+    @overload
+    def transaction(self, work: Callable[Concatenate[Transaction, P], R]) -> Callable[P, R]: ...
 
-        @functools.wraps(work)
-        def transacted(*args: P.args, **kwargs: P.kwargs) -> R:
-            return self.transact(work, *args, **kwargs)
+    @overload
+    def transaction(self, work: Callable[Concatenate[S, Transaction, P], R]) -> Callable[Concatenate[S, P], R]: ...
 
-        return transacted
+    def transaction(self, work: Callable[..., Any]) -> Callable[..., Any]:
+        """Decorates a function or a method whose work is committed everywhere, or nowhere. See `transact`."""
+        function = Work(work, is_async=False)
+        return function.wraps(lambda *args, **kwargs: self.transact(function.bind(args, kwargs)))
 
     def transact(self, work: Callable[Concatenate[Transaction, P], R], *args: P.args, **kwargs: P.kwargs) -> R:
         """Calls `work` with a new transaction, and commits what it has done: everywhere, or nowhere.
 
         If a failure may pass, it calls `work` again. Only one call is committed. Anything else that the work does,
-        such as sending an e-mail, belongs after this.
+        such as sending an e-mail, belongs after this. Inside another transaction, the work joins that one.
         """
+        check_function(work, is_async=False)
+        if self._run(self._outer(can_wait=False)):
+            with self.begin() as transaction:
+                return finished(work(transaction, *args, **kwargs))
         attempts = self._attempts()
         while True:
             try:
-                with self.begin(attempts.first) as transaction:
-                    attempts.first = attempts.first or transaction.id
-                    return work(transaction, *args, **kwargs)
+                with self._attempt(attempts.first) as transaction:
+                    attempts.last = transaction
+                    result = finished(work(transaction, *args, **kwargs))
             except Exception as error:
-                pause = attempts.pause_after(error)
-            time.sleep(pause)
+                self._run(attempts.wait_after(error))
+            else:
+                run(self._call_hooks(transaction))
+                return result
 
     @contextmanager
     def begin(self, first_attempt: str | None = None) -> Iterator[Transaction]:
         """One attempt: a block whose work is committed at its end. After `Conflict`, the caller can try it again."""
-        txn = self._draw()
-        transaction = Transaction(self, txn, first_attempt or txn)
-        try:
+        if outer := self._run(self._outer(can_wait=False)):
+            with outer._state.watch("a nested transaction"):
+                yield Transaction(self, outer)
+            return
+        with self._attempt(first_attempt) as transaction:
             yield transaction
-            self._commit(transaction)
-        except BaseException as error:
-            self._give_up(transaction, error)
-            raise
+        run(self._call_hooks(transaction))
 
     def join(self, txn: str) -> Transaction:
         """The transaction of another service, so that this one can work `at` its own database.
 
         The other service passes the id, adds this part with `add("stock", prepared=True)`, and commits.
         """
-        return Transaction(self, txn, txn)
+        return Transaction(self, self._foreign(txn))
 
     def abort(self, txn: str, participants: Sequence[str] = ()) -> Outcome:
         """Aborts a transaction unless it is committed. Returns `aborted`, `committed` or `expired`.
@@ -101,42 +123,39 @@ class Triumvir(Client):
         """Closes the connections. The next call opens new ones."""
         self._connections.close()
 
-    def _draw(self) -> str:
-        return self._run(self._cluster.draw())
+    @contextmanager
+    def _attempt(self, first_attempt: str | None) -> Iterator[Transaction]:
+        transaction = Transaction(self, self._run(self._new(first_attempt)))
+        try:
+            with inside(transaction):
+                yield transaction
+            self._run(self._commit(transaction))
+        except BaseException as error:
+            transaction._state.stop()
+            self._run(self._give_up(transaction, error))
+            raise
 
     @contextmanager
-    def _branch(self, transaction: Transaction, participant: str, connection: AbstractContextManager[C]) -> Iterator[C]:
+    def _visit(self, visit: Visit, connection: AbstractContextManager[C]) -> Iterator[C]:
+        with visit, self._branch(visit, connection) as opened:
+            yield opened
+
+    @contextmanager
+    def _branch(self, visit: Visit, connection: AbstractContextManager[C]) -> Iterator[C]:
         with connection as opened:
-            self._run(self._cluster.check(participant))
-            with prepared(opened, transaction.gid(participant)):
+            visit.is_closed_after |= opened is connection
+            branch = drivers.branch(opened, visit, self._run(self._cluster.check(visit.participant)))
+            with branch.block():
                 yield opened
-                transaction.add(participant, prepared=True)
-
-    def _commit(self, transaction: Transaction) -> None:
-        self._run(self._cluster.commit(transaction))
-
-    def _give_up(self, transaction: Transaction, error: BaseException) -> None:
-        """Lets the databases undo what they have prepared. Without this they do it after 30 seconds."""
-        participants = to_undo(transaction, error)
-        if participants:
-            with suppress(Error):
-                self._run(self._cluster.abort(transaction.id, participants, ABORT_PATIENCE))
 
     def _run(self, steps: Steps[R]) -> R:
-        """Does what the steps say."""
-        try:
-            step = next(steps)
-            while True:
-                if isinstance(step, Request):
-                    try:
-                        answer = self._connections.send(step)
-                    except NoAnswer as error:
-                        step = steps.throw(error)
-                    else:
-                        step = steps.send(answer)
-                else:
-                    time.sleep(step.seconds)
-                    step = next(steps)
-        except StopIteration as end:
-            result: R = end.value
-            return result
+        return run(steps, self._do)
+
+    def _do(self, step: Any) -> Any:
+        if isinstance(step, Request):
+            return self._connections.send(step)
+        if isinstance(step, IsConnected):
+            return self._connections.is_connected(step.replica)
+        if isinstance(step, Pause):
+            return time.sleep(step.seconds)
+        return step

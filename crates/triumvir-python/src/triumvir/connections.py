@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-import selectors
+import select
 from contextlib import suppress
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 
@@ -25,22 +25,29 @@ class Connections:
 
     def send(self, request: Request) -> Answer:
         """Sends a request. Raises `NoAnswer` if the answer does not arrive."""
-        if self._process != os.getpid():
-            # The connections belong to the process that has forked this one.
-            self._process, self._idle = os.getpid(), {}
+        connection = self._take(request.replica)
         try:
+            connection = connection or self._open(request.replica)
             # Only once: after a failure, the caller must know that the replica may have received the request.
-            return self._ask(self._take(request.replica) or self._open(request.replica), request)
+            return self._ask(connection, request)
         except (OSError, HTTPException) as error:
-            raise NoAnswer(str(error) or type(error).__name__) from error
+            raise NoAnswer(f"{error!r:.200}", was_sent=connection is not None) from error
+
+    def is_connected(self, replica: str) -> bool:
+        if connection := self._take(replica):
+            self._idle.setdefault(replica, []).append(connection)
+        return connection is not None
 
     def close(self) -> None:
-        for idle in self._idle.values():
+        for idle in list(self._idle.values()):
             while idle:
                 idle.pop().close()
 
     def _take(self, replica: str) -> HTTPConnection | None:
         """A kept connection that the replica has not closed."""
+        if self._process != os.getpid():
+            # The connections belong to the process that has forked this one.
+            self._idle, self._process = {}, os.getpid()
         idle = self._idle.setdefault(replica, [])
         # Another thread can take the last one at any time.
         with suppress(IndexError):
@@ -70,12 +77,14 @@ class Connections:
             raise
         # After `Connection: close` there is no socket any more.
         if connection.sock:
-            self._idle[request.replica].append(connection)
+            self._idle.setdefault(request.replica, []).append(connection)
         return answer
 
 
 def is_closed(connection: HTTPConnection) -> bool:
     """Between two requests, the end is all that there can be to read."""
-    with selectors.DefaultSelector() as selector:
-        selector.register(connection.sock, selectors.EVENT_READ)
-        return bool(selector.select(0))
+    if not hasattr(select, "poll"):
+        return bool(select.select([connection.sock], [], [], 0)[0])
+    poll = select.poll()
+    poll.register(connection.sock, select.POLLIN)
+    return bool(poll.poll(0))

@@ -16,7 +16,7 @@ class Credentials:
 
     def context(self) -> ssl.SSLContext | None:
         """What a new connection needs, or `None` without encryption. Certificates are replaced while programs run."""
-        folder = self._folder or os.environ.get("CREDENTIALS")
+        folder = self._folder or os.environ.get("TRIUMVIR_CREDENTIALS") or os.environ.get("CREDENTIALS")
         if not folder:
             return None
         authority, certificate, key = (Path(folder, name) for name in ("ca.crt", "tls.crt", "tls.key"))

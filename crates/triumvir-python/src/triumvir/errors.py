@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 
@@ -11,11 +11,16 @@ class Error(Exception):
 
 
 class NotPrepared(Error):
-    """The database has prepared nothing, because a statement of the work had failed before."""
+    """Nothing is committed, because of a mistake in the work. The message names it."""
 
 
 class Unavailable(Error):
-    """No replica answers. Nothing has happened: the work had not begun."""
+    """No replica answers, or a participant is away. Nothing is committed."""
+
+    def __init__(self, *args: object, participants: Sequence[str] = ()) -> None:
+        super().__init__(*args)
+        self.participants = list(participants)
+        """The participants of the work, if one of them is away."""
 
 
 class Unknown(Error):
@@ -54,3 +59,7 @@ class Refused(Error):
 
 class Conflict(Refused):
     """The transaction is aborted. The same work may succeed in a new one."""
+
+
+class Malformed(Refused, ValueError):
+    """An id or a name that the cluster would refuse."""

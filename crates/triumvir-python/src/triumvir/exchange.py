@@ -8,19 +8,21 @@ from __future__ import annotations
 
 import json
 import logging
-import os
 import random
-import re
 import sys
 import time
-from collections.abc import Generator, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from importlib import import_module
-from typing import Any, Literal, TypeVar, Union
+from typing import Any, Literal
+from urllib.parse import quote
 
-from .errors import Conflict, Refused, Unavailable, Unknown
-
-T = TypeVar("T")
+from .errors import Conflict, Error, Refused, Unavailable, Unknown
+from .ids import Clock, checked_id
+from .replicas import Replicas
+from .steps import Steps
+from .transaction import Branches
+from .values import document
 
 Call = Literal["begin", "commit", "abort"]
 Outcome = Literal["aborted", "committed", "expired"]
@@ -28,11 +30,14 @@ Outcome = Literal["aborted", "committed", "expired"]
 OUTCOMES: dict[int, Outcome] = {200: "aborted", 409: "committed", 410: "expired"}
 # The statuses with which the answer to a commit states the outcome.
 DECIDED = (200, 202, 409)
+# A field that tells the answer of a replica from that of a gateway. Each error has `retry`.
+SIGNS: dict[Call, str] = {"begin": "participants", "commit": "results", "abort": "outcome"}
+# With these statuses below 500, a gateway says that it has given up waiting or is busy.
+GATEWAY_FAILURES = (408, 429, 499)
+AWAY = "TV0057"
 
 log = logging.getLogger("triumvir")
 
-# The HTTP addresses of `triumvir dev`.
-REPLICAS = "127.0.0.1:7501,127.0.0.1:7502,127.0.0.1:7503"
 # The first pause after all replicas were asked, and the longest one.
 PAUSE = 0.05
 PAUSE_MAX = 1.0
@@ -43,7 +48,11 @@ ABORT_PATIENCE = 3.0
 
 
 class NoAnswer(Exception):
-    """A replica has sent no answer. It may have received the request."""
+    """A replica has sent no answer. It may have received the request, if that `was_sent`."""
+
+    def __init__(self, reason: str, *, was_sent: bool = True) -> None:
+        super().__init__(reason)
+        self.was_sent = was_sent
 
 
 @dataclass(frozen=True)
@@ -62,81 +71,86 @@ class Pause:
 
 
 @dataclass(frozen=True)
+class IsConnected:
+    """Asks whether a connection to the replica is open."""
+
+    replica: str
+
+
+@dataclass(frozen=True)
 class Answer:
     status: int
     body: bytes
 
 
-Step = Union[Request, Pause]
-Steps = Generator[Step, Any, T]
+@dataclass
+class Exchange:
+    """One request, which may be sent several times."""
 
-
-@dataclass(eq=False)
-class Branches:
-    """What a transaction does at its participants. Each part is a document, as in docs/applications.md."""
-
-    id: str
-    """The id of the transaction."""
-    first_attempt: str
-    """The id of the first transaction that tried the same work."""
-    parts: dict[str, dict[str, Any]] = field(default_factory=dict)
-    results: dict[str, Any] = field(default_factory=dict)
-    """After the commit: what the participants have returned, such as the rows of a query."""
-
-    def gid(self, participant: str) -> str:
-        """The name under which the application prepares its work in a database."""
-        if participant in self.parts:
-            raise ValueError(f"{participant} already has its part of this transaction: do all its work in one block")
-        return f"triumvir/{participant}/{self.id}"
-
-    def add(self, participant: str, **part: Any) -> None:
-        """Adds a part that the participant does itself, as soon as the transaction commits.
-
-        For example `add("events", publish=[{"to": "orders.created", "data": 42}])`, or
-        `add("payments", request={"account": "ann", "amount": 20})`.
-        """
-        if participant in self.parts:
-            raise ValueError(f"{participant} already has its part of this transaction")
-        self.parts[participant] = part
-
-    def prepared(self) -> list[str]:
-        """The participants where the application has prepared work."""
-        return [name for name, part in self.parts.items() if "prepared" in part]
+    call: Call
+    txn: str
+    body: str
+    patience: float
+    holds_locks: bool = False
+    """Then it does not wait for a participant that is away."""
+    in_doubt: bool = False
+    """Whether it may have been applied. A refusal says nothing about the times before."""
 
 
 class Cluster:
     """The replicas of a cluster."""
 
     def __init__(self, replicas: Sequence[str] | None, patience: float) -> None:
-        self._replicas = None if replicas is None else addresses(replicas)
+        self.replicas = Replicas(replicas)
         self.patience = patience
-        # The number of the replica that has answered last.
-        self._working = 0
-        self._databases: set[str] = set()
+        self._clock: Clock | None = None
+        # The databases that were there at the last question, with their kinds.
+        self._databases: dict[str, str] = {}
 
     def draw(self) -> Steps[str]:
-        """Draws the id of a new transaction."""
-        answer = yield from self._begin({})
-        return str(answer["id"])
+        """Draws the id of a new transaction. Without a connection it asks, so that no work begins in vain."""
+        txn = self._clock and self._clock.draw()
+        if txn and (yield IsConnected(self.replicas.current())):
+            return txn
+        answer = yield from self._begin([])
+        return checked_id(answer["id"])
 
-    def check(self, participant: str) -> Steps[None]:
-        """Refuses a participant at which an application cannot prepare work. Asks once for each."""
-        if participant in self._databases:
-            return
-        answer = yield from self._begin({"participants": [participant]})
+    def check(self, participant: str) -> Steps[str]:
+        """The kind of a database. Refuses other participants, and those that are away."""
+        if kind := self._databases.get(participant):
+            return kind
+        answer = yield from self._begin([participant])
         known = answer["participants"][0]
-        if not known["prepare"]:
+        if not (known["prepare"] or known.get("first")):
             raise Refused(f"{participant} ({known['kind']}) does not take part with an own transaction: use `add`")
-        self._databases.add(participant)
+        if known.get("away"):
+            raise Unavailable(f"{participant} is away: {known['away']}", participants=[participant])
+        self._databases[participant] = kind = str(known["kind"])
+        return kind
+
+    def is_back(self, participants: Sequence[str]) -> Steps[bool]:
+        """Whether none of these participants is away."""
+        answer = yield from self._begin(participants)
+        return not any(known.get("away") for known in answer["participants"])
 
     def commit(self, work: Branches) -> Steps[None]:
         """Commits all parts, or none."""
         if not work.parts:
             return
-        parts = [{"at": name, **part} for name, part in work.parts.items()]
-        body = {"parts": parts, "first_attempt": work.first_attempt}
-        status, answer = yield from self._exchange(work.id, "commit", body, self.patience, trace_context())
+        parts = ",".join(document(name, part) for name, part in work.parts.items())
+        body = f'{{"parts":[{parts}],"first_attempt":{json.dumps(work.first_attempt)}}}'
+        exchange = Exchange("commit", work.id, body, self.patience, holds_locks=bool(work.prepared()))
+        status, answer = yield from self._send(exchange)
+        if answer.get("code") == AWAY:
+            self._databases.clear()
+            if not exchange.in_doubt or (yield from self._settle(work)) == "aborted":
+                raise Unavailable(explain(answer), participants=list(work.parts))
+            exchange.holds_locks = False
+            status, answer = yield from self._send(exchange)
         if status >= 300:
+            if status != 409:
+                # The id may be the reason.
+                self._clock = None
             error = Conflict if answer.get("retry") == "new-transaction" else Refused
             raise error(explain(answer), answer)
         work.results.update(answer["results"])
@@ -145,90 +159,92 @@ class Cluster:
 
     def abort(self, txn: str, participants: Sequence[str], patience: float) -> Steps[Outcome]:
         """Aborts a transaction unless it is committed. Returns which of the two it is."""
-        body = {"participants": list(participants)}
-        status, answer = yield from self._exchange(txn, "abort", body, patience)
+        body = json.dumps({"participants": list(participants)})
+        status, answer = yield from self._send(Exchange("abort", checked_id(txn), body, patience))
         if status not in OUTCOMES:
             if maybe_applied(answer):
                 raise Unknown(explain(answer), answer, id=txn)
             raise Refused(explain(answer), answer)
         return OUTCOMES[status]
 
-    def _begin(self, body: object) -> Steps[dict[str, Any]]:
+    def _settle(self, work: Branches) -> Steps[Outcome]:
+        """Finds out how a transaction ends whose commit request may still be on its way."""
         try:
-            status, answer = yield from self._exchange("", "begin", body, min(self.patience, BEGIN_PATIENCE))
-        except Unknown as error:
-            raise Unavailable(str(error)) from None
+            return (yield from self.abort(work.id, work.prepared(), self.patience))
+        except Refused as error:
+            raise Unknown(str(error), id=work.id) from None
+
+    def _begin(self, participants: Sequence[str]) -> Steps[dict[str, Any]]:
+        body = json.dumps({"participants": list(participants)})
+        status, answer = yield from self._send(Exchange("begin", "", body, min(self.patience, BEGIN_PATIENCE)))
         if status != 200:
             raise Refused(explain(answer), answer)
+        self._clock = Clock(checked_id(answer["id"]))
         return answer
 
-    def _exchange(
-        self, txn: str, call: Call, body: object, patience: float, headers: Mapping[str, str] | None = None
-    ) -> Steps[tuple[int, dict[str, Any]]]:
+    def _send(self, exchange: Exchange) -> Steps[tuple[int, dict[str, Any]]]:
         """Sends a request to one replica after another until the answer is final.
 
         That is safe: the cluster applies a request once, however often it is sent.
         """
-        replicas = self._replicas or addresses(os.environ.get("REPLICAS", REPLICAS))
-        until, pause, tries = time.monotonic() + patience, PAUSE, 0
-        data = json.dumps(body).encode()
-        headers = {"Content-Type": "application/json", **(headers or {})}
-        path = "/v1/transactions" if call == "begin" else f"/v1/transactions/{txn}/{call}"
-        # Whether one of the requests may have been applied. A refusal says nothing about the requests before it.
-        in_doubt = False
+        call, txn = exchange.call, exchange.txn
+        until, pause, tries = time.monotonic() + exchange.patience, PAUSE, 0
+        headers = {"Content-Type": "application/json", **(trace_context() if call == "commit" else {})}
+        path = "/v1/transactions" if call == "begin" else f"/v1/transactions/{quote(txn, safe='')}/{call}"
         while True:
-            replica = replicas[self._working % len(replicas)]
+            replica = self.replicas.current()
             try:
-                answer = yield Request(replica, path, data, headers)
-                status, content = answer.status, read(answer)
-                in_doubt = in_doubt or maybe_applied(content)
-                if content.get("retry") != "same-request":
-                    if call == "commit" and in_doubt and status not in DECIDED:
-                        raise Unknown(explain(content), content, id=txn)
-                    return status, content
-                reason = explain(content)
+                answer = yield Request(replica, path, exchange.body.encode(), headers)
+                status, content = answer.status, read(answer, call)
             except Refused as error:
-                if call == "commit" and in_doubt:
+                if call == "commit" and exchange.in_doubt:
                     raise Unknown(str(error), id=txn) from None
                 raise
             except NoAnswer as error:
                 # A replica that has crashed may have forwarded the request before.
-                in_doubt = True
+                exchange.in_doubt |= error.was_sent
                 reason = f"{replica} has not answered ({error})"
+                self.replicas.failed(replica, is_silent=True, was_reached=error.was_sent)
+            else:
+                exchange.in_doubt |= maybe_applied(content)
+                self.replicas.answered(replica, content.get("leader"))
+                if exchange.holds_locks and content.get("code") == AWAY:
+                    return status, content
+                if content.get("retry") != "same-request":
+                    if call == "commit" and exchange.in_doubt and status not in DECIDED:
+                        self._clock = None
+                        raise Unknown(explain(content), content, id=txn)
+                    return status, content
+                reason = explain(content)
+                self.replicas.failed(replica, is_silent=False, was_reached=True)
             tries += 1
             if time.monotonic() > until:
-                raise Unknown(f"none of the replicas {', '.join(replicas)} could answer in time: {reason}", id=txn)
+                raise self._given_up(exchange, reason)
             # The first one tells that something is wrong. The others come several times a second.
             log.log(logging.WARNING if tries == 1 else logging.INFO, "asking another replica: %s", reason)
-            # Another thread may have moved on already.
-            self._working = replicas.index(replica) + 1
-            if tries % len(replicas) == 0:
+            if tries % len(self.replicas.all()) == 0:
                 yield Pause(pause * random.uniform(0.5, 1))
                 pause = min(2 * pause, PAUSE_MAX)
 
-
-def addresses(replicas: Sequence[str]) -> list[str]:
-    """Checks the addresses of replicas, which may be a text with commas."""
-    if isinstance(replicas, str):
-        replicas = replicas.split(",")
-    found = [replica.strip().removeprefix("http://").rstrip("/") for replica in replicas]
-    wrong = [replica for replica in found if not re.fullmatch(r"([\w.-]+|\[[\da-fA-F:.]+\]):\d+", replica)]
-    if wrong or not found:
-        raise ValueError(f"replicas: {', '.join(wrong) or 'none'}: an address is HOST:PORT, such as 127.0.0.1:7501")
-    return found
+    def _given_up(self, exchange: Exchange, reason: str) -> Error:
+        self._clock = None
+        text = f"none of the replicas {', '.join(self.replicas.all())} could answer in time: {reason}"
+        if exchange.call == "abort" or (exchange.call == "commit" and exchange.in_doubt):
+            return Unknown(text, id=exchange.txn)
+        return Unavailable(text + self.replicas.advice())
 
 
-def read(answer: Answer) -> dict[str, Any]:
-    """The document in an answer."""
+def read(answer: Answer, call: Call) -> dict[str, Any]:
+    """The document in the answer of a replica."""
     try:
         content = json.loads(answer.body)
     except ValueError:
         content = None
-    if isinstance(content, dict):
+    if isinstance(content, dict) and (SIGNS[call] if answer.status < 300 else "retry") in content:
         return content
-    text = f"status {answer.status} without a JSON document"
-    if answer.status >= 500:
-        # From a proxy that does not reach the replica.
+    text = f"status {answer.status} without a document of Triumvir"
+    if not 300 <= answer.status < 500 or answer.status in GATEWAY_FAILURES:
+        # From a gateway, which may have forwarded the request.
         raise NoAnswer(text)
     raise Refused(f"{text}: is this the HTTP address of a replica?")
 

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import io
+import os
 import re
 from asyncio import AbstractEventLoop, StreamReader, StreamWriter
-from http.client import HTTPMessage, parse_headers
+from contextlib import suppress
+from http.client import HTTPException, HTTPMessage, parse_headers
 
 from .connections import ANSWER_TIMEOUT, CONNECT_TIMEOUT
 from .credentials import Credentials
@@ -14,36 +16,50 @@ from .exchange import Answer, NoAnswer, Request
 
 Stream = tuple[StreamReader, StreamWriter]
 # What a broken connection raises.
-FAILURES = (OSError, EOFError, asyncio.TimeoutError, asyncio.LimitOverrunError)
+FAILURES = (OSError, EOFError, asyncio.TimeoutError, asyncio.LimitOverrunError, ValueError, HTTPException)
 
 
 class Streams:
-    """Connections that all tasks of an event loop may use."""
+    """Connections that all tasks may use, in any thread, event loop and process."""
 
     def __init__(self, credentials: Credentials) -> None:
         self._credentials = credentials
-        self._loop: AbstractEventLoop | None = None
-        self._idle: dict[str, list[Stream]] = {}
+        self._idle: dict[tuple[int, AbstractEventLoop, str], list[Stream]] = {}
 
     async def send(self, request: Request) -> Answer:
         """Sends a request. Raises `NoAnswer` if the answer does not arrive."""
-        if self._loop is not asyncio.get_running_loop():
-            # A program can call `asyncio.run` several times.
-            self._loop, self._idle = asyncio.get_running_loop(), {}
+        stream = self._take(request.replica)
         try:
+            stream = stream or await self._open(request.replica)
             # Only once: after a failure, the caller must know that the replica may have received the request.
-            return await self._ask(self._take(request.replica) or await self._open(request.replica), request)
+            return await self._ask(stream, request)
         except FAILURES as error:
-            raise NoAnswer(str(error) or type(error).__name__) from error
+            raise NoAnswer(f"{error!r:.200}", was_sent=stream is not None) from error
+
+    def is_connected(self, replica: str) -> bool:
+        if stream := self._take(replica):
+            self._kept(replica).append(stream)
+        return stream is not None
 
     def close(self) -> None:
-        for idle in self._idle.values():
-            while idle:
-                idle.pop()[1].close()
+        for (process, loop, _), idle in self._idle.copy().items():
+            while idle and process == os.getpid():
+                # The loop may be closed.
+                with suppress(RuntimeError, IndexError):
+                    loop.call_soon_threadsafe(idle.pop()[1].close)
+
+    def _kept(self, replica: str) -> list[Stream]:
+        """A connection belongs to the loop and the process that have opened it."""
+        key = (os.getpid(), asyncio.get_running_loop(), replica)
+        if key not in self._idle:
+            for other in self._idle.copy():
+                if other[1].is_closed():
+                    self._idle.pop(other, None)
+        return self._idle.setdefault(key, [])
 
     def _take(self, replica: str) -> Stream | None:
         """A kept connection that the replica has not closed."""
-        idle = self._idle.setdefault(replica, [])
+        idle = self._kept(replica)
         while idle:
             reader, writer = idle.pop()
             if not reader.at_eof() and not writer.is_closing():
@@ -67,7 +83,7 @@ class Streams:
             writer.close()
             raise
         if is_kept:
-            self._idle[request.replica].append(stream)
+            self._kept(request.replica).append(stream)
         else:
             writer.close()
         return answer

@@ -10,7 +10,7 @@ import subprocess
 import sysconfig
 import tempfile
 from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from types import TracebackType
 
@@ -18,6 +18,9 @@ from types import TracebackType
 PORTS = range(21000, 21900)
 # `triumvir dev` uses these ports above the first one. The last three are for HTTP.
 USED = (0, 1, 2, 100, 101, 102)
+DATABASES = ("postgres", "mysql", "mariadb")
+# How long the end of the cluster waits for prepared work to be rolled back.
+DRAIN_SECONDS = 30
 
 
 class LocalCluster:
@@ -40,6 +43,8 @@ class LocalCluster:
             for name, what in self._participants.items():
                 command += ["--participant", f"{name}={what}"]
             block.enter_context(running(command, folder / "dev.log"))
+            databases = [name for name, what in self._participants.items() if what.startswith(DATABASES)]
+            block.callback(drain, databases, port)
             self.replicas = [f"127.0.0.1:{port + above}" for above in USED[3:]]
             self._block = block.pop_all()
         return self
@@ -76,6 +81,16 @@ def running(command: list[str], log: Path) -> Iterator[None]:
         if not dev.stdout.readline():
             raise RuntimeError(f"the cluster does not start: {log.read_text()}")
         yield
+
+
+def drain(databases: list[str], port: int) -> None:
+    """Rolls back what the tests have left prepared. It would keep its locks, and the databases could not be dropped."""
+    replicas = ",".join(f"127.0.0.1:{port + above}" for above in USED[:3])
+    environment = {name: value for name, value in os.environ.items() if name != "TRIUMVIR_TLS"}
+    for name in databases:
+        command = [program(), "participant", "drain", name, "--replicas", replicas]
+        with suppress(subprocess.TimeoutExpired):
+            subprocess.run(command, env=environment, capture_output=True, timeout=DRAIN_SECONDS, check=False)
 
 
 def program() -> str:

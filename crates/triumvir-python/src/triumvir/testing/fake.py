@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-import inspect
-import uuid
+import asyncio
+import difflib
+import json
+import time
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import (
     AbstractAsyncContextManager,
@@ -12,33 +14,49 @@ from contextlib import (
     ExitStack,
     asynccontextmanager,
     contextmanager,
+    suppress,
 )
+from dataclasses import dataclass
 from types import TracebackType
-from typing import Any, Literal, TypeVar
+from typing import Any, ClassVar, Literal, TypeVar
 from unittest import mock
 
 from ..aio import AsyncTriumvir
 from ..client import Triumvir
-from ..errors import Unknown
-from ..exchange import Branches, Outcome
+from ..drivers.branch import Branch
+from ..errors import Conflict, Refused, Unknown
+from ..exchange import Cluster, Outcome
+from ..ids import checked_id, new_id
+from ..steps import Steps, run, run_async
+from ..transaction import Branches, Visit
+from ..values import document
+from . import plain
 
 C = TypeVar("C")
 Step = Literal["begin", "prepare", "commit", "answer"]
+
+# For the parts that are lists: the fields that an entry needs, and those that it may have.
+ENTRIES = {"publish": ({"to", "data"}, {"headers"}), "sql": ({"text"}, {"params", "expect_rows"})}
 
 
 class Fake:
     """Takes the place of the cluster for all clients of this process, for the length of a `with` block.
 
     The work is committed or rolled back at the end of its transaction, with the driver's own methods. So it needs no
-    prepared transactions, and any database will do, also a mock.
+    prepared transactions, and any database will do, also a mock. It refuses the same mistakes as a cluster.
     """
+
+    active: ClassVar[int] = 0
+    """How many are in use."""
 
     def __init__(self) -> None:
         self.committed: list[Branches] = []
         """The transactions that are committed. `parts` has what each does at its participants."""
+        self.fields = {"prepared", "sql", "publish", "request", "operations"}
+        """A field that looks like one of these is refused as misspelt. Add such fields of your own participants."""
         self._failures: list[tuple[Step, str | None, Exception]] = []
-        # By transaction: the connections that have done their work, and how to leave them.
-        self._held: dict[str, list[tuple[Any, Any]]] = {}
+        self._held: dict[str, list[Held]] = {}
+        self._aborted: set[str] = set()
         self._patches = ExitStack()
 
     def fail(self, step: Step, error: Exception, *, at: str | None = None) -> None:
@@ -53,10 +71,18 @@ class Fake:
 
     def __enter__(self) -> Fake:
         with ExitStack() as patches:
-            for client, cluster in ((Triumvir, Threads(self)), (AsyncTriumvir, Tasks(self))):
-                names = ("_draw", "_branch", "_commit", "_give_up", "abort")
-                methods = {name: getattr(cluster, name.strip("_")) for name in names}
-                patches.enter_context(mock.patch.multiple(client, **methods))
+            calls: dict[str, Any] = {
+                "draw": self._draw,
+                "is_back": self._is_back,
+                "commit": self._commit,
+                "abort": self._abort,
+            }
+            patches.enter_context(mock.patch.multiple(Cluster, **calls))
+            patches.enter_context(mock.patch.object(Triumvir, "_branch", self._branch))
+            patches.enter_context(mock.patch.object(AsyncTriumvir, "_branch", self._async_branch))
+            # The `with` block of a held connection must end in the task in which it has begun.
+            patches.enter_context(mock.patch("triumvir.aio.clean_up", lambda work, error: work))
+            patches.enter_context(mock.patch.object(Fake, "active", Fake.active + 1))
             self._patches = patches.pop_all()
         return self
 
@@ -64,8 +90,12 @@ class Fake:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self._patches.close()
+        # What a service has joined, and nobody has committed.
+        for txn in list(self._held):
+            with suppress(Exception):
+                run(self._abort(txn, (), 0))
 
-    def reach(self, step: Step, participant: str | None = None, txn: str = "") -> None:
+    def _reach(self, step: Step, participant: str | None = None, txn: str = "") -> None:
         """Fails if a test has asked for it."""
         for failure in self._failures:
             if failure[0] == step and failure[1] in (None, participant):
@@ -74,91 +104,112 @@ class Fake:
                     failure[2].id = txn
                 raise failure[2]
 
-    def hold(self, transaction: Branches, participant: str, connection: Any, block: Any) -> None:
-        """Keeps the work in a database until the end of its transaction."""
-        self.reach("prepare", participant)
-        transaction.add(participant, prepared=True)
-        self._held.setdefault(transaction.id, []).append((connection, block.pop_all()))
-
-    def release(self, transaction: Branches) -> list[tuple[Any, Any]]:
-        return self._held.pop(transaction.id, [])
-
-    def end(self, transaction: Branches) -> None:
-        self.committed.append(transaction)
-        self.reach("answer", txn=transaction.id)
-
-    def outcome(self, txn: str) -> Outcome:
-        return "committed" if any(one.id == txn for one in self.committed) else "aborted"
-
-
-class Threads:
-    """What `Triumvir` does with the fake."""
-
-    def __init__(self, fake: Fake) -> None:
-        self._fake = fake
-
-    def draw(self) -> str:
-        self._fake.reach("begin")
-        return str(uuid.uuid4())
-
     @contextmanager
-    def branch(self, transaction: Branches, participant: str, connection: AbstractContextManager[C]) -> Iterator[C]:
-        transaction.gid(participant)
+    def _branch(self, visit: Visit, connection: AbstractContextManager[C]) -> Iterator[C]:
+        visit.is_fake = True
         with ExitStack() as block:
             opened = block.enter_context(connection)
-            yield opened
-            self._fake.hold(transaction, participant, opened, block)
-
-    def commit(self, transaction: Branches) -> None:
-        self._fake.reach("commit", txn=transaction.id)
-        for connection, block in self._fake.release(transaction):
-            if hasattr(connection, "commit"):
-                connection.commit()
-            block.close()
-        self._fake.end(transaction)
-
-    def give_up(self, transaction: Branches, error: BaseException) -> None:
-        for _, block in self._fake.release(transaction):
-            block.__exit__(type(error), error, error.__traceback__)
-
-    def abort(self, txn: str, participants: Sequence[str] = ()) -> Outcome:
-        return self._fake.outcome(txn)
-
-
-class Tasks:
-    """What `AsyncTriumvir` does with the fake."""
-
-    def __init__(self, fake: Fake) -> None:
-        self._fake = fake
-
-    async def draw(self) -> str:
-        self._fake.reach("begin")
-        return str(uuid.uuid4())
+            visit.is_closed_after |= opened is connection
+            branch = plain.branch(opened, visit)
+            with branch.block():
+                yield opened
+                self._reach("prepare", visit.participant)
+            self._held.setdefault(visit.txn, []).append(Held(branch, block.pop_all(), None))
 
     @asynccontextmanager
-    async def branch(
-        self, transaction: Branches, participant: str, connection: AbstractAsyncContextManager[C]
-    ) -> AsyncIterator[C]:
-        transaction.gid(participant)
+    async def _async_branch(self, visit: Visit, connection: AbstractAsyncContextManager[C]) -> AsyncIterator[C]:
+        visit.is_fake = True
         async with AsyncExitStack() as block:
-            opened: Any = await block.enter_async_context(connection)
-            if not hasattr(opened, "commit"):
-                # asyncpg commits every statement by itself, unless there is a transaction.
-                await block.enter_async_context(opened.transaction())
-            yield opened
-            self._fake.hold(transaction, participant, opened, block)
+            opened = await block.enter_async_context(connection)
+            visit.is_closed_after |= opened is connection
+            branch = plain.branch(opened, visit)
+            async with branch.async_block():
+                yield opened
+                self._reach("prepare", visit.participant)
+            self._held.setdefault(visit.txn, []).append(Held(branch, block.pop_all(), asyncio.get_running_loop()))
 
-    async def commit(self, transaction: Branches) -> None:
-        self._fake.reach("commit", txn=transaction.id)
-        for connection, block in self._fake.release(transaction):
-            if hasattr(connection, "commit") and inspect.isawaitable(committing := connection.commit()):
-                await committing
-            await block.aclose()
-        self._fake.end(transaction)
+    def _draw(self) -> Steps[str]:
+        yield from ()
+        self._reach("begin")
+        return new_id(int(time.time() * 1000))
 
-    async def give_up(self, transaction: Branches, error: BaseException) -> None:
-        for _, block in self._fake.release(transaction):
-            await block.__aexit__(type(error), error, error.__traceback__)
+    def _is_back(self, participants: Sequence[str]) -> Steps[bool]:
+        yield from ()
+        return True
 
-    async def abort(self, txn: str, participants: Sequence[str] = ()) -> Outcome:
-        return self._fake.outcome(txn)
+    def _commit(self, transaction: Branches) -> Steps[None]:
+        try:
+            self._check(transaction)
+            self._reach("commit", txn=transaction.id)
+            held = self._held.get(transaction.id, [])
+            while held:
+                yield from held.pop(0).end(None)
+        except BaseException:
+            yield from self._abort(transaction.id, (), 0)
+            raise
+        self.committed.append(transaction)
+        self._reach("answer", txn=transaction.id)
+
+    def _abort(self, txn: str, participants: Sequence[str], patience: float) -> Steps[Outcome]:
+        txn = checked_id(txn)
+        if any(one.id == txn for one in self.committed):
+            return "committed"
+        self._aborted.add(txn)
+        for held in self._held.pop(txn, []):
+            yield from held.end(Conflict(f"transaction {txn} is aborted"))
+        return "aborted"
+
+    def _check(self, transaction: Branches) -> None:
+        """Refuses what a cluster would refuse."""
+        if transaction.id in self._aborted:
+            raise Refused(f"transaction {transaction.id} is aborted")
+        for held in self._held.get(transaction.id, []):
+            if (name := held.branch.visit.participant) not in transaction.prepared():
+                raise Refused(f"work is prepared at {name}, but the transaction lacks add({name!r}, prepared=True)")
+        for name, part in transaction.parts.items():
+            if wrong := self._wrong(json.loads(document(name, part))):
+                raise Refused(f"{name}: {wrong}", {"cause": {"participant": name, "word": "malformed"}})
+
+    def _wrong(self, part: dict[str, Any]) -> str | None:
+        fields = part.keys() - {"at"}
+        if not fields:
+            return "the part does not say what to do"
+        for field in fields - self.fields:
+            if meant := difflib.get_close_matches(field, self.fields, 1, 0.75):
+                return f"unknown field `{field}`: did you mean `{meant[0]}`?"
+        for field in fields & ENTRIES.keys():
+            needed, allowed = ENTRIES[field]
+            entries = part[field] if isinstance(part[field], list) and part[field] else [None]
+            if not all(isinstance(one, dict) and needed <= one.keys() <= needed | allowed for one in entries):
+                return f"`{field}` is a list of dictionaries with {sorted(needed)}, and perhaps {sorted(allowed)}"
+        return None
+
+
+@dataclass
+class Held:
+    """Work in a database that waits for the end of its transaction, with the `with` block of its connection."""
+
+    branch: Branch
+    block: Any
+    loop: asyncio.AbstractEventLoop | None
+
+    def end(self, error: Exception | None) -> Steps[None]:
+        if not self.loop or self.loop is asyncio._get_running_loop():
+            yield from self._end(error)
+        elif self.loop.is_running():
+            # A test client runs the service that has joined in a thread of its own.
+            asyncio.run_coroutine_threadsafe(run_async(self._end(error)), self.loop).result()
+        else:
+            raise RuntimeError("the event loop of a joined block has ended: use the test client in a `with` block")
+
+    def _end(self, error: BaseException | None) -> Steps[None]:
+        leave = self.block.__aexit__ if self.loop else self.block.__exit__
+        try:
+            if error:
+                yield from self.branch.abandon()
+            elif not self.branch.visit.is_managed:
+                yield from self.branch.commit()
+        except BaseException as failure:
+            yield leave(type(failure), failure, failure.__traceback__)
+            raise
+        yield leave(error and type(error), error, None)

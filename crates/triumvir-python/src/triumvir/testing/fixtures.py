@@ -25,6 +25,7 @@ def triumvir_cluster(triumvir_participants: Mapping[str, str]) -> Iterator[Local
     with LocalCluster(triumvir_participants) as cluster, pytest.MonkeyPatch.context() as patch:
         patch.setenv("REPLICAS", ",".join(cluster.replicas))
         patch.delenv("CREDENTIALS", raising=False)
+        patch.delenv("TRIUMVIR_CREDENTIALS", raising=False)
         yield cluster
 
 

@@ -1,0 +1,83 @@
+"""Orders over two PostgreSQL databases through the package for Python, beside an earlier revision of it.
+
+    python benches/python/order.py REVISION
+
+It needs psycopg, a cluster with the participants `orders` and `stock`, and their server in PGHOST, PGPORT and PGUSER.
+It replaces the table `bench` in both databases.
+"""
+
+from __future__ import annotations
+
+import os
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
+from pathlib import Path
+
+import psycopg
+
+ROOT = Path(__file__).resolve().parents[2]
+SOURCE = "crates/triumvir-python/src"
+DATABASES = ("orders", "stock")
+PAIRS = 9
+SECONDS = 1.5
+
+
+def rate(clients: int) -> float:
+    """Orders in a second, with the package in PYTHONPATH. Each client is a thread with its own connections."""
+    from triumvir import Transaction, Triumvir
+
+    @Triumvir().transaction
+    def place(transaction: Transaction, connections: dict[str, psycopg.Connection]) -> None:
+        for name, connection in connections.items():
+            with transaction.at(name, nullcontext(connection)):
+                connection.execute("insert into bench values (1)")
+
+    def client(connections: dict[str, psycopg.Connection]) -> float:
+        place(connections)
+        began, orders = time.monotonic(), 0
+        while time.monotonic() < began + SECONDS:
+            place(connections)
+            orders += 1
+        return orders / (time.monotonic() - began)
+
+    connections = [{name: psycopg.connect(dbname=name) for name in DATABASES} for _ in range(clients)]
+    with ThreadPoolExecutor(clients) as threads:
+        return sum(threads.map(client, connections))
+
+
+def measure(source: Path, clients: int) -> float:
+    command = [sys.executable, __file__, "--clients", str(clients)]
+    return float(subprocess.check_output(command, env={**os.environ, "PYTHONPATH": str(source)}))
+
+
+def compare(revision: str) -> None:
+    for name in DATABASES:
+        with psycopg.connect(dbname=name) as connection:
+            connection.execute("drop table if exists bench; create table bench (n int)")
+    with tempfile.TemporaryDirectory() as earlier:
+        archive = subprocess.check_output(["git", "archive", revision, SOURCE], cwd=ROOT)
+        subprocess.run(["tar", "-x", "-C", earlier], input=archive, check=True)
+        old, new = Path(earlier, SOURCE), ROOT / SOURCE
+        for clients in (1, 16):
+            orders = [(old, new) if pair % 2 else (new, old) for pair in range(PAIRS)]
+            pairs = [{source: measure(source, clients) for source in order} for order in orders]
+            ratios = sorted(pair[new] / pair[old] for pair in pairs)
+            rates = [round(statistics.median(pair[source] for pair in pairs)) for source in (new, old)]
+            print(
+                f"{clients} clients: {rates[0]} orders/s against {rates[1]}; "
+                f"ratio {statistics.median(ratios):.2f} ({ratios[0]:.2f} to {ratios[-1]:.2f})"
+            )
+
+
+if __name__ == "__main__":
+    if sys.argv[1:2] == ["--clients"]:
+        print(rate(int(sys.argv[2])))
+    elif len(sys.argv) == 2:
+        compare(sys.argv[1])
+    else:
+        sys.exit(__doc__)

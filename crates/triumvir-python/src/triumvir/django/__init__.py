@@ -1,0 +1,16 @@
+"""`atomic` over several databases of a Django project, in place of `django.db.transaction.atomic`.
+
+    @atomic("orders", "stock")
+    def place_order(number, item):
+        Order.objects.create(number=number, item=item)
+        Item.objects.filter(name=item).update(in_stock=F("in_stock") - 1)
+
+The setting `TRIUMVIR` may have the arguments of `triumvir.Triumvir`, such as `{"replicas": ["10.0.0.1:7501"]}`. Its key
+`databases` maps aliases in DATABASES to the names of participants. Without it, they have the same names.
+"""
+
+from .atomic import atomic, current
+from .requests import AtomicRequests
+from .settings import client
+
+__all__ = ["AtomicRequests", "atomic", "client", "current"]

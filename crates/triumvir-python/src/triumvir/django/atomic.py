@@ -1,0 +1,155 @@
+"""The block and the decorator."""
+
+from __future__ import annotations
+
+import functools
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from types import TracebackType
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from django.db import connections
+from django.db.transaction import TransactionManagementError
+
+from ..client import Transaction
+from ..decorating import check_function, finished
+from ..transaction import Isolation
+from .scope import RolledBack, Scope, in_test_case, is_forbidden
+from .settings import client, participants
+
+if TYPE_CHECKING:
+    from typing_extensions import ParamSpec
+
+    P = ParamSpec("P")
+
+R = TypeVar("R")
+
+
+class Thread(threading.local):
+    """Like Django's connections, blocks belong to a thread."""
+
+    def __init__(self) -> None:
+        self.scope: Scope | None = None
+        self.blocks: dict[atomic, list[AbstractContextManager[Transaction]]] = {}
+
+
+_thread = Thread()
+
+
+class atomic:
+    """Commits what is done in all of these databases, or nothing. Use it in place of Django's `atomic`.
+
+    Without names, it covers all databases that take part. Inside another block, it is a savepoint in all of them.
+    Functions for `on_commit` run after the decision.
+
+    With `retry`, a decorated function is called again if a failure may pass. That is the default only if the databases
+    are named. A `with` block raises the error, such as `triumvir.Conflict`.
+    """
+
+    # Django's TestCase marks its own blocks like this.
+    _from_testcase = False
+
+    def __new__(cls, *databases: Any, **options: Any) -> Any:
+        # `@atomic` without parentheses.
+        return cls(**options)(databases[0]) if databases and callable(databases[0]) else super().__new__(cls)
+
+    def __init__(
+        self,
+        *databases: Any,
+        using: str | None = None,
+        savepoint: bool = True,
+        durable: bool = False,
+        retry: bool | None = None,
+        isolation: Isolation | None = None,
+    ) -> None:
+        if len(databases) in (2, 3) and all(isinstance(flag, bool) for flag in databases[1:]):
+            # Django's `atomic(using, savepoint, durable)`.
+            using, savepoint = databases[:2]
+            durable = databases[2] if databases[2:] else durable
+            databases = ()
+        self._databases = [alias for alias in (*databases, using) if alias is not None]
+        if not all(isinstance(alias, str) for alias in self._databases):
+            raise TypeError('name the databases: atomic("orders", "stock")')
+        self._savepoint, self._durable, self._isolation = savepoint, durable, isolation
+        self._retry = any(databases) if retry is None else retry
+
+    def __call__(self, work: Callable[P, R]) -> Callable[P, R]:
+        check_function(work, is_async=False)
+
+        @functools.wraps(work)
+        def transacted(*args: P.args, **kwargs: P.kwargs) -> R:
+            results: list[R] = []
+
+            def attempt(transaction: Transaction, /) -> None:
+                with self._outermost(transaction):
+                    results.append(finished(work(*args, **kwargs)))
+
+            if self._retry and not _thread.scope:
+                with self._around():
+                    client().transact(attempt)
+            else:
+                with self._once():
+                    results.append(finished(work(*args, **kwargs)))
+            return results[-1]
+
+        return transacted
+
+    def __enter__(self) -> Transaction:
+        block = self._once()
+        transaction = block.__enter__()
+        _thread.blocks.setdefault(self, []).append(block)
+        return transaction
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> bool | None:
+        block = _thread.blocks[self].pop()
+        if not _thread.blocks[self]:
+            del _thread.blocks[self]
+        return block.__exit__(kind, error, trace)
+
+    def _aliases(self) -> list[str]:
+        if self._databases:
+            return self._databases
+        # If a test allows none, Django says so.
+        return [alias for alias in participants() if not is_forbidden(connections[alias])] or list(participants())
+
+    @contextmanager
+    def _once(self) -> Iterator[Transaction]:
+        if scope := _thread.scope:
+            if self._isolation and self._isolation != scope.isolation:
+                raise TransactionManagementError("only the outermost block can choose the isolation level")
+            scope.enlist(self._aliases())
+            with scope.nested(self._savepoint, self._durable, self._from_testcase):
+                yield scope.transaction
+        else:
+            with self._around(), client().begin() as transaction, self._outermost(transaction):
+                yield transaction
+
+    @contextmanager
+    def _around(self) -> Iterator[None]:
+        with ExitStack() as stack, suppress(RolledBack):
+            if any(in_test_case(connections[alias]) for alias in self._aliases()):
+                # A TestCase commits nothing, so it needs no cluster.
+                from ..testing.fake import Fake
+
+                if not Fake.active:
+                    stack.enter_context(Fake())
+            yield
+
+    @contextmanager
+    def _outermost(self, transaction: Transaction) -> Iterator[None]:
+        _thread.scope = scope = Scope(transaction, self._isolation, self._durable, self._from_testcase)
+        try:
+            with scope.outermost(self._aliases()):
+                yield
+        finally:
+            _thread.scope = None
+
+
+def current() -> Transaction:
+    """The transaction of the `atomic` block around the caller, for example to `add` a message to it."""
+    if not _thread.scope:
+        raise LookupError("there is no block of triumvir.django.atomic around this call")
+    return _thread.scope.transaction

@@ -1,0 +1,71 @@
+"""One database in the outermost block."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from typing import Any
+
+from django.db.transaction import TransactionManagementError
+
+from ..drivers.branch import CLOSED, override
+from ..steps import run
+from ..transaction import Visit
+
+NESTED = (
+    "this block is inside a block of Django's own `atomic`, so it cannot be prepared: use it as the outermost one. For "
+    'ATOMIC_REQUESTS, add "triumvir.django.AtomicRequests" to INSTALLED_APPS, or decorate views with '
+    "`non_atomic_requests`"
+)
+
+
+@contextmanager
+def visiting(connection: Any, atomic: Any, visit: Visit, client: Any) -> Iterator[None]:
+    """The branch. The errors of its own statements get Django's classes, as those of a commit do."""
+    visit.is_managed = visit.is_closed_after = True
+    block = client._visit(visit, opened(connection, atomic, visit))
+    with connection.wrap_database_errors:
+        block.__enter__()
+    try:
+        with ExitStack() as changes:
+            override(changes, connection, close=functools.partial(close, connection.close, visit))
+            yield
+    except BaseException as error:
+        block.__exit__(type(error), error, error.__traceback__)
+        raise
+    with connection.wrap_database_errors:
+        block.__exit__(None, None, None)
+
+
+@contextmanager
+def opened(connection: Any, atomic: Any, visit: Visit) -> Iterator[Any]:
+    """The driver's connection in a block of Django's `atomic`, which ends before the decision."""
+    is_nested = connection.in_atomic_block
+    if is_nested and not visit.is_fake:
+        raise RuntimeError(NESTED)
+    if not is_nested and not connection.get_autocommit():
+        raise TransactionManagementError("triumvir.django.atomic needs autocommit, which is off for this connection")
+    with atomic:
+        yield connection.connection
+        if not is_nested:
+            # Django would call them at the end of its block.
+            hooks, connection.run_on_commit = connection.run_on_commit, []
+            visit.transaction._state.hooks.insert(0, functools.partial(call, connection, hooks))
+        if getattr(connection, "mysql_is_mariadb", False) and not visit.is_fake:
+            # MariaDB lets others commit the branch only after its session has ended.
+            connection.close()
+
+
+def close(usual: Any, visit: Visit) -> None:
+    """The connection may go back to a pool."""
+    if visit.branch and not visit.is_fake:
+        visit.branch.note(CLOSED)
+        run(visit.branch.abandon())
+    usual()
+
+
+def call(connection: Any, hooks: list[Any]) -> None:
+    if hooks:
+        connection.run_on_commit = hooks
+        connection.run_and_clear_commit_hooks()

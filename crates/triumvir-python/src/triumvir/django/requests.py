@@ -1,0 +1,38 @@
+"""ATOMIC_REQUESTS as one transaction over all databases that have this setting."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from asgiref.sync import iscoroutinefunction
+from django.apps import AppConfig
+from django.core.handlers.base import BaseHandler
+from django.db import connections, transaction
+
+from .atomic import atomic
+from .settings import participants
+
+
+class AtomicRequests(AppConfig):  # type: ignore[misc]
+    """Add `"triumvir.django.AtomicRequests"` to INSTALLED_APPS. A view is never called twice."""
+
+    name = "triumvir.django"
+    label = "triumvir"
+
+    def ready(self) -> None:
+        # No middleware can do this: it sees a response where the view has raised an exception.
+        BaseHandler.make_view_atomic = make_view_atomic
+
+
+def make_view_atomic(self: object, view: Callable[..., Any]) -> Callable[..., Any]:
+    excepted = getattr(view, "_non_atomic_requests", ())
+    aliases = [name for name, one in connections.settings.items() if one["ATOMIC_REQUESTS"] and name not in excepted]
+    if aliases and iscoroutinefunction(view):
+        raise RuntimeError("You cannot use ATOMIC_REQUESTS with async views.")
+    if shared := [alias for alias in aliases if alias in participants()]:
+        view = atomic(*shared, retry=False)(view)
+    for alias in aliases:
+        if alias not in shared:
+            view = transaction.atomic(using=alias)(view)
+    return view

@@ -1,0 +1,233 @@
+"""Makes the databases of the outermost block behave like one: savepoints, `set_rollback` and `on_commit` cover all."""
+
+from __future__ import annotations
+
+import functools
+import logging
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from typing import Any
+
+from django.db import DEFAULT_DB_ALIAS, connections
+from django.db.transaction import Atomic
+
+from ..client import Transaction
+from ..drivers.branch import FAILED, override
+from ..errors import NotPrepared
+from ..transaction import Visit
+from .database import visiting
+from .settings import participant
+
+log = logging.getLogger("triumvir")
+
+
+class RolledBack(BaseException):
+    """Aborts the transaction of a block that Django would roll back without an error."""
+
+
+@dataclass
+class Savepoint:
+    """What belongs to a savepoint of one database."""
+
+    others: list[tuple[Any, str, int]]
+    """Each other connection, with its savepoint and the number of its functions for `on_commit`."""
+    parts: dict[str, dict[str, Any]]
+    hooks: int
+    is_ours: bool = False
+
+
+def in_test_case(connection: Any) -> bool:
+    return any(block._from_testcase for block in connection.atomic_blocks)
+
+
+def is_forbidden(connection: Any) -> bool:
+    """Whether the running test lacks this database in its `databases`."""
+    return type(connection.connect).__name__ == "_DatabaseFailure"
+
+
+class Scope:
+    def __init__(self, transaction: Transaction, isolation: str | None, durable: bool, from_testcase: bool) -> None:
+        self.transaction, self.isolation = transaction, isolation
+        self._durable, self._from_testcase = durable, from_testcase
+        self._stack = ExitStack()
+        self._connections: list[Any] = []
+        self._savepoints: dict[tuple[str, str], Savepoint] = {}
+        # The server drops later savepoints with an earlier one. The application may still name them.
+        self._dropped: set[tuple[str, str]] = set()
+        self._rolled_back: set[tuple[str, str]] = set()
+        # The aliases for which the application has called `set_rollback(True)`.
+        self._asked: set[str] = set()
+        # The last error of a statement, and whether the application knows that the block will be rolled back.
+        self._failure: Exception | None = None
+        self._is_told = False
+
+    @contextmanager
+    def outermost(self, aliases: Iterable[str]) -> Iterator[None]:
+        with self._stack:
+            self.enlist(aliases)
+            if not self._connections:
+                raise ValueError("no database takes part: see DATABASES and TRIUMVIR in the settings")
+            if connections[DEFAULT_DB_ALIAS] not in self._connections:
+                self._stand_in(connections[DEFAULT_DB_ALIAS], self._connections[0])
+            yield
+            if broken := [connection.alias for connection in self._connections if connection.needs_rollback]:
+                if failure := self._unnoticed():
+                    raise NotPrepared(f"{broken[0]}: {FAILED}") from failure
+                if not self._asked:
+                    log.warning("%s is rolled back after an error at %s", self.transaction.id, broken[0])
+                raise RolledBack
+
+    @contextmanager
+    def nested(self, savepoint: bool, durable: bool, from_testcase: bool) -> Iterator[None]:
+        first = self._connections[0]
+        with block(first, savepoint, durable, from_testcase):
+            if point := self._savepoints.get((first.alias, first.savepoint_ids[-1])):
+                point.is_ours = True
+            yield
+
+    def enlist(self, aliases: Iterable[str]) -> None:
+        for connection in (connections[alias] for alias in aliases):
+            if connection in self._connections:
+                continue
+            visit = Visit(self.transaction, participant(connection.alias), self.isolation, savepoint=False)
+            atomic = block(connection, True, self._durable, self._from_testcase)
+            self._stack.enter_context(visiting(connection, atomic, visit, self.transaction._client))
+            self._stack.enter_context(connection.execute_wrapper(self._execute))
+            for point in self._savepoints.values():
+                point.others.append(savepoint_of(connection))
+            self._connections.append(connection)
+            connection.rollback_exc = None
+            methods = (self.savepoint, self.savepoint_commit, self.savepoint_rollback, self.set_rollback)
+            bound = {method.__name__: functools.partial(method, connection) for method in methods}
+            bound["validate_no_broken_transaction"] = functools.partial(self._validate, connection)
+            override(self._stack, connection, get_rollback=self.get_rollback, **bound)
+
+    def savepoint(self, connection: Any) -> Any:
+        sid = type(connection).savepoint(connection)
+        others = [savepoint_of(one) for one in self._connections if one is not connection and not one.needs_rollback]
+        transaction = self.transaction
+        self._savepoints[connection.alias, sid] = Savepoint(
+            others, {**transaction.parts}, len(transaction._state.hooks)
+        )
+        return sid
+
+    def savepoint_commit(self, connection: Any, sid: str) -> None:
+        if (connection.alias, sid) in self._dropped:
+            return
+        point = self._savepoints.get((connection.alias, sid))
+        if point and any(other.needs_rollback and self._covers(point, other) for other, _, _ in point.others):
+            failure = self._unnoticed()
+            self.savepoint_rollback(connection, sid)
+            if failure and not point.is_ours:
+                # With Django alone, this block would have succeeded.
+                raise NotPrepared(FAILED) from failure
+        type(connection).savepoint_commit(connection, sid)
+        if point:
+            self._forget_after(connection, sid)
+            del self._savepoints[connection.alias, sid]
+            for other, own, _ in point.others:
+                if not other.needs_rollback:
+                    type(other).savepoint_commit(other, own)
+
+    def savepoint_rollback(self, connection: Any, sid: str) -> None:
+        if (connection.alias, sid) in self._dropped:
+            if (connection.alias, sid) not in self._rolled_back:
+                self.transaction._state.doom(f"a savepoint at {connection.alias} was rolled back after its release")
+            return
+        type(connection).savepoint_rollback(connection, sid)
+        self._asked.discard(connection.alias)
+        point = self._savepoints.get((connection.alias, sid))
+        if not point:
+            return
+        self._rolled_back.update(self._forget_after(connection, sid))
+        for other, own, hooks in point.others:
+            if other.closed_in_transaction or not self._covers(point, other):
+                continue
+            other.needs_rollback = False
+            try:
+                type(other).savepoint_rollback(other, own)
+            except BaseException:
+                other.needs_rollback = True
+                raise
+            self._asked.discard(other.alias)
+            del other.run_on_commit[hooks:]
+        if not any(one.needs_rollback for one in self._connections):
+            self._failure, self._is_told = None, False
+            for one in self._connections:
+                one.rollback_exc = None
+        self._restore(point)
+
+    def set_rollback(self, connection: Any, rollback: bool) -> None:
+        type(connection).set_rollback(connection, rollback)
+        (self._asked.add if rollback else self._asked.discard)(connection.alias)
+        self._is_told = rollback
+
+    def get_rollback(self) -> bool:
+        return any(connection.needs_rollback for connection in self._connections)
+
+    def _covers(self, point: Savepoint, other: Any) -> bool:
+        """In Django's own block for one database, `set_rollback` for another one is meant for the block around it."""
+        return point.is_ours or other.alias not in self._asked
+
+    def _forget_after(self, connection: Any, sid: str) -> list[tuple[str, str]]:
+        keys = list(self._savepoints)
+        later = keys[keys.index((connection.alias, sid)) + 1 :]
+        for key in later:
+            del self._savepoints[key]
+        self._dropped.update(later)
+        return later
+
+    def _unnoticed(self) -> Exception | None:
+        """An error that the application has caught, without learning that it dooms the block."""
+        of_saves = (one.rollback_exc for one in self._connections if not one.closed_in_transaction)
+        return None if self._is_told else self._failure or next(filter(None, of_saves), None)
+
+    def _restore(self, point: Savepoint) -> None:
+        """Takes back what was added to the transaction since the savepoint."""
+        transaction = self.transaction
+        if prepared := [name for name in transaction.prepared() if name not in point.parts]:
+            transaction._state.doom(f"a savepoint was rolled back, but the work at {prepared[0]} is prepared already")
+            return
+        transaction.parts.clear()
+        transaction.parts.update(point.parts)
+        del transaction._state.hooks[point.hooks :]
+
+    def _execute(self, execute: Callable[..., Any], *args: Any) -> Any:
+        is_broken = args[-1]["connection"].needs_rollback
+        try:
+            return execute(*args)
+        except Exception as error:
+            if not is_broken:
+                self._failure = error
+            raise
+
+    def _validate(self, connection: Any) -> None:
+        if connection.needs_rollback:
+            self._is_told = True
+        type(connection).validate_no_broken_transaction(connection)
+
+    def _stand_in(self, default: Any, first: Any) -> None:
+        """Calls without `using=` are meant for this block, although it does not cover the default database."""
+        usual = default.on_commit
+        if default.in_atomic_block:
+            override(self._stack, default, on_commit=lambda *a, **k: first.on_commit(lambda: usual(*a, **k)))
+        else:
+            methods = {name: getattr(first, name) for name in ("on_commit", "set_rollback", "get_rollback")}
+            override(self._stack, default, **{name: outside(default, name, one) for name, one in methods.items()})
+
+
+def outside(default: Any, name: str, method: Callable[..., Any]) -> Callable[..., Any]:
+    """`method`, unless the default database is in a block of its own."""
+    usual = getattr(default, name)
+    return lambda *args, **kwargs: (usual if default.in_atomic_block else method)(*args, **kwargs)
+
+
+def block(connection: Any, savepoint: bool, durable: bool, from_testcase: bool) -> Any:
+    atomic = Atomic(connection.alias, savepoint, durable)
+    atomic._from_testcase = from_testcase
+    return atomic
+
+
+def savepoint_of(connection: Any) -> tuple[Any, str, int]:
+    return connection, type(connection).savepoint(connection), len(connection.run_on_commit)

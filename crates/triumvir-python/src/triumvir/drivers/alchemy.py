@@ -1,0 +1,190 @@
+"""Connections and sessions of SQLAlchemy.
+
+They can give the driver's connection back to its pool at any time, so its events tell when the branch ends. The
+classes for asyncio run the same code, through `run_sync`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import closing
+from typing import Any
+
+from sqlalchemy import event
+
+from ..steps import Steps
+from ..transaction import Visit
+from . import mysql, sql
+from .branch import COMMITTED, FAILED, Branch, override
+from .postgres import is_idle
+
+ROLLED_BACK = (
+    "the transaction was ended inside the block, by a rollback, a close or a flush that failed. To go on after an "
+    "error, use a savepoint: `begin_nested()`"
+)
+SECOND = "the session uses a second database. Give each database its own session and block"
+KINDS = {"postgresql": "postgres", "mysql": "mariadb", "mariadb": "mariadb"}
+
+
+class Alchemy(Branch):
+    def __init__(self, connection: Any, visit: Visit, kind: str | None) -> None:
+        # A `scoped_session` stands for the session of this thread or task.
+        self.given = connection() if hasattr(connection, "session_factory") else connection
+        own = getattr(self.given, "sync_session", None) or getattr(self.given, "sync_connection", self.given)
+        self.session: Any = own if hasattr(own, "flush") else None
+        super().__init__(None if self.session else own, visit, kind)
+        self.sql = sql.Sql([], [], [])
+        self.dialect = ""
+        # The connection from the pool, as long as the branch is open on it.
+        self.pooled: Any = None
+        self.release: Callable[[], None] = lambda: None
+        self.has_begun = self.has_started = False
+
+    def begin(self) -> Steps[None]:
+        yield self.call(self.begin_session if self.session else lambda: self.start(self.connection))
+
+    def flush(self) -> Steps[None]:
+        if self.session:
+            # Without any work, there must still be something prepared.
+            yield self.call(lambda: (self.session.flush(), self.connection or self.session.connection()))
+
+    def prepare(self) -> Steps[None]:
+        yield self.call(self.send_last)
+
+    def roll_back(self) -> Steps[None]:
+        yield self.call(self.reset)
+        # Its own `with` block rolls back without expiring the objects.
+        if not self.visit.is_closed_after:
+            yield self.call((self.session or self.connection).rollback)
+
+    def commit(self) -> Steps[None]:
+        if self.has_begun:
+            yield self.call(lambda: self.execute(["COMMIT"]))
+        yield self.call((self.session or self.connection).commit)
+
+    def discard(self) -> Steps[None]:
+        if self.pooled:
+            yield self.call(self.connection.invalidate)
+
+    def call(self, function: Callable[[], object]) -> Any:
+        return self.given.run_sync(lambda _: function()) if hasattr(self.given, "run_sync") else function()
+
+    def listen(self, target: Any, name: str, function: Callable[..., object]) -> None:
+        event.listen(target, name, function)
+        self.changes.callback(event.remove, target, name, function)
+
+    def begin_session(self) -> None:
+        """The branch starts with the session's first statement, so that the block can still choose its options."""
+        session, begin = self.session, self.session.begin
+        if session.twophase:
+            raise TypeError("leave out `twophase=True`: such a session commits each database by itself")
+        self.own(session)
+        self.is_open = True
+        override(self.changes, session, commit=session.flush, begin=lambda nested=False: begin(nested=True))
+        self.listen(session, "after_begin", lambda _, __, connection: self.enlist(connection))
+        self.listen(session, "after_transaction_end", lambda _, ended: None if ended.parent else self.note(ROLLED_BACK))
+        if transaction := session.get_transaction():
+            # No public method lists them.
+            for connection, *_ in list(transaction._connections.values()):
+                self.enlist(connection)
+
+    def enlist(self, connection: Any) -> None:
+        if connection is self.connection:
+            return
+        if self.connection or self.mistake:
+            self.listen(connection, "before_cursor_execute", lambda *_: self.check())
+            self.refuse(SECOND)
+        self.start(connection)
+
+    def start(self, connection: Any) -> None:
+        self.connection, self.dialect = connection, KINDS.get(connection.dialect.name, connection.dialect.name)
+        self.listen(connection, "commit", lambda _: self.refuse_commit())
+        self.listen(connection, "rollback", lambda _: self.ended(ROLLED_BACK))
+        try:
+            self.expect(self.dialect)
+            driver = connection.connection.driver_connection
+            self.release = self.own(driver)
+            self.pooled, self.is_open = connection.connection, True
+            if self.dialect == "postgres":
+                self.sql = sql.postgres(self.visit)
+                self.has_begun = self.is_autocommit() and is_idle(driver) is not False
+            elif self.dialect == "mariadb" and not self.visit.is_fake:
+                self.sql = sql.mysql(self.visit)
+            elif self.dialect == "mariadb":
+                self.has_begun = getattr(driver, "get_autocommit", bool)()
+            if not connection.in_transaction():
+                connection.begin()
+            self.execute(["BEGIN", *self.sql.first] if self.has_begun else self.sql.first)
+            self.has_started = True
+        except BaseException:
+            self.note(FAILED)
+            raise
+        finally:
+            self.listen(connection, "before_cursor_execute", lambda *_: self.before_statement())
+
+    def before_statement(self) -> None:
+        if not self.is_ending:
+            if self.pooled and self.dialect == "postgres" and is_idle(self.pooled.driver_connection):
+                self.note(ROLLED_BACK)
+            self.check()
+
+    def send_last(self) -> None:
+        connection, statements = self.connection, self.sql.last
+        if self.visit.is_fake:
+            return self.execute(statements)
+        # Only psycopg 3 sees that a statement has ended its transaction. The others get an empty one to end.
+        if self.dialect == "postgres" and not self.is_autocommit() and connection.dialect.driver != "psycopg":
+            statements = [*statements, "BEGIN"]
+        self.execute(statements)
+        self.pooled = None
+        if getattr(connection.dialect, "is_mariadb", False):
+            # MariaDB lets others commit the branch only after its session has ended.
+            self.changes.close()
+            connection.invalidate()
+            (self.session or connection).get_transaction().close()
+
+    def execute(self, statements: list[str]) -> None:
+        # Prepared statements hold one command each.
+        driver = self.connection.connection.driver_connection
+        if (
+            statements
+            and self.connection.dialect.driver.startswith("psycopg")
+            and getattr(driver, "prepare_threshold", 1) != 0
+        ):
+            statements = ["; ".join(statements)]
+        for statement in statements:
+            self.connection.exec_driver_sql(statement).close()
+
+    def is_autocommit(self) -> bool:
+        return getattr(self.pooled.dbapi_connection, "autocommit", False) is True
+
+    def refuse_commit(self) -> None:
+        self.ended(COMMITTED)
+        self.check()
+
+    def ended(self, mistake: str) -> None:
+        """SQLAlchemy is about to end the transaction, and perhaps to give the connection back."""
+        self.note(mistake)
+        try:
+            self.reset()
+        except Exception:
+            self.connection.invalidate()
+        self.pooled = None
+        self.release()
+
+    def reset(self) -> None:
+        pooled = self.pooled
+        if not (pooled and pooled.is_valid):
+            return
+
+        def execute(statement: str) -> None:
+            with closing(pooled.cursor()) as cursor:
+                cursor.execute(statement)
+
+        if self.dialect == "mariadb" and self.sql.rollback:
+            mysql.roll_back(self.sql, execute, self.has_started)
+        elif self.has_begun:
+            execute("ROLLBACK")
+        elif self.mistake == COMMITTED or not self.visit.is_fake:
+            pooled.rollback()
+        self.pooled = None

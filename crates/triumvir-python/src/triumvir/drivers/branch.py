@@ -1,0 +1,170 @@
+"""What all drivers have in common: the course of a block, and the names of the application's mistakes."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
+from typing import Any, NoReturn
+
+from ..attempts import causes, mysql_number, sqlstate
+from ..errors import NotPrepared
+from ..steps import Steps, clean_up, run, run_async
+from ..transaction import Visit
+from .sql import GUARD_TEXT
+
+COMMITTED = f"{GUARD_TEXT}. Remove the commit from this block: the transaction commits at its end, in all databases"
+ROLLED_BACK = (
+    "the transaction was ended inside the block, by a rollback or a refused commit. To go on after an error, "
+    "use a savepoint"
+)
+CLOSED = "the connection was closed inside the block"
+FAILED = "a statement in this block has failed, and the program went on. To go on after an error, use a savepoint"
+SHARED = "another block uses the same connection. Give each thread, task and database its own"
+NOT_IN_XA = "COMMIT, ROLLBACK, BEGIN or a change of the schema inside a distributed transaction. Remove it"
+ALREADY_OPEN = "the connection has an open transaction already. Commit it or roll it back before this block"
+
+# The errors of MariaDB and MySQL that show these mistakes.
+MYSQL_MISTAKES = {1399: NOT_IN_XA, 1400: ALREADY_OPEN}
+# Those of PostgreSQL when the guard is closed: it does not exist, or the transaction has failed.
+POSTGRES_MISTAKES = {"34000": ROLLED_BACK, "25P02": FAILED}
+
+# The connections that are in a block now, by their `id`.
+owners: dict[int, Branch] = {}
+
+
+class Branch:
+    """The work of one block on one connection. A driver implements the methods that raise `NotImplementedError`."""
+
+    def __init__(self, connection: Any, visit: Visit, kind: str | None) -> None:
+        self.connection, self.visit, self.kind = connection, visit, kind
+        self.mistake: str | None = None
+        self.is_open = False
+        """Whether the connection has something to roll back."""
+        self.is_ending = False
+        self.changes = ExitStack()
+        """Undoes what was changed in the driver's objects."""
+        visit.branch = self
+
+    def begin(self) -> Steps[None]:
+        raise NotImplementedError
+
+    def flush(self) -> Steps[None]:
+        yield from ()
+
+    def prepare(self) -> Steps[None]:
+        """Sends the last statements. With the fake, they leave the transaction open."""
+        raise NotImplementedError
+
+    def roll_back(self) -> Steps[None]:
+        raise NotImplementedError
+
+    def commit(self) -> Steps[None]:
+        """Only the fake commits."""
+        yield self.connection.commit()
+
+    def discard(self) -> Steps[None]:
+        """Closes a connection that cannot be restored. The server then rolls back."""
+        yield self.connection.close()
+
+    @contextmanager
+    def block(self) -> Iterator[None]:
+        try:
+            run(self.begin())
+            yield
+            run(self._end())
+        except BaseException as error:
+            run(self._fail(error))
+            raise
+
+    @asynccontextmanager
+    async def async_block(self) -> AsyncIterator[None]:
+        try:
+            await run_async(self.begin())
+            yield
+            await run_async(self._end())
+        except BaseException as error:
+            await clean_up(run_async(self._fail(error)), error)
+            raise
+
+    def abandon(self) -> Steps[None]:
+        """Rolls back, and never touches the connection again."""
+        was_open, self.is_open = self.is_open, False
+        self.changes.close()
+        if not was_open or (self.visit.is_fake and self.visit.is_managed):
+            return
+        try:
+            yield from self.roll_back()
+        except BaseException as error:
+            with suppress(Exception):
+                yield from self.discard()
+            if not isinstance(error, Exception):
+                raise
+
+    def _end(self) -> Steps[None]:
+        self.check()
+        yield from self.flush()
+        self.check()
+        self.is_ending = True
+        self.visit.preparing()
+        yield from self.prepare()
+        self.is_open = self.visit.is_fake
+        self.changes.close()
+        self.visit.prepared()
+
+    def _fail(self, error: BaseException) -> Steps[None]:
+        """Rolls back. Raises `NotPrepared` if `error` is the server's word for a mistake of the application."""
+        yield from self.abandon()
+        if isinstance(error, Exception) and not isinstance(error, NotPrepared):
+            for cause in causes(error):
+                if mistake := (yield from self.explain(cause)):
+                    raise NotPrepared(f"{' or '.join(self.visit.all_open())}: {mistake}") from error
+
+    def explain(self, error: BaseException) -> Steps[str | None]:
+        yield from ()
+        state = sqlstate(error)
+        if state == "22P02" and GUARD_TEXT in str(error):
+            return COMMITTED
+        if self.is_ending and state in POSTGRES_MISTAKES:
+            return POSTGRES_MISTAKES[state]
+        number = mysql_number(error)
+        # After a deadlock, the same number says that the server has rolled back.
+        return FAILED if number == 1399 and "ROLLBACK ONLY" in str(error) else MYSQL_MISTAKES.get(number or 0)
+
+    def note(self, mistake: str) -> None:
+        """From now on, the block cannot succeed."""
+        self.mistake = self.mistake or mistake
+
+    def check(self) -> None:
+        if self.mistake:
+            self.refuse(self.mistake)
+
+    def refuse(self, mistake: str) -> NoReturn:
+        self.note(mistake)
+        raise NotPrepared(f"{self.visit.participant}: {self.mistake}")
+
+    def expect(self, kind: str) -> None:
+        """Refuses a driver for another server than the participant has."""
+        if self.kind not in (None, kind):
+            raise TypeError(f"{self.visit.participant} is of the kind {self.kind}, but the connection is for {kind}")
+
+    def own(self, connection: object) -> Callable[[], None]:
+        """Refuses a connection that is in another block. Returns a function that ends the ownership early."""
+        key = id(connection)
+        if owners.setdefault(key, self) is not self:
+            self.refuse(SHARED)
+
+        def release() -> None:
+            if owners.get(key) is self:
+                del owners[key]
+
+        self.changes.callback(release)
+        return release
+
+
+def override(changes: ExitStack, target: Any, **methods: Callable[..., Any]) -> None:
+    """Replaces methods of one object until `changes` is closed. The object of a C extension stays as it is."""
+    own = getattr(target, "__dict__", {})
+    changes.callback(own.update, {name: own[name] for name in methods if name in own})
+    for name in methods:
+        changes.callback(own.pop, name, None)
+    own.update(methods)

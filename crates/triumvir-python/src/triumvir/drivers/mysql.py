@@ -1,0 +1,112 @@
+"""PyMySQL and mysqlclient, with MariaDB or MySQL."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import closing, suppress
+from typing import Any
+
+from ..attempts import MYSQL_DRIVERS, mysql_number
+from ..steps import Steps
+from ..transaction import Visit
+from . import sql
+from .branch import CLOSED, COMMITTED, ROLLED_BACK, Branch, override
+
+# The errors of XA ROLLBACK that say that nothing is left: the id is unknown, or the server has rolled back itself.
+NOTHING_LEFT = (1397, 1402, 1613, 1614)
+# What a new session takes over.
+SETTINGS = "SELECT database(), @@time_zone, @@sql_mode, @@tx_isolation"
+
+
+class Mysql(Branch):
+    def __init__(self, connection: Any, visit: Visit, kind: str | None) -> None:
+        super().__init__(connection, visit, kind)
+        self.expect("mariadb")
+        self.sql = sql.mysql(visit)
+        self.has_started = False
+
+    def begin(self) -> Steps[None]:
+        connection = self.connection
+        self.own(connection)
+        self.is_open = True
+        yield from map(self.execute, self.sql.first)
+        self.has_started = True
+        ping, close = connection.ping, connection.close
+
+        def closed() -> None:
+            self.note(CLOSED)
+            close()
+
+        override(
+            self.changes,
+            connection,
+            commit=lambda: self.refuse(COMMITTED),
+            # No error yet: the application may be about to raise its own.
+            rollback=lambda: self.note(ROLLED_BACK),
+            close=closed,
+            # On a new connection, the rest of the block would commit by itself.
+            ping=lambda *args, **kwargs: ping(False),
+            connect=lambda *args, **kwargs: self.refuse(CLOSED),
+        )
+
+    def prepare(self) -> Steps[None]:
+        connection, visit = self.connection, self.visit
+        # The `with` block of a pool's proxy does not close the connection.
+        is_closed = visit.is_managed or (
+            visit.is_closed_after and type(connection).__module__.startswith(MYSQL_DRIVERS)
+        )
+        settings = self.execute(SETTINGS) if "MariaDB" in connection.get_server_info() and not is_closed else None
+        yield from map(self.execute, self.sql.last)
+        self.is_open = False
+        self.changes.close()
+        if settings:
+            # The work is prepared. If this fails, the next user of the connection sees that it is closed.
+            with suppress(Exception):
+                self.reconnect(*(settings.values() if isinstance(settings, dict) else settings))
+
+    def roll_back(self) -> Steps[None]:
+        yield from ()
+        roll_back(self.sql, self.execute, self.has_started)
+
+    def execute(self, statement: str, params: tuple[str, ...] | None = None) -> Any:
+        with closing(self.connection.cursor()) as cursor:
+            cursor.execute(statement, params)
+            return cursor.fetchone() if cursor.description else None
+
+    def reconnect(self, database: str, *settings: str) -> None:
+        """MariaDB lets others commit the branch only after its session has ended. The application gets a new one."""
+        connection = self.connection
+        autocommit = connection.get_autocommit()
+        if hasattr(connection, "connect"):
+            connection.close()
+            connection.connect()
+        else:
+            # mysqlclient cannot open a connection again that it has closed itself.
+            with suppress(Exception):
+                self.execute("KILL CONNECTION connection_id()")
+            # The first call may only forget the transaction.
+            with suppress(Exception):
+                connection.ping(True)
+            connection.ping(True)
+            connection.ping(False)
+        try:
+            connection.autocommit(autocommit)
+            connection.select_db(database)
+            self.execute("SET time_zone = %s, sql_mode = %s, SESSION tx_isolation = %s", settings)
+        except BaseException:
+            connection.close()
+            raise
+
+
+def roll_back(statements: sql.Sql, execute: Callable[[str], object], has_started: bool) -> None:
+    end, rollback, restore = statements.rollback
+    # Otherwise the id may be in use: a request that was sent twice must not roll back the work of the first one.
+    if has_started:
+        with suppress(Exception):
+            execute(end)
+        try:
+            execute(rollback)
+        except Exception as error:
+            if mysql_number(error) not in NOTHING_LEFT:
+                raise
+    execute(restore)

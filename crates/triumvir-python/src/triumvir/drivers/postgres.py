@@ -1,0 +1,242 @@
+"""The drivers for PostgreSQL.
+
+The guard makes the server refuse COMMIT. But after that, or after ROLLBACK, further statements would commit by
+themselves. So the *fence* makes the session read-only, except for the branch's own transaction.
+"""
+
+from __future__ import annotations
+
+import functools
+import inspect
+from collections.abc import Callable
+from contextlib import closing, suppress
+from typing import Any
+
+from ..attempts import sqlstate
+from ..steps import Steps, run, run_async
+from ..transaction import Visit
+from . import sql
+from .branch import CLOSED, COMMITTED, ROLLED_BACK, Branch, override, owners
+
+READ_ONLY = "default_transaction_read_only"
+# libpq's status of a session without a transaction, and psycopg2's of a connection that has sent BEGIN.
+IDLE = 0
+BEGUN = 2
+
+
+def is_idle(driver: Any) -> bool | None:
+    """Whether the server has said that the session has no transaction. `None` if the driver does not tell."""
+    if hasattr(driver, "is_in_transaction"):
+        return not driver.is_in_transaction()
+    status = getattr(getattr(driver, "info", None), "transaction_status", None)
+    return None if status is None else bool(status == IDLE)
+
+
+class Postgres(Branch):
+    """Any driver that follows PEP 249. The classes below know more about theirs."""
+
+    def __init__(self, connection: Any, visit: Visit, kind: str | None) -> None:
+        super().__init__(connection, visit, kind)
+        self.expect("postgres")
+        self.sql = sql.postgres(visit)
+        self.unfence: list[str] = []
+        self.has_begun = False
+
+    def begin(self) -> Steps[None]:
+        self.own(self.connection)
+        was_idle = is_idle(self.connection)
+        self.is_open = True
+        statements = yield from self.start(was_idle is not False)
+        # The fence must be committed. In an open transaction, that would commit the application's work, too.
+        if was_idle and not self.visit.is_fake:
+            statements += self.fence()
+        yield from self.execute(statements + self.sql.first)
+        self.intercept()
+
+    def prepare(self) -> Steps[None]:
+        close, *prepare = self.sql.last
+        yield from self.finish([close, *self.unfence, *prepare]) if prepare else self.execute([close])
+
+    def roll_back(self) -> Steps[None]:
+        yield from self.finish(["ROLLBACK", *self.unfence])
+
+    def commit(self) -> Steps[None]:
+        yield from self.finish(["COMMIT"])
+
+    def explain(self, error: BaseException) -> Steps[str | None]:
+        if self.unfence and sqlstate(error) == "25006" and not self.mistake:
+            # The fence, unless the connection is read-only anyway.
+            with suppress(Exception):
+                if not (yield from self.is_read_only()):
+                    return ROLLED_BACK
+        if self.mistake and sqlstate(error) == "25006":
+            return self.mistake
+        return (yield from super().explain(error))
+
+    def fence(self) -> list[str]:
+        backend, before = self.session()
+        if before == "on":
+            return []
+        # Behind a pooler, the driver knows another number. There, a setting would stay behind for other clients.
+        statement = f"SELECT set_config('{READ_ONLY}', {{}}, false) WHERE pg_backend_pid() = {int(backend)}"
+        self.unfence = [statement.format("'off'" if before else "NULL")]
+        return [statement.format("'on'"), "COMMIT AND CHAIN"]
+
+    def session(self) -> tuple[int, str | None]:
+        """The number of the backend, and whether it is read-only. PostgreSQL 13 does not report that."""
+        info = self.connection.info
+        return info.backend_pid, info.parameter_status(READ_ONLY)
+
+    def start(self, was_idle: bool) -> Steps[list[str]]:
+        """Makes sure that the next statements are in a transaction. Returns those that this needs."""
+        yield from ()
+        self.has_begun = was_idle and getattr(self.connection, "autocommit", False) is True
+        return ["BEGIN"] if self.has_begun else []
+
+    def intercept(self) -> None:
+        override(self.changes, self.connection, commit=lambda: self.refuse(COMMITTED))
+
+    def execute(self, statements: list[str]) -> Steps[Any]:
+        with closing(self.connection.cursor()) as cursor:
+            for statement in statements:
+                yield cursor.execute(statement)
+
+    def finish(self, statements: list[str]) -> Steps[None]:
+        """Sends statements that end the transaction, and lets the driver know."""
+        yield from self.execute(statements)
+        yield self.connection.rollback()
+
+    def is_read_only(self) -> Steps[bool]:
+        found = yield from self.execute(["SELECT WHERE current_setting('transaction_read_only')::bool"])
+        if not is_idle(self.connection):
+            yield self.connection.rollback()
+        return bool(found)
+
+
+class Psycopg(Postgres):
+    """psycopg 3, with threads and with asyncio."""
+
+    def start(self, was_idle: bool) -> Steps[list[str]]:
+        # Then the driver begins, with the connection's isolation level.
+        self.has_begun = was_idle and self.connection.autocommit
+        if self.has_begun:
+            yield self.set_autocommit(False)
+        return []
+
+    def intercept(self) -> None:
+        super().intercept()
+        rollback, close = self.connection.rollback, self.connection.close
+
+        def rolled_back() -> Any:
+            # No error yet: the application may be about to raise its own.
+            self.note(ROLLED_BACK)
+            return rollback()
+
+        def closing_steps() -> Steps[None]:
+            # It may go back to its pool.
+            self.note(CLOSED)
+            yield from self.abandon()
+            yield close()
+
+        drive = run_async if inspect.iscoroutinefunction(close) else run
+        override(self.changes, self.connection, rollback=rolled_back, close=lambda: drive(closing_steps()))
+
+    def execute(self, statements: list[str]) -> Steps[Any]:
+        cursor = yield self.connection.execute("; ".join(statements), prepare=False)
+        return cursor.rowcount
+
+    def finish(self, statements: list[str]) -> Steps[None]:
+        yield from self.execute(statements)
+        if self.has_begun:
+            yield self.set_autocommit(True)
+
+    def set_autocommit(self, value: bool) -> Any:
+        method = getattr(self.connection, "set_autocommit", None)
+        return method(value) if method else setattr(self.connection, "autocommit", value)
+
+
+class Psycopg2(Postgres):
+    """Its methods cannot be replaced, but its cursors can."""
+
+    has_switched = False
+
+    def start(self, was_idle: bool) -> Steps[list[str]]:
+        # With autocommit, the driver ignores `rollback()`. But switching it would lose the settings of `set_session`.
+        connection = self.connection
+        settings = (connection.isolation_level, connection.readonly, connection.deferrable)
+        if was_idle and connection.autocommit and settings == (None, None, None):
+            connection.autocommit, self.has_switched = False, True
+        return (yield from super().start(was_idle))
+
+    def intercept(self) -> None:
+        connection = self.connection
+        with closing(connection.cursor()) as cursor:
+            usual = cursor.__class__
+        self.changes.callback(setattr, connection, "cursor_factory", connection.cursor_factory)
+        connection.cursor_factory = checking(usual)
+
+    def execute(self, statements: list[str]) -> Steps[Any]:
+        with closing(self.connection.cursor()) as cursor:
+            yield cursor.execute("; ".join(statements))
+            return cursor.rowcount
+
+    def finish(self, statements: list[str]) -> Steps[None]:
+        # The driver does not see that a statement ends its transaction, and would never send BEGIN again. So it gets
+        # an empty one to commit.
+        is_in_transaction = self.connection.status == BEGUN or not self.connection.autocommit
+        yield from self.execute([*statements, "BEGIN"] if is_in_transaction else statements)
+        yield self.connection.commit()
+        if self.has_switched:
+            self.connection.autocommit = True
+
+
+@functools.cache
+def checking(usual: type) -> type:
+    """A class for cursors of psycopg2 that run nothing after the end of the branch."""
+
+    def checked(method: Callable[..., Any]) -> Callable[..., Any]:
+        def call(cursor: Any, /, *args: Any, **kwargs: Any) -> Any:
+            branch = owners.get(id(cursor.connection))
+            if branch and branch.is_open and not branch.is_ending and is_idle(cursor.connection):
+                branch.refuse(ROLLED_BACK)
+            return method(cursor, *args, **kwargs)
+
+        return call
+
+    names = ("execute", "executemany", "callproc", "copy_from", "copy_expert")
+    return type(usual.__name__, (usual,), {name: checked(getattr(usual, name)) for name in names})
+
+
+class Asyncpg(Postgres):
+    """With a transaction object of the driver, `connection.transaction()` in the block is a savepoint."""
+
+    transaction: Any = None
+
+    def start(self, was_idle: bool) -> Steps[list[str]]:
+        if was_idle or self.visit.is_fake:
+            self.transaction = self.connection.transaction()
+            yield self.transaction.start()
+        return []
+
+    def session(self) -> tuple[int, str | None]:
+        return self.connection.get_server_pid(), getattr(self.connection.get_settings(), READ_ONLY, None)
+
+    def intercept(self) -> None:
+        """It has no methods that commit or roll back."""
+
+    def execute(self, statements: list[str]) -> Steps[Any]:
+        tag = yield self.connection.execute("; ".join(statements))
+        return tag == "SELECT 1"
+
+    def finish(self, statements: list[str]) -> Steps[None]:
+        if not self.transaction:
+            yield from self.execute(statements)
+        elif self.visit.is_fake:
+            yield self.transaction.commit() if statements == ["COMMIT"] else self.transaction.rollback()
+        else:
+            yield from self.execute([*statements, "BEGIN"])
+            transaction, self.transaction = self.transaction, None
+            yield transaction.commit()
+
+    def discard(self) -> Steps[None]:
+        yield self.connection.terminate()

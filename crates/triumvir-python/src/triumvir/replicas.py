@@ -1,0 +1,91 @@
+"""The addresses of the replicas, and which one to ask next."""
+
+from __future__ import annotations
+
+import functools
+import os
+import re
+import time
+from collections.abc import Sequence
+
+# The HTTP addresses of `triumvir dev`.
+DEFAULT = "127.0.0.1:7501,127.0.0.1:7502,127.0.0.1:7503"
+# By default, the HTTP port of a replica is this far above its gRPC port.
+HTTP_ABOVE = 100
+# For how many seconds the search for the leader avoids a replica that has not answered.
+AVOIDED = 30.0
+
+
+class Replicas:
+    def __init__(self, given: Sequence[str] | None) -> None:
+        self._given = None if given is None else addresses(given if isinstance(given, str) else ",".join(given))
+        self._number = 0
+        self._silent: dict[str, float] = {}
+        self._has_answered = False
+        self._above = 0
+
+    def all(self) -> tuple[str, ...]:
+        return self._given or addresses(configured(), self._above if is_shared() else 0)
+
+    def current(self) -> str:
+        replicas = self.all()
+        return replicas[self._number % len(replicas)]
+
+    def overlap(self, other: Replicas) -> bool:
+        """Whether both belong to one cluster."""
+        return self is other or not (self._given or other._given) or not set(self.all()).isdisjoint(other.all())
+
+    def answered(self, replica: str, is_leader: bool | None) -> None:
+        """After the answer of a follower, the next request tries another replica: the leader need not forward it."""
+        self._has_answered = True
+        if is_leader is False:
+            now = time.monotonic()
+            others = (one for one in self._after(replica) if now - self._silent.get(one, -AVOIDED) >= AVOIDED)
+            self._choose(next(others, replica))
+
+    def failed(self, replica: str, *, is_silent: bool, was_reached: bool) -> None:
+        """The next request goes to the replica after this one. Another thread may have moved on already."""
+        self._choose(next(iter(self._after(replica)), replica))
+        if is_silent:
+            self._silent[replica] = time.monotonic()
+        if is_silent and was_reached and not (self._has_answered or self._given) and is_shared():
+            # It may be a gRPC port.
+            self._above = HTTP_ABOVE if replica in addresses(configured()) else 0
+        elif self._above and not self._has_answered and self._number % len(self.all()) == 0:
+            self._above = 0
+
+    def advice(self) -> str:
+        """What to check if no replica answers."""
+        if self._has_answered:
+            return ""
+        origin = " in TRIUMVIR_REPLICAS" if not self._given and is_shared() else ""
+        return f". The addresses{origin} must be the HTTP ports, by default {HTTP_ABOVE} above the gRPC ports"
+
+    def _after(self, replica: str) -> tuple[str, ...]:
+        replicas = self.all()
+        at = replicas.index(replica) if replica in replicas else -1
+        return replicas[at + 1 :] + replicas[: max(at, 0)]
+
+    def _choose(self, replica: str) -> None:
+        replicas = self.all()
+        if replica in replicas:
+            self._number = replicas.index(replica)
+
+
+def is_shared() -> bool:
+    """Whether the addresses come from the variable that the command line reads, too."""
+    return bool(os.environ.get("TRIUMVIR_REPLICAS")) and ":" not in os.environ.get("REPLICAS", "")
+
+
+def configured() -> str:
+    return os.environ["TRIUMVIR_REPLICAS"] if is_shared() else os.environ.get("REPLICAS", DEFAULT)
+
+
+@functools.lru_cache(maxsize=16)
+def addresses(text: str, above: int = 0) -> tuple[str, ...]:
+    """Checks the addresses in a text with commas. `above` is added to the ports."""
+    found = [replica.strip().removeprefix("http://").rstrip("/") for replica in text.split(",")]
+    wrong = [replica for replica in found if not re.fullmatch(r"([\w.-]+|\[[\da-fA-F:.]+\]):\d+", replica)]
+    if wrong:
+        raise ValueError(f"replicas: {', '.join(wrong) or 'none'}: an address is HOST:PORT, such as 127.0.0.1:7501")
+    return tuple(f"{host}:{int(port) + above}" for host, _, port in (replica.rpartition(":") for replica in found))

@@ -1,0 +1,83 @@
+"""The fake's branches on connections that have no guard: SQLite, MySQL, mocks, and anything else."""
+
+from __future__ import annotations
+
+import sqlite3
+from contextlib import closing
+from typing import Any
+from unittest.mock import NonCallableMock
+
+from .. import drivers
+from ..drivers.branch import CLOSED, COMMITTED, ROLLED_BACK, Branch, override
+from ..drivers.mysql import Mysql
+from ..steps import Steps
+from ..transaction import Visit
+
+
+def branch(connection: Any, visit: Visit) -> Branch:
+    if isinstance(connection, NonCallableMock):
+        return Mocked(connection, visit, None)
+    if isinstance(connection, sqlite3.Connection):
+        return Sqlite(connection, visit, None)
+    known = drivers.known(connection)
+    return (known if known and known is not Mysql else Plain)(connection, visit, None)
+
+
+class Plain(Branch):
+    def begin(self) -> Steps[None]:
+        self.is_open = True
+        if hasattr(self.connection, "get_autocommit") and self.connection.get_autocommit():
+            with closing(self.connection.cursor()) as cursor:
+                yield cursor.execute("BEGIN")
+        refuse, note = (lambda: self.refuse(COMMITTED)), (lambda: self.note(ROLLED_BACK))
+        override(self.changes, self.connection, commit=refuse, rollback=note)
+
+    def prepare(self) -> Steps[None]:
+        yield from ()
+
+    def commit(self) -> Steps[None]:
+        if hasattr(self.connection, "commit"):
+            yield self.connection.commit()
+
+    def roll_back(self) -> Steps[None]:
+        if hasattr(self.connection, "rollback"):
+            yield self.connection.rollback()
+
+
+class Mocked(Plain):
+    def begin(self) -> Steps[None]:
+        yield from ()
+        self.is_open, self.before = True, self.calls()
+
+    def flush(self) -> Steps[None]:
+        yield from ()
+        commits, rollbacks = (now - before for now, before in zip(self.calls(), self.before))
+        # The commit of a session only flushes. A mock with its `spec` has its class.
+        if commits and not self.connection.__class__.__name__.endswith("Session"):
+            self.note(COMMITTED)
+        if rollbacks:
+            self.note(ROLLED_BACK)
+
+    def calls(self) -> list[int]:
+        return [getattr(getattr(self.connection, name, None), "call_count", 0) for name in ("commit", "rollback")]
+
+
+class Sqlite(Plain):
+    def begin(self) -> Steps[None]:
+        self.is_open = True
+        if not self.connection.in_transaction:
+            yield self.connection.execute("BEGIN")
+        self.connection.set_authorizer(self.authorize)
+        self.changes.callback(self.allow_all)
+
+    def authorize(self, action: int, command: str | None, *_: object) -> int:
+        if action != sqlite3.SQLITE_TRANSACTION or command == "BEGIN":
+            return sqlite3.SQLITE_OK
+        self.note(COMMITTED if command == "COMMIT" else ROLLED_BACK)
+        return sqlite3.SQLITE_IGNORE
+
+    def allow_all(self) -> None:
+        try:
+            self.connection.set_authorizer(lambda *_: sqlite3.SQLITE_OK)
+        except sqlite3.ProgrammingError:
+            self.note(CLOSED)

@@ -1,0 +1,68 @@
+"""The database server of this run: MariaDB or MySQL if MYSQL_TCP_PORT is set, else the PostgreSQL in PGHOST."""
+
+import itertools
+import os
+import time
+from contextlib import closing
+
+import psycopg
+import pymysql
+
+IS_MYSQL = "MYSQL_TCP_PORT" in os.environ
+DATABASES = ("orders", "stock")
+# The application's user is not the adapter's, which can neither see nor end its connections.
+MYSQL = {"host": "127.0.0.1", "port": int(os.environ.get("MYSQL_TCP_PORT", "0")), "user": "shop"}
+
+numbers = itertools.count(1)
+"""Each test writes its own rows into the table `t`."""
+
+
+def url(database):
+    if IS_MYSQL:
+        return f"mysql://app@127.0.0.1:{MYSQL['port']}/{database}"
+    return "postgres://{PGUSER}@{PGHOST}:{PGPORT}/".format_map(os.environ) + database
+
+
+def connect(database):
+    if IS_MYSQL:
+        return pymysql.connect(**{**MYSQL, "user": "app"}, database=database, autocommit=True)
+    return psycopg.connect(dbname=database, autocommit=True)
+
+
+def query(database, statement):
+    with closing(connect(database)) as connection, connection.cursor() as cursor:
+        cursor.execute(statement)
+        return list(cursor.fetchall()) if cursor.description else []
+
+
+def create_tables():
+    for database in DATABASES:
+        query(database, "drop table if exists t, late")
+        query(database, "create table t (n int primary key)")
+        if not IS_MYSQL:
+            query(database, "create table late (n int unique deferrable initially deferred)")
+
+
+def rows(first=0, last=2**31 - 1):
+    """By database, the rows with these numbers."""
+    statement = f"select n from t where n between {first} and {last}"
+    return {database: {n for (n,) in query(database, statement)} for database in DATABASES}
+
+
+def prepared():
+    found = query("orders", "xa recover" if IS_MYSQL else "select gid from pg_prepared_xacts")
+    return [str(row[-1]) for row in found]
+
+
+def until(probe):
+    """Waits for an event. After ten minutes, the adapters would roll back also without an abort."""
+    end = time.monotonic() + 90
+    while not (found := probe()) and time.monotonic() < end:
+        time.sleep(0.01)
+    return found
+
+
+def left_prepared():
+    """What stays prepared. The cluster answers an abort before the databases have rolled back."""
+    until(lambda: not prepared())
+    return prepared()

@@ -1,0 +1,250 @@
+"""Every supported driver behind one interface, so that each case of the contract is written once.
+
+Programs are coroutines. With a driver for threads they never wait, and run in the calling thread.
+"""
+
+import asyncio
+import inspect
+from contextlib import asynccontextmanager, closing, contextmanager, suppress
+
+import asyncpg
+import MySQLdb
+import project  # noqa: F401
+import psycopg
+import psycopg2
+import pymysql
+import servers
+import sqlalchemy
+from django.db import connections
+from django.db import transaction as plain
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+from sqlalchemy.orm import Session
+
+import triumvir.django
+from triumvir import AsyncTriumvir, Triumvir
+
+
+async def done(result):
+    return await result if inspect.isawaitable(result) else result
+
+
+def at_once(coroutine):
+    try:
+        coroutine.send(None)
+    except StopIteration as end:
+        return end.value
+    raise AssertionError("a program for threads has waited")
+
+
+@asynccontextmanager
+async def entered(block, is_async=False):
+    if is_async:
+        async with block as value:
+            yield value
+    else:
+        with block as value:
+            yield value
+
+
+class Stack:
+    """A driver that follows PEP 249, with a pool that resets nothing."""
+
+    is_async = False
+
+    def __init__(self, name, connect=None, autocommit=False):
+        self.name, self.connect, self.autocommit = name, connect, autocommit
+
+    def open(self):
+        self.idle = {database: [] for database in servers.DATABASES}
+        self.loop = asyncio.new_event_loop()
+        self.client = AsyncTriumvir() if self.is_async else Triumvir()
+
+    def close(self):
+        self.client.close()
+        self.run(self.close_connections())
+        self.loop.run_until_complete(asyncio.sleep(0))
+        self.loop.close()
+
+    async def close_connections(self):
+        for idle in self.idle.values():
+            while idle:
+                await done(idle.pop().close())
+
+    def run(self, coroutine):
+        return self.loop.run_until_complete(coroutine) if self.is_async else at_once(coroutine)
+
+    async def transact(self, program, client=None):
+        work = program if self.is_async else lambda transaction: at_once(program(transaction))
+        return await done((client or self.client).transact(work))
+
+    def at(self, transaction, database, **options):
+        return entered(transaction.at(database, self.source(database), **options), self.is_async)
+
+    def alone(self, database):
+        """A connection outside of any distributed transaction."""
+        return entered(self.source(database), self.is_async)
+
+    def take(self, database):
+        with suppress(IndexError):
+            return self.idle[database].pop()
+
+    def is_closed(self, connection):
+        return not connection.open if servers.IS_MYSQL else connection.closed
+
+    @contextmanager
+    def source(self, database):
+        connection = self.take(database) or self.connect(database)
+        try:
+            yield connection
+        finally:
+            if not self.is_closed(connection):
+                self.idle[database].append(connection)
+
+    async def execute(self, connection, statement):
+        with closing(connection.cursor()) as cursor:
+            cursor.execute(statement)
+            return cursor.fetchone()[0] if cursor.description else None
+
+    async def write(self, connection, number):
+        await self.execute(connection, f"insert into t values ({number})")
+
+    async def call(self, connection, method):
+        await done(getattr(connection, method)())
+
+    @asynccontextmanager
+    async def savepoint(self, connection):
+        await self.execute(connection, "savepoint own")
+        try:
+            yield
+        except Exception:
+            await self.execute(connection, "rollback to savepoint own")
+            raise
+
+
+class AsyncPsycopg(Stack):
+    is_async = True
+
+    @asynccontextmanager
+    async def source(self, database):
+        connection = self.take(database) or await self.connect(database)
+        try:
+            yield connection
+        finally:
+            if not self.is_closed(connection):
+                self.idle[database].append(connection)
+
+    async def execute(self, connection, statement):
+        cursor = await connection.execute(statement)
+        return (await cursor.fetchone())[0] if cursor.description else None
+
+    def savepoint(self, connection):
+        return connection.transaction()
+
+
+class Asyncpg(AsyncPsycopg):
+    def is_closed(self, connection):
+        return connection.is_closed()
+
+    async def execute(self, connection, statement):
+        return await connection.fetchval(statement)
+
+    async def call(self, connection, method):
+        await (connection.close() if method == "close" else connection.execute(method))
+
+
+class Alchemy(Stack):
+    def __init__(self, driver, with_session, is_async=False, autocommit=False):
+        name = ["sqlalchemy", driver, "session" if with_session else "connection"]
+        super().__init__("-".join(name + ["async"] * is_async + ["autocommit"] * autocommit), None, autocommit)
+        self.driver, self.with_session, self.is_async = driver, with_session, is_async
+
+    def open(self):
+        super().open()
+        server = f"mysql+{self.driver}://shop@127.0.0.1:{servers.MYSQL['port']}"
+        server = server if servers.IS_MYSQL else f"postgresql+{self.driver}://"
+        create = create_async_engine if self.is_async else sqlalchemy.create_engine
+        options = {"isolation_level": "AUTOCOMMIT"} if self.autocommit else {}
+        self.engines = {database: create(f"{server}/{database}", **options) for database in servers.DATABASES}
+
+    async def close_connections(self):
+        for engine in self.engines.values():
+            await done(engine.dispose())
+
+    def source(self, database):
+        engine = self.engines[database]
+        return (AsyncSession if self.is_async else Session)(engine) if self.with_session else engine.connect()
+
+    async def execute(self, connection, statement):
+        result = await done(connection.execute(sqlalchemy.text(statement)))
+        return result.scalar() if result.returns_rows else None
+
+    @asynccontextmanager
+    async def savepoint(self, connection):
+        async with entered(connection.begin_nested(), self.is_async):
+            yield
+
+
+class Django(Stack):
+    """One block covers both databases."""
+
+    async def close_connections(self):
+        connections.close_all()
+
+    async def transact(self, program, client=None):
+        return triumvir.django.atomic(*servers.DATABASES)(lambda: at_once(program(triumvir.django.current())))()
+
+    def at(self, transaction, database):
+        return self.alone(database)
+
+    @contextmanager
+    def source(self, database):
+        yield connections[database]
+
+    async def call(self, connection, method):
+        # Django refuses its own methods in a block.
+        getattr(connection.connection, method)()
+
+    def savepoint(self, connection):
+        return entered(plain.atomic(using=connection.alias))
+
+
+def psycopg2_connection(database, autocommit):
+    connection = psycopg2.connect(dbname=database)
+    connection.autocommit = autocommit
+    return connection
+
+
+def both(kind, name, connect):
+    """Without and with autocommit."""
+    return [
+        kind(name, lambda database: connect(database, False)),
+        kind(f"{name}-autocommit", lambda database: connect(database, True), autocommit=True),
+    ]
+
+
+if servers.IS_MYSQL:
+    DRIVERS = [
+        *both(Stack, "pymysql", lambda name, auto: pymysql.connect(**servers.MYSQL, database=name, autocommit=auto)),
+        *both(Stack, "mysqlclient", lambda name, auto: MySQLdb.connect(**servers.MYSQL, db=name, autocommit=auto)),
+        Alchemy("pymysql", with_session=True),
+        Alchemy("mysqldb", with_session=False),
+        Alchemy("mysqldb", with_session=True, autocommit=True),
+    ]
+else:
+    DRIVERS = [
+        *both(Stack, "psycopg", lambda name, auto: psycopg.connect(dbname=name, autocommit=auto)),
+        *both(Stack, "psycopg2", psycopg2_connection),
+        *both(
+            AsyncPsycopg,
+            "psycopg-async",
+            lambda name, auto: psycopg.AsyncConnection.connect(dbname=name, autocommit=auto),
+        ),
+        Asyncpg("asyncpg", lambda name: asyncpg.connect(database=name), autocommit=True),
+        Alchemy("psycopg", with_session=True),
+        Alchemy("psycopg2", with_session=False),
+        Alchemy("psycopg2", with_session=True, autocommit=True),
+        Alchemy("asyncpg", with_session=True, is_async=True),
+        Alchemy("asyncpg", with_session=False, is_async=True, autocommit=True),
+        Alchemy("psycopg", with_session=False, is_async=True),
+    ]
+ALL = [*DRIVERS, Django("django", autocommit=True)]
