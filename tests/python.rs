@@ -8,27 +8,39 @@ use tokio::process::Command;
 use triumvir_testkit::{Mariadb, Postgres};
 use triumvir_tests::{PARTICIPANTS, binary, path, python};
 
-const CONTRACT: [&str; 2] = ["tests/test_contract.py", "tests/test_careless.py"];
+const CONTRACT: &str = "tests/test_contract.py";
+const CARELESS: &str = "tests/test_careless.py";
 /// The variable with the number of random programs for each driver, and its value for a long run.
 const MANY_PROGRAMS: (&str, &str) = ("TRIUMVIR_PROGRAMS", "400");
 
 /// Proves: what the package promises beside the contract.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_package_for_python_passes_its_tests() -> anyhow::Result<()> {
-    let others = ["--ignore", CONTRACT[0], "--ignore", CONTRACT[1]];
+    let others = ["--ignore", CONTRACT, "--ignore", CARELESS];
     with_postgres(pytest(&others)?).await
 }
 
 /// Proves: docs/contract.md holds with each driver for PostgreSQL.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_contract_holds_with_postgres() -> anyhow::Result<()> {
-    with_postgres(pytest(&CONTRACT)?).await
+    with_postgres(pytest(&[CONTRACT])?).await
 }
 
 /// Proves: docs/contract.md holds with each driver for MariaDB and MySQL.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_contract_holds_with_mysql() -> anyhow::Result<()> {
-    with_mysql(pytest(&CONTRACT)?).await
+    with_mysql(pytest(&[CONTRACT])?).await
+}
+
+/// Proves: random careless programs, and cancellations at every `await`, commit all or nothing.
+#[tokio::test(flavor = "multi_thread")]
+async fn careless_programs_with_postgres() -> anyhow::Result<()> {
+    with_postgres(pytest(&[CARELESS])?).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn careless_programs_with_mysql() -> anyhow::Result<()> {
+    with_mysql(pytest(&[CARELESS])?).await
 }
 
 /// Proves: the two services of the example for `FastAPI` pass their own tests.
@@ -46,7 +58,7 @@ async fn a_django_project_tests_with_a_cluster() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_careless_programs() -> anyhow::Result<()> {
-    let [mut postgres, mut mysql] = [pytest(&CONTRACT[1..])?, pytest(&CONTRACT[1..])?];
+    let [mut postgres, mut mysql] = [pytest(&[CARELESS])?, pytest(&[CARELESS])?];
     postgres.envs([MANY_PROGRAMS]);
     mysql.envs([MANY_PROGRAMS]);
     tokio::try_join!(with_postgres(postgres), with_mysql(mysql)).map(drop)

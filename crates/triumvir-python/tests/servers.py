@@ -1,9 +1,9 @@
 """The database server of this run: MariaDB or MySQL if MYSQL_TCP_PORT is set, else the PostgreSQL in PGHOST."""
 
+import functools
 import itertools
 import os
 import time
-from contextlib import closing
 
 import psycopg
 import pymysql
@@ -12,6 +12,8 @@ IS_MYSQL = "MYSQL_TCP_PORT" in os.environ
 DATABASES = ("orders", "stock")
 # The application's user is not the adapter's, which can neither see nor end its connections.
 MYSQL = {"host": "127.0.0.1", "port": int(os.environ.get("MYSQL_TCP_PORT", "0")), "user": "shop"}
+# Otherwise PyMySQL loads the certificates of the machine for each connection.
+PYMYSQL = {**MYSQL, "ssl_disabled": True}
 
 numbers = itertools.count(1)
 """Each test writes its own rows into the table `t`."""
@@ -25,12 +27,17 @@ def url(database):
 
 def connect(database):
     if IS_MYSQL:
-        return pymysql.connect(**{**MYSQL, "user": "app"}, database=database, autocommit=True)
+        return pymysql.connect(**{**PYMYSQL, "user": "app"}, database=database, autocommit=True)
     return psycopg.connect(dbname=database, autocommit=True)
 
 
+@functools.cache
+def auditor(database):
+    return connect(database)
+
+
 def query(database, statement):
-    with closing(connect(database)) as connection, connection.cursor() as cursor:
+    with auditor(database).cursor() as cursor:
         cursor.execute(statement)
         return list(cursor.fetchall()) if cursor.description else []
 
@@ -64,5 +71,4 @@ def until(probe):
 
 def left_prepared():
     """What stays prepared. The cluster answers an abort before the databases have rolled back."""
-    until(lambda: not prepared())
-    return prepared()
+    return [] if until(lambda: not prepared()) else prepared()

@@ -164,6 +164,8 @@ class Alchemy(Stack):
         server = server if servers.IS_MYSQL else f"postgresql+{self.driver}://"
         create = create_async_engine if self.is_async else sqlalchemy.create_engine
         options = {"isolation_level": "AUTOCOMMIT"} if self.autocommit else {}
+        if self.driver == "pymysql":
+            options["connect_args"] = {"ssl_disabled": True}
         self.engines = {database: create(f"{server}/{database}", **options) for database in servers.DATABASES}
 
     async def close_connections(self):
@@ -224,7 +226,7 @@ def both(kind, name, connect):
 
 if servers.IS_MYSQL:
     DRIVERS = [
-        *both(Stack, "pymysql", lambda name, auto: pymysql.connect(**servers.MYSQL, database=name, autocommit=auto)),
+        *both(Stack, "pymysql", lambda name, auto: pymysql.connect(**servers.PYMYSQL, database=name, autocommit=auto)),
         *both(Stack, "mysqlclient", lambda name, auto: MySQLdb.connect(**servers.MYSQL, db=name, autocommit=auto)),
         Alchemy("pymysql", with_session=True),
         Alchemy("mysqldb", with_session=False),

@@ -4,15 +4,45 @@ from __future__ import annotations
 
 import os
 import select
+import socket
 from contextlib import suppress
-from http.client import HTTPConnection, HTTPException, HTTPSConnection
 
 from .credentials import Credentials
 from .exchange import Answer, NoAnswer, Request
+from .messages import ANSWER_TIMEOUT, CONNECT_TIMEOUT, LINE_MAX, address, decode, encode
+from .steps import run
 
-# How long a replica may take to accept a connection, and to answer: it gives up after 10 seconds itself.
-CONNECT_TIMEOUT = 3.0
-ANSWER_TIMEOUT = 15.0
+
+class Connection:
+    def __init__(self, replica: str, credentials: Credentials) -> None:
+        tls, (host, port) = credentials.context(), address(replica)
+        plain = socket.create_connection((host, port), CONNECT_TIMEOUT)
+        plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._socket = tls.wrap_socket(plain, server_hostname=host) if tls else plain
+        self._socket.settimeout(ANSWER_TIMEOUT)
+        self._reader = self._socket.makefile("rb")
+
+    def ask(self, request: Request) -> tuple[Answer, bool]:
+        self._socket.sendall(encode(request))
+        return run(decode(lambda: self._reader.readline(LINE_MAX), self._exactly, self._reader.read))
+
+    def is_closed(self) -> bool:
+        """Between two requests, the end is all that there can be to read."""
+        if not hasattr(select, "poll"):
+            return bool(select.select([self._socket], [], [], 0)[0])
+        poll = select.poll()
+        poll.register(self._socket, select.POLLIN)
+        return bool(poll.poll(0))
+
+    def close(self) -> None:
+        self._reader.close()
+        self._socket.close()
+
+    def _exactly(self, size: int) -> bytes:
+        data = self._reader.read(size)
+        if len(data) != size:
+            raise ConnectionError("the answer is incomplete")
+        return data
 
 
 class Connections:
@@ -21,16 +51,16 @@ class Connections:
     def __init__(self, credentials: Credentials) -> None:
         self._credentials = credentials
         self._process = os.getpid()
-        self._idle: dict[str, list[HTTPConnection]] = {}
+        self._idle: dict[str, list[Connection]] = {}
 
     def send(self, request: Request) -> Answer:
         """Sends a request. Raises `NoAnswer` if the answer does not arrive."""
         connection = self._take(request.replica)
         try:
-            connection = connection or self._open(request.replica)
+            connection = connection or Connection(request.replica, self._credentials)
             # Only once: after a failure, the caller must know that the replica may have received the request.
             return self._ask(connection, request)
-        except (OSError, HTTPException) as error:
+        except (OSError, ValueError) as error:
             raise NoAnswer(f"{error!r:.200}", was_sent=connection is not None) from error
 
     def is_connected(self, replica: str) -> bool:
@@ -43,7 +73,7 @@ class Connections:
             while idle:
                 idle.pop().close()
 
-    def _take(self, replica: str) -> HTTPConnection | None:
+    def _take(self, replica: str) -> Connection | None:
         """A kept connection that the replica has not closed."""
         if self._process != os.getpid():
             # The connections belong to the process that has forked this one.
@@ -51,40 +81,18 @@ class Connections:
         idle = self._idle.setdefault(replica, [])
         # Another thread can take the last one at any time.
         with suppress(IndexError):
-            while is_closed(connection := idle.pop()):
+            while (connection := idle.pop()).is_closed():
                 connection.close()
             return connection
         return None
 
-    def _open(self, replica: str) -> HTTPConnection:
-        tls = self._credentials.context()
-        connection = (
-            HTTPSConnection(replica, timeout=CONNECT_TIMEOUT, context=tls)
-            if tls
-            else HTTPConnection(replica, timeout=CONNECT_TIMEOUT)
-        )
-        connection.connect()
-        connection.sock.settimeout(ANSWER_TIMEOUT)
-        return connection
-
-    def _ask(self, connection: HTTPConnection, request: Request) -> Answer:
+    def _ask(self, connection: Connection, request: Request) -> Answer:
+        is_kept = False
         try:
-            connection.request("POST", request.path, request.body, dict(request.headers))
-            response = connection.getresponse()
-            answer = Answer(response.status, response.read())
-        except BaseException:
-            connection.close()
-            raise
-        # After `Connection: close` there is no socket any more.
-        if connection.sock:
-            self._idle.setdefault(request.replica, []).append(connection)
+            answer, is_kept = connection.ask(request)
+        finally:
+            if is_kept:
+                self._idle.setdefault(request.replica, []).append(connection)
+            else:
+                connection.close()
         return answer
-
-
-def is_closed(connection: HTTPConnection) -> bool:
-    """Between two requests, the end is all that there can be to read."""
-    if not hasattr(select, "poll"):
-        return bool(select.select([connection.sock], [], [], 0)[0])
-    poll = select.poll()
-    poll.register(connection.sock, select.POLLIN)
-    return bool(poll.poll(0))

@@ -30,7 +30,7 @@ def run(steps: Steps[T], do: Callable[[Any], Any] = same) -> T:
         while True:
             try:
                 result = do(step)
-                if inspect.isawaitable(result):
+                if hasattr(type(result), "__await__"):
                     drop(result)
                     raise TypeError("this connection is for asyncio: use AsyncTriumvir and `async with`")
             except BaseException as error:

@@ -3,20 +3,18 @@
 from __future__ import annotations
 
 import asyncio
-import io
 import os
-import re
 from asyncio import AbstractEventLoop, StreamReader, StreamWriter
 from contextlib import suppress
-from http.client import HTTPException, HTTPMessage, parse_headers
 
-from .connections import ANSWER_TIMEOUT, CONNECT_TIMEOUT
 from .credentials import Credentials
 from .exchange import Answer, NoAnswer, Request
+from .messages import ANSWER_TIMEOUT, CONNECT_TIMEOUT, address, decode, encode
+from .steps import run_async
 
 Stream = tuple[StreamReader, StreamWriter]
 # What a broken connection raises.
-FAILURES = (OSError, EOFError, asyncio.TimeoutError, asyncio.LimitOverrunError, ValueError, HTTPException)
+FAILURES = (OSError, EOFError, asyncio.TimeoutError, asyncio.LimitOverrunError, ValueError)
 
 
 class Streams:
@@ -68,16 +66,13 @@ class Streams:
         return None
 
     async def _open(self, replica: str) -> Stream:
-        host, _, port = replica.rpartition(":")
-        opening = asyncio.open_connection(host.strip("[]"), int(port), ssl=self._credentials.context())
+        opening = asyncio.open_connection(*address(replica), ssl=self._credentials.context())
         return await asyncio.wait_for(opening, CONNECT_TIMEOUT)
 
     async def _ask(self, stream: Stream, request: Request) -> Answer:
         reader, writer = stream
-        fields = {"Host": request.replica, "Content-Length": len(request.body), **request.headers}
-        head = [f"POST {request.path} HTTP/1.1", *(f"{name}: {value}" for name, value in fields.items())]
         try:
-            writer.write("\r\n".join([*head, "\r\n"]).encode() + request.body)
+            writer.write(encode(request))
             answer, is_kept = await asyncio.wait_for(read(reader), ANSWER_TIMEOUT)
         except BaseException:
             writer.close()
@@ -90,25 +85,4 @@ class Streams:
 
 
 async def read(reader: StreamReader) -> tuple[Answer, bool]:
-    """Reads an answer. Also returns whether the connection can be used again."""
-    line, _, fields = (await reader.readuntil(b"\r\n\r\n")).partition(b"\r\n")
-    status = re.match(rb"HTTP/1\.\d (\d+)", line)
-    if not status:
-        raise ConnectionError("the answer is not HTTP")
-    headers = parse_headers(io.BytesIO(fields))
-    body = await read_body(reader, headers)
-    is_kept = headers.get("connection", "").lower() != "close"
-    return Answer(int(status[1]), body), is_kept
-
-
-async def read_body(reader: StreamReader, headers: HTTPMessage) -> bytes:
-    if headers.get("transfer-encoding", "").lower() != "chunked":
-        length = headers.get("content-length")
-        return await (reader.readexactly(int(length)) if length else reader.read())
-    # A proxy may send an answer in chunks.
-    body = b""
-    while True:
-        size = int((await reader.readuntil(b"\r\n")).split(b";")[0], 16)
-        body += (await reader.readexactly(size + 2))[:-2]
-        if size == 0:
-            return body
+    return await run_async(decode(reader.readline, reader.readexactly, reader.read))

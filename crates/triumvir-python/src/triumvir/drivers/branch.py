@@ -164,7 +164,12 @@ class Branch:
 def override(changes: ExitStack, target: Any, **methods: Callable[..., Any]) -> None:
     """Replaces methods of one object until `changes` is closed. The object of a C extension stays as it is."""
     own = getattr(target, "__dict__", {})
-    changes.callback(own.update, {name: own[name] for name in methods if name in own})
-    for name in methods:
-        changes.callback(own.pop, name, None)
+    before = {name: own[name] for name in methods if name in own}
+
+    def undo() -> None:
+        for name in methods:
+            own.pop(name, None)
+        own.update(before)
+
+    changes.callback(undo)
     own.update(methods)

@@ -23,12 +23,16 @@ READ_ONLY = "default_transaction_read_only"
 IDLE = 0
 BEGUN = 2
 
+# The backends that were reached without a pooler. For them, the fence needs no query.
+direct: set[int] = set()
+DIRECT_MAX = 10_000
+
 
 def is_idle(driver: Any) -> bool | None:
     """Whether the server has said that the session has no transaction. `None` if the driver does not tell."""
     if hasattr(driver, "is_in_transaction"):
         return not driver.is_in_transaction()
-    status = getattr(getattr(driver, "info", None), "transaction_status", None)
+    status = getattr(getattr(driver, "pgconn", None) or getattr(driver, "info", None), "transaction_status", None)
     return None if status is None else bool(status == IDLE)
 
 
@@ -51,6 +55,11 @@ class Postgres(Branch):
         if was_idle and not self.visit.is_fake:
             statements += self.fence()
         yield from self.execute(statements + self.sql.first)
+        if self.unfence and (session := self.session())[1] == "on":
+            if len(direct) >= DIRECT_MAX:
+                direct.clear()
+            direct.add(session[0])
+            self.unfence = [f"SET {READ_ONLY} = off"]
         self.intercept()
 
     def prepare(self) -> Steps[None]:
@@ -80,7 +89,7 @@ class Postgres(Branch):
         # Behind a pooler, the driver knows another number. There, a setting would stay behind for other clients.
         statement = f"SELECT set_config('{READ_ONLY}', {{}}, false) WHERE pg_backend_pid() = {int(backend)}"
         self.unfence = [statement.format("'off'" if before else "NULL")]
-        return [statement.format("'on'"), "COMMIT AND CHAIN"]
+        return [f"SET {READ_ONLY} = on" if backend in direct else statement.format("'on'"), "COMMIT AND CHAIN"]
 
     def session(self) -> tuple[int, str | None]:
         """The number of the backend, and whether it is read-only. PostgreSQL 13 does not report that."""
@@ -123,8 +132,11 @@ class Psycopg(Postgres):
             yield self.set_autocommit(False)
         return []
 
+    def session(self) -> tuple[int, str | None]:
+        status = self.connection.pgconn.parameter_status(READ_ONLY.encode())
+        return self.connection.pgconn.backend_pid, status and status.decode()
+
     def intercept(self) -> None:
-        super().intercept()
         rollback, close = self.connection.rollback, self.connection.close
 
         def rolled_back() -> Any:
@@ -138,8 +150,12 @@ class Psycopg(Postgres):
             yield from self.abandon()
             yield close()
 
-        drive = run_async if inspect.iscoroutinefunction(close) else run
-        override(self.changes, self.connection, rollback=rolled_back, close=lambda: drive(closing_steps()))
+        def closed() -> Any:
+            return (run_async if inspect.iscoroutinefunction(close) else run)(closing_steps())
+
+        override(
+            self.changes, self.connection, commit=lambda: self.refuse(COMMITTED), rollback=rolled_back, close=closed
+        )
 
     def execute(self, statements: list[str]) -> Steps[Any]:
         cursor = yield self.connection.execute("; ".join(statements), prepare=False)
