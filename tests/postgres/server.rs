@@ -80,8 +80,9 @@ async fn commit_soon(shop: &mut Shop) -> anyhow::Result<()> {
     let probe = async |_: &mut Cluster| {
         let insert = "insert into orders (attempt) values (1)";
         let committed = client.transact(|attempt| async move {
-            let prepare = attempt.prepare("orders");
-            let work = ["set role app", "begin", insert, &prepare];
+            let branch = attempt.postgres("orders");
+            let (first, last) = (branch.first.join("; "), branch.last.join("; "));
+            let work = ["set role app", "begin", &first, insert, &last];
             server.psql("orders", &work).await.map(drop)
         });
         committed.await.map(drop).map_err(|error| error.to_string())

@@ -32,6 +32,7 @@ const REMEMBERED: Duration = Duration::from_secs(600);
 /// The error number for a branch that has changed nothing, and that the server has therefore rolled back.
 const ROLLED_BACK: u16 = 1402;
 
+const STILL_CONNECTED: &str = "still-connected";
 const NOT_NAMED: &str = "work was prepared here, but the commit request did not name this participant: the work was \
                          undone";
 
@@ -67,7 +68,7 @@ impl Shared {
                     continue;
                 }
                 Found::Attached => (
-                    "still-connected",
+                    STILL_CONNECTED,
                     format!(
                         "the connection that has prepared {xid} is still open: close it after XA PREPARE"
                     ),
@@ -88,7 +89,13 @@ impl Shared {
                 ),
             };
         };
-        Err(Refusal::new(word, detail))
+        let refusal = Refusal::new(word, detail);
+        // A slow server may need longer to end the session.
+        Err(if word == STILL_CONNECTED {
+            refusal.retryable()
+        } else {
+            refusal
+        })
     }
 
     /// Looks at the branch, and ends the application's connection if the adapter may.

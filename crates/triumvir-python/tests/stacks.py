@@ -5,7 +5,8 @@ Programs are coroutines. With a driver for threads they never wait, and run in t
 
 import asyncio
 import inspect
-from contextlib import asynccontextmanager, closing, contextmanager, suppress
+from contextlib import asynccontextmanager, closing, contextmanager, nullcontext, suppress
+from unittest import mock
 
 import asyncpg
 import MySQLdb
@@ -193,7 +194,9 @@ class Django(Stack):
         connections.close_all()
 
     async def transact(self, program, client=None):
-        return triumvir.django.atomic(*servers.DATABASES)(lambda: at_once(program(triumvir.django.current())))()
+        module = inspect.getmodule(triumvir.django.atomic)
+        with mock.patch.object(module, "client", lambda: client) if client else nullcontext():
+            return triumvir.django.atomic(*servers.DATABASES)(lambda: at_once(program(triumvir.django.current())))()
 
     def at(self, transaction, database):
         return self.alone(database)

@@ -29,7 +29,7 @@ def having(chosen):
 
 
 every = having(stacks.ALL)
-# Django has no blocks for single databases and no client of the test's own. test_django.py has its forms.
+# Django has no blocks for single databases. test_django.py has its forms.
 with_blocks = having(stacks.DRIVERS)
 ALCHEMY = [stack for stack in stacks.DRIVERS if isinstance(stack, stacks.Alchemy)]
 SESSIONS = [stack for stack in ALCHEMY if stack.with_session]
@@ -360,7 +360,7 @@ def test_11_the_transaction_is_used_after_its_end(stack):
     assert order.is_nowhere()
 
 
-@with_blocks
+@every
 def test_12_the_commit_is_interrupted(stack, triumvir_cluster, caplog):
     class Timeout(Exception):
         pass
@@ -417,7 +417,7 @@ def test_13_ids_and_names_are_checked(stack):
     assert order.is_placed()
 
 
-@with_blocks
+@every
 @pytest.mark.parametrize("status", [200, 408, 504])
 def test_14_a_gateway_loses_the_answer(stack, triumvir_cluster, status):
     def lose(path, answer):
@@ -435,7 +435,7 @@ def test_15_threads_loops_and_forks_share_a_client(stack):
         own = order.stack
         own.open()
         try:
-            order.place(client=stack.client)
+            order.place(client=stack.client if stack in stacks.DRIVERS else None)
         finally:
             own.run(own.close_connections())
             own.loop.close()
@@ -495,7 +495,7 @@ def test_17_a_participant_is_away(triumvir_cluster):
     waiting.stack.open()
     with ThreadPoolExecutor(1) as threads:
         with away(triumvir_cluster, "keys"):
-            for stack in stacks.DRIVERS:
+            for stack in stacks.ALL:
                 stack.open()
                 order = Order(stack)
                 with pytest.raises(Unavailable, match="keys has been away"):
@@ -567,7 +567,7 @@ def test_plain_http_has_the_same_guard(triumvir_cluster, careless):
     assert (status == 409 and order.is_nowhere()) if careless else (status < 300 and order.is_placed())
 
 
-@with_blocks
+@every
 def test_a_commit_needs_one_request(stack, triumvir_cluster):
     with gateway(triumvir_cluster.replicas[0]) as (address, paths):
         client = type(stack.client)([address])

@@ -1,10 +1,12 @@
 """`Triumvir` with SQLAlchemy."""
 
+from contextlib import nullcontext
+
 import pytest
 from sqlalchemy import create_engine, text, update
-from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
+from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, sessionmaker
 
-from triumvir import Triumvir
+from triumvir import NotPrepared, Triumvir
 
 pytestmark = pytest.mark.usefixtures("triumvir_cluster")
 triumvir = Triumvir()
@@ -51,3 +53,54 @@ def test_sessions_and_connections(shop, driver, isolation):
     assert (shop.orders(), shop.books()) == ([1, 2], 9)
     orders_engine.dispose()
     stock_engine.dispose()
+
+
+@pytest.fixture
+def engines():
+    engines = {name: create_engine(f"postgresql+psycopg:///{name}") for name in ("orders", "stock")}
+    yield engines
+    for engine in engines.values():
+        engine.dispose()
+
+
+@pytest.mark.parametrize("form", [Session, lambda engine: sessionmaker(engine).begin(), None])
+def test_an_object_of_an_attempt_that_was_rolled_back_is_refused(shop, engines, form):
+    order, failures = Order(number=1, item="book"), [ConnectionError()]
+
+    def place_order(transaction):
+        with transaction.at("orders", form(engines["orders"]) if form else nullcontext(kept)) as orders:
+            orders.add(order)
+        with transaction.at("stock", engines["stock"].connect()) as stock, stock.begin():
+            stock.execute(update(Item).values(in_stock=Item.in_stock - 1))
+        if failures:
+            raise failures.pop()
+
+    with Session(engines["orders"]) as kept, pytest.raises(NotPrepared, match="Create or load it inside"):
+        triumvir.transact(place_order)
+    assert (shop.orders(), shop.books()) == ([], 10)
+
+
+def test_a_session_that_stays_open_reads_again(shop, engines):
+    failures = [ConnectionError()]
+
+    @triumvir.transaction
+    def take(transaction):
+        with transaction.at("stock", nullcontext(session)):
+            book.in_stock -= 1
+        if failures:
+            raise failures.pop()
+
+    with Session(engines["stock"]) as session:
+        book = session.get(Item, "book")
+        take()
+        assert shop.query("stock", "update items set in_stock = in_stock - 4 returning in_stock") == [5]
+        take()
+    assert shop.books() == 4
+
+
+def test_the_commit_of_a_session_expires_its_objects(shop, engines):
+    with triumvir.begin() as transaction, transaction.at("stock", Session(engines["stock"])) as stock:
+        book = stock.get(Item, "book")
+        stock.execute(text("update items set in_stock = 1"))
+        stock.commit()
+        assert book.in_stock == 1

@@ -150,7 +150,7 @@ class AsyncTriumvir(Client):
     @asynccontextmanager
     async def _branch(self, visit: Visit, connection: AbstractAsyncContextManager[C]) -> AsyncIterator[C]:
         async with connection as opened:
-            visit.is_closed_after |= opened is connection
+            visit.opened(connection, opened)
             branch = drivers.branch(opened, visit, await self._run(self._cluster.check(visit.participant)))
             async with branch.async_block():
                 yield opened

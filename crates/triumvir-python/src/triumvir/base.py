@@ -86,11 +86,15 @@ class Client:
     def _give_up(self, transaction: Branches, error: BaseException) -> Steps[None]:
         """Lets the databases roll back what they have prepared. Without this they do it after 30 seconds."""
         state = transaction._state
-        if state.phase in ("committing", "committed"):
-            yield from self._find_outcome(transaction, error)
-        elif state.needs_abort and (state.prepared or transaction.prepared()):
-            with suppress(Error):
-                yield from self._abort(transaction)
+        try:
+            if state.phase in ("committing", "committed"):
+                yield from self._find_outcome(transaction, error)
+            elif state.needs_abort and (state.prepared or transaction.prepared()):
+                with suppress(Error):
+                    yield from self._abort(transaction)
+        finally:
+            for fate in state.fates:
+                fate.is_rolled_back |= state.phase != "committed"
 
     def _find_outcome(self, transaction: Branches, error: BaseException) -> Steps[None]:
         """A cancellation or a signal has interrupted the commit."""

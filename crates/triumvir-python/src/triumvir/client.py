@@ -143,7 +143,7 @@ class Triumvir(Client):
     @contextmanager
     def _branch(self, visit: Visit, connection: AbstractContextManager[C]) -> Iterator[C]:
         with connection as opened:
-            visit.is_closed_after |= opened is connection
+            visit.opened(connection, opened)
             branch = drivers.branch(opened, visit, self._run(self._cluster.check(visit.participant)))
             with branch.block():
                 yield opened

@@ -6,7 +6,7 @@ import asyncio
 import os
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from types import TracebackType
@@ -37,6 +37,13 @@ def runner() -> tuple[int, object]:
 
 
 @dataclass(eq=False)
+class Fate:
+    """What has become of the work of one block. An ORM's objects keep it for longer than the transaction."""
+
+    is_rolled_back: bool = False
+
+
+@dataclass(eq=False)
 class State:
     """What a transaction shares with the nested calls that join it."""
 
@@ -54,6 +61,7 @@ class State:
     needs_abort: bool = True
     """Whether the cluster must be told if it fails."""
     hooks: list[Callable[[], object]] = field(default_factory=list)
+    fates: list[Fate] = field(default_factory=list)
     process: int = field(default_factory=os.getpid)
     runner: tuple[int, object] = field(default_factory=runner)
 
@@ -170,6 +178,8 @@ class Visit:
             self._state.visited.add(self.participant)
             self._state.running.append(self._what)
         self._added = savepoint and self._additions()
+        self.fate = Fate()
+        self._state.fates.append(self.fate)
         self.is_fake = False
         """Whether the work is committed directly, and not prepared."""
         self.is_closed_after = False
@@ -177,6 +187,9 @@ class Visit:
         self.is_managed = False
         """Whether that block also ends the transaction."""
         self.branch: Branch | None = None
+
+    def opened(self, block: object, connection: object) -> None:
+        self.is_closed_after |= connection is block or isinstance(block, closing)
 
     def _additions(self) -> tuple[object, ...]:
         return {**self.transaction.parts}, len(self._state.prepared), len(self._state.hooks)
@@ -204,6 +217,7 @@ class Visit:
             _around.set(self._before)
         state = self._state
         is_whole = error is None and self.participant in self.transaction.parts
+        self.fate.is_rolled_back |= not is_whole
         if self._savepoint and isinstance(error, Exception):
             state.visited.discard(self.participant)
             if self._added != self._additions():

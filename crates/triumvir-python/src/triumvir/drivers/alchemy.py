@@ -14,7 +14,7 @@ from sqlalchemy import event
 
 from ..steps import Steps
 from ..transaction import Visit
-from . import mysql, sql
+from . import mysql, objects, sql
 from .branch import COMMITTED, FAILED, Branch, override
 from .postgres import is_idle
 
@@ -80,13 +80,22 @@ class Alchemy(Branch):
             raise TypeError("leave out `twophase=True`: such a session commits each database by itself")
         self.own(session)
         self.is_open = True
-        override(self.changes, session, commit=session.flush, begin=lambda nested=False: begin(nested=True))
+        override(self.changes, session, commit=self.flush_and_expire, begin=lambda nested=False: begin(nested=True))
+        if not objects.catch_up(session, self.visit.fate, can_load=self.given is session):
+            self.refuse(objects.STALE)
+        self.listen(session, "after_flush", lambda *_: objects.note_flush(session, self.visit.fate))
+        self.listen(session, "before_attach", lambda _, one: objects.is_stale(one) and self.refuse(objects.STALE))
         self.listen(session, "after_begin", lambda _, __, connection: self.enlist(connection))
         self.listen(session, "after_transaction_end", lambda _, ended: None if ended.parent else self.note(ROLLED_BACK))
         if transaction := session.get_transaction():
             # No public method lists them.
             for connection, *_ in list(transaction._connections.values()):
                 self.enlist(connection)
+
+    def flush_and_expire(self) -> None:
+        self.session.flush()
+        if self.session.expire_on_commit:
+            self.session.expire_all()
 
     def enlist(self, connection: Any) -> None:
         if connection is self.connection:
@@ -116,6 +125,9 @@ class Alchemy(Branch):
                 connection.begin()
             self.execute(["BEGIN", *self.sql.first] if self.has_begun else self.sql.first)
             self.has_started = True
+            if not self.session:
+                begin, nested = connection.begin, connection.begin_nested
+                override(self.changes, connection, begin=lambda: nested() if connection.in_transaction() else begin())
         except BaseException:
             self.note(FAILED)
             raise

@@ -19,6 +19,9 @@ ROLLED_BACK = (
 )
 CLOSED = "the connection was closed inside the block"
 FAILED = "a statement in this block has failed, and the program went on. To go on after an error, use a savepoint"
+DEADLOCK = (
+    "the server has rolled back after a deadlock, and the program went on. Let that error pass: then it is retried"
+)
 SHARED = "another block uses the same connection. Give each thread, task and database its own"
 NOT_IN_XA = "COMMIT, ROLLBACK, BEGIN or a change of the schema inside a distributed transaction. Remove it"
 ALREADY_OPEN = "the connection has an open transaction already. Commit it or roll it back before this block"
@@ -127,8 +130,7 @@ class Branch:
         if self.is_ending and state in POSTGRES_MISTAKES:
             return POSTGRES_MISTAKES[state]
         number = mysql_number(error)
-        # After a deadlock, the same number says that the server has rolled back.
-        return FAILED if number == 1399 and "ROLLBACK ONLY" in str(error) else MYSQL_MISTAKES.get(number or 0)
+        return DEADLOCK if number == 1399 and "ROLLBACK ONLY" in str(error) else MYSQL_MISTAKES.get(number or 0)
 
     def note(self, mistake: str) -> None:
         """From now on, the block cannot succeed."""

@@ -15,7 +15,8 @@ from .branch import CLOSED, COMMITTED, ROLLED_BACK, Branch, override
 # The errors of XA ROLLBACK that say that nothing is left: the id is unknown, or the server has rolled back itself.
 NOTHING_LEFT = (1397, 1402, 1613, 1614)
 # What a new session takes over.
-SETTINGS = "SELECT database(), @@time_zone, @@sql_mode, @@tx_isolation"
+SETTINGS = "SELECT database(), @@time_zone, @@sql_mode, @@tx_isolation, @triumvir_timeout"
+RESTORE = "SET time_zone = %s, sql_mode = %s, SESSION tx_isolation = %s, innodb_lock_wait_timeout = %s"
 
 
 class Mysql(Branch):
@@ -92,7 +93,7 @@ class Mysql(Branch):
         try:
             connection.autocommit(autocommit)
             connection.select_db(database)
-            self.execute("SET time_zone = %s, sql_mode = %s, SESSION tx_isolation = %s", settings)
+            self.execute(RESTORE, settings)
         except BaseException:
             connection.close()
             raise

@@ -109,7 +109,7 @@ class Fake:
         visit.is_fake = True
         with ExitStack() as block:
             opened = block.enter_context(connection)
-            visit.is_closed_after |= opened is connection
+            visit.opened(connection, opened)
             branch = plain.branch(opened, visit)
             with branch.block():
                 yield opened
@@ -121,7 +121,7 @@ class Fake:
         visit.is_fake = True
         async with AsyncExitStack() as block:
             opened = await block.enter_async_context(connection)
-            visit.is_closed_after |= opened is connection
+            visit.opened(connection, opened)
             branch = plain.branch(opened, visit)
             async with branch.async_block():
                 yield opened

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sqlite3
 from contextlib import closing
 from typing import Any
 from unittest.mock import NonCallableMock
@@ -13,11 +12,14 @@ from ..drivers.mysql import Mysql
 from ..steps import Steps
 from ..transaction import Visit
 
+# The numbers of SQLite's authorizer. Not every Python has the module.
+OK, IGNORE, TRANSACTION = 0, 2, 22
+
 
 def branch(connection: Any, visit: Visit) -> Branch:
     if isinstance(connection, NonCallableMock):
         return Mocked(connection, visit, None)
-    if isinstance(connection, sqlite3.Connection):
+    if hasattr(connection, "set_authorizer"):
         return Sqlite(connection, visit, None)
     known = drivers.known(connection)
     return (known if known and known is not Mysql else Plain)(connection, visit, None)
@@ -71,13 +73,13 @@ class Sqlite(Plain):
         self.changes.callback(self.allow_all)
 
     def authorize(self, action: int, command: str | None, *_: object) -> int:
-        if action != sqlite3.SQLITE_TRANSACTION or command == "BEGIN":
-            return sqlite3.SQLITE_OK
+        if action != TRANSACTION or command == "BEGIN":
+            return OK
         self.note(COMMITTED if command == "COMMIT" else ROLLED_BACK)
-        return sqlite3.SQLITE_IGNORE
+        return IGNORE
 
     def allow_all(self) -> None:
         try:
-            self.connection.set_authorizer(lambda *_: sqlite3.SQLITE_OK)
-        except sqlite3.ProgrammingError:
+            self.connection.set_authorizer(lambda *_: OK)
+        except self.connection.ProgrammingError:
             self.note(CLOSED)
