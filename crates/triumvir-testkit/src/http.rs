@@ -99,9 +99,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_refused_connection_is_an_error_that_names_the_address() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        drop(listener);
+        // It does not listen, and keeps the port from other tests.
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = socket.local_addr().unwrap();
         let error = get(address, "/livez").await.unwrap_err();
         assert_eq!(
             error.to_string(),

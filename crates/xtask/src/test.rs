@@ -23,7 +23,7 @@ const CONTAINERS: &str = "test(/^containers::/)";
 const OF_POSTGRES: &str = "test(/^(postgres::|(chaos|conformance|python)::.*postgres)/)";
 const OF_MARIADB: &str = "test(/^(mariadb::|(chaos|conformance|python)::.*mysql)/)";
 /// What MySQL repeats of them for every commit.
-const FEW_OF_MARIADB: &str = "test(/^(mariadb::commit::|conformance::.*mysql)/)";
+const FEW_OF_MARIADB: &str = "test(/^(mariadb::commit::|(conformance::|python::careless).*mysql)/)";
 const DJANGO: &str = "test(frameworks::the_example_of_each_framework_works)";
 const TOO_OLD: &str = "test(only_old_versions)";
 

@@ -252,9 +252,7 @@ async fn calls_to_a_silent_server_time_out() {
 
 #[tokio::test]
 async fn a_call_that_reached_no_replica_is_not_applied() {
-    let closed = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = closed.local_addr().unwrap().to_string();
-    drop(closed);
+    let (_port, address) = fake::refusing();
     let client = Client::builder()
         .replicas([address])
         .timeout(ENOUGH)
@@ -270,9 +268,7 @@ async fn a_call_that_reached_no_replica_is_not_applied() {
 
 #[tokio::test]
 async fn a_lost_replica_is_left_for_another() {
-    let closed = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let lost = closed.local_addr().unwrap().to_string();
-    drop(closed);
+    let (_port, lost) = fake::refusing();
     let fake = Fake::start(|_, _| Reaction::Commit).await;
     let both = [lost, fake.address.clone()];
     let client = Client::builder()
@@ -302,9 +298,7 @@ async fn an_address_of_another_service_is_left_for_the_next() {
 
 #[tokio::test]
 async fn a_hint_to_a_leader_that_is_gone_does_not_trap_the_client() {
-    let closed = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let gone = closed.local_addr().unwrap().to_string();
-    drop(closed);
+    let (_port, gone) = fake::refusing();
     let follower = Fake::start(move |at, _| {
         if at < 4 {
             not_leading(&gone)
@@ -320,9 +314,7 @@ async fn a_hint_to_a_leader_that_is_gone_does_not_trap_the_client() {
 /// The error is that of the replica that answers and has its address, in any order of the attempts.
 #[tokio::test]
 async fn with_one_replica_up_every_call_returns_its_error() {
-    let closed = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let gone = closed.local_addr().unwrap().to_string();
-    drop(closed);
+    let (_port, gone) = fake::refusing();
     let hint = gone.clone();
     let follower = Fake::start(move |_, _| not_leading(&hint)).await;
     let client = Client::builder()
@@ -342,9 +334,7 @@ async fn with_one_replica_up_every_call_returns_its_error() {
 
 #[tokio::test]
 async fn an_outcome_stays_unknown_if_no_replica_can_be_reached() {
-    let closed = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = closed.local_addr().unwrap().to_string();
-    drop(closed);
+    let (_port, address) = fake::refusing();
     let builder = Client::builder().replicas([address]).timeout(ENOUGH);
     let (client, txn) = (builder.build().unwrap(), draw_txn());
     for failure in [
@@ -466,9 +456,7 @@ async fn without_a_record_the_outcome_is_unknown_until_it_is_decided() {
 
 #[tokio::test]
 async fn a_watch_ends_if_no_replica_answers_in_time() {
-    let closed = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = closed.local_addr().unwrap().to_string();
-    drop(closed);
+    let (_port, address) = fake::refusing();
     let builder = Client::builder().replicas([address]).timeout(ENOUGH);
     let watch = builder.build().unwrap().watch();
     let seen: Vec<_> = timeout(OVERALL, watch.collect()).await.unwrap();

@@ -13,9 +13,11 @@ XA_FORMAT = 1414943281
 POSTGRES_TIMEOUT = "SELECT set_config('lock_timeout', '5s', true) WHERE current_setting('lock_timeout') = '0'"
 MYSQL_TIMEOUT = (
     "SET @triumvir_timeout = @@innodb_lock_wait_timeout, "
-    "innodb_lock_wait_timeout = IF(@@innodb_lock_wait_timeout = 50, 5, @@innodb_lock_wait_timeout)"
+    "innodb_lock_wait_timeout = CAST(IF(@@innodb_lock_wait_timeout = 50, 5, @@innodb_lock_wait_timeout) AS UNSIGNED)"
 )
-MYSQL_RESTORE = "SET innodb_lock_wait_timeout = COALESCE(@triumvir_timeout, @@innodb_lock_wait_timeout)"
+MYSQL_RESTORE = (
+    "SET innodb_lock_wait_timeout = CAST(COALESCE(@triumvir_timeout, @@innodb_lock_wait_timeout) AS UNSIGNED)"
+)
 
 
 @dataclass(frozen=True)
