@@ -79,7 +79,8 @@ async fn the_participants_are_enough() -> anyhow::Result<()> {
 /// Proves: the new folder can be the top of a volume, which is another file system than its parent and has `lost+found`.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_is_restored_into_a_volume() -> anyhow::Result<()> {
-    let (parent, volume) = (tempfile::tempdir()?, tempfile::tempdir_in("/dev/shm")?);
+    let parent = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
+    let volume = tempfile::tempdir_in("/dev/shm")?;
     let data = parent.path().join("data");
     std::os::unix::fs::symlink(volume.path(), &data)?;
     std::fs::create_dir(data.join("lost+found"))?;

@@ -31,6 +31,7 @@ mod proxy;
 mod rabbitmq;
 mod slot;
 mod status;
+mod template;
 mod usage;
 mod wait;
 

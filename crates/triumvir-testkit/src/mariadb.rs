@@ -56,7 +56,7 @@ impl Mariadb {
             install
         };
         install.args([server.data(), server.temporary()]);
-        run(install.args(SETTINGS)).await?;
+        crate::template::create(&server.server.data(), install.args(SETTINGS)).await?;
         server.restart().await?;
         Ok(server)
     }

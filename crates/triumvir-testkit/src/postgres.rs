@@ -36,7 +36,7 @@ impl Postgres {
         let data = server.data();
         let mut initdb = server.program("initdb");
         initdb.args(["--auth", "trust", "--username", "postgres", "--no-sync"]);
-        run(initdb.arg("--pgdata").arg(&data)).await?;
+        crate::template::create(&data, initdb.arg("--pgdata").arg(&data)).await?;
         server.configure(&[("max_prepared_transactions", "100")])?;
         // A killed server would leave its segments in /dev/shm.
         server.configure(&[("dynamic_shared_memory_type", "mmap")])?;

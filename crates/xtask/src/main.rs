@@ -15,6 +15,7 @@ mod model;
 mod process;
 mod python;
 mod release;
+mod scratch;
 mod servers;
 mod simulate;
 mod steps;

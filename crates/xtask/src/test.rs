@@ -5,6 +5,7 @@ use std::process::Command;
 
 use crate::engine::Engine;
 use crate::process::{self, run};
+use crate::scratch::Scratch;
 use crate::servers::{self, Servers};
 use crate::steps::Steps;
 use crate::{build, chaos_mutants, model, simulate, tools};
@@ -44,6 +45,7 @@ pub(crate) struct Tests {
     nextest: PathBuf,
     binary: PathBuf,
     filter: Option<String>,
+    scratch: Option<Scratch>,
 }
 
 impl Tests {
@@ -54,6 +56,7 @@ impl Tests {
             nextest: tools::cargo_tool("cargo-nextest")?,
             binary: build::all()?,
             filter,
+            scratch: None,
         })
     }
 
@@ -68,6 +71,9 @@ impl Tests {
             tests.args(["--ignore-default-filter", filter]);
         }
         tests.env(BINARY, &self.binary);
+        if let Some(scratch) = &self.scratch {
+            scratch.serve(&mut tests);
+        }
         tests
     }
 
@@ -159,7 +165,11 @@ fn before_path(programs: PathBuf) -> anyhow::Result<PathBuf> {
 pub(crate) fn add(args: &Args, steps: &mut Steps) {
     let mut prepared = None;
     steps.run("tools and build", || {
-        prepared = Some(Tests::prepare(args.filter.clone())?);
+        let tests = prepared.insert(Tests::prepare(args.filter.clone())?);
+        // The long tests write to a disk, as a real cluster does.
+        if !args.long && args.filter.is_none() {
+            tests.scratch = Scratch::in_memory()?;
+        }
         Ok(())
     });
     let Some(tests) = prepared else { return };
