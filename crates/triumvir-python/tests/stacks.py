@@ -106,6 +106,9 @@ class Stack:
             cursor.execute(statement)
             return cursor.fetchone()[0] if cursor.description else None
 
+    async def begin(self, connection):
+        await self.execute(connection, "begin" if self.autocommit else "select count(*) from t")
+
     async def write(self, connection, number):
         await self.execute(connection, f"insert into t values ({number})")
 

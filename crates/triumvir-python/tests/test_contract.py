@@ -32,6 +32,8 @@ every = having(stacks.ALL)
 # Django has no blocks for single databases. test_django.py has its forms.
 with_blocks = having(stacks.DRIVERS)
 ALCHEMY = [stack for stack in stacks.DRIVERS if isinstance(stack, stacks.Alchemy)]
+# Those whose connection can have an open transaction before a block.
+OPENING = [stack for stack in stacks.DRIVERS if not stack.autocommit or stack.name == "asyncpg"]
 SESSIONS = [stack for stack in ALCHEMY if stack.with_session]
 
 
@@ -114,21 +116,53 @@ def test_02_a_rollback_before_an_error_of_the_application_keeps_that_error(stack
     assert order.is_nowhere()
 
 
-@having([stack for stack in stacks.DRIVERS if not stack.autocommit])
-def test_02_a_connection_that_has_read_before_the_block(stack):
+@having(OPENING)
+@pytest.mark.parametrize("form", ["method", "text"])
+def test_02_a_connection_that_has_read_before_the_block(stack, form):
     async def program(transaction):
         async with stack.alone("orders") as orders:
-            await stack.execute(orders, "select count(*) from t")
+            await stack.begin(orders)
             async with entered(transaction.at("orders", nullcontext(orders)), stack.is_async):
                 await stack.write(orders, order.number)
-                await stack.call(orders, "rollback")
+                await send(orders, "rollback")
                 await stack.write(orders, order.second)
-                await stack.call(orders, "commit")
+                await send(orders, "commit")
 
-    order = Order(stack)
+    order, send = Order(stack), stack.call if form == "method" else stack.execute
     with pytest.raises(NotPrepared, match="open transaction" if IS_MYSQL else "rollback"):
         order.place(program)
     assert order.is_nowhere()
+
+
+if not IS_MYSQL:  # These servers refuse a connection with an open transaction.
+
+    @having(OPENING)
+    @pytest.mark.parametrize("before", ["read", "write", "write in each attempt"])
+    def test_16_a_retry_does_not_drop_the_changes_from_before_it(stack, before):
+        async def program(transaction, orders):
+            if before == "write in each attempt":
+                await stack.begin(orders)
+                await stack.write(orders, order.second)
+            async with entered(transaction.at("orders", nullcontext(orders)), stack.is_async):
+                await stack.write(orders, order.number)
+                attempts.append(transaction.id)
+                if len(attempts) == 1:
+                    raise ConnectionError("the first attempt fails")
+            await order.take(transaction)
+
+        async def request():
+            async with stack.alone("orders") as orders:
+                if before != "write in each attempt":
+                    await stack.begin(orders)
+                if before == "write":
+                    await stack.write(orders, order.second)
+                await stack.transact(lambda transaction: program(transaction, orders))
+
+        order, attempts = Order(stack), []
+        with pytest.raises(NotPrepared, match=r"orders: .* before the block") if before == "write" else nullcontext():
+            stack.run(request())
+        placed = {"read": {order.number}, "write": set()}.get(before, {order.number, order.second})
+        assert (len(attempts), order.rows()) == (2, {"orders": placed, "stock": placed - {order.second}})
 
 
 @having(ALCHEMY)

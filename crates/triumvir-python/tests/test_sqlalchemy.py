@@ -104,3 +104,22 @@ def test_the_commit_of_a_session_expires_its_objects(shop, engines):
         stock.execute(text("update items set in_stock = 1"))
         stock.commit()
         assert book.in_stock == 1
+
+
+def test_a_retry_does_not_drop_an_object_that_was_added_before_it(shop, engines):
+    failures = [ConnectionError()]
+
+    @triumvir.transaction
+    def place_order(transaction):
+        with transaction.at("orders", nullcontext(session)):
+            pass
+        with transaction.at("stock", engines["stock"].connect()) as stock:
+            stock.execute(update(Item).values(in_stock=Item.in_stock - 1))
+        if failures:
+            raise failures.pop()
+
+    with Session(engines["orders"]) as session:
+        session.add(Order(number=1, item="book"))
+        with pytest.raises(NotPrepared, match="Move them into the block"):
+            place_order()
+    assert (shop.orders(), shop.books()) == ([], 10)

@@ -92,7 +92,7 @@ class AsyncTriumvir(Client):
         while True:
             try:
                 async with self._attempt(attempts.first) as transaction:
-                    attempts.last = transaction
+                    attempts.begin(transaction)
                     result = await awaited(work(transaction, *args, **kwargs))
             except Exception as error:
                 await self._run(attempts.wait_after(error))

@@ -42,6 +42,11 @@ class Attempts:
         """The id of the first one."""
         return self.last.first_attempt if self.last else None
 
+    def begin(self, transaction: Branches) -> None:
+        if self.last:
+            transaction._state.owed = self.last._state.owed | self.last._state.brought
+        self.last = transaction
+
     def wait_after(self, error: Exception) -> Steps[None]:
         """Waits for the next attempt. Raises `error` if there is none."""
         # Even if `retry_on` includes the error: the work could be applied twice.

@@ -86,7 +86,7 @@ class Triumvir(Client):
         while True:
             try:
                 with self._attempt(attempts.first) as transaction:
-                    attempts.last = transaction
+                    attempts.begin(transaction)
                     result = finished(work(transaction, *args, **kwargs))
             except Exception as error:
                 self._run(attempts.wait_after(error))

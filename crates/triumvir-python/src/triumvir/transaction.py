@@ -58,6 +58,10 @@ class State:
     visited: set[str] = field(default_factory=set)
     prepared: list[str] = field(default_factory=list)
     """Where this process has prepared work, or has tried to."""
+    brought: set[str] = field(default_factory=set)
+    """Where a block has found uncommitted changes on its connection."""
+    owed: set[str] = field(default_factory=set)
+    """Where an earlier attempt has found such changes. They were rolled back with it."""
     needs_abort: bool = True
     """Whether the cluster must be told if it fails."""
     hooks: list[Callable[[], object]] = field(default_factory=list)
@@ -90,6 +94,11 @@ class State:
         if self.failure:
             what, error = self.failure
             raise NotPrepared(f"nothing is committed: {what}") from error
+        if lost := ", ".join(sorted(self.owed - self.brought)):
+            raise NotPrepared(
+                f"{lost}: the changes from before the block were rolled back with a failed attempt, and the retry has "
+                "not made them again. Move them into the block"
+            )
         self.phase = "committing"
 
     @contextmanager
@@ -197,6 +206,10 @@ class Visit:
     def all_open(self) -> list[str]:
         """The participants whose blocks have not ended. An error that leaves this block can come from any of them."""
         return sorted(name for name in {*self._state.visited} if f"the block at {name}" in self._state.running)
+
+    def found_changes(self) -> None:
+        """The connection has changes from before the block. They commit or roll back with it."""
+        self._state.brought.add(self.participant)
 
     def preparing(self) -> None:
         self._state.check_open()

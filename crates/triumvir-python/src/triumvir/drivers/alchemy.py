@@ -80,6 +80,8 @@ class Alchemy(Branch):
             raise TypeError("leave out `twophase=True`: such a session commits each database by itself")
         self.own(session)
         self.is_open = True
+        if session.new or session.dirty or session.deleted:
+            self.visit.found_changes()
         override(self.changes, session, commit=self.flush_and_expire, begin=lambda nested=False: begin(nested=True))
         if not objects.catch_up(session, self.visit.fate, can_load=self.given is session):
             self.refuse(objects.STALE)
@@ -114,9 +116,10 @@ class Alchemy(Branch):
             driver = connection.connection.driver_connection
             self.release = self.own(driver)
             self.pooled, self.is_open = connection.connection, True
+            was_open = self.dialect == "postgres" and is_idle(driver) is False
             if self.dialect == "postgres":
                 self.sql = sql.postgres(self.visit)
-                self.has_begun = self.is_autocommit() and is_idle(driver) is not False
+                self.has_begun = self.is_autocommit() and not was_open
             elif self.dialect == "mariadb" and not self.visit.is_fake:
                 self.sql = sql.mysql(self.visit)
             elif self.dialect == "mariadb":
@@ -125,6 +128,8 @@ class Alchemy(Branch):
                 connection.begin()
             self.execute(["BEGIN", *self.sql.first] if self.has_begun else self.sql.first)
             self.has_started = True
+            if was_open and connection.exec_driver_sql(sql.HAS_CHANGES).first():
+                self.visit.found_changes()
             if not self.session:
                 begin, nested = connection.begin, connection.begin_nested
                 override(self.changes, connection, begin=lambda: nested() if connection.in_transaction() else begin())

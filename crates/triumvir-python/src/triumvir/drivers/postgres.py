@@ -1,7 +1,8 @@
 """The drivers for PostgreSQL.
 
 The guard makes the server refuse COMMIT. But after that, or after ROLLBACK, further statements would commit by
-themselves. So the *fence* makes the session read-only, except for the branch's own transaction.
+themselves. So the *fence* makes the session read-only, except for the branch's own transaction. Behind a pooler and
+in an open transaction, there is no fence. Then the driver checks before each statement that the transaction is open.
 """
 
 from __future__ import annotations
@@ -22,6 +23,12 @@ READ_ONLY = "default_transaction_read_only"
 # libpq's status of a session without a transaction, and psycopg2's of a connection that has sent BEGIN.
 IDLE = 0
 BEGUN = 2
+
+# The methods that run statements: those of both psycopgs, and those of asyncpg.
+RUNNING = (
+    *("execute", "executemany", "callproc", "copy", "copy_from", "copy_expert", "stream"),
+    *("fetch", "fetchval", "fetchrow", "prepare", "transaction", "copy_to_table", "copy_records_to_table"),
+)
 
 # The backends that were reached without a pooler. For them, the fence needs no query.
 direct: set[int] = set()
@@ -44,7 +51,7 @@ class Postgres(Branch):
         self.expect("postgres")
         self.sql = sql.postgres(visit)
         self.unfence: list[str] = []
-        self.has_begun = False
+        self.has_begun = self.is_fenced = False
 
     def begin(self) -> Steps[None]:
         self.own(self.connection)
@@ -55,7 +62,10 @@ class Postgres(Branch):
         if was_idle and not self.visit.is_fake:
             statements += self.fence()
         yield from self.execute(statements + self.sql.first)
+        if was_idle is False and (yield from self.execute([sql.HAS_CHANGES])):
+            self.visit.found_changes()
         if self.unfence and (session := self.session())[1] == "on":
+            self.is_fenced = True
             if len(direct) >= DIRECT_MAX:
                 direct.clear()
             direct.add(session[0])
@@ -104,6 +114,10 @@ class Postgres(Branch):
 
     def intercept(self) -> None:
         override(self.changes, self.connection, commit=lambda: self.refuse(COMMITTED))
+
+    def check_cursors(self, usual: type) -> None:
+        self.changes.callback(setattr, self.connection, "cursor_factory", self.connection.cursor_factory)
+        self.connection.cursor_factory = checking(usual)
 
     def execute(self, statements: list[str]) -> Steps[Any]:
         with closing(self.connection.cursor()) as cursor:
@@ -156,6 +170,8 @@ class Psycopg(Postgres):
         override(
             self.changes, self.connection, commit=lambda: self.refuse(COMMITTED), rollback=rolled_back, close=closed
         )
+        if not self.is_fenced:
+            self.check_cursors(self.connection.cursor_factory)
 
     def execute(self, statements: list[str]) -> Steps[Any]:
         cursor = yield self.connection.execute("; ".join(statements), prepare=False)
@@ -185,11 +201,8 @@ class Psycopg2(Postgres):
         return (yield from super().start(was_idle))
 
     def intercept(self) -> None:
-        connection = self.connection
-        with closing(connection.cursor()) as cursor:
-            usual = cursor.__class__
-        self.changes.callback(setattr, connection, "cursor_factory", connection.cursor_factory)
-        connection.cursor_factory = checking(usual)
+        with closing(self.connection.cursor()) as cursor:
+            self.check_cursors(cursor.__class__)
 
     def execute(self, statements: list[str]) -> Steps[Any]:
         with closing(self.connection.cursor()) as cursor:
@@ -204,23 +217,6 @@ class Psycopg2(Postgres):
         yield self.connection.commit()
         if self.has_switched:
             self.connection.autocommit = True
-
-
-@functools.cache
-def checking(usual: type) -> type:
-    """A class for cursors of psycopg2 that run nothing after the end of the branch."""
-
-    def checked(method: Callable[..., Any]) -> Callable[..., Any]:
-        def call(cursor: Any, /, *args: Any, **kwargs: Any) -> Any:
-            branch = owners.get(id(cursor.connection))
-            if branch and branch.is_open and not branch.is_ending and is_idle(cursor.connection):
-                branch.refuse(ROLLED_BACK)
-            return method(cursor, *args, **kwargs)
-
-        return call
-
-    names = ("execute", "executemany", "callproc", "copy_from", "copy_expert")
-    return type(usual.__name__, (usual,), {name: checked(getattr(usual, name)) for name in names})
 
 
 class Asyncpg(Postgres):
@@ -238,7 +234,11 @@ class Asyncpg(Postgres):
         return self.connection.get_server_pid(), getattr(self.connection.get_settings(), READ_ONLY, None)
 
     def intercept(self) -> None:
-        """It has no methods that commit or roll back."""
+        """It has no methods that commit or roll back, and no room for replaced ones. But its class can change."""
+        usual = type(self.connection)
+        if not self.is_fenced and self.connection.__class__ is usual:
+            self.changes.callback(setattr, self.connection, "__class__", usual)
+            self.connection.__class__ = checking(usual)
 
     def execute(self, statements: list[str]) -> Steps[Any]:
         tag = yield self.connection.execute("; ".join(statements))
@@ -256,3 +256,24 @@ class Asyncpg(Postgres):
 
     def discard(self) -> Steps[None]:
         yield self.connection.terminate()
+
+
+@functools.cache
+def checking(usual: type) -> type:
+    """A subclass of a cursor, or of a connection of asyncpg, that runs nothing after the end of the branch."""
+
+    def checked(method: Callable[..., Any]) -> Callable[..., Any]:
+        @functools.wraps(method)
+        def call(target: Any, /, *args: Any, **kwargs: Any) -> Any:
+            connection = getattr(target, "connection", target)
+            branch = owners.get(id(connection))
+            if branch and branch.is_open and not branch.is_ending and is_idle(connection):
+                branch.refuse(ROLLED_BACK)
+            return method(target, *args, **kwargs)
+
+        return call
+
+    methods = {name: checked(getattr(usual, name)) for name in RUNNING if hasattr(usual, name)}
+    kind: Any = type(usual)
+    made: type = kind(usual.__name__, (usual,), {"__slots__": (), **methods})
+    return made

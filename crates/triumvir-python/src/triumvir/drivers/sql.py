@@ -8,6 +8,8 @@ from ..transaction import Visit
 
 GUARD_TEXT = "COMMIT inside a distributed transaction"
 XA_FORMAT = 1414943281
+# One row if the transaction has changed or locked a row in PostgreSQL.
+HAS_CHANGES = "SELECT 1 WHERE txid_current_if_assigned() IS NOT NULL"
 
 # No database sees a deadlock that spans two of them. Only a timeout ends it. These replace the servers' defaults.
 POSTGRES_TIMEOUT = "SELECT set_config('lock_timeout', '5s', true) WHERE current_setting('lock_timeout') = '0'"
