@@ -102,7 +102,7 @@ async fn pass(mut tests: Command) -> anyhow::Result<()> {
 }
 
 fn pytest(args: &[&str]) -> anyhow::Result<Command> {
-    let package = path("crates/triumvir-python").canonicalize()?;
+    let package = path("clients/python").canonicalize()?;
     let program = binary();
     let programs = program.parent().map(Path::as_os_str);
     let mut search = programs.context("a program has a folder")?.to_owned();

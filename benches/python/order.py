@@ -21,7 +21,8 @@ from pathlib import Path
 import psycopg
 
 ROOT = Path(__file__).resolve().parents[2]
-SOURCE = "crates/triumvir-python/src"
+# The package, and its place in 3045b71.
+SOURCES = ("clients/python/src", "crates/triumvir-python/src")
 DATABASES = ("orders", "stock")
 PAIRS = 9
 SECONDS = 1.5
@@ -60,9 +61,10 @@ def compare(revision: str) -> None:
         with psycopg.connect(dbname=name) as connection:
             connection.execute("drop table if exists bench; create table bench (n int)")
     with tempfile.TemporaryDirectory() as earlier:
-        archive = subprocess.check_output(["git", "archive", revision, SOURCE], cwd=ROOT)
+        source = subprocess.check_output(["git", "ls-tree", "--name-only", revision, *SOURCES], cwd=ROOT, text=True)
+        archive = subprocess.check_output(["git", "archive", revision, source.strip()], cwd=ROOT)
         subprocess.run(["tar", "-x", "-C", earlier], input=archive, check=True)
-        old, new = Path(earlier, SOURCE), ROOT / SOURCE
+        old, new = Path(earlier, source.strip()), ROOT / SOURCES[0]
         for clients in (1, 16):
             orders = [(old, new) if pair % 2 else (new, old) for pair in range(PAIRS)]
             pairs = [{source: measure(source, clients) for source in order} for order in orders]

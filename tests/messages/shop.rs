@@ -78,7 +78,7 @@ impl Shop {
             .env("PATH", std::env::join_paths(path)?)
             .env(
                 "PYTHONPATH",
-                triumvir_tests::path("crates/triumvir-python/src"),
+                triumvir_tests::path("clients/python/src"),
             )
             .env("PYTHONDONTWRITEBYTECODE", "1")
             .kill_on_drop(true);

@@ -116,7 +116,7 @@ pub(super) fn application(
         .env("PGPORT", server.port().to_string())
         .env("PGUSER", "app")
         .env("NODE_PATH", path("target/node/usr/share/nodejs"))
-        .env("PYTHONPATH", path("crates/triumvir-python/src"))
+        .env("PYTHONPATH", path("clients/python/src"))
         .env("PYTHONDONTWRITEBYTECODE", "1")
         .kill_on_drop(true);
     command

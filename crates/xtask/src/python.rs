@@ -13,7 +13,7 @@ const OTHERS: [&str; 4] = [
 
 pub(crate) fn check() -> anyhow::Result<()> {
     let programs = tools::python()?;
-    let package = root().join("crates/triumvir-python");
+    let package = root().join("clients/python");
     let lints: [&[&str]; 2] = [&["check"], &["format", "--check"]];
     for lint in lints {
         let mut ruff = process::command(programs.join("ruff"));

@@ -85,7 +85,7 @@ fn wheel(folder: &Path, program: &Build) -> anyhow::Result<PathBuf> {
         .args(["build", "--strip", "false", "--out"])
         .arg(folder);
     program.configure(&mut build);
-    process::run(build.current_dir(root().join("crates/triumvir-python")))?;
+    process::run(build.current_dir(root().join("clients/python")))?;
     let files = fs::read_dir(folder)?.collect::<Result<Vec<_>, _>>()?;
     let mut files = files.into_iter().map(|file| file.path());
     let wheel = files.find(|path| path.extension().is_some_and(|end| end == "whl"));
@@ -105,7 +105,7 @@ fn try_wheel(wheel: &Path, program: &[u8]) -> anyhow::Result<()> {
         "the wheel has another build of the program than the archive"
     );
     let test = "test_installed.py";
-    let source = root().join("crates/triumvir-python/tests/installed.py");
+    let source = root().join("clients/python/tests/installed.py");
     fs::copy(source, environment.join(test))?;
     let mut pytest = Command::new(programs.join("pytest"));
     pytest.env_clear().env("PATH", "/usr/bin:/bin");
