@@ -107,7 +107,10 @@ async fn a_replica_with_an_old_copy_of_its_folder_is_refused() -> anyhow::Result
 /// the leader. `running` says whether it runs while its folder is copied.
 async fn old_copy_without_the_leader(running: bool) -> anyhow::Result<()> {
     let setup = Setup::no_timeouts();
-    let setup = setup.environment("TRIUMVIR_LOG", "info,triumvir_replica::members::stale_copies=trace");
+    let setup = setup.environment(
+        "TRIUMVIR_LOG",
+        "info,triumvir_replica::members::stale_copies=trace",
+    );
     let mut system = System::start_with(setup).await?;
     let (_, followers) = system.roles().await?;
     let [restored, other] = &followers[..] else {

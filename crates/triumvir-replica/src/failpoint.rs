@@ -12,7 +12,7 @@ use triumvir_protocol::{
     Answer, CoordinatorOutputs, Decision, Message, Milestone, Record, Request,
 };
 
-use crate::view::Directory;
+use crate::state::view::Directory;
 
 /// The action configured for `point`, if any.
 fn action(point: &str) -> Option<String> {

@@ -4,8 +4,6 @@
 //! the servers, because other replicas call `Identify` before Raft runs anywhere, and last replication. To
 //! stop, end the servers first, then replication, then the owner task.
 
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -16,33 +14,28 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
-use tower::util::MapResponseLayer;
-use triumvir_replication::{MachineEvent, ReplicatedLog, ReplicationService, is_pristine};
+use triumvir_replication::{MachineEvent, ReplicatedLog, is_pristine};
 use triumvir_storage::{
     Database, Limits, OpenError, Options, Started, WriteError, Writer, count_start, old_copy,
 };
-use triumvir_transport::{Credentials, Listener, Permissions, Protocol};
-use triumvir_wire::status::add_oversize_code;
-use triumvir_wire::v1::cluster_server::ClusterServer;
-use triumvir_wire::v1::participants_server::ParticipantsServer;
-use triumvir_wire::v1::replication_server::ReplicationServer;
-use triumvir_wire::v1::transactions_server::TransactionsServer;
-use triumvir_wire::{DESCRIPTORS, MemoryBudget, limits};
+use triumvir_transport::{Credentials, Listener};
+use triumvir_wire::MemoryBudget;
 
-use crate::bootstrap::Admission;
-use crate::clock::ClusterClock;
-use crate::messages::Input;
-use crate::moved::Named;
+use crate::api::grpc::{self, Replication};
+use crate::api::http;
+use crate::members::address_changes::Named;
+use crate::members::bootstrap::Admission;
+use crate::members::stale_copies::Starts;
+use crate::members::{address_changes, bootstrap, feature_level, handover, removal, stale_copies};
+use crate::observe::{health, metrics};
 use crate::owner::{self, Observer, Owner};
-use crate::peer_channels::PeerChannels;
-use crate::service::{ClusterService, DeferredService, ParticipantsService, TransactionsService};
-use crate::shared::Shared;
-use crate::starts::Starts;
-use crate::view::View;
-use crate::{
-    Config, Listeners, ReplicaError, Shutdown, bootstrap, clock, drain, feature_level, health,
-    http, moved, replica_removal, starts, telemetry,
-};
+use crate::state::handle::Shared;
+use crate::state::input::Input;
+use crate::state::peer_channels::PeerChannels;
+use crate::state::view::View;
+use crate::time::clock;
+use crate::time::clock::ClusterClock;
+use crate::{Config, Listeners, ReplicaError, Shutdown};
 
 /// How many messages may wait for the owner. Senders wait while the queue is full.
 const INBOX_MAX: usize = 8192;
@@ -52,10 +45,8 @@ const MACHINE_MAX: usize = 64;
 const WATCH_MAX: usize = 4096;
 /// How long to wait for calls and connections to end once the replica has drained.
 const LINGER: Duration = Duration::from_secs(2);
-/// How often to check whether replication still runs, and to update the health service.
+/// How often to check whether replication still runs.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
-
-type Replication = DeferredService<ReplicationServer<ReplicationService>>;
 
 /// Runs one replica until `shutdown` is signalled. `services` are more services on its gRPC port.
 ///
@@ -96,8 +87,8 @@ pub(crate) async fn run_with(
 ) -> Result<(), ReplicaError> {
     config.check()?;
     let credentials = config.credentials()?;
-    let handle = telemetry::install();
-    telemetry::open_max(config.open_max);
+    let handle = metrics::install();
+    metrics::open_max(config.open_max);
     let (database, disk, had_state, starts) = claim(&config, open).await?;
     let writer = Writer::start(&database, Limits::default());
     let starts = Starts::new(config.replica, starts, writer.clone());
@@ -242,7 +233,7 @@ impl Replica {
         metrics: Option<metrics_exporter_prometheus::PrometheusHandle>,
     ) -> Replication {
         let replication = Replication::new();
-        let grpc = grpc(
+        let grpc = grpc::serve(
             self.shared.clone(),
             replication.clone(),
             services,
@@ -282,7 +273,7 @@ impl Replica {
         let orderly = async {
             shutdown.draining().await;
             tokio::select! {
-                () = drain::drain(&shared) => {}
+                () = handover::drain(&shared) => {}
                 () = shutdown.stopping() => tracing::warn!("stopping at once"),
             }
         };
@@ -293,7 +284,7 @@ impl Replica {
             ended = ended(&mut self.servers) => ended,
             ended = &mut self.owner => Err(owner_ended(ended)),
             error = stopped(&self.shared) => Err(error),
-            error = replica_removal::removed(&self.shared) => Err(error),
+            error = removal::removed(&self.shared) => Err(error),
         }
     }
 
@@ -376,8 +367,8 @@ async fn start(
     tokio::spawn(clock::run(shared.clone()));
     tokio::spawn(health::run(shared.clone(), log.clone(), writer.clone()));
     tokio::spawn(feature_level::run(shared.clone()));
-    tokio::spawn(moved::run(shared.clone(), log.clone()));
-    tokio::spawn(starts::run(shared.clone()));
+    tokio::spawn(address_changes::run(shared.clone(), log.clone()));
+    tokio::spawn(stale_copies::run(shared.clone()));
     if let Admission::Founder(members) = admission {
         bootstrap::form_cluster(&log, members).await?;
     }
@@ -426,74 +417,5 @@ async fn stopped(shared: &Shared) -> ReplicaError {
         if let Some(reason) = log.status().stopped {
             return ReplicaError::Stopped(triumvir_replication::Stopped { reason });
         }
-    }
-}
-
-/// The gRPC server.
-fn grpc(
-    shared: Arc<Shared>,
-    replication: Replication,
-    services: Routes,
-    listener: Listener,
-    ending: &CancellationToken,
-) -> Pin<Box<dyn Future<Output = Result<(), ReplicaError>> + Send>> {
-    let broken = |source| ReplicaError::Server {
-        name: "gRPC",
-        source,
-    };
-    let (health, health_service) = tonic_health::server::health_reporter();
-    let reflection = tonic_reflection::server::Builder::configure()
-        .register_encoded_file_descriptor_set(DESCRIPTORS)
-        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-        .build_v1();
-    let transactions = TransactionsServer::new(TransactionsService::new(shared.clone()))
-        .max_decoding_message_size(limits::REQUEST_BYTES_MAX * 2)
-        .max_encoding_message_size(limits::RESPONSE_BYTES_MAX);
-    let participants = ParticipantsServer::new(ParticipantsService::new(shared.clone()))
-        .max_decoding_message_size(limits::FRAME_BYTES_MAX)
-        .max_encoding_message_size(limits::FRAME_BYTES_MAX);
-    let cluster = ClusterServer::new(ClusterService::new(shared.clone()));
-    let incoming = shared.credentials.accept(listener, Protocol::Http2);
-    let ending = ending.clone();
-    let credentials = shared.credentials.clone();
-    Box::pin(async move {
-        let reflection = reflection.map_err(|error| broken(error.into()))?;
-        let watched = ending.clone();
-        tokio::spawn(async move { watched.run_until_cancelled(credentials.watch()).await });
-        let watched = ending.clone();
-        tokio::spawn(async move {
-            watched
-                .run_until_cancelled(report_health(shared, health))
-                .await
-        });
-        triumvir_transport::server()
-            .layer(Permissions::default())
-            .layer(MapResponseLayer::new(add_oversize_code))
-            .add_routes(services)
-            .add_service(health_service)
-            .add_service(reflection)
-            .add_service(transactions)
-            .add_service(participants)
-            .add_service(cluster)
-            .add_service(replication)
-            .serve_with_incoming_shutdown(incoming, async move { ending.cancelled().await })
-            .await
-            .map_err(|error| broken(error.into()))
-    })
-}
-
-/// Keeps the standard gRPC health service up to date with this replica's readiness.
-async fn report_health(shared: Arc<Shared>, health: tonic_health::server::HealthReporter) {
-    use tonic_health::ServingStatus;
-    loop {
-        let status = match health::unready(&shared) {
-            None => ServingStatus::Serving,
-            Some(_) => ServingStatus::NotServing,
-        };
-        health.set_service_status("", status).await;
-        health
-            .set_service_status("triumvir.v1.Transactions", status)
-            .await;
-        tokio::time::sleep(CHECK_EVERY).await;
     }
 }

@@ -11,9 +11,11 @@ use triumvir_protocol::{
 use triumvir_replication::{AppliedEntry, MachineEvent};
 
 use super::Owner;
-use crate::messages::{OutcomeEvent, Registered, RegistrationError};
-use crate::view::Directory;
-use crate::{ReplicaError, clock, feature_level};
+use crate::ReplicaError;
+use crate::members::feature_level;
+use crate::state::input::{OutcomeEvent, Registered, RegistrationError};
+use crate::state::view::Directory;
+use crate::time::clock;
 use triumvir_wire::stored::{decode_decisions, decode_records, encode_decisions};
 use triumvir_wire::v1;
 

@@ -7,7 +7,7 @@ use triumvir_protocol::{ParticipantId, Phase, Registration, Terms};
 
 use super::Owner;
 use super::lead::Role;
-use crate::messages::Answered;
+use crate::state::input::Answered;
 
 impl Owner {
     /// Whether `participant` is away. A participant that was removed or replaced is not.

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 use triumvir_protocol::{Caller, ParticipantId, Payload, Reply, TxnId};
 
-use crate::messages::{Answered, Parts};
+use crate::state::input::{Answered, Parts};
 
 /// All waiting callers.
 #[derive(Debug, Default)]

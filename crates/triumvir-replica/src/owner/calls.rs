@@ -15,11 +15,11 @@ use triumvir_wire::{ids, v1};
 
 use super::lead::Role;
 use super::{Owner, PendingRegistration};
-use crate::horizon;
-use crate::messages::{
+use crate::state::input::{
     Answered, CommitCall, Hello, Input, Opened, Parts, QueuedFrame, RegisterCall,
     RegistrationError, Report, SessionRefused,
 };
+use crate::time::horizon;
 
 /// How many callers may wait at once, as a multiple of `inflight_max`.
 const CALLERS_PER_TRANSACTION: usize = 4;

@@ -3,7 +3,7 @@
 use triumvir_protocol::{RecordState, TxnId};
 
 use super::Owner;
-use crate::messages::CommitPlace;
+use crate::state::input::CommitPlace;
 
 /// The maximum number of commits that a reader gets at once.
 const PAGE_MAX: usize = 1000;

@@ -10,8 +10,8 @@ use triumvir_protocol::{
 use super::Owner;
 use super::lead::Role;
 use super::sessions::Outgoing;
-use crate::telemetry;
-use crate::trace::Decided;
+use crate::observe::metrics;
+use crate::observe::trace::Decided;
 
 impl Owner {
     /// Calls the coordinator with `act` if this replica leads, and carries out its outputs.
@@ -132,7 +132,7 @@ impl Owner {
             self.history.replace_terms(txn, &open.terms);
         }
         let entry = self.history.record_milestone(txn, &milestone);
-        telemetry::happened(txn, entry, &milestone, self.config.slow, &self.directory);
+        metrics::happened(txn, entry, &milestone, self.config.slow, &self.directory);
         if let Milestone::Decided(..) = &milestone
             && let Some(parent) = entry.trace.take()
             && self.tracer.is_on()

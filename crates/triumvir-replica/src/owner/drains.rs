@@ -9,7 +9,7 @@ use triumvir_protocol::{ParticipantId, Record};
 use triumvir_wire::versions::DRAIN_LEVEL;
 
 use super::Owner;
-use crate::messages::DrainCall;
+use crate::state::input::DrainCall;
 
 /// Callers that wait for a record of this kind, by the participant's name.
 pub(super) type PendingDrains = HashMap<Arc<str>, Vec<oneshot::Sender<Option<bool>>>>;

@@ -6,8 +6,8 @@ use triumvir_wire::versions::FAILED_LEVEL;
 use triumvir_wire::{ids, v1};
 
 use super::Owner;
-use crate::messages::ListQuery;
-use crate::wording;
+use crate::observe::causes;
+use crate::state::input::ListQuery;
 
 /// How many failures are recorded at once. If there are more, the others are only counted.
 const RECORDED_MAX: usize = 100;
@@ -26,7 +26,7 @@ impl Owner {
         if normal || self.failures.len() >= RECORDED_MAX {
             return;
         }
-        let outcome = wording::outcome(&self.directory, Decision::Abort, cause);
+        let outcome = causes::outcome(&self.directory, Decision::Abort, cause);
         let cause = outcome.cause.unwrap_or_default();
         let listed = self.history.get(txn).map(|entry| entry.branches.keys());
         let names = listed

@@ -13,8 +13,8 @@ use triumvir_wire::{Code, Failure};
 
 use super::Owner;
 use super::lead::Role;
-use crate::messages::HoldCall;
-use crate::telemetry;
+use crate::observe::metrics;
+use crate::state::input::HoldCall;
 
 /// After a hold, commits flow for this multiple of its length: holds cost at most a tenth of the time.
 const REST: u32 = 9;
@@ -223,7 +223,7 @@ impl Owner {
     fn release(&mut self, hold: &Hold) {
         let took = hold.since.elapsed();
         tracing::debug!(?took, "commits were held back");
-        telemetry::hold(took);
+        metrics::hold(took);
         self.holds.rest_until = Some(Instant::now() + took * REST);
         self.proposals.release();
     }

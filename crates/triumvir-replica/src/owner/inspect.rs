@@ -13,9 +13,9 @@ const OTHERWISE_MAX: usize = 100;
 
 use super::Owner;
 use super::lead::Role;
-use crate::history::BranchProgress;
-use crate::messages::{ListQuery, ReplicaStatus};
-use crate::{telemetry, wording};
+use crate::observe::history::BranchProgress;
+use crate::observe::{causes, metrics};
+use crate::state::input::{ListQuery, ReplicaStatus};
 
 impl Owner {
     fn phase(&self, txn: TxnId) -> Option<Phase> {
@@ -100,7 +100,7 @@ impl Owner {
         v1::TransactionDescription {
             txn: ids::txn_bytes(txn),
             state: self.state(txn, self.phase(txn)).into(),
-            outcome: outcome.map(|(o, cause)| wording::outcome(&self.directory, o, cause.as_ref())),
+            outcome: outcome.map(|(o, cause)| causes::outcome(&self.directory, o, cause.as_ref())),
             mode: mode.map(message::mode_wire).unwrap_or_default(),
             branches: self.branches(txn, &branches),
             timeline: self.timeline(&entry),
@@ -193,7 +193,7 @@ impl Owner {
         v1::TransactionSummary {
             txn: ids::txn_bytes(txn),
             state: self.state(txn, phase).into(),
-            outcome: outcome.map(|(o, cause)| wording::outcome(&self.directory, o, cause.as_ref())),
+            outcome: outcome.map(|(o, cause)| causes::outcome(&self.directory, o, cause.as_ref())),
             age_millis: self.clock.millis().saturating_sub(txn.millis()),
             participants: participants
                 .into_iter()
@@ -302,17 +302,17 @@ impl Owner {
     /// Sets the gauges.
     pub(super) fn update_metrics(&self) {
         let (open, ended) = (self.decisions.open().len(), self.decisions.ended().len());
-        telemetry::transactions(self.undecided(), open, ended, self.oldest_in_doubt_millis());
-        telemetry::memory(self.memory.used(), self.config.memory_budget_bytes);
+        metrics::transactions(self.undecided(), open, ended, self.oldest_in_doubt_millis());
+        metrics::memory(self.memory.used(), self.config.memory_budget_bytes);
         for (id, known) in self.decisions.participants() {
             if known.is_current() {
                 let seen = self.sessions.last_seen(*id);
                 let in_doubt = self.in_doubt(*id, known);
-                telemetry::participant(&known.name, self.sessions.is_up(*id), in_doubt, seen);
+                metrics::participant(&known.name, self.sessions.is_up(*id), in_doubt, seen);
             }
         }
         if let Some(log) = &self.log {
-            telemetry::raft(&log.status());
+            metrics::raft(&log.status());
         }
     }
 }

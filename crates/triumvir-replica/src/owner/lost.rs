@@ -14,7 +14,7 @@ use triumvir_protocol::{
 use triumvir_wire::{Code, Failure, ids, v1};
 
 use super::Owner;
-use crate::messages::{LostAction, LostCall};
+use crate::state::input::{LostAction, LostCall};
 
 /// How long participants may take to answer.
 const PATIENCE: Duration = Duration::from_secs(2);

@@ -50,12 +50,12 @@ use self::lost::Lost;
 use self::memory::Memory;
 use self::participant_removal::PendingRemovals;
 use self::unclaimed::Question;
-use crate::activity::Activity;
-use crate::clock::ClusterClock;
-use crate::history::History;
-use crate::messages::{Input, OutcomeEvent, Registered, RegistrationError};
-use crate::trace::Tracer;
-use crate::view::{Directory, View};
+use crate::observe::activity::Activity;
+use crate::observe::history::History;
+use crate::observe::trace::Tracer;
+use crate::state::input::{Input, OutcomeEvent, Registered, RegistrationError};
+use crate::state::view::{Directory, View};
+use crate::time::clock::ClusterClock;
 use crate::{Config, ReplicaError, Shutdown};
 
 /// The maximum number of messages that one round handles.

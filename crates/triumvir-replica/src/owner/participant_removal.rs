@@ -10,9 +10,9 @@ use triumvir_wire::Code;
 
 use super::Owner;
 
-use crate::history::BranchProgress;
-use crate::messages::{ParticipantSelector, RemovalReport};
-use crate::telemetry;
+use crate::observe::history::BranchProgress;
+use crate::observe::metrics;
+use crate::state::input::{ParticipantSelector, RemovalReport};
 
 /// Callers that wait for a removal to be applied, by participant.
 pub(super) type PendingRemovals =
@@ -123,7 +123,7 @@ impl Owner {
             };
             self.sessions.close(*participant, code, why);
             if self.decisions.participant(&known.name).is_none() {
-                telemetry::participant_gone(&known.name);
+                metrics::participant_gone(&known.name);
             }
         }
     }

@@ -13,7 +13,7 @@ use triumvir_replication::{Outcome, ReplicatedLog};
 use triumvir_wire::stored::encode_records;
 
 use crate::Config;
-use crate::telemetry;
+use crate::observe::metrics;
 
 /// How long to wait before refused batches are proposed again.
 pub(super) const RETRY_AFTER: Duration = Duration::from_millis(20);
@@ -185,7 +185,7 @@ impl Proposals {
         let records: Vec<_> = records.collect();
         self.deferred_ends_due = false;
         let data = encode_records(&records);
-        telemetry::proposed(records.len(), data.len());
+        metrics::proposed(records.len(), data.len());
         let number = self.proposed;
         self.proposed += 1;
         self.propose_batch(log, generation, number, data.into())
@@ -237,7 +237,7 @@ impl Proposals {
 
 fn finished(outcome: &Outcome, took: Duration) {
     if matches!(outcome, Outcome::Applied { .. }) {
-        telemetry::batch_applied(took);
+        metrics::batch_applied(took);
     }
 }
 

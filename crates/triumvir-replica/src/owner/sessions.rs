@@ -14,9 +14,9 @@ use triumvir_protocol::{
 };
 use triumvir_wire::{Code, Failure, MemoryBudget, ids, limits, v1};
 
-use crate::messages::{Hello, Opened, QueuedFrame, SessionRefused};
-use crate::telemetry;
-use crate::view::Directory;
+use crate::observe::metrics;
+use crate::state::input::{Hello, Opened, QueuedFrame, SessionRefused};
+use crate::state::view::Directory;
 
 type Frames = mpsc::Sender<QueuedFrame>;
 
@@ -443,7 +443,7 @@ fn send(
     bytes: usize,
 ) -> Result<(), TrySendError<()>> {
     if !frame.messages.is_empty() {
-        telemetry::frame();
+        metrics::frame();
     }
     let queued = QueuedFrame {
         frame: Ok(frame),

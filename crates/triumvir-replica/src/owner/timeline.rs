@@ -4,8 +4,8 @@ use triumvir_protocol::{Decision, Milestone, ParticipantId};
 use triumvir_wire::v1::{EventKind, TimelineEvent};
 
 use super::Owner;
-use crate::history::{BranchProgress, Entry, Event};
-use crate::wording;
+use crate::observe::causes;
+use crate::observe::history::{BranchProgress, Entry, Event};
 
 impl Owner {
     pub(super) fn timeline(&self, entry: &Entry) -> Vec<TimelineEvent> {
@@ -37,7 +37,7 @@ impl Owner {
             EventKind::Aborted => {
                 let cause = match event {
                     Event::Milestone(Milestone::Decided(_, Some(cause))) => {
-                        wording::cause_text(&self.directory, cause)
+                        causes::cause_text(&self.directory, cause)
                     }
                     _ => String::new(),
                 };

@@ -12,8 +12,8 @@ use triumvir_protocol::{Decision, ParticipantId, Phase, RecordState, TxnId};
 
 use super::Owner;
 use super::lead::Role;
-use crate::drawn;
-use crate::messages::{Answered, CommitCall, Prepared};
+use crate::named_ids;
+use crate::state::input::{Answered, CommitCall, Prepared};
 
 /// A client's call that waits for the participants' answers.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ impl Owner {
                     Some(phase) => phase == Phase::Committed,
                     None => {
                         let names = listed.iter().map(|id| self.directory.name(*id));
-                        if call.own_id || drawn::is_for(txn, names) {
+                        if call.own_id || named_ids::is_for(txn, names) {
                             return Some(call);
                         }
                         let all = self.decisions.participants().keys().copied();

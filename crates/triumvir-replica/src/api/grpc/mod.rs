@@ -1,0 +1,24 @@
+//! The gRPC services. They check requests, forward them to the leader, and give every error its code. They
+//! keep no state about transactions.
+
+mod answer;
+mod backup;
+mod cluster;
+mod commit;
+mod commit_many;
+mod deadline;
+mod deferred;
+mod drain;
+mod forward;
+mod holds;
+mod lost;
+mod members;
+mod participant_removal;
+mod participants;
+mod server;
+mod transactions;
+mod watch;
+
+pub(crate) use forward::Call;
+pub(crate) use server::{Replication, serve};
+pub(crate) use transactions::TransactionsService;

@@ -1,0 +1,351 @@
+//! The gRPC service `Transactions`, which applications call.
+
+use std::sync::Arc;
+
+use prost::Message as _;
+use tonic::metadata::MetadataValue;
+use tonic::{Request, Response, Status};
+use tracing::Instrument as _;
+use triumvir_protocol::TxnId;
+use triumvir_transport::{Origin, Role};
+use triumvir_wire::status::LEADER_METADATA;
+use triumvir_wire::v1::transactions_client::TransactionsClient;
+use triumvir_wire::v1::transactions_server::Transactions;
+use triumvir_wire::{Code, Failure, ids, limits, v1};
+
+use super::commit::{Checked, check_not_ahead};
+use super::forward::{Call, Leader, status};
+use super::{answer, commit_many, watch};
+use crate::state::handle::Shared;
+use crate::state::input::{Answered, CommitCall, Input, ListQuery};
+
+/// The default and the maximum length of a list.
+const LIST_DEFAULT: usize = 100;
+const LIST_MAX: usize = 1000;
+
+/// The service `Transactions` of one replica.
+#[derive(Clone, Debug)]
+pub(crate) struct TransactionsService {
+    pub(super) shared: Arc<Shared>,
+}
+
+impl TransactionsService {
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+        Self { shared }
+    }
+
+    fn call<M>(&self, request: &Request<M>, unanswered: Code) -> Call {
+        Call::new(
+            request.metadata(),
+            self.shared.config.call_timeout,
+            unanswered,
+        )
+    }
+
+    pub(super) fn client(leader: &Leader) -> TransactionsClient<tonic::transport::Channel> {
+        TransactionsClient::new(leader.channel.clone())
+            .max_decoding_message_size(limits::RESPONSE_BYTES_MAX)
+    }
+
+    pub(crate) async fn commit(
+        &self,
+        call: Call,
+        mut request: v1::CommitRequest,
+    ) -> Result<v1::CommitResponse, Failure> {
+        let shared = &*self.shared;
+        let checked = Checked::new(&mut request, &shared.config, &shared.clock)?;
+        let leads = shared.view.borrow().leading.is_some();
+        if shared.shutdown.is_draining() && !leads && !call.is_forwarded() {
+            return Err(Failure::from(Code::Draining));
+        }
+        let _waiting = shared.memory.charge(request.encoded_len());
+        // The leader decides about this later: it must not refuse a transaction that is under way.
+        if !leads && !shared.memory.has_room(0) {
+            return Err(Failure::from(Code::MemoryBudget));
+        }
+        let (request, checked, client) = (&request, &checked, call.origin.limited_client());
+        let local = || async move {
+            let directory = shared.view().directory;
+            let resolved = match checked.resolve(&directory) {
+                Ok(resolved) => resolved,
+                Err(failure) => return Some(Err(failure)),
+            };
+            let (submission, applied) = (resolved.submission, checked.applied);
+            let trace = checked.trace;
+            let client = client.map(Into::into);
+            let answered = shared
+                .ask(|reply| {
+                    Input::Commit(CommitCall {
+                        submission,
+                        own_id: checked.own_id,
+                        applied,
+                        trace,
+                        client,
+                        reply,
+                    })
+                })
+                .await?;
+            let response = answer::commit(&directory, checked.txn, &resolved.order, answered);
+            Some(response.map_err(|failure| checked.in_use(&directory, failure)))
+        };
+        let remote = |leader: Leader| async move {
+            let forwarded = leader.request(request.clone());
+            Self::client(&leader)
+                .commit(forwarded)
+                .await
+                .map(Response::into_inner)
+        };
+        let span = tracing::debug_span!("commit", txn = %checked.txn);
+        call.at_leader(shared, local, remote).instrument(span).await
+    }
+
+    /// Streams the outcomes that the leader broadcasts from now on.
+    pub(crate) async fn watch(&self, call: Call) -> Result<watch::Events, Failure> {
+        watch::watch(self.shared.clone(), call).await
+    }
+
+    /// Like [`Self::watch`], but the stream begins at the next leader.
+    pub(crate) fn watch_next(&self, origin: Origin) -> watch::Events {
+        watch::watch_next(self.shared.clone(), origin)
+    }
+
+    async fn outcome(
+        &self,
+        call: Call,
+        request: v1::OutcomeRequest,
+    ) -> Result<v1::OutcomeResponse, Failure> {
+        let (txn, decide) = (self.txn(&request.txn)?, request.decide);
+        let shared = &*self.shared;
+        // A follower can answer for an ended transaction from its own log.
+        if shared.view.borrow().leading.is_none() {
+            let ask = shared.ask(|reply| Input::Outcome {
+                txn,
+                decide: false,
+                reply,
+            });
+            if let Ok(Some(answered @ Answered::Ended { .. })) =
+                tokio::time::timeout_at(call.deadline(), ask).await
+            {
+                return answer::asked(&shared.view().directory, txn, answered);
+            }
+        }
+        let call = match decide {
+            true => by_operator(call, || format!("abort {txn} unless it has a record")),
+            false => call,
+        };
+        let request = &request;
+        let local = || self.asked(txn, move |reply| Input::Outcome { txn, decide, reply });
+        let remote = |leader: Leader| async move {
+            let forwarded = leader.request(request.clone());
+            Self::client(&leader)
+                .outcome(forwarded)
+                .await
+                .map(Response::into_inner)
+        };
+        call.at_leader(shared, local, remote).await
+    }
+
+    pub(crate) async fn abort(
+        &self,
+        call: Call,
+        request: v1::AbortRequest,
+    ) -> Result<v1::OutcomeResponse, Failure> {
+        let txn = self.txn(&request.txn)?;
+        let call = by_operator(call, || format!("abort {txn}"));
+        let request = &request;
+        let local = || async move {
+            let directory = self.shared.view().directory;
+            let find = |name: &String| match directory.id(name) {
+                Some(id) => Ok(id),
+                None => Err(Failure::new(Code::UnknownParticipant, format!("{name:?}"))),
+            };
+            let tell = match request.participants.iter().map(find).collect() {
+                Ok(tell) => tell,
+                Err(failure) => return Some(Err(failure)),
+            };
+            self.asked(txn, move |reply| Input::Abort { txn, tell, reply })
+                .await
+        };
+        let remote = |leader: Leader| async move {
+            let forwarded = leader.request(request.clone());
+            Self::client(&leader)
+                .abort(forwarded)
+                .await
+                .map(Response::into_inner)
+        };
+        call.at_leader(&self.shared, local, remote).await
+    }
+
+    async fn asked(
+        &self,
+        txn: TxnId,
+        input: impl FnOnce(tokio::sync::oneshot::Sender<Answered>) -> Input,
+    ) -> Option<Result<v1::OutcomeResponse, Failure>> {
+        let answered = self.shared.ask(input).await?;
+        Some(answer::asked(&self.shared.view().directory, txn, answered))
+    }
+
+    pub(crate) async fn describe(
+        &self,
+        call: Call,
+        request: v1::DescribeRequest,
+    ) -> Result<v1::TransactionDescription, Failure> {
+        let txn = ids::txn("txn", &request.txn)?;
+        let (shared, request) = (&*self.shared, &request);
+        let local = || async move {
+            shared
+                .ask(|reply| Input::Describe { txn, reply })
+                .await
+                .map(Ok)
+        };
+        let remote = |leader: Leader| async move {
+            let forwarded = leader.request(request.clone());
+            Self::client(&leader)
+                .describe(forwarded)
+                .await
+                .map(Response::into_inner)
+        };
+        call.at_leader(shared, local, remote).await
+    }
+
+    pub(crate) async fn list(
+        &self,
+        call: Call,
+        request: v1::ListRequest,
+    ) -> Result<v1::ListResponse, Failure> {
+        let limit = match usize::try_from(request.limit).unwrap_or(LIST_MAX) {
+            0 => LIST_DEFAULT,
+            limit => limit.min(LIST_MAX),
+        };
+        let after = ids::optional_txn("after", &request.after)?;
+        let query = ListQuery {
+            ended: request.ended,
+            failed: request.failed,
+            limit,
+            after,
+        };
+        let (shared, request) = (&*self.shared, &request);
+        let local = || async move {
+            shared
+                .ask(|reply| Input::List { query, reply })
+                .await
+                .map(Ok)
+        };
+        let remote = |leader: Leader| async move {
+            let forwarded = leader.request(request.clone());
+            Self::client(&leader)
+                .list(forwarded)
+                .await
+                .map(Response::into_inner)
+        };
+        call.at_leader(shared, local, remote).await
+    }
+
+    /// Checks the id of a transaction that a client asks about.
+    fn txn(&self, bytes: &[u8]) -> Result<TxnId, Failure> {
+        let txn = ids::txn("txn", bytes)?;
+        check_not_ahead(txn, &self.shared.config, &self.shared.clock)?;
+        Ok(txn)
+    }
+
+    /// Builds the gRPC response. If this replica does not lead, the response names the leader.
+    fn answer<T>(&self, result: Result<T, Failure>) -> Result<Response<T>, Status> {
+        let message = result.map_err(|failure| status(&self.shared, failure))?;
+        let mut response = Response::new(message);
+        let leader = self.shared.leader_address();
+        if let Some(Ok(leader)) = leader.map(MetadataValue::try_from) {
+            response.metadata_mut().insert(LEADER_METADATA, leader);
+        }
+        Ok(response)
+    }
+}
+
+/// Records `action` if an operator has made the call. For applications, aborts are part of their normal work.
+fn by_operator(call: Call, action: impl FnOnce() -> String) -> Call {
+    let role = call.origin.identity().map(|identity| identity.role());
+    match role {
+        Some(Role::Operator) => call.audited(action()),
+        _ => call,
+    }
+}
+
+#[tonic::async_trait]
+impl Transactions for TransactionsService {
+    async fn commit(
+        &self,
+        request: Request<v1::CommitRequest>,
+    ) -> Result<Response<v1::CommitResponse>, Status> {
+        let call = self.call(&request, Code::OutcomeUnknown);
+        self.answer(Self::commit(self, call, request.into_inner()).await)
+    }
+
+    type CommitManyStream = commit_many::Answers;
+
+    async fn commit_many(
+        &self,
+        request: Request<tonic::Streaming<v1::CommitFrame>>,
+    ) -> Result<Response<Self::CommitManyStream>, Status> {
+        let (service, shared) = (self.clone(), self.shared.clone());
+        let origin = Origin::of(request.metadata());
+        let answers = commit_many::serve(service, shared, origin, request.into_inner());
+        Ok(Response::new(answers))
+    }
+
+    async fn outcome(
+        &self,
+        request: Request<v1::OutcomeRequest>,
+    ) -> Result<Response<v1::OutcomeResponse>, Status> {
+        let call = self.call(&request, Code::OutcomeUnknown);
+        self.answer(Self::outcome(self, call, request.into_inner()).await)
+    }
+
+    async fn describe(
+        &self,
+        request: Request<v1::DescribeRequest>,
+    ) -> Result<Response<v1::TransactionDescription>, Status> {
+        let call = self.call(&request, Code::NoAnswer);
+        self.answer(Self::describe(self, call, request.into_inner()).await)
+    }
+
+    async fn list(
+        &self,
+        request: Request<v1::ListRequest>,
+    ) -> Result<Response<v1::ListResponse>, Status> {
+        let call = self.call(&request, Code::NoAnswer);
+        self.answer(Self::list(self, call, request.into_inner()).await)
+    }
+
+    async fn abort(
+        &self,
+        request: Request<v1::AbortRequest>,
+    ) -> Result<Response<v1::OutcomeResponse>, Status> {
+        let call = self.call(&request, Code::OutcomeUnknown);
+        self.answer(Self::abort(self, call, request.into_inner()).await)
+    }
+
+    type WatchStream = watch::Events;
+
+    async fn watch(
+        &self,
+        request: Request<v1::WatchRequest>,
+    ) -> Result<Response<Self::WatchStream>, Status> {
+        let call = self.call(&request, Code::NoAnswer);
+        self.answer(Self::watch(self, call).await)
+    }
+
+    async fn hold(
+        &self,
+        request: Request<v1::HoldRequest>,
+    ) -> Result<Response<v1::HoldResponse>, Status> {
+        let call = self.call(&request, Code::NoAnswer);
+        self.answer(Self::hold(self, call, request.into_inner()).await)
+    }
+
+    async fn end_hold(
+        &self,
+        request: Request<v1::EndHoldRequest>,
+    ) -> Result<Response<v1::EndHoldResponse>, Status> {
+        let call = self.call(&request, Code::NoAnswer);
+        self.answer(Self::end_hold(self, call, request.into_inner()).await)
+    }
+}

@@ -1,0 +1,16 @@
+//! The HTTP port: transactions for applications in any language, metrics, and liveness and readiness
+//! probes.
+
+mod answers;
+mod holds;
+mod host;
+mod problem;
+mod requests;
+mod routes;
+mod server;
+mod transactions;
+mod watch;
+
+pub(crate) use routes::{metrics_routes, routes};
+pub(crate) use server::serve_alive;
+pub use server::{serve, serve_with_timeout};

@@ -1,0 +1,133 @@
+//! The routes of the HTTP port. A new route also needs an entry in `openapi.json`, and a row in the table of
+//! permissions in `triumvir-transport`.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::{ConnectInfo, MatchedPath, Request, State};
+use axum::http::{StatusCode, header};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{delete, get, post};
+use metrics_exporter_prometheus::PrometheusHandle;
+use triumvir_transport::Origin;
+
+use super::problem::{self, Problem};
+use super::server::HttpCaller;
+use super::transactions::{self, Api};
+use super::{holds, host, watch};
+use crate::observe::health;
+use crate::state::handle::Shared;
+
+/// The OpenAPI description of this API.
+const OPENAPI: &str = include_str!("openapi.json");
+
+#[derive(Clone)]
+struct Http {
+    shared: Arc<Shared>,
+    metrics: Option<PrometheusHandle>,
+}
+
+/// The routes of one replica.
+pub(crate) fn routes(shared: Arc<Shared>, metrics: Option<PrometheusHandle>) -> Router {
+    let hosts = host::Hosts::of(&shared.config);
+    metrics_routes(shared.clone(), metrics)
+        .merge(api_routes(shared))
+        .route_layer(from_fn(permit))
+        .route_layer(from_fn_with_state(hosts, host::check))
+        .fallback(problem::not_found)
+        .method_not_allowed_fallback(problem::method_not_allowed)
+}
+
+/// The routes for applications.
+fn api_routes(shared: Arc<Shared>) -> Router {
+    Router::new()
+        .route(
+            "/v1/transactions",
+            post(transactions::begin).get(transactions::list),
+        )
+        .route("/v1/transactions/watch", get(watch::watch))
+        .route("/v1/transactions/{id}", get(transactions::describe))
+        .route("/v1/transactions/{id}/commit", post(transactions::commit))
+        .route("/v1/transactions/{id}/abort", post(transactions::abort))
+        .route("/v1/openapi.json", get(openapi))
+        .route("/v1/holds", post(holds::hold))
+        .route("/v1/holds/{id}", delete(holds::end))
+        .with_state(Api::new(shared))
+}
+
+/// The routes for metrics and health. They show no data, so a port without TLS may have them.
+pub(crate) fn metrics_routes(shared: Arc<Shared>, metrics: Option<PrometheusHandle>) -> Router {
+    Router::new()
+        .route("/metrics", get(render))
+        .route("/livez", get(async || "alive\n"))
+        .route("/readyz", get(ready))
+        .with_state(Http { shared, metrics })
+}
+
+/// Refuses a request that the table of permissions does not allow, and tells the handler who has sent it.
+async fn permit(
+    path: MatchedPath,
+    ConnectInfo(HttpCaller(caller)): ConnectInfo<HttpCaller>,
+    mut request: Request,
+    next: Next,
+) -> Result<Response, Problem> {
+    let call = format!("{} {}", request.method(), path.as_str());
+    triumvir_transport::check(&call, Some(&caller))?;
+    request.extensions_mut().insert(Origin::from(&caller));
+    Ok(next.run(request).await)
+}
+
+async fn openapi() -> impl IntoResponse {
+    ([(header::CONTENT_TYPE, "application/json")], OPENAPI)
+}
+
+async fn render(State(http): State<Http>) -> Response {
+    match http.metrics {
+        Some(handle) => {
+            handle.run_upkeep();
+            (
+                [("content-type", "text/plain; version=0.0.4")],
+                handle.render(),
+            )
+                .into_response()
+        }
+        None => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "another metrics recorder is installed\n",
+        )
+            .into_response(),
+    }
+}
+
+async fn ready(State(http): State<Http>) -> Response {
+    match health::unready(&http.shared) {
+        None => "ready\n".into_response(),
+        Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    /// `tests/http.rs` checks that the OpenAPI document describes the server's routes.
+    #[test]
+    fn every_route_has_a_row_in_the_table_of_permissions() {
+        let document: serde_json::Value =
+            serde_json::from_str(include_str!("openapi.json")).unwrap();
+        let mut routes = ["/metrics", "/livez", "/readyz"]
+            .map(|path| format!("GET {path}"))
+            .to_vec();
+        for (path, operations) in document["paths"].as_object().unwrap() {
+            let operations = operations.as_object().unwrap().keys();
+            let methods = operations.filter(|key| *key != "parameters");
+            routes.extend(methods.map(|method| format!("{} {path}", method.to_uppercase())));
+        }
+        assert!(routes.len() > 8, "{routes:?}");
+        for route in routes {
+            assert!(
+                !triumvir_transport::allowed(&route).is_empty(),
+                "{route} has no row"
+            );
+        }
+    }
+}

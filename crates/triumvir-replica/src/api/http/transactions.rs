@@ -1,0 +1,190 @@
+//! The HTTP API for transactions, for applications in any language. Each call is the gRPC call of the same
+//! name, in JSON.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::{Path, Query, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::IntoResponse;
+use tokio::time::{Instant, timeout_at};
+use triumvir_transport::Origin;
+use triumvir_wire::document::branch::Branch;
+use triumvir_wire::{Code, Failure, ids, v1};
+
+use super::answers::{self, Begun, Json, Participant};
+use super::problem::Problem;
+use super::requests;
+use crate::api::grpc::{Call, TransactionsService};
+use crate::named_ids;
+use crate::state::handle::Shared;
+use crate::state::input::Input;
+use crate::state::view::{Directory, View};
+
+/// How long after its start a replica may need to apply the registrations of all participants.
+const CATCH_UP: Duration = Duration::from_secs(3);
+
+#[derive(Clone)]
+pub(super) struct Api {
+    started: Instant,
+    pub(super) shared: Arc<Shared>,
+    pub(super) service: TransactionsService,
+}
+
+impl Api {
+    pub(super) fn new(shared: Arc<Shared>) -> Self {
+        Self {
+            service: TransactionsService::new(shared.clone()),
+            started: Instant::now(),
+            shared,
+        }
+    }
+
+    pub(super) fn call(&self, origin: Origin, unanswered: Code) -> Call {
+        Call::within(self.shared.config.call_timeout, unanswered, origin)
+    }
+
+    /// Returns the participants. Shortly after the replica's start, it first waits until the replica knows
+    /// all of `names`.
+    async fn directory(&self, names: &[String]) -> Arc<Directory> {
+        let mut view = self.shared.view.clone();
+        let all = |view: &View| names.iter().all(|name| view.directory.kind(name).is_some());
+        // A participant that is unknown after this time does not exist.
+        let _ = timeout_at(self.started + CATCH_UP, view.wait_for(all)).await;
+        self.shared.view().directory
+    }
+
+    fn leads(&self) -> bool {
+        self.shared.view.borrow().leading.is_some()
+    }
+
+    /// Those of `names` that are away, with the reason. Each replica has a session with each participant.
+    async fn away(&self, names: &[String]) -> BTreeMap<String, String> {
+        if names.is_empty() {
+            return BTreeMap::new();
+        }
+        let away = self.shared.ask(|reply| Input::Away { reply }).await;
+        away.unwrap_or_default()
+    }
+
+    pub(super) async fn body(
+        &self,
+        headers: &HeaderMap,
+        body: Body,
+    ) -> Result<bytes::Bytes, Problem> {
+        requests::body(headers, body, self.shared.config.request_max_bytes).await
+    }
+}
+
+/// Creates a transaction id. The cluster does not store it before the commit request.
+pub(super) async fn begin(
+    State(api): State<Api>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Json<Begun>, Problem> {
+    let body = api.body(&headers, body).await?;
+    let asked: requests::Begin = requests::optional(&body)?;
+    let txn = named_ids::with_names(api.shared.clock.new_txn(), &asked.participants);
+    let directory = api.directory(&asked.participants).await;
+    let away = api.away(&asked.participants).await;
+    let participant = |name: String| {
+        let kind = directory.kind(&name).ok_or_else(|| {
+            Problem::from(Failure::new(Code::UnknownParticipant, format!("{name:?}")))
+        })?;
+        let prepare = kind.prepare.replace("{txn}", &txn.to_string());
+        let (prepare, branch) = match &*kind.name {
+            _ if prepare.is_empty() => (None, Branch::default()),
+            "postgres" => (Some(prepare), Branch::postgres(&name, txn, "")),
+            "mariadb" => (None, Branch::mysql(&name, txn)),
+            _ => (Some(prepare), Branch::default()),
+        };
+        Ok(Participant {
+            away: away.get(&name).cloned(),
+            name,
+            kind: kind.name.to_string(),
+            prepare,
+            branch,
+        })
+    };
+    let participants: Result<_, Problem> =
+        asked.participants.into_iter().map(participant).collect();
+    let begun = Begun {
+        id: txn.to_string(),
+        participants: participants?,
+        leader: api.leads(),
+    };
+    Ok(Json(StatusCode::OK, begun))
+}
+
+pub(super) async fn commit(
+    State(api): State<Api>,
+    Extension(origin): Extension<Origin>,
+    Path(id): Path<String>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<impl IntoResponse, Problem> {
+    let txn = requests::txn("id", &id)?;
+    let body = api.body(&headers, body).await?;
+    let mut request = requests::commit(txn, &body)?;
+    let trace_parent = headers
+        .get("traceparent")
+        .and_then(|value| value.to_str().ok());
+    request.trace_parent = trace_parent.unwrap_or_default().to_owned();
+    let call = api.call(origin, Code::OutcomeUnknown);
+    answers::committed(api.service.commit(call, request).await?, api.leads())
+}
+
+pub(super) async fn abort(
+    State(api): State<Api>,
+    Extension(origin): Extension<Origin>,
+    Path(id): Path<String>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<impl IntoResponse, Problem> {
+    let txn = requests::txn("id", &id)?;
+    let body = api.body(&headers, body).await?;
+    let asked: requests::Abort = requests::optional(&body)?;
+    let request = v1::AbortRequest {
+        txn: ids::txn_bytes(txn),
+        participants: asked.participants,
+    };
+    let call = api.call(origin, Code::OutcomeUnknown);
+    answers::aborted(api.service.abort(call, request).await?)
+}
+
+pub(super) async fn describe(
+    State(api): State<Api>,
+    Extension(origin): Extension<Origin>,
+    Path(id): Path<String>,
+) -> Result<impl IntoResponse, Problem> {
+    let txn = ids::txn_bytes(requests::txn("id", &id)?);
+    let call = api.call(origin, Code::NoAnswer);
+    let request = v1::DescribeRequest { txn };
+    Ok(answers::described(
+        api.service.describe(call, request).await?,
+    ))
+}
+
+pub(super) async fn list(
+    State(api): State<Api>,
+    Extension(origin): Extension<Origin>,
+    query: Result<Query<requests::List>, axum::extract::rejection::QueryRejection>,
+) -> Result<impl IntoResponse, Problem> {
+    let Query(asked) = query.map_err(|error| Problem::malformed(error.body_text()))?;
+    let limit = asked.limit.unwrap_or_default();
+    if asked.limit == Some(0) || limit > 1000 {
+        return Err(Problem::malformed("`limit` must be 1 to 1000"));
+    }
+    let after = asked.after.map(|after| requests::txn("after", &after));
+    let request = v1::ListRequest {
+        ended: asked.ended,
+        failed: asked.failed,
+        limit,
+        after: after.transpose()?.map(ids::txn_bytes).unwrap_or_default(),
+    };
+    let call = api.call(origin, Code::NoAnswer);
+    Ok(answers::listed(api.service.list(call, request).await?))
+}

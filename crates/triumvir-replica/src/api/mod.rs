@@ -1,0 +1,4 @@
+//! What callers reach over the network: the gRPC services and the HTTP port.
+
+pub(crate) mod grpc;
+pub(crate) mod http;

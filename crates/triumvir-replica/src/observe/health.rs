@@ -1,0 +1,292 @@
+//! Judges whether this replica can get a decision stored by a majority, and what is wrong with which replica.
+//!
+//! Everything that reports health follows from this judgement: `/readyz`, the gRPC health service, the metrics
+//! on which the alerts are based, and `triumvir cluster status`. The leader judges by what the others confirm.
+//! A follower asks the leader, because it forwards its calls there.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::time::{sleep, timeout};
+use triumvir_replication::{ReplicatedLog, Status};
+use triumvir_storage::Writer;
+use triumvir_wire::v1;
+
+use crate::members::bootstrap;
+use crate::observe::metrics;
+use crate::state::handle::Shared;
+
+/// How often a replica judges, and how often while it is not ready.
+const CHECK_EVERY: Duration = Duration::from_millis(500);
+const CHECK_AGAIN: Duration = Duration::from_millis(100);
+/// How long a write, an entry or an answer may take before it is a problem.
+const PATIENCE: Duration = Duration::from_secs(3);
+/// The maximum number of committed log entries that a ready replica has not applied yet.
+const LAG_READY_MAX: u64 = 1000;
+
+/// What can be wrong with a replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Problem {
+    /// A write to its disk does not return.
+    Disk,
+    /// It has no leader that can get a decision stored.
+    NoLeader,
+    /// It has not applied the log yet.
+    CatchingUp,
+    /// It does not answer the leader, or stores new entries too late.
+    Behind,
+    /// Its clock differs from those of the others.
+    Clock,
+}
+
+impl Problem {
+    const ALL: [Self; 5] = [
+        Self::Disk,
+        Self::NoLeader,
+        Self::CatchingUp,
+        Self::Behind,
+        Self::Clock,
+    ];
+
+    /// The name in metrics, logs and JSON.
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Disk => "disk",
+            Self::NoLeader => "no-leader",
+            Self::CatchingUp => "catching-up",
+            Self::Behind => "behind",
+            Self::Clock => "clock",
+        }
+    }
+}
+
+/// What one replica knows about the health of all.
+#[derive(Clone, Debug)]
+pub(crate) struct Health {
+    /// Why this replica cannot get a decision stored by a majority.
+    no_leader: Option<String>,
+    problems: Problems,
+}
+
+/// The details of each problem, for people, by replica.
+type Problems = BTreeMap<(u64, Problem), String>;
+
+impl Default for Health {
+    fn default() -> Self {
+        let why = "replication has not started: waiting for the other members";
+        Self {
+            no_leader: Some(why.to_owned()),
+            problems: Problems::new(),
+        }
+    }
+}
+
+impl Health {
+    /// Why this replica cannot get a decision stored by a majority. `None` if it can.
+    pub(crate) fn no_leader(&self) -> Option<&str> {
+        self.no_leader.as_deref()
+    }
+
+    /// The problems in the format in which they are sent.
+    pub(crate) fn problems(&self) -> Vec<v1::ReplicaProblem> {
+        let problems = self.problems.iter();
+        let problems = problems.map(|((replica, problem), detail)| v1::ReplicaProblem {
+            replica: *replica,
+            problem: problem.as_str().to_owned(),
+            detail: detail.clone(),
+        });
+        problems.collect()
+    }
+}
+
+/// Why this replica is not ready for calls, or `None` if it is. If only its own disk hangs, the others store the
+/// decisions, but calls should go to them.
+pub(crate) fn unready(shared: &Shared) -> Option<String> {
+    if shared.shutdown.is_draining() {
+        return Some("the replica is draining".to_owned());
+    }
+    let health = shared.health.borrow();
+    let own = |problem| health.problems.get(&(shared.config.replica, problem));
+    let why = health.no_leader.as_ref().or(own(Problem::Disk));
+    why.or(own(Problem::CatchingUp)).cloned()
+}
+
+/// Judges again and again, and publishes the result. Returns when the owner has ended.
+pub(crate) async fn run(shared: Arc<Shared>, log: ReplicatedLog, writer: Writer) {
+    let mut judge = Judge {
+        shared,
+        log,
+        writer,
+        stored: BTreeMap::new(),
+    };
+    let mut view = judge.shared.view.clone();
+    loop {
+        judge.check().await;
+        let pause = match judge.shared.health.borrow().no_leader {
+            None => CHECK_EVERY,
+            Some(_) => CHECK_AGAIN,
+        };
+        tokio::select! {
+            // Perhaps there is another leader.
+            changed = view.changed() => if changed.is_err() {
+                return;
+            },
+            () = sleep(pause) => {}
+        }
+    }
+}
+
+struct Judge {
+    shared: Arc<Shared>,
+    log: ReplicatedLog,
+    writer: Writer,
+    /// At the leader: which entries each other replica has stored, and under its own id the majority.
+    stored: BTreeMap<u64, Progress>,
+}
+
+/// Measures for how long an entry has been missing.
+#[derive(Debug)]
+struct Progress {
+    wanted: u64,
+    since: Instant,
+}
+
+impl Judge {
+    async fn check(&mut self) {
+        let own = self.shared.config.replica;
+        let status = self.log.status();
+        if !status.leadership.is_leader {
+            self.stored.clear();
+        }
+        let mut problems = Problems::new();
+        if let Some(time) = self.writer.writing_for()
+            && time > PATIENCE
+        {
+            let detail = format!("a write to its disk has not returned for {time:.0?}");
+            problems.insert((own, Problem::Disk), detail);
+        }
+        let no_leader = self.lacks_leader(&status).await;
+        if let Some(why) = no_leader.clone() {
+            problems.insert((own, Problem::NoLeader), why);
+        }
+        let committed = status.committed_index.unwrap_or(0);
+        if status.applied_index.unwrap_or(0) + LAG_READY_MAX < committed {
+            let detail = "it is still applying the log".to_owned();
+            problems.insert((own, Problem::CatchingUp), detail);
+        }
+        problems.extend(self.behind(&status));
+        problems.extend(self.wrong_clocks());
+        let health = Health {
+            no_leader,
+            problems,
+        };
+        self.publish(health, &status);
+    }
+
+    /// Why no leader can get a decision of this replica stored.
+    async fn lacks_leader(&mut self, status: &Status) -> Option<String> {
+        let own = self.shared.config.replica;
+        // Heartbeats are much more frequent.
+        let limit = self.shared.config.raft.election_timeout_max * 2;
+        if status.stopped.is_some() {
+            return Some("replication has stopped".to_owned());
+        }
+        let leader = status.leadership.leader;
+        let Some(leader) = leader.filter(|leader| status.leadership.is_leader || *leader != own)
+        else {
+            return Some("no leader is known".to_owned());
+        };
+        if leader != own {
+            let address = self.shared.address(leader).unwrap_or_default();
+            let answer = timeout(limit, bootstrap::identify(&self.shared, &address)).await;
+            return match answer.ok().flatten() {
+                None => Some(format!("the leader, replica {leader}, does not answer")),
+                Some(answer) => (!answer.unready.is_empty())
+                    .then(|| format!("the leader, replica {leader}, gets no decision stored")),
+            };
+        }
+        if self.shared.view.borrow().leading.is_none() {
+            return Some("this replica is about to lead".to_owned());
+        }
+        let acknowledged = status.quorum_ack_millis.map(Duration::from_millis);
+        let alone = self.log.members().voters.len() == 1;
+        if !alone && acknowledged.is_none_or(|ago| ago > limit) {
+            return Some("no majority of the replicas answers".to_owned());
+        }
+        self.misses(own, status.committed_index, status)
+            .then(|| "no majority of the replicas stores new entries".to_owned())
+    }
+
+    /// At the leader: the voters that do not answer, or store new entries too late.
+    fn behind(&mut self, status: &Status) -> Problems {
+        let voters = self.log.members().voters;
+        let mut problems = Problems::new();
+        for (replica, peer) in &status.peers {
+            let misses = self.misses(*replica, peer.matched_index, status);
+            let answered = peer.ack_millis.map(Duration::from_millis);
+            let silent = answered.map_or(misses, |ago| ago > PATIENCE);
+            if voters.contains_key(replica) && (silent || misses) {
+                let detail = match silent {
+                    true => "it does not answer the leader",
+                    false => "it stores new entries too late",
+                };
+                problems.insert((*replica, Problem::Behind), detail.to_owned());
+            }
+        }
+        problems
+    }
+
+    /// Whether a replica has lacked an entry for too long. `stored` is the last one that it has.
+    fn misses(&mut self, replica: u64, stored: Option<u64>, status: &Status) -> bool {
+        let now = || Progress {
+            wanted: status.last_log_index.unwrap_or(0),
+            since: Instant::now(),
+        };
+        let progress = self.stored.entry(replica).or_insert_with(now);
+        if stored.unwrap_or(0) >= progress.wanted {
+            *progress = now();
+        }
+        progress.since.elapsed() > PATIENCE
+    }
+
+    fn wrong_clocks(&self) -> Problems {
+        let detail = |ahead: i64| {
+            let off = Duration::from_secs(ahead.unsigned_abs() / 1000);
+            let side = if ahead > 0 { "ahead of" } else { "behind" };
+            format!("its clock is {off:?} {side} the cluster's time")
+        };
+        let wrong = self.shared.clock.wrong().into_iter();
+        wrong
+            .map(|(replica, ahead)| ((replica, Problem::Clock), detail(ahead)))
+            .collect()
+    }
+
+    /// Publishes the health, and logs what has changed.
+    fn publish(&self, now: Health, status: &Status) {
+        metrics::leader(status.leadership.leader.filter(|_| now.no_leader.is_none()));
+        let before = self.shared.health.send_replace(now.clone()).problems;
+        for ((replica, problem), detail) in &now.problems {
+            if !before.contains_key(&(*replica, *problem)) {
+                tracing::warn!(
+                    replica,
+                    problem = problem.as_str(),
+                    detail,
+                    "a replica has a problem"
+                );
+            }
+        }
+        for (replica, problem) in before.keys() {
+            if !now.problems.contains_key(&(*replica, *problem)) {
+                metrics::replica_problem(*replica, problem.as_str(), false);
+                tracing::info!(replica, problem = problem.as_str(), "the problem is over");
+            }
+        }
+        for replica in self.log.members().voters.into_keys() {
+            for problem in Problem::ALL {
+                let present = now.problems.contains_key(&(replica, problem));
+                metrics::replica_problem(replica, problem.as_str(), present);
+            }
+        }
+    }
+}

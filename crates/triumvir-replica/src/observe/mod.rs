@@ -1,0 +1,9 @@
+//! What operators see of a replica: metrics, traces, health, and the history of transactions. No decision depends on
+//! it.
+
+pub(crate) mod activity;
+pub(crate) mod causes;
+pub(crate) mod health;
+pub(crate) mod history;
+pub(crate) mod metrics;
+pub(crate) mod trace;

@@ -1,0 +1,4 @@
+//! The cluster's clock, and the horizon up to which outcomes are forgotten.
+
+pub(crate) mod clock;
+pub(crate) mod horizon;
