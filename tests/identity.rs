@@ -109,7 +109,7 @@ async fn old_copy_without_the_leader(running: bool) -> anyhow::Result<()> {
     let setup = Setup::no_timeouts();
     let setup = setup.environment(
         "TRIUMVIR_LOG",
-        "info,triumvir_replica::members::stale_copies=trace",
+        "info,triumvir_replica::state::start_counters=trace",
     );
     let mut system = System::start_with(setup).await?;
     let (_, followers) = system.roles().await?;

@@ -3,6 +3,9 @@
 //! One owner task (`owner`) holds the replicated state and, while this replica leads, the coordinator. The
 //! gRPC services and the HTTP port (`api`) and replication communicate with it through `state`.
 //!
+//! Each of these directories uses only those after it: `api` or `owner`, `observe`, `members`, `state`, `backup`,
+//! `time`, `config`.
+//!
 //! Rules for this crate: only `triumvir-protocol` decides transactions, only `triumvir-replication` uses
 //! openraft, and this crate itself writes nothing to disk except the identity of the data folder.
 

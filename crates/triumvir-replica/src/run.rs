@@ -23,17 +23,18 @@ use triumvir_wire::MemoryBudget;
 
 use crate::api::grpc::{self, Replication};
 use crate::api::http;
-use crate::members::address_changes::Named;
 use crate::members::bootstrap::Admission;
-use crate::members::stale_copies::Starts;
-use crate::members::{address_changes, bootstrap, feature_level, handover, removal, stale_copies};
+use crate::members::{
+    address_changes, bootstrap, clock_sync, feature_level, handover, removal, stale_copies,
+};
 use crate::observe::{health, metrics};
 use crate::owner::{self, Observer, Owner};
 use crate::state::handle::Shared;
 use crate::state::input::Input;
+use crate::state::peer_addresses::Named;
 use crate::state::peer_channels::PeerChannels;
+use crate::state::start_counters::Starts;
 use crate::state::view::View;
-use crate::time::clock;
 use crate::time::clock::ClusterClock;
 use crate::{Config, Listeners, ReplicaError, Shutdown};
 
@@ -364,7 +365,7 @@ async fn start(
     replication.set(log.service());
     let _ = shared.log.set(log.clone());
     let _ = shared.inbox.send(Input::Started(log.clone())).await;
-    tokio::spawn(clock::run(shared.clone()));
+    tokio::spawn(clock_sync::run(shared.clone()));
     tokio::spawn(health::run(shared.clone(), log.clone(), writer.clone()));
     tokio::spawn(feature_level::run(shared.clone()));
     tokio::spawn(address_changes::run(shared.clone(), log.clone()));

@@ -4,7 +4,7 @@
 //! settings, or at the one that it has named itself. Only an answer with its id and its disk counts.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
@@ -19,27 +19,6 @@ use crate::state::handle::Shared;
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 /// How long there is no leader before this replica logs the addresses that it tries, and how often it repeats that.
 const LOG_EVERY: Duration = Duration::from_secs(10);
-
-/// The addresses that other replicas have named as their own.
-#[derive(Debug, Default)]
-pub(crate) struct Named(Mutex<BTreeMap<u64, String>>);
-
-impl Named {
-    /// Replica `replica` says that others reach it at `address`. Earlier versions name none.
-    pub(crate) fn hear(&self, replica: u64, address: String) {
-        if !address.is_empty() {
-            self.lock().insert(replica, address);
-        }
-    }
-
-    fn get(&self, replica: u64) -> Option<String> {
-        self.lock().get(&replica).cloned()
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 /// Looks again and again. Returns when the owner has ended.
 pub(crate) async fn run(shared: Arc<Shared>, log: ReplicatedLog) {

@@ -3,16 +3,21 @@
 //! A replica that has lost its data folder must not use its old id again. Container orchestrators start it with
 //! the same settings as before, though. So it asks the cluster which id an operator has added for its address.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
+use axum::Router;
+use axum::http::StatusCode;
+use axum::routing::get;
+use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
 use tonic::Request;
 use triumvir_replication::is_pristine;
 use triumvir_storage::{Database, Identity, Options, Process};
 use triumvir_wire::v1::cluster_client::ClusterClient;
 use triumvir_wire::{ids, v1};
 
-use crate::api::http;
 use crate::state::peer_channels::PeerChannels;
 use crate::{Config, InitialCluster, ReplicaError};
 
@@ -54,7 +59,7 @@ pub async fn find_id(config: Config) -> Result<Config, ReplicaError> {
     };
     // Otherwise Kubernetes restarts a replica that waits for its operator.
     let mut alive = match config.metrics_listen {
-        Some(address) => Some(http::serve_alive(address).await?),
+        Some(address) => Some(serve_alive(address).await?),
         None => None,
     };
     let channels = PeerChannels::new(config.credentials()?, config.raft.connect_timeout);
@@ -94,6 +99,21 @@ pub async fn find_id(config: Config) -> Result<Config, ReplicaError> {
         }
         sleep(ASK_EVERY).await;
     }
+}
+
+/// Answers at `address` that this process is alive and not ready, until the task is aborted.
+async fn serve_alive(address: SocketAddr) -> Result<AbortOnDropHandle<()>, ReplicaError> {
+    let listener = TcpListener::bind(address).await;
+    let listener = listener.map_err(|source| ReplicaError::Listen { address, source })?;
+    let waits = "this replica waits until the cluster has an id for its address\n";
+    let routes = Router::new()
+        .route("/livez", get(async || "alive\n"))
+        .route(
+            "/readyz",
+            get(async move || (StatusCode::SERVICE_UNAVAILABLE, waits)),
+        );
+    let served = async move { drop(axum::serve(listener, routes).await) };
+    Ok(AbortOnDropHandle::new(tokio::spawn(served)))
 }
 
 /// Reads which process has claimed the data folder, and whether the folder has Raft's state. If it has none, and

@@ -4,6 +4,7 @@
 pub(crate) mod address_changes;
 pub(crate) mod auto_id;
 pub(crate) mod bootstrap;
+pub(crate) mod clock_sync;
 pub(crate) mod feature_level;
 pub(crate) mod handover;
 pub(crate) mod removal;

@@ -11,11 +11,11 @@ use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 use triumvir_replication::{ReplicatedLog, Status};
 use triumvir_storage::Writer;
-use triumvir_wire::v1;
 
 use crate::members::bootstrap;
 use crate::observe::metrics;
 use crate::state::handle::Shared;
+use crate::state::health::{Health, Problem, Problems};
 
 /// How often a replica judges, and how often while it is not ready.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
@@ -24,81 +24,6 @@ const CHECK_AGAIN: Duration = Duration::from_millis(100);
 const PATIENCE: Duration = Duration::from_secs(3);
 /// The maximum number of committed log entries that a ready replica has not applied yet.
 const LAG_READY_MAX: u64 = 1000;
-
-/// What can be wrong with a replica.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Problem {
-    /// A write to its disk does not return.
-    Disk,
-    /// It has no leader that can get a decision stored.
-    NoLeader,
-    /// It has not applied the log yet.
-    CatchingUp,
-    /// It does not answer the leader, or stores new entries too late.
-    Behind,
-    /// Its clock differs from those of the others.
-    Clock,
-}
-
-impl Problem {
-    const ALL: [Self; 5] = [
-        Self::Disk,
-        Self::NoLeader,
-        Self::CatchingUp,
-        Self::Behind,
-        Self::Clock,
-    ];
-
-    /// The name in metrics, logs and JSON.
-    fn as_str(self) -> &'static str {
-        match self {
-            Self::Disk => "disk",
-            Self::NoLeader => "no-leader",
-            Self::CatchingUp => "catching-up",
-            Self::Behind => "behind",
-            Self::Clock => "clock",
-        }
-    }
-}
-
-/// What one replica knows about the health of all.
-#[derive(Clone, Debug)]
-pub(crate) struct Health {
-    /// Why this replica cannot get a decision stored by a majority.
-    no_leader: Option<String>,
-    problems: Problems,
-}
-
-/// The details of each problem, for people, by replica.
-type Problems = BTreeMap<(u64, Problem), String>;
-
-impl Default for Health {
-    fn default() -> Self {
-        let why = "replication has not started: waiting for the other members";
-        Self {
-            no_leader: Some(why.to_owned()),
-            problems: Problems::new(),
-        }
-    }
-}
-
-impl Health {
-    /// Why this replica cannot get a decision stored by a majority. `None` if it can.
-    pub(crate) fn no_leader(&self) -> Option<&str> {
-        self.no_leader.as_deref()
-    }
-
-    /// The problems in the format in which they are sent.
-    pub(crate) fn problems(&self) -> Vec<v1::ReplicaProblem> {
-        let problems = self.problems.iter();
-        let problems = problems.map(|((replica, problem), detail)| v1::ReplicaProblem {
-            replica: *replica,
-            problem: problem.as_str().to_owned(),
-            detail: detail.clone(),
-        });
-        problems.collect()
-    }
-}
 
 /// Why this replica is not ready for calls, or `None` if it is. If only its own disk hangs, the others store the
 /// decisions, but calls should go to them.

@@ -10,7 +10,7 @@ use triumvir_protocol::{
 };
 use triumvir_wire::RandomState;
 
-use crate::observe::trace::TraceParent;
+use crate::state::trace_parent::TraceParent;
 use crate::time::clock;
 
 /// The maximum number of events kept for one transaction.

@@ -11,11 +11,11 @@ use triumvir_replication::ReplicatedLog;
 use triumvir_transport::Credentials;
 use triumvir_wire::MemoryBudget;
 
-use crate::members::address_changes::Named;
-use crate::members::stale_copies::Starts;
-use crate::observe::health::Health;
+use crate::state::health::Health;
 use crate::state::input::{Input, OutcomeEvent};
+use crate::state::peer_addresses::Named;
 use crate::state::peer_channels::PeerChannels;
+use crate::state::start_counters::Starts;
 use crate::state::view::View;
 use crate::time::clock::ClusterClock;
 use crate::{Config, Shutdown};

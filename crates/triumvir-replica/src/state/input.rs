@@ -15,7 +15,7 @@ use triumvir_protocol::{
 use triumvir_replication::ReplicatedLog;
 use triumvir_wire::{Charge, Failure, v1};
 
-use crate::observe::trace::TraceParent;
+use crate::state::trace_parent::TraceParent;
 
 /// The answer to a client's call about one transaction.
 ///

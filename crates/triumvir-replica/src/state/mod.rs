@@ -2,6 +2,10 @@
 //! both. Values that the handle holds belong here; tasks that use the handle do not.
 
 pub(crate) mod handle;
+pub(crate) mod health;
 pub(crate) mod input;
+pub(crate) mod peer_addresses;
 pub(crate) mod peer_channels;
+pub(crate) mod start_counters;
+pub(crate) mod trace_parent;
 pub(crate) mod view;

@@ -1,26 +1,17 @@
 //! The cluster's time: the median of the replicas' clocks. Transaction ids, the horizon and ages use it; no
 //! decision depends on it.
 //!
-//! Every replica reads the clocks of all voters ([`run`]). So a single wrong clock changes nothing, even if it
+//! Every replica reads the clocks of all voters (`members::clock_sync`). So a single wrong clock changes nothing, even if it
 //! is that of the leader. Between two readings the time follows the monotonic clock.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use tokio::time::{MissedTickBehavior, interval};
 use triumvir_protocol::{Decisions, TxnId};
-use triumvir_replication::ReplicatedLog;
 use uuid::{NoContext, Timestamp, Uuid};
 
-use crate::members::bootstrap;
-use crate::state::handle::Shared;
-use crate::state::input::Input;
-use crate::time::horizon::Steady;
-
-/// How often a replica reads the clocks.
-const READ_EVERY: Duration = Duration::from_secs(2);
 /// A clock is wrong if it differs by more than this from the cluster's time. An answer can take two seconds.
 const WRONG_MILLIS: u64 = 10_000;
 
@@ -109,7 +100,7 @@ impl ClusterClock {
 
     /// Takes over the clocks of a majority of `voters` replicas. Returns the median; of two middle values,
     /// the lower one.
-    fn set(&self, clocks: &BTreeMap<u64, u64>, voters: usize) -> Option<u64> {
+    pub(crate) fn set(&self, clocks: &BTreeMap<u64, u64>, voters: usize) -> Option<u64> {
         let mut sorted: Vec<u64> = clocks.values().copied().collect();
         if sorted.len() * 2 <= voters {
             return None;
@@ -131,11 +122,11 @@ impl ClusterClock {
     }
 
     /// The time that a clock had at `started`, if it shows `millis` now.
-    fn at_start(&self, millis: u64) -> u64 {
+    pub(crate) fn at_start(&self, millis: u64) -> u64 {
         millis.saturating_sub(self.elapsed())
     }
 
-    fn at_present(&self, at_start: u64) -> u64 {
+    pub(crate) fn at_present(&self, at_start: u64) -> u64 {
         at_start.saturating_add(self.elapsed())
     }
 
@@ -146,52 +137,6 @@ impl ClusterClock {
     fn read(&self) -> MutexGuard<'_, Read> {
         self.read.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// Keeps the cluster's time, and lets the owner move the horizon while this replica leads. Returns when the
-/// owner has ended.
-pub(crate) async fn run(shared: Arc<Shared>) {
-    let mut ticks = interval(READ_EVERY.min(shared.config.retention));
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut steady = Steady::new(shared.config.retention);
-    loop {
-        ticks.tick().await;
-        let Some((clocks, voters)) = read_clocks(&shared).await else {
-            continue;
-        };
-        let Some(median) = shared.clock.set(&clocks, voters) else {
-            continue;
-        };
-        let steady_millis = shared.clock.at_present(steady.add(median));
-        if shared.view.borrow().leading.is_some()
-            && shared
-                .inbox
-                .send(Input::Clock { steady_millis })
-                .await
-                .is_err()
-        {
-            return;
-        }
-    }
-}
-
-/// The clocks of the voters that answer, and the number of voters. `None` while the members are unknown.
-async fn read_clocks(shared: &Shared) -> Option<(BTreeMap<u64, u64>, usize)> {
-    let voters = shared.log.get().map(ReplicatedLog::members)?.voters;
-    let count = voters.len();
-    let reads = voters.into_iter().map(|(replica, member)| async move {
-        let millis = match replica == shared.config.replica {
-            true => own_millis(),
-            false => {
-                bootstrap::identify(shared, &member.address)
-                    .await?
-                    .clock_millis
-            }
-        };
-        Some((replica, shared.clock.at_start(millis)))
-    });
-    let clocks = futures::future::join_all(reads).await;
-    Some((clocks.into_iter().flatten().collect(), count))
 }
 
 #[cfg(test)]

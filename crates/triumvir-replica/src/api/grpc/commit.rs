@@ -7,7 +7,7 @@ use triumvir_protocol::{Mode, ParticipantId, Payload, Submission, Terms, TxnId};
 use triumvir_wire::{Applied, Code, Failure, WireError, document, ids, message, v1};
 
 use crate::Config;
-use crate::observe::trace::TraceParent;
+use crate::state::trace_parent::TraceParent;
 use crate::state::view::Directory;
 use crate::time::clock::ClusterClock;
 

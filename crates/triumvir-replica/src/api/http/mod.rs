@@ -12,5 +12,4 @@ mod transactions;
 mod watch;
 
 pub(crate) use routes::{metrics_routes, routes};
-pub(crate) use server::serve_alive;
 pub use server::{serve, serve_with_timeout};

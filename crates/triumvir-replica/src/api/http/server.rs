@@ -1,23 +1,16 @@
 //! Accepts HTTP connections and serves routes on them.
 
 use std::io;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use axum::Router;
 use axum::extract::connect_info::Connected;
-use axum::http::StatusCode;
-use axum::routing::get;
 use axum::serve::{IncomingStream, Listener};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
-use tokio::net::TcpListener;
-use tokio_util::task::AbortOnDropHandle;
 use tonic::transport::server::Connected as _;
 use triumvir_transport::{Caller, Connection, Credentials, Protocol, Stream};
-
-use crate::ReplicaError;
 
 /// The pause after a connection could not be accepted, for example because too many files are open.
 const ACCEPT_PAUSE: Duration = Duration::from_secs(1);
@@ -89,21 +82,4 @@ pub fn serve_with_timeout(
     let service = routes.into_make_service_with_connect_info::<HttpCaller>();
     let server = axum::serve(HttpListener(accepted.boxed()), service);
     Box::pin(server.with_graceful_shutdown(end).into_future())
-}
-
-/// Answers at `address` that this process is alive and not ready, until the task is aborted.
-pub(crate) async fn serve_alive(
-    address: SocketAddr,
-) -> Result<AbortOnDropHandle<()>, ReplicaError> {
-    let listener = TcpListener::bind(address).await;
-    let listener = listener.map_err(|source| ReplicaError::Listen { address, source })?;
-    let waits = "this replica waits until the cluster has an id for its address\n";
-    let routes = Router::new()
-        .route("/livez", get(async || "alive\n"))
-        .route(
-            "/readyz",
-            get(async move || (StatusCode::SERVICE_UNAVAILABLE, waits)),
-        );
-    let served = async move { drop(axum::serve(listener, routes).await) };
-    Ok(AbortOnDropHandle::new(tokio::spawn(served)))
 }

@@ -1,0 +1,80 @@
+//! What is wrong with which replica. `observe::health` judges it.
+
+use std::collections::BTreeMap;
+
+use triumvir_wire::v1;
+
+/// What can be wrong with a replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Problem {
+    /// A write to its disk does not return.
+    Disk,
+    /// It has no leader that can get a decision stored.
+    NoLeader,
+    /// It has not applied the log yet.
+    CatchingUp,
+    /// It does not answer the leader, or stores new entries too late.
+    Behind,
+    /// Its clock differs from those of the others.
+    Clock,
+}
+
+impl Problem {
+    pub(crate) const ALL: [Self; 5] = [
+        Self::Disk,
+        Self::NoLeader,
+        Self::CatchingUp,
+        Self::Behind,
+        Self::Clock,
+    ];
+
+    /// The name in metrics, logs and JSON.
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Disk => "disk",
+            Self::NoLeader => "no-leader",
+            Self::CatchingUp => "catching-up",
+            Self::Behind => "behind",
+            Self::Clock => "clock",
+        }
+    }
+}
+
+/// What one replica knows about the health of all.
+#[derive(Clone, Debug)]
+pub(crate) struct Health {
+    /// Why this replica cannot get a decision stored by a majority.
+    pub(crate) no_leader: Option<String>,
+    pub(crate) problems: Problems,
+}
+
+/// The details of each problem, for people, by replica.
+pub(crate) type Problems = BTreeMap<(u64, Problem), String>;
+
+impl Default for Health {
+    fn default() -> Self {
+        let why = "replication has not started: waiting for the other members";
+        Self {
+            no_leader: Some(why.to_owned()),
+            problems: Problems::new(),
+        }
+    }
+}
+
+impl Health {
+    /// Why this replica cannot get a decision stored by a majority. `None` if it can.
+    pub(crate) fn no_leader(&self) -> Option<&str> {
+        self.no_leader.as_deref()
+    }
+
+    /// The problems in the format in which they are sent.
+    pub(crate) fn problems(&self) -> Vec<v1::ReplicaProblem> {
+        let problems = self.problems.iter();
+        let problems = problems.map(|((replica, problem), detail)| v1::ReplicaProblem {
+            replica: *replica,
+            problem: problem.as_str().to_owned(),
+            detail: detail.clone(),
+        });
+        problems.collect()
+    }
+}

@@ -1,0 +1,25 @@
+//! Where other replicas say that they are. `members::address_changes` looks for them there.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+
+/// The addresses that other replicas have named as their own.
+#[derive(Debug, Default)]
+pub(crate) struct Named(Mutex<BTreeMap<u64, String>>);
+
+impl Named {
+    /// Replica `replica` says that others reach it at `address`. Earlier versions name none.
+    pub(crate) fn hear(&self, replica: u64, address: String) {
+        if !address.is_empty() {
+            self.lock().insert(replica, address);
+        }
+    }
+
+    pub(crate) fn get(&self, replica: u64) -> Option<String> {
+        self.lock().get(&replica).cloned()
+    }
+
+    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, String>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
