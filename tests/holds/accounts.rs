@@ -40,7 +40,10 @@ impl Accounts {
         let urls = urls.map(|(name, server)| (name.to_owned(), server.url("postgres")));
         // On a busy machine, a second can be too short.
         let setup = Setup::new().replicas_with(&["--hold-max", "10s"]);
-        let setup = setup.environment("TRIUMVIR_LOG", "info,triumvir_replica::owner::holds=debug");
+        let setup = setup.environment(
+            "TRIUMVIR_LOG",
+            "info,triumvir_replica::owner::parts::holds=debug",
+        );
         let mut accounts = Self {
             system: System::start_with(setup.databases(urls)).await?,
             servers,

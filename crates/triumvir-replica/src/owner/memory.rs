@@ -5,11 +5,8 @@
 //! before it knows how large the results will be. It expects them to be as large as recent ones. If they are
 //! larger, they exceed the budget for a while, and new transactions are refused until there is room again.
 
-use triumvir_protocol::{Answer, Submission};
+use triumvir_protocol::{Answer, Coordinator, Submission};
 use triumvir_wire::{Charge, MemoryBudget};
-
-use super::Owner;
-use super::lead::Role;
 
 /// The share of the latest vote in the mean size of results is 1 / `MEAN_OF`.
 const MEAN_OF: usize = 16;
@@ -44,28 +41,26 @@ impl Memory {
             self.results_mean = (self.results_mean * (MEAN_OF - 1) + results.len()) / MEAN_OF;
         }
     }
-}
 
-impl Owner {
     /// Counts the payloads and results that the coordinator holds now.
-    pub(super) fn count_held_bytes(&mut self) {
-        self.memory.held.set(match &self.role {
-            Role::Leading(leading) => leading.coordinator.held_bytes(),
-            Role::Following | Role::Activating { .. } => 0,
-        });
+    pub(super) fn count_held_bytes(&mut self, coordinator: Option<&Coordinator>) {
+        self.held
+            .set(coordinator.map_or(0, Coordinator::held_bytes));
     }
 
     /// Whether the memory budget has room for a new transaction and for the results of all that are undecided.
-    pub(super) fn has_memory_for(&mut self, submission: &Submission) -> bool {
-        self.count_held_bytes();
-        let Role::Leading(leading) = &self.role else {
+    pub(super) fn has_room_for(
+        &mut self,
+        coordinator: Option<&Coordinator>,
+        submission: &Submission,
+    ) -> bool {
+        self.count_held_bytes(coordinator);
+        let Some(coordinator) = coordinator else {
             return true;
         };
         let payloads = submission.payloads.values().map(|payload| payload.len());
-        let votes = leading.coordinator.undecided() * submission.terms.participants.len();
-        let results = votes * self.memory.results_mean;
-        self.memory
-            .budget
-            .has_room(payloads.sum::<usize>() + results)
+        let votes = coordinator.undecided() * submission.terms.participants.len();
+        let results = votes * self.results_mean;
+        self.budget.has_room(payloads.sum::<usize>() + results)
     }
 }

@@ -78,7 +78,7 @@ impl From<(TxnId, Digest, Request)> for Outgoing {
 
 /// All sessions of this replica.
 #[derive(Debug)]
-pub(super) struct Sessions {
+pub(crate) struct Sessions {
     memory: MemoryBudget,
     next_serial: u64,
     sessions: BTreeMap<ParticipantId, Session>,

@@ -3,54 +3,52 @@
 use triumvir_protocol::{Decision, Milestone, ParticipantId};
 use triumvir_wire::v1::{EventKind, TimelineEvent};
 
-use super::Owner;
 use crate::observe::causes;
 use crate::observe::history::{BranchProgress, Entry, Event};
+use crate::state::view::Directory;
 
-impl Owner {
-    pub(super) fn timeline(&self, entry: &Entry) -> Vec<TimelineEvent> {
-        let event = |(at_micros, event): &(u64, Event)| {
-            let (kind, participant) = kind(entry, event);
-            let participant = participant.map(|id| self.directory.name(id));
-            let participant = participant.unwrap_or_default();
-            TimelineEvent {
-                at_micros: *at_micros,
-                text: self.text(event, kind, &participant),
-                kind: kind.into(),
-                participant,
-            }
-        };
-        entry.events.iter().map(event).collect()
-    }
-
-    fn text(&self, event: &Event, kind: EventKind, participant: &str) -> String {
-        let text = match kind {
-            EventKind::Unspecified => "",
-            EventKind::Begun => "begun: can-commit is sent to all",
-            EventKind::VotedYes => "votes YES",
-            EventKind::VotedRead => "votes READ",
-            EventKind::VotedNo => "votes NO",
-            EventKind::Prepared => "all have voted: pre-commit is proposed",
-            EventKind::Recorded => "a record is applied",
-            EventKind::PreCommitted => "has stored the pre-commit",
-            EventKind::Committed => "decided: committed",
-            EventKind::Aborted => {
-                let cause = match event {
-                    Event::Milestone(Milestone::Decided(_, Some(cause))) => {
-                        causes::cause_text(&self.directory, cause)
-                    }
-                    _ => String::new(),
-                };
-                return format!("decided: aborted ({cause})");
-            }
-            EventKind::Applied => "has committed its part",
-            EventKind::Undone => "has undone its part",
-            EventKind::Ended => "ended: all required confirmations have arrived",
-        };
-        match participant {
-            "" => text.to_owned(),
-            _ => format!("{participant} {text}"),
+pub(super) fn timeline(directory: &Directory, entry: &Entry) -> Vec<TimelineEvent> {
+    let event = |(at_micros, event): &(u64, Event)| {
+        let (kind, participant) = kind(entry, event);
+        let participant = participant.map(|id| directory.name(id));
+        let participant = participant.unwrap_or_default();
+        TimelineEvent {
+            at_micros: *at_micros,
+            text: text(directory, event, kind, &participant),
+            kind: kind.into(),
+            participant,
         }
+    };
+    entry.events.iter().map(event).collect()
+}
+
+fn text(directory: &Directory, event: &Event, kind: EventKind, participant: &str) -> String {
+    let text = match kind {
+        EventKind::Unspecified => "",
+        EventKind::Begun => "begun: can-commit is sent to all",
+        EventKind::VotedYes => "votes YES",
+        EventKind::VotedRead => "votes READ",
+        EventKind::VotedNo => "votes NO",
+        EventKind::Prepared => "all have voted: pre-commit is proposed",
+        EventKind::Recorded => "a record is applied",
+        EventKind::PreCommitted => "has stored the pre-commit",
+        EventKind::Committed => "decided: committed",
+        EventKind::Aborted => {
+            let cause = match event {
+                Event::Milestone(Milestone::Decided(_, Some(cause))) => {
+                    causes::cause_text(directory, cause)
+                }
+                _ => String::new(),
+            };
+            return format!("decided: aborted ({cause})");
+        }
+        EventKind::Applied => "has committed its part",
+        EventKind::Undone => "has undone its part",
+        EventKind::Ended => "ended: all required confirmations have arrived",
+    };
+    match participant {
+        "" => text.to_owned(),
+        _ => format!("{participant} {text}"),
     }
 }
 

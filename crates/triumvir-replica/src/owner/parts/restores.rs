@@ -13,7 +13,9 @@ use triumvir_protocol::{
 };
 use triumvir_wire::{Code, Failure, ids, v1};
 
-use super::Owner;
+use super::audit::Audit;
+use super::registrations::Registrations;
+use crate::owner::context::Context;
 use crate::state::input::{LostAction, LostCall};
 
 /// How long participants may take to answer.
@@ -25,7 +27,7 @@ const KNOWN_MAX: usize = 10_000;
 
 /// The transactions about which participants ask in vain, and the operators' calls about them.
 #[derive(Debug, Default)]
-pub(super) struct Lost {
+pub(crate) struct Restores {
     /// With the time at which a participant has asked last.
     known: BTreeMap<TxnId, (Terms, Instant)>,
     /// All participants of which others have told.
@@ -58,55 +60,59 @@ enum Step {
     Remove(Vec<ParticipantId>),
 }
 
-impl Lost {
+impl Restores {
     /// This replica no longer leads.
-    pub(super) fn drop_calls(&mut self) {
+    pub(crate) fn drop_calls(&mut self) {
         self.calls.clear();
         self.removing.clear();
     }
 
     /// A participant has told which others it has ever known.
-    pub(super) fn remember(&mut self, peers: &[(ParticipantId, String)]) {
+    pub(crate) fn remember(&mut self, peers: &[(ParticipantId, String)]) {
         self.participants.extend(peers.iter().cloned());
     }
 
     /// The oldest transaction for whose outcome a participant waits in vain.
-    pub(super) fn oldest_in_doubt(&self) -> Option<TxnId> {
+    pub(crate) fn oldest_in_doubt(&self) -> Option<TxnId> {
         let mut known = self.known.iter();
         let oldest = known.find(|(_, (_, asked))| asked.elapsed() < ASKED_MAX);
         oldest.map(|(txn, _)| *txn)
     }
-}
 
-impl Owner {
     /// A participant asks for the outcome of a transaction with these `terms`.
-    pub(super) fn note_lost(&mut self, txn: TxnId, terms: &Terms) {
-        if self.decisions.is_lost(txn) && self.lost.known.len() < KNOWN_MAX {
+    pub(crate) fn on_inquiry(&mut self, cx: &Context<'_>, txn: TxnId, terms: &Terms) {
+        if cx.decisions.is_lost(txn) && self.known.len() < KNOWN_MAX {
             let now = Instant::now();
-            let known = self.lost.known.entry(txn);
+            let known = self.known.entry(txn);
             known.or_insert_with(|| (terms.clone(), now)).1 = now;
         }
     }
 
     /// An operator asks about these transactions. First asks all their participants.
-    pub(super) fn on_lost(&mut self, call: LostCall) {
+    pub(crate) fn on_call(
+        &mut self,
+        cx: &mut Context<'_>,
+        audit: &mut Audit,
+        registrations: &Registrations,
+        call: LostCall,
+    ) {
         // A dropped `reply` tells the caller that this replica does not lead.
-        if self.role.epoch().is_none() {
+        if !cx.leads() {
             return;
         }
-        let decisions = &self.decisions;
-        self.lost.known.retain(|txn, _| decisions.is_lost(*txn));
+        let decisions = cx.decisions;
+        self.known.retain(|txn, _| decisions.is_lost(*txn));
         let action = call.action;
-        let known = self.lost.known.iter().filter(|(known, _)| match action {
+        let known = self.known.iter().filter(|(known, _)| match action {
             LostAction::List => true,
             LostAction::Decide { txn, .. } => txn == **known,
             LostAction::Close { .. } => false,
         });
         let found = known.map(|(txn, (terms, _))| (*txn, LostPoll::new(decisions, terms.clone())));
-        self.lost.number += 1;
+        self.number += 1;
         let mut pending = Pending {
             call,
-            number: self.lost.number,
+            number: self.number,
             found: found.collect(),
             in_doubt: BTreeMap::new(),
             polled: BTreeSet::new(),
@@ -114,54 +120,23 @@ impl Owner {
             until: Instant::now() + PATIENCE,
         };
         match action {
-            LostAction::Close { .. } => self.ask_in_doubt(&mut pending),
-            LostAction::List | LostAction::Decide { .. } => self.poll_lost(&mut pending),
+            LostAction::Close { .. } => ask_in_doubt(cx, &mut pending),
+            LostAction::List | LostAction::Decide { .. } => poll_lost(cx, &mut pending),
         }
-        self.lost.calls.push(pending);
-        self.finish_lost_calls();
-    }
-
-    /// Asks every participant what it has in doubt. Inquiries do not tell that: they may be late or lost.
-    fn ask_in_doubt(&mut self, pending: &mut Pending) {
-        let known = self.decisions.participants().keys().copied();
-        pending.asked = known.filter(|id| self.sessions.is_up(*id)).collect();
-        for participant in &pending.asked {
-            let question = v1::LostQuestion {
-                number: pending.number,
-                ..v1::LostQuestion::default()
-            };
-            self.sessions.ask_lost(*participant, question);
-        }
-    }
-
-    fn poll_lost(&mut self, pending: &mut Pending) {
-        let decides = matches!(pending.call.action, LostAction::Decide { .. });
-        for (txn, LostPoll { terms, removed, .. }) in &pending.found {
-            for participant in terms.participants.iter().copied() {
-                if !self.sessions.is_up(participant) {
-                    continue;
-                }
-                let poll = (*txn, terms.digest, Request::Poll);
-                if decides && !removed.is_empty() {
-                    // The answer to a plain poll may be from a time when it still listened to the removed ones.
-                    let question = v1::LostQuestion {
-                        number: pending.number,
-                        removed: removed.iter().map(|id| id.0).collect(),
-                        poll: Some(poll.into()),
-                    };
-                    self.sessions.ask_lost(participant, question);
-                    pending.asked.insert(participant);
-                } else {
-                    self.sessions.send(participant, poll.into());
-                    pending.polled.insert((*txn, participant));
-                }
-            }
-        }
+        self.calls.push(pending);
+        self.finish_calls(cx, audit, registrations);
     }
 
     /// A participant has answered a [`v1::LostQuestion`].
-    pub(super) fn on_lost_report(&mut self, from: ParticipantId, report: v1::LostReport) {
-        let mut calls = self.lost.calls.iter_mut();
+    pub(crate) fn on_report(
+        &mut self,
+        cx: &mut Context<'_>,
+        audit: &mut Audit,
+        registrations: &Registrations,
+        from: ParticipantId,
+        report: v1::LostReport,
+    ) {
+        let mut calls = self.calls.iter_mut();
         if let Some(pending) = calls.find(|pending| pending.number == report.number)
             && pending.asked.remove(&from)
         {
@@ -172,22 +147,23 @@ impl Owner {
             {
                 poll.answers.insert(from, Polled::from(&answer));
             }
-            self.finish_lost_calls();
+            self.finish_calls(cx, audit, registrations);
         }
     }
 
     /// A participant has answered a leader, perhaps because of such a call.
-    pub(super) fn on_lost_answer(
+    pub(crate) fn on_answer(
         &mut self,
+        cx: &mut Context<'_>,
+        audit: &mut Audit,
+        registrations: &Registrations,
         from: ParticipantId,
-        txn: TxnId,
-        digest: Digest,
-        answer: &Answer,
+        (txn, digest, answer): (TxnId, Digest, &Answer),
     ) {
-        if self.lost.calls.is_empty() {
+        if self.calls.is_empty() {
             return;
         }
-        for pending in &mut self.lost.calls {
+        for pending in &mut self.calls {
             if let Some(poll) = pending.found.get_mut(&txn)
                 && poll.terms.digest == digest
                 && pending.polled.remove(&(txn, from))
@@ -195,42 +171,54 @@ impl Owner {
                 poll.answers.insert(from, Polled::from(answer));
             }
         }
-        self.finish_lost_calls();
+        self.finish_calls(cx, audit, registrations);
     }
 
     /// Carries out the calls whose participants have all answered, or did not answer in time.
-    pub(super) fn finish_lost_calls(&mut self) {
+    pub(crate) fn finish_calls(
+        &mut self,
+        cx: &mut Context<'_>,
+        audit: &mut Audit,
+        registrations: &Registrations,
+    ) {
         let now = Instant::now();
         let ready =
             |one: &mut Pending| one.polled.is_empty() && one.asked.is_empty() || one.until <= now;
-        let ready: Vec<_> = self.lost.calls.extract_if(.., ready).collect();
+        let ready: Vec<_> = self.calls.extract_if(.., ready).collect();
         for pending in ready {
             let (call, found) = (pending.call, pending.found);
             let step = match call.action {
                 LostAction::List => {
-                    let _ = call.reply.send(Ok(self.describe_lost(&found)));
+                    let _ = call.reply.send(Ok(self.describe_lost(cx, &found)));
                     continue;
                 }
                 LostAction::Decide {
                     txn,
                     outcome,
                     without_missing,
-                } => self.decide_lost(txn, outcome, without_missing, found.get(&txn)),
+                } => self.decide_lost(
+                    cx,
+                    registrations,
+                    txn,
+                    outcome,
+                    without_missing,
+                    found.get(&txn),
+                ),
                 LostAction::Close { without_missing } => {
-                    self.close_restore(&pending.in_doubt, without_missing)
+                    self.close_restore(cx, registrations, &pending.in_doubt, without_missing)
                 }
             };
             match step {
                 Ok(Step::Propose(record)) => {
-                    self.proposals.extend([record]);
-                    let applied = self.audit_lost(&call.by, &call.text);
+                    cx.proposals.extend([record]);
+                    let applied = audit.record_and_notify(cx, &call.by, &call.text);
                     tokio::spawn(async move {
                         if applied.await.is_ok() {
                             let _ = call.reply.send(Ok(v1::LostResponse::default()));
                         }
                     });
                 }
-                Ok(Step::Remove(missing)) => self.remove_missing(call, &missing),
+                Ok(Step::Remove(missing)) => self.remove_missing(cx, audit, call, &missing),
                 Err(why) => {
                     let refusal = Failure::new(Code::RestoreUndecided, why);
                     let _ = call.reply.send(Err(refusal));
@@ -239,16 +227,10 @@ impl Owner {
         }
     }
 
-    /// Records an action. The receiver tells when it is applied, and so all that was proposed before.
-    fn audit_lost(&mut self, by: &str, action: &str) -> oneshot::Receiver<()> {
-        let entry = self.record_action(by, action);
-        let (recorded, applied) = oneshot::channel();
-        self.auditing.entry(entry).or_default().push(recorded);
-        applied
-    }
-
     fn decide_lost(
         &self,
+        cx: &Context<'_>,
+        registrations: &Registrations,
         txn: TxnId,
         outcome: Decision,
         without_missing: bool,
@@ -258,10 +240,10 @@ impl Owner {
             return Err(format!("no participant waits for the outcome of {txn}"));
         };
         let mut listed = poll.terms.participants.iter().copied();
-        let silent = listed.find(|id| self.sessions.is_up(*id) && !poll.answers.contains_key(id));
-        match (poll.decide(self.rules, txn, outcome), silent) {
+        let silent = listed.find(|id| cx.sessions.is_up(*id) && !poll.answers.contains_key(id));
+        match (poll.decide(cx.rules, txn, outcome), silent) {
             (Ok(record), _) => Ok(Step::Propose(record)),
-            (Err(_), Some(id)) => Err(self.why_silent(id)),
+            (Err(_), Some(id)) => Err(self.why_silent(cx, id)),
             (Err(NotDecided::NotStuck), _) => {
                 Err("its participants end it among themselves within seconds".to_owned())
             }
@@ -269,27 +251,33 @@ impl Owner {
                 Err("without all its participants, it can only be aborted".to_owned())
             }
             (Err(NotDecided::Missing(missing)), _) if without_missing => {
-                self.check_nobody_registers()?;
+                check_nobody_registers(registrations)?;
                 Ok(Step::Remove(missing))
             }
             (Err(NotDecided::Missing(missing)), _) => Err(format!(
                 "{} does not answer, and may know the outcome: start it",
-                self.lost_names(&missing)
+                self.lost_names(cx, &missing)
             )),
         }
     }
 
     /// Removes participants for good. `call` then starts again, and its poll names them to the others.
-    fn remove_missing(&mut self, mut call: LostCall, missing: &[ParticipantId]) {
+    fn remove_missing(
+        &mut self,
+        cx: &mut Context<'_>,
+        audit: &mut Audit,
+        mut call: LostCall,
+        missing: &[ParticipantId],
+    ) {
         for &participant in missing {
-            if !self.decisions.participants().contains_key(&participant) {
-                let register = self.stand_in(participant);
-                self.proposals.extend([Record::Register(register)]);
+            if !cx.decisions.participants().contains_key(&participant) {
+                let register = self.stand_in(cx, participant);
+                cx.proposals.extend([Record::Register(register)]);
             }
-            self.proposals.extend([Record::Remove { participant }]);
+            cx.proposals.extend([Record::Remove { participant }]);
         }
-        let action = format!("remove {} to {}", self.lost_names(missing), call.text);
-        let applied = self.audit_lost(&call.by, &action);
+        let action = format!("remove {} to {}", self.lost_names(cx, missing), call.text);
+        let applied = audit.record_and_notify(cx, &call.by, &action);
         // Who has answered this poll and misses the next one is not lost.
         if let LostAction::Decide {
             without_missing, ..
@@ -297,16 +285,15 @@ impl Owner {
         {
             *without_missing = false;
         }
-        self.lost.removing.push((call, applied));
+        self.removing.push((call, applied));
     }
 
     /// The registration of a participant that has not come back. Only a registered participant can be removed.
-    fn stand_in(&self, id: ParticipantId) -> Register {
+    fn stand_in(&self, cx: &Context<'_>, id: ParticipantId) -> Register {
         let is_free = |name: &String| {
-            (1..=Record::NAME_MAX).contains(&name.len())
-                && self.decisions.participant(name).is_none()
+            (1..=Record::NAME_MAX).contains(&name.len()) && cx.decisions.participant(name).is_none()
         };
-        let name = self.lost.participants.get(&id).cloned().filter(is_free);
+        let name = self.participants.get(&id).cloned().filter(is_free);
         Register {
             name: name.unwrap_or_else(|| format!("lost-{id}")).into(),
             // Nobody knows its folder. Real ones have random ids.
@@ -316,45 +303,52 @@ impl Owner {
             address: "unknown".into(),
             replace: false,
             kind: ParticipantKind::default(),
-            at_millis: self.clock.millis(),
+            at_millis: cx.clock.millis(),
             id: Some(id),
         }
     }
 
     /// Starts the calls again whose missing participants are removed now.
-    pub(super) fn resume_lost_calls(&mut self) {
-        let removing = &mut self.lost.removing;
+    pub(crate) fn resume_calls(
+        &mut self,
+        cx: &mut Context<'_>,
+        audit: &mut Audit,
+        registrations: &Registrations,
+    ) {
+        let removing = &mut self.removing;
         let ready = removing.extract_if(.., |(_, applied)| applied.try_recv().is_ok());
         for (call, _) in ready.collect::<Vec<_>>() {
-            self.on_lost(call);
+            self.on_call(cx, audit, registrations, call);
         }
     }
 
     fn close_restore(
         &self,
+        cx: &Context<'_>,
+        registrations: &Registrations,
         in_doubt: &BTreeMap<ParticipantId, u64>,
         without_missing: bool,
     ) -> Result<Step, String> {
-        let record = close_restore(self.rules, &self.decisions, in_doubt);
+        let record = close_restore(cx.rules, cx.decisions, in_doubt);
         let record = record.map_err(|why| match why {
             NotClosed::NotOpen => {
                 "the cluster was not restored, or this is closed already".to_owned()
             }
-            NotClosed::Missing(id) => self.why_silent(id),
+            NotClosed::Missing(id) => self.why_silent(cx, id),
             NotClosed::InDoubt(id, count) => {
-                let name = self.lost_name(id);
+                let name = self.lost_name(cx, id);
                 format!("transactions are still prepared: {count} at {name}")
             }
         })?;
-        self.check_nobody_registers()?;
-        let known = self.decisions.participants();
+        check_nobody_registers(registrations)?;
+        let known = cx.decisions.participants();
         if known.is_empty() && !without_missing {
             return Err("no participant has come back yet".to_owned());
         }
-        let mut others = self.lost.participants.iter();
+        let mut others = self.participants.iter();
         // Participants also remember those that were replaced. The successor has the same name and a higher id.
         let missing = others.find(|(id, name)| {
-            !known.contains_key(id) && self.decisions.participant(name) < Some(**id)
+            !known.contains_key(id) && cx.decisions.participant(name) < Some(**id)
         });
         if let Some((_, name)) = missing.filter(|_| !without_missing) {
             return Err(format!(
@@ -366,17 +360,9 @@ impl Owner {
         Ok(Step::Propose(record))
     }
 
-    /// A registration that is proposed would be applied first, and nobody has asked that participant.
-    fn check_nobody_registers(&self) -> Result<(), String> {
-        match self.registering.is_empty() {
-            true => Ok(()),
-            false => Err("a participant is just coming back: try again".to_owned()),
-        }
-    }
-
-    fn why_silent(&self, id: ParticipantId) -> String {
-        let name = self.lost_name(id);
-        match self.sessions.is_up(id) {
+    fn why_silent(&self, cx: &Context<'_>, id: ParticipantId) -> String {
+        let name = self.lost_name(cx, id);
+        match cx.sessions.is_up(id) {
             true => format!(
                 "{name} is connected, but has not answered: try again. If its version is older than that of the \
                  replicas, upgrade it"
@@ -386,19 +372,23 @@ impl Owner {
     }
 
     /// The name of a participant, also if only the others remember it.
-    fn lost_name(&self, id: ParticipantId) -> String {
-        let remembered = self.lost.participants.get(&id).cloned();
-        remembered.unwrap_or_else(|| self.directory.name(id))
+    fn lost_name(&self, cx: &Context<'_>, id: ParticipantId) -> String {
+        let remembered = self.participants.get(&id).cloned();
+        remembered.unwrap_or_else(|| cx.directory.name(id))
     }
 
-    fn lost_names(&self, ids: &[ParticipantId]) -> String {
-        let names: Vec<_> = ids.iter().map(|id| self.lost_name(*id)).collect();
+    fn lost_names(&self, cx: &Context<'_>, ids: &[ParticipantId]) -> String {
+        let names: Vec<_> = ids.iter().map(|id| self.lost_name(cx, *id)).collect();
         names.join(", ")
     }
 
-    fn describe_lost(&self, found: &BTreeMap<TxnId, LostPoll>) -> v1::LostResponse {
+    fn describe_lost(
+        &self,
+        cx: &Context<'_>,
+        found: &BTreeMap<TxnId, LostPoll>,
+    ) -> v1::LostResponse {
         let branch = |id: ParticipantId, poll: &LostPoll| v1::LostBranch {
-            participant: self.lost_name(id),
+            participant: self.lost_name(cx, id),
             state: match poll.answers.get(&id) {
                 Some(Polled::Prepared) => "prepared",
                 Some(Polled::Read) => "has only read",
@@ -420,5 +410,51 @@ impl Owner {
         v1::LostResponse {
             transactions: transactions.collect(),
         }
+    }
+}
+
+/// Asks every participant what it has in doubt. Inquiries do not tell that: they may be late or lost.
+fn ask_in_doubt(cx: &mut Context<'_>, pending: &mut Pending) {
+    let known = cx.decisions.participants().keys().copied();
+    pending.asked = known.filter(|id| cx.sessions.is_up(*id)).collect();
+    for participant in &pending.asked {
+        let question = v1::LostQuestion {
+            number: pending.number,
+            ..v1::LostQuestion::default()
+        };
+        cx.sessions.ask_lost(*participant, question);
+    }
+}
+
+fn poll_lost(cx: &mut Context<'_>, pending: &mut Pending) {
+    let decides = matches!(pending.call.action, LostAction::Decide { .. });
+    for (txn, LostPoll { terms, removed, .. }) in &pending.found {
+        for participant in terms.participants.iter().copied() {
+            if !cx.sessions.is_up(participant) {
+                continue;
+            }
+            let poll = (*txn, terms.digest, Request::Poll);
+            if decides && !removed.is_empty() {
+                // The answer to a plain poll may be from a time when it still listened to the removed ones.
+                let question = v1::LostQuestion {
+                    number: pending.number,
+                    removed: removed.iter().map(|id| id.0).collect(),
+                    poll: Some(poll.into()),
+                };
+                cx.sessions.ask_lost(participant, question);
+                pending.asked.insert(participant);
+            } else {
+                cx.sessions.send(participant, poll.into());
+                pending.polled.insert((*txn, participant));
+            }
+        }
+    }
+}
+
+/// A registration that is proposed would be applied first, and nobody has asked that participant.
+fn check_nobody_registers(registrations: &Registrations) -> Result<(), String> {
+    match registrations.is_empty() {
+        true => Ok(()),
+        false => Err("a participant is just coming back: try again".to_owned()),
     }
 }

@@ -9,15 +9,16 @@ use triumvir_protocol::{
     AbortCause, Decision, Effect, Incarnation, ParticipantId, Record, RecordState, TxnId,
 };
 use triumvir_replication::{AppliedEntry, MachineEvent};
+use triumvir_wire::stored::{decode_decisions, decode_records, encode_decisions};
+use triumvir_wire::v1;
 
 use super::Owner;
 use crate::ReplicaError;
 use crate::members::feature_level;
-use crate::state::input::{OutcomeEvent, Registered, RegistrationError};
+use crate::owner::parts::removals;
+use crate::state::input::OutcomeEvent;
 use crate::state::view::Directory;
 use crate::time::clock;
-use triumvir_wire::stored::{decode_decisions, decode_records, encode_decisions};
-use triumvir_wire::v1;
 
 impl Owner {
     pub(super) fn on_machine(&mut self, event: MachineEvent) -> Result<(), ReplicaError> {
@@ -47,12 +48,20 @@ impl Owner {
                 for (participant, known) in self.decisions.participants() {
                     self.sessions.supersede(*participant, known.incarnation);
                 }
-                self.close_former_participants();
+                removals::close_former_participants(&self.decisions, &mut self.sessions);
                 self.sessions.send_to_all();
                 let _ = done.send(());
             }
         }
         Ok(())
+    }
+
+    /// Wakes the readers if there are new commits.
+    fn publish_last_commit(&self) {
+        let last = self.decisions.commits().last();
+        self.channels
+            .last_commit
+            .send_if_modified(|known| std::mem::replace(known, last) != last);
     }
 
     /// Shows the state to a simulation.
@@ -114,9 +123,8 @@ impl Owner {
                 self.tidy_timers(txn);
                 self.broadcast_applied_outcome(txn);
                 self.answer_applied(txn);
-                if self.abort_notices.contains_key(&txn) {
-                    self.send_abort_notices(txn);
-                }
+                let (parts, cx) = &mut self.parts();
+                parts.abort_notices.on_applied(cx, txn);
             }
             Effect::Horizon(_) => {
                 self.coordinate(|coordinator, decisions, out| {
@@ -129,22 +137,15 @@ impl Owner {
                 if let Ok((participant, incarnation)) = result {
                     self.on_registered(participant, incarnation);
                 }
-                let registered = result
-                    .map(|(id, incarnation)| self.registered(id, incarnation))
-                    .map_err(RegistrationError::Refused);
-                let pending = self.registering.remove(&nonce);
-                for reply in pending.into_iter().flat_map(|pending| pending.replies) {
-                    let _ = reply.send(registered.clone());
-                }
+                self.parts
+                    .registrations
+                    .on_applied(&self.decisions, nonce, result);
             }
             Effect::Removed(participant) => self.on_removed(participant),
             Effect::EndedOtherwise(txn, participant) => {
-                let reports = self.reporting.remove(&(txn, participant));
-                for reply in reports.unwrap_or_default() {
-                    let _ = reply.send(());
-                }
+                self.parts.heuristic_outcomes.on_applied(txn, participant);
             }
-            Effect::Audited(entry) => self.on_audited(&entry),
+            Effect::Audited(entry) => self.parts.audit.on_applied(&entry),
             Effect::Drain(name) => self.on_drain(&name),
             Effect::FeatureLevel(level) => {
                 tracing::info!(
@@ -160,29 +161,37 @@ impl Owner {
         self.renew_directory();
         self.sessions.supersede(participant, incarnation);
         self.sessions.expect(participant);
-        self.close_former_participants();
+        removals::close_former_participants(&self.decisions, &mut self.sessions);
         self.sessions.send_to_all();
         // Publish the view before the caller gets its answer, so that its next call finds the
         // registration.
         self.publish_view();
     }
 
-    fn registered(&self, participant: ParticipantId, incarnation: Incarnation) -> Registered {
-        let all = self.decisions.participants();
-        let own = &all[&participant];
-        let replaced = all
-            .iter()
-            .filter(|(_, known)| known.name == own.name && known.replaced && !known.removed);
-        Registered {
-            participant,
-            incarnation,
-            name_since_millis: own.name_since_millis,
-            replaced: replaced.map(|(id, _)| *id).collect(),
-        }
+    /// The record of a removal was applied.
+    fn on_removed(&mut self, participant: ParticipantId) {
+        // Old records are applied again while replication starts.
+        let is_new = self.log.is_some();
+        let (_, cx) = &self.parts();
+        let report = removals::report_applied(cx, participant, is_new);
+        self.coordinate(|coordinator, _, out| coordinator.on_removed(participant, out));
+        self.renew_directory();
+        removals::close_former_participants(&self.decisions, &mut self.sessions);
+        self.sessions.send_to_all();
+        // Publish the view before the callers get their answers, so that they find the name free.
+        self.publish_view();
+        self.parts.removals.answer(participant, report);
+    }
+
+    /// The record of a drain was applied.
+    fn on_drain(&mut self, name: &str) {
+        self.renew_directory();
+        self.sessions.send_to_all();
+        self.parts.drains.on_applied(name);
     }
 
     /// Builds a new version of the directory from the replicated state.
-    pub(super) fn renew_directory(&mut self) {
+    fn renew_directory(&mut self) {
         let version = self.directory.version + 1;
         self.directory = Arc::new(Directory::of(
             &self.decisions,

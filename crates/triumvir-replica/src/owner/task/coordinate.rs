@@ -8,10 +8,10 @@ use triumvir_protocol::{
 };
 
 use super::Owner;
-use super::lead::Role;
-use super::sessions::Outgoing;
 use crate::observe::metrics;
 use crate::observe::trace::Decided;
+use crate::owner::role::Role;
+use crate::owner::sessions::Outgoing;
 
 impl Owner {
     /// Calls the coordinator with `act` if this replica leads, and carries out its outputs.
@@ -148,7 +148,8 @@ impl Owner {
         }
         if let Milestone::Decided(outcome, cause) = milestone {
             if outcome == Decision::Abort {
-                self.note_failure(txn, cause.as_ref());
+                let (parts, cx) = &mut self.parts();
+                parts.failures.note(cx, txn, cause.as_ref());
             }
             self.broadcast_outcome(txn, outcome, cause);
         }
@@ -171,7 +172,8 @@ impl Owner {
             }
             let leads = self.role.epoch().is_some();
             if let Message::Inquiry(inquiry) = &message {
-                self.note_lost(txn, &inquiry.terms);
+                let (parts, cx) = &mut self.parts();
+                parts.restores.on_inquiry(cx, txn, &inquiry.terms);
             }
             match message {
                 Message::Answer(answer) if leads => {
@@ -182,7 +184,15 @@ impl Owner {
                     }
                     self.memory.note_results(&answer);
                     self.history.record_answer(from, txn, digest, &answer);
-                    self.on_lost_answer(from, txn, digest, &answer);
+                    let (parts, cx) = &mut self.parts();
+                    let (audit, registrations) = (&mut parts.audit, &parts.registrations);
+                    parts.restores.on_answer(
+                        cx,
+                        audit,
+                        registrations,
+                        from,
+                        (txn, digest, &answer),
+                    );
                     self.coordinate(|coordinator, decisions, out| {
                         coordinator.handle_answer(decisions, from, txn, digest, answer, out);
                     });

@@ -8,16 +8,21 @@ use std::collections::BTreeSet;
 
 use tokio::sync::oneshot;
 use tokio::time::Instant;
-use triumvir_protocol::{Decision, ParticipantId, Phase, RecordState, TxnId};
+use triumvir_protocol::{Decision, Decisions, ParticipantId, Phase, RecordState, TxnId};
 
-use super::Owner;
-use super::lead::Role;
 use crate::named_ids;
+use crate::owner::context::Context;
 use crate::state::input::{Answered, CommitCall, Prepared};
+
+/// Calls that wait until participants have answered.
+#[derive(Default)]
+pub(crate) struct Unclaimed {
+    questions: Vec<Question>,
+}
 
 /// A client's call that waits for the participants' answers.
 #[derive(Debug)]
-pub(super) struct Question {
+pub(crate) struct Question {
     txn: TxnId,
     call: Call,
     waiting: BTreeSet<ParticipantId>,
@@ -32,29 +37,35 @@ enum Call {
     Abort(oneshot::Sender<Answered>),
 }
 
-impl Owner {
+impl Unclaimed {
     /// Returns `call` if it can be handled at once. Otherwise first asks participants about unclaimed work.
-    pub(super) fn ask_before_commit(&mut self, call: CommitCall) -> Option<CommitCall> {
+    pub(crate) fn ask_before_commit(
+        &mut self,
+        cx: &mut Context<'_>,
+        call: CommitCall,
+    ) -> Option<CommitCall> {
         let (txn, listed) = (call.submission.txn, &call.submission.terms.participants);
-        let committed = match self.decisions.record_state(txn) {
+        let committed = match cx.decisions.record_state(txn) {
             RecordState::Forgotten => true,
             RecordState::Ended(ended) => ended.outcome == Decision::Commit,
             RecordState::Open(_) | RecordState::Absent => {
-                let Role::Leading(leading) = &self.role else {
+                let Some(coordinator) = cx.coordinator else {
                     return Some(call);
                 };
-                match leading.coordinator.phase(txn) {
+                match coordinator.phase(txn) {
                     Some(phase) => phase == Phase::Committed,
                     None => {
-                        let names = listed.iter().map(|id| self.directory.name(*id));
+                        let names = listed.iter().map(|id| cx.directory.name(*id));
                         if call.own_id || named_ids::is_for(txn, names) {
                             return Some(call);
                         }
-                        let all = self.decisions.participants().keys().copied();
+                        let all = cx.decisions.participants().keys().copied();
                         let others = all.filter(|id| !listed.contains(id));
-                        let others = others.filter(|id| self.sessions.trouble(*id).is_none());
+                        let others = others.filter(|id| cx.sessions.trouble(*id).is_none());
                         let others = others.collect();
-                        return self.ask(txn, others, Call::Commit(call)).and_then(commit);
+                        return self
+                            .ask(cx, txn, others, Call::Commit(call))
+                            .and_then(commit);
                     }
                 }
             }
@@ -63,35 +74,43 @@ impl Owner {
             return Some(call);
         }
         let listed = listed.to_vec();
-        self.ask(txn, listed, Call::Commit(call)).and_then(commit)
+        self.ask(cx, txn, listed, Call::Commit(call))
+            .and_then(commit)
     }
 
     /// Asks the participants in `tell` before the client hears that `txn` is forgotten. Returns `reply` if there
     /// is nothing to ask.
-    pub(super) fn ask_before_abort(
+    pub(crate) fn ask_before_abort(
         &mut self,
+        cx: &mut Context<'_>,
         txn: TxnId,
         tell: &[ParticipantId],
         reply: oneshot::Sender<Answered>,
     ) -> Option<oneshot::Sender<Answered>> {
-        if self.decisions.record_state(txn) != RecordState::Forgotten {
+        if cx.decisions.record_state(txn) != RecordState::Forgotten {
             return Some(reply);
         }
-        match self.ask(txn, tell.to_vec(), Call::Abort(reply))? {
+        match self.ask(cx, txn, tell.to_vec(), Call::Abort(reply))? {
             Call::Abort(reply) => Some(reply),
             Call::Commit(_) => None,
         }
     }
 
     /// Asks those of `participants` that applications can prepare work at. Returns `call` if there are none.
-    fn ask(&mut self, txn: TxnId, participants: Vec<ParticipantId>, call: Call) -> Option<Call> {
+    fn ask(
+        &mut self,
+        cx: &mut Context<'_>,
+        txn: TxnId,
+        participants: Vec<ParticipantId>,
+        call: Call,
+    ) -> Option<Call> {
         let prepares = |id: &ParticipantId| {
-            let known = self.decisions.participants().get(id);
+            let known = cx.decisions.participants().get(id);
             known.is_some_and(|known| known.is_current() && !known.kind.prepare.is_empty())
         };
         let asked = participants.into_iter().filter(prepares);
         let waiting: BTreeSet<_> = asked
-            .filter(|id| self.sessions.ask_unclaimed(*id, txn))
+            .filter(|id| cx.sessions.ask_unclaimed(*id, txn))
             .collect();
         if waiting.is_empty() {
             return Some(call);
@@ -101,43 +120,55 @@ impl Owner {
             call,
             waiting,
             found: Prepared::new(),
-            until: Instant::now() + self.config.unclaimed_wait,
+            until: Instant::now() + cx.config.unclaimed_wait,
         });
         None
     }
 
     /// A participant has answered.
-    pub(super) fn on_unclaimed(&mut self, from: ParticipantId, txn: TxnId, names: &[String]) {
+    pub(crate) fn on_report(&mut self, from: ParticipantId, txn: TxnId, names: &[String]) {
         for question in self.questions.iter_mut().filter(|one| one.txn == txn) {
             if question.waiting.remove(&from) {
                 let names = names.iter().map(|name| (from, name.clone()));
                 question.found.extend(names);
             }
         }
-        self.answer_questions();
     }
 
-    /// Goes on with the calls whose participants have all answered, or did not answer in time.
-    pub(super) fn answer_questions(&mut self) {
+    /// Takes the calls whose participants have all answered, or did not answer in time.
+    pub(crate) fn take_ready(&mut self) -> Vec<Question> {
         let now = Instant::now();
         let ready = |one: &mut Question| one.waiting.is_empty() || one.until <= now;
-        let ready: Vec<_> = self.questions.extract_if(.., ready).collect();
-        for Question {
+        self.questions.extract_if(.., ready).collect()
+    }
+
+    /// This replica no longer leads.
+    pub(crate) fn drop_calls(&mut self) {
+        self.questions.clear();
+    }
+}
+
+impl Question {
+    pub(crate) fn txn(&self) -> TxnId {
+        self.txn
+    }
+
+    /// Answers the client, or returns its call if the commit may go on. `is_known` says whether the transaction has a
+    /// record or is in flight.
+    pub(crate) fn answer(self, decisions: &Decisions, is_known: bool) -> Option<CommitCall> {
+        let Self {
             txn, call, found, ..
-        } in ready
-        {
-            let forgotten = self.decisions.record_state(txn) == RecordState::Forgotten;
-            match call {
-                Call::Abort(reply) => drop(reply.send(Answered::Expired(found))),
-                Call::Commit(call) if found.is_empty() || !forgotten && self.is_known(txn) => {
-                    self.commit(call);
-                }
-                Call::Commit(call) if forgotten => {
-                    let _ = call.reply.send(Answered::Expired(found));
-                }
-                Call::Commit(call) => drop(call.reply.send(Answered::NotNamed(found))),
+        } = self;
+        let forgotten = decisions.record_state(txn) == RecordState::Forgotten;
+        match call {
+            Call::Abort(reply) => drop(reply.send(Answered::Expired(found))),
+            Call::Commit(call) if found.is_empty() || !forgotten && is_known => return Some(call),
+            Call::Commit(call) if forgotten => {
+                let _ = call.reply.send(Answered::Expired(found));
             }
+            Call::Commit(call) => drop(call.reply.send(Answered::NotNamed(found))),
         }
+        None
     }
 }
 

@@ -5,14 +5,16 @@
 
 use std::time::Duration;
 
+use tokio::sync::watch;
 use triumvir_protocol::{
-    Caller, Coordinator, CoordinatorOutputs, CoordinatorTimer, Epoch, Limits, Record, TxnId,
+    Coordinator, CoordinatorOutputs, CoordinatorTimer, Epoch, Limits, Record, TxnId,
 };
-use triumvir_replication::{Outcome, ReplicatedLog};
+use triumvir_replication::{Leadership, Outcome, ReplicatedLog};
 
 use super::Owner;
-use super::proposals::{Proposed, RETRY_AFTER};
-use super::timers::Timers;
+use crate::owner::proposals::{Proposed, RETRY_AFTER};
+use crate::owner::role::{Leading, Role};
+use crate::owner::timers::Timers;
 
 /// Raft refuses an activation until a majority has acknowledged the new leader. The owner first retries
 /// `FAST_RETRIES` times, after pauses of 2, 4, 8, ... times `RETRY_MIN`, and then only on ticks.
@@ -26,62 +28,55 @@ const RETRY_TICKS: u64 = 8;
 /// smaller number is normal after an election.
 const REFUSALS_LOGGED: u32 = FAST_RETRIES + 2;
 
-/// The role of this replica.
-pub(super) enum Role {
-    /// Another replica leads, or no replica does.
-    Following,
-    /// Raft has elected this replica, and its activation record is not applied yet.
-    Activating {
-        /// Raft's term.
-        term: u64,
-        /// Identifies the activation record.
-        nonce: u64,
-    },
-    /// This replica leads: the latest applied activation record is its own.
-    Leading(Box<Leading>),
+/// What the owner knows of Raft's elections, and of its own activations.
+#[derive(Default)]
+pub(super) struct Election {
+    leadership: Option<watch::Receiver<Leadership>>,
+    /// Increases whenever this replica proposes its activation or stops leading. It shows whether the
+    /// result of a proposal belongs to an earlier leadership.
+    generation: u64,
+    /// How many activations in a row were refused.
+    activations_refused: u32,
+    /// When to propose again what Raft refused, if that is before the next tick.
+    retry_at: Option<tokio::time::Instant>,
 }
 
-/// The state of one leadership.
-pub(super) struct Leading {
-    pub(super) term: u64,
-    pub(super) coordinator: Coordinator,
-    pub(super) timers: Timers,
-}
-
-impl Role {
-    /// The epoch under which this replica leads, or `None`.
-    pub(super) fn epoch(&self) -> Option<Epoch> {
-        self.coordinator().map(Coordinator::epoch)
+impl Election {
+    /// Replication has started.
+    pub(super) fn watch(&mut self, log: &ReplicatedLog) {
+        self.leadership = Some(log.leadership());
     }
 
-    /// The coordinator, if this replica leads.
-    pub(super) fn coordinator(&self) -> Option<&Coordinator> {
-        match self {
-            Self::Leading(leading) => Some(&leading.coordinator),
-            Self::Following | Self::Activating { .. } => None,
-        }
+    pub(super) fn generation(&self) -> u64 {
+        self.generation
     }
 
-    /// Waits for the next timer to expire. Never returns unless this replica leads.
-    pub(super) async fn next_timer(&mut self) -> (TxnId, CoordinatorTimer) {
-        match self {
-            Self::Leading(leading) => leading.timers.next().await,
-            Self::Following | Self::Activating { .. } => std::future::pending().await,
-        }
+    /// The replica that Raft has elected, if it is known.
+    pub(super) fn leader(&self) -> Option<u64> {
+        self.leadership.as_ref()?.borrow().leader
     }
 
-    /// Tells the coordinator that the caller no longer waits.
-    pub(super) fn leave(&mut self, caller: Caller, txn: TxnId) {
-        if let Self::Leading(leading) = self {
-            leading.coordinator.leave(caller, txn);
-        }
-    }
-
-    fn term(&self) -> Option<u64> {
-        match self {
-            Self::Following => None,
-            Self::Activating { term, .. } => Some(*term),
-            Self::Leading(leading) => Some(leading.term),
+    /// Waits until Raft's leadership changes, or until it is time to retry.
+    pub(super) async fn next(&mut self) {
+        let leadership = async {
+            let changed = match &mut self.leadership {
+                Some(watched) => watched.changed().await.is_ok(),
+                None => false,
+            };
+            if !changed {
+                std::future::pending().await
+            }
+        };
+        let retry = async {
+            match self.retry_at {
+                Some(at) => tokio::time::sleep_until(at).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            () = leadership => {}
+            () = retry => {}
         }
     }
 }
@@ -89,14 +84,14 @@ impl Role {
 impl Owner {
     /// Adapts the role to Raft's leadership: stops leading, or proposes an activation.
     pub(super) fn reconsider_role(&mut self) {
-        self.retry_at = None;
-        let Some(watched) = &mut self.leadership else {
+        self.election.retry_at = None;
+        let Some(watched) = &mut self.election.leadership else {
             return;
         };
         let now = *watched.borrow_and_update();
         let own = now.is_leader.then_some(now.term);
         if own.is_none() {
-            self.activations_refused = 0;
+            self.election.activations_refused = 0;
         }
         if self.role.term().is_some() && self.role.term() != own {
             self.depose("Raft has another leader");
@@ -118,19 +113,23 @@ impl Owner {
             let status = self.log.as_ref().map(ReplicatedLog::status)?;
             status.quorum_ack_millis.map(Duration::from_millis)
         };
-        self.activations_refused <= FAST_RETRIES
+        self.election.activations_refused <= FAST_RETRIES
             || self.ticks.is_multiple_of(RETRY_TICKS)
             || last_quorum().is_some_and(|ago| ago < self.config.raft.election_timeout_min)
     }
 
     fn activate(&mut self, term: u64) {
         let nonce = rand::random();
-        if self.activations_refused == 0 {
+        if self.election.activations_refused == 0 {
             tracing::info!(term, "elected by Raft; activating");
         } else {
-            tracing::debug!(term, refused = self.activations_refused, "activating again");
+            tracing::debug!(
+                term,
+                refused = self.election.activations_refused,
+                "activating again"
+            );
         }
-        self.generation += 1;
+        self.election.generation += 1;
         self.role = Role::Activating { term, nonce };
         self.proposals.extend([Record::Activate {
             replica: self.me,
@@ -152,7 +151,7 @@ impl Owner {
         let mut out = CoordinatorOutputs::default();
         let coordinator = Coordinator::new(self.rules, limits, &self.decisions, &mut out);
         let timers = Timers::new(&self.config);
-        self.activations_refused = 0;
+        self.election.activations_refused = 0;
         self.role = Role::Leading(Box::new(Leading {
             term,
             coordinator,
@@ -169,26 +168,18 @@ impl Owner {
         let callers = self.callers.len();
         match self.role {
             // The first activations after an election are often refused.
-            Role::Activating { .. } if self.activations_refused != REFUSALS_LOGGED => {
+            Role::Activating { .. } if self.election.activations_refused != REFUSALS_LOGGED => {
                 tracing::debug!(why, "not activated");
             }
             Role::Activating { .. } => tracing::info!(why, "still not activated"),
             Role::Leading(_) | Role::Following => tracing::info!(why, callers, "no longer leading"),
         }
         self.role = Role::Following;
-        self.generation += 1;
+        self.election.generation += 1;
         self.proposals.clear();
         self.callers.clear();
         self.limited_clients.clear();
-        self.registering.clear();
-        self.reporting.clear();
-        self.auditing.clear();
-        self.abort_notices.clear();
-        self.removing.clear();
-        self.draining.clear();
-        self.holds.clear();
-        self.lost.drop_calls();
-        self.questions.clear();
+        self.parts.drop_calls();
     }
 
     /// A proposed batch was applied or failed.
@@ -197,7 +188,7 @@ impl Owner {
     /// this order uncertain, this leadership ends. If Raft still has this replica as its leader, it activates
     /// again.
     pub(super) fn on_proposed(&mut self, proposed: Proposed) {
-        if proposed.generation != self.generation {
+        if proposed.generation != self.election.generation {
             // A batch of an earlier leadership. The next activation may have waited for it.
             return self.reconsider_role();
         }
@@ -207,14 +198,15 @@ impl Owner {
                 if !self.proposals.note(proposed) {
                     self.depose("a batch was not accepted");
                 } else if !applied {
-                    self.retry_at = Some(tokio::time::Instant::now() + RETRY_AFTER);
+                    self.election.retry_at = Some(tokio::time::Instant::now() + RETRY_AFTER);
                 }
             }
             Role::Activating { .. } if !applied => {
-                self.activations_refused = self.activations_refused.saturating_add(1);
-                let fast = self.activations_refused <= FAST_RETRIES;
-                let delay = fast.then(|| RETRY_MIN * (1 << self.activations_refused));
-                self.retry_at = delay.map(|delay| tokio::time::Instant::now() + delay);
+                self.election.activations_refused =
+                    self.election.activations_refused.saturating_add(1);
+                let fast = self.election.activations_refused <= FAST_RETRIES;
+                let delay = fast.then(|| RETRY_MIN * (1 << self.election.activations_refused));
+                self.election.retry_at = delay.map(|delay| tokio::time::Instant::now() + delay);
                 self.depose("a batch was not accepted");
             }
             Role::Activating { .. } | Role::Following => {}

@@ -5,9 +5,10 @@ use triumvir_protocol::{AbortCause, AbortReason, Decision, Decisions, Failed, Re
 use triumvir_wire::versions::FAILED_LEVEL;
 use triumvir_wire::{ids, v1};
 
-use super::Owner;
 use crate::observe::causes;
+use crate::owner::context::Context;
 use crate::state::input::ListQuery;
+use crate::time::clock::ClusterClock;
 
 /// How many failures are recorded at once. If there are more, the others are only counted.
 const RECORDED_MAX: usize = 100;
@@ -15,25 +16,31 @@ const RECORDED_MAX: usize = 100;
 /// The code with which a drained participant refuses.
 const DRAINED: &str = "drained";
 
-impl Owner {
+/// Failed transactions that are not recorded yet.
+#[derive(Default)]
+pub(crate) struct Failures {
+    unrecorded: Vec<Record>,
+}
+
+impl Failures {
     /// Notes that `txn` was aborted for this cause. Lock conflicts are normal, and so are aborts that a client asks for.
-    pub(super) fn note_failure(&mut self, txn: TxnId, cause: Option<&AbortCause>) {
+    pub(crate) fn note(&mut self, cx: &Context<'_>, txn: TxnId, cause: Option<&AbortCause>) {
         let normal = match cause {
             Some(AbortCause::No(_, reason)) => reason.is_retryable() && reason.code() != DRAINED,
             Some(AbortCause::Recorded(reason)) => *reason == AbortReason::Requested,
             Some(AbortCause::Unexplained) | None => true,
         };
-        if normal || self.failures.len() >= RECORDED_MAX {
+        if normal || self.unrecorded.len() >= RECORDED_MAX {
             return;
         }
-        let outcome = causes::outcome(&self.directory, Decision::Abort, cause);
+        let outcome = causes::outcome(cx.directory, Decision::Abort, cause);
         let cause = outcome.cause.unwrap_or_default();
-        let listed = self.history.get(txn).map(|entry| entry.branches.keys());
+        let listed = cx.history.get(txn).map(|entry| entry.branches.keys());
         let names = listed
             .into_iter()
             .flatten()
-            .map(|id| self.directory.name(*id));
-        self.failures.push(Record::Failed(Failed {
+            .map(|id| cx.directory.name(*id));
+        self.unrecorded.push(Record::Failed(Failed {
             txn,
             participants: names.map(Into::into).collect(),
             by: cause.participant.into(),
@@ -44,32 +51,36 @@ impl Owner {
     }
 
     /// Records the failures since the last call.
-    pub(super) fn record_failures(&mut self) {
-        if self.role.epoch().is_some() && self.decisions.feature_level() >= FAILED_LEVEL {
-            self.proposals.extend(self.failures.drain(..));
+    pub(crate) fn record(&mut self, cx: &mut Context<'_>) {
+        if cx.leads() && cx.decisions.feature_level() >= FAILED_LEVEL {
+            cx.proposals.extend(self.unrecorded.drain(..));
         }
     }
+}
 
-    /// The latest failures, oldest first.
-    pub(super) fn list_failed(&self, query: ListQuery) -> v1::ListResponse {
-        let all = self.decisions.failed();
-        let summary = |failed: &Failed| v1::TransactionSummary {
-            txn: ids::txn_bytes(failed.txn),
-            state: v1::State::Aborted.into(),
-            outcome: Some(outcome(failed)),
-            age_millis: self.clock.millis().saturating_sub(failed.txn.millis()),
-            participants: failed
-                .participants
-                .iter()
-                .map(ToString::to_string)
-                .collect(),
-            ..v1::TransactionSummary::default()
-        };
-        let earlier = all.len().saturating_sub(query.limit);
-        v1::ListResponse {
-            transactions: all.iter().skip(earlier).map(summary).collect(),
-            more: earlier > 0 || all.len() == Decisions::FAILED_MAX,
-        }
+/// The latest failures, oldest first.
+pub(crate) fn list(
+    decisions: &Decisions,
+    clock: &ClusterClock,
+    query: ListQuery,
+) -> v1::ListResponse {
+    let all = decisions.failed();
+    let summary = |failed: &Failed| v1::TransactionSummary {
+        txn: ids::txn_bytes(failed.txn),
+        state: v1::State::Aborted.into(),
+        outcome: Some(outcome(failed)),
+        age_millis: clock.millis().saturating_sub(failed.txn.millis()),
+        participants: failed
+            .participants
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
+        ..v1::TransactionSummary::default()
+    };
+    let earlier = all.len().saturating_sub(query.limit);
+    v1::ListResponse {
+        transactions: all.iter().skip(earlier).map(summary).collect(),
+        more: earlier > 0 || all.len() == Decisions::FAILED_MAX,
     }
 }
 

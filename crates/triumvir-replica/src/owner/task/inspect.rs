@@ -8,14 +8,16 @@ use triumvir_protocol::{
 };
 use triumvir_wire::{ids, message, v1};
 
-/// How many transactions with different ends the status lists.
-const OTHERWISE_MAX: usize = 100;
-
 use super::Owner;
-use super::lead::Role;
 use crate::observe::history::BranchProgress;
 use crate::observe::{causes, metrics};
+use crate::owner::parts::{away, drains, failures};
+use crate::owner::role::Role;
+use crate::owner::timeline::timeline;
 use crate::state::input::{ListQuery, ReplicaStatus};
+
+/// How many transactions with different ends the status lists.
+const OTHERWISE_MAX: usize = 100;
 
 impl Owner {
     fn phase(&self, txn: TxnId) -> Option<Phase> {
@@ -103,7 +105,7 @@ impl Owner {
             outcome: outcome.map(|(o, cause)| causes::outcome(&self.directory, o, cause.as_ref())),
             mode: mode.map(message::mode_wire).unwrap_or_default(),
             branches: self.branches(txn, &branches),
-            timeline: self.timeline(&entry),
+            timeline: timeline(&self.directory, &entry),
             digest: digest.map(ids::digest_bytes).unwrap_or_default(),
             age_millis: self.clock.millis().saturating_sub(txn.millis()),
         }
@@ -141,7 +143,7 @@ impl Owner {
 
     pub(super) fn list(&self, query: ListQuery) -> v1::ListResponse {
         if query.failed {
-            return self.list_failed(query);
+            return failures::list(&self.decisions, &self.clock, query);
         }
         let after = query.after.map_or(Bound::Unbounded, Bound::Excluded);
         let range = (after, Bound::Unbounded);
@@ -223,9 +225,10 @@ impl Owner {
                 replaced: known.replaced,
                 removed: known.removed,
                 version: self.sessions.program(*id).to_owned(),
-                drained: known.is_current() && self.is_drained(*id, &known.name),
+                drained: known.is_current()
+                    && drains::is_drained(&self.decisions, &self.sessions, *id, &known.name),
                 trouble: trouble.map(|(_, why)| why.to_owned()).unwrap_or_default(),
-                away: self.is_away(*id),
+                away: away::is_away(&self.config, &self.decisions, &self.sessions, *id),
                 kind: known.kind.name.to_string(),
             }
         });
@@ -281,7 +284,7 @@ impl Owner {
             }
             Role::Following | Role::Activating { .. } => None,
         };
-        let lost = self.lost.oldest_in_doubt();
+        let lost = self.parts.restores.oldest_in_doubt();
         let oldest = recorded.into_iter().chain(in_flight).chain(lost).min()?;
         Some(self.clock.millis().saturating_sub(oldest.millis()))
     }

@@ -1,23 +1,21 @@
 //! Handles the messages from the rest of the process. The services have checked the content of each
 //! request already; limits that depend on the state are checked here and by the coordinator.
 
-use std::collections::hash_map::Entry;
-use std::sync::Arc;
-
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 use triumvir_protocol::{
-    Decision, Digest, Horizon, Incarnation, ParticipantId, Record, RecordState,
-    RegistrationRefused, Reply, Request, Submission, Terms, TxnId,
+    Horizon, ParticipantId, Record, RecordState, Reply, Submission, Terms, TxnId,
 };
 use triumvir_wire::versions::Versions;
-use triumvir_wire::{ids, v1};
+use triumvir_wire::{Code, ids, v1};
 
-use super::lead::Role;
-use super::{Owner, PendingRegistration};
+use super::Owner;
+use crate::owner::commits::{find_commit, read_commits};
+use crate::owner::parts::away;
+use crate::owner::role::Role;
 use crate::state::input::{
-    Answered, CommitCall, Hello, Input, Opened, Parts, QueuedFrame, RegisterCall,
-    RegistrationError, Report, SessionRefused,
+    Answered, CommitCall, Hello, Input, LostCall, Opened, Parts, QueuedFrame, Report,
+    SessionRefused,
 };
 use crate::time::horizon;
 
@@ -26,9 +24,10 @@ const CALLERS_PER_TRANSACTION: usize = 4;
 
 impl Owner {
     pub(super) fn on_input(&mut self, input: Input) {
+        let (parts, cx) = &mut self.parts();
         match input {
             Input::Started(log) => {
-                self.leadership = Some(log.leadership());
+                self.election.watch(&log);
                 self.log = Some(log);
                 self.reconsider_role();
             }
@@ -40,13 +39,15 @@ impl Owner {
                 participant,
                 how,
                 reply,
-            } => self.on_ended_otherwise(txn, participant, how, reply),
-            Input::Register(call) => self.on_register(call),
-            Input::DrainParticipant(call) => self.on_drain_participant(call),
+            } => parts
+                .heuristic_outcomes
+                .on_call(cx, txn, participant, how, reply),
+            Input::Register(call) => parts.registrations.on_call(cx, call),
+            Input::DrainParticipant(call) => parts.drains.on_call(cx, call),
             Input::Lost(call) => self.on_lost(call),
-            Input::Hold(call) => self.on_hold(call),
-            Input::EndHold { id, reply } => drop(reply.send(self.on_end_hold(id))),
-            Input::Audit { by, action, reply } => self.on_audit(&by, &action, reply),
+            Input::Hold(call) => parts.holds.on_call(cx, call),
+            Input::EndHold { id, reply } => _ = reply.send(parts.holds.on_end(cx, id)),
+            Input::Audit { by, action, reply } => parts.audit.on_call(cx, &by, &action, reply),
             Input::ListAudit { reply } => {
                 drop(reply.send(self.decisions.audit().iter().cloned().collect()));
             }
@@ -54,12 +55,14 @@ impl Owner {
                 selector,
                 force,
                 reply,
-            } => self.on_remove(&selector, force, reply),
+            } => parts.removals.on_call(cx, &selector, force, reply),
             Input::Describe { txn, reply } => drop(reply.send(self.describe(txn))),
             Input::List { query, reply } => drop(reply.send(self.list(query))),
-            Input::FindCommit { after, reply } => drop(reply.send(self.find_commit(after))),
-            Input::ReadCommits { after, reply } => drop(reply.send(self.read_commits(after))),
-            Input::Away { reply } => drop(reply.send(self.those_away())),
+            Input::FindCommit { after, reply } => _ = reply.send(find_commit(cx.decisions, after)),
+            Input::ReadCommits { after, reply } => {
+                _ = reply.send(read_commits(cx.decisions, after))
+            }
+            Input::Away { reply } => drop(reply.send(away::those_away(cx))),
             Input::Status { reply } => drop(reply.send(self.replica_status())),
             Input::Open {
                 hello,
@@ -81,19 +84,14 @@ impl Owner {
                 participant,
                 serial,
             } => self.sessions.ended(participant, serial),
-            Input::FeatureLevel { level } => {
-                if self.role.epoch().is_some() {
-                    self.proposals.extend([Record::FeatureLevel(level)]);
-                }
-            }
+            Input::FeatureLevel { level } => self.on_feature_level(level),
             Input::Clock { steady_millis } => self.on_clock(steady_millis),
             // This message only wakes the task, which checks for the shutdown signal at the end of each
             // round.
             Input::Drain => {}
-            Input::EndSessions => {
-                self.sessions
-                    .close_all(triumvir_wire::Code::Draining, "the replica is stopping");
-            }
+            Input::EndSessions => cx
+                .sessions
+                .close_all(Code::Draining, "the replica is stopping"),
         }
     }
 
@@ -102,8 +100,29 @@ impl Owner {
             _ if !self.sessions.is_current(participant, serial) => {}
             Report::Drained(drained) => self.sessions.drained(participant, drained),
             Report::Trouble(why) => self.sessions.report_trouble(participant, why),
-            Report::Unclaimed(txn, names) => self.on_unclaimed(participant, txn, &names),
-            Report::Lost(report) => self.on_lost_report(participant, *report),
+            Report::Unclaimed(txn, names) => {
+                self.parts.unclaimed.on_report(participant, txn, &names);
+                self.answer_questions();
+            }
+            Report::Lost(report) => {
+                let (parts, cx) = &mut self.parts();
+                let (audit, registrations) = (&mut parts.audit, &parts.registrations);
+                parts
+                    .restores
+                    .on_report(cx, audit, registrations, participant, *report);
+            }
+        }
+    }
+
+    fn on_lost(&mut self, call: LostCall) {
+        let (parts, cx) = &mut self.parts();
+        let (audit, registrations) = (&mut parts.audit, &parts.registrations);
+        parts.restores.on_call(cx, audit, registrations, call);
+    }
+
+    fn on_feature_level(&mut self, level: u32) {
+        if self.role.epoch().is_some() {
+            self.proposals.extend([Record::FeatureLevel(level)]);
         }
     }
 
@@ -125,7 +144,7 @@ impl Owner {
             let _ = reply.send(Err(SessionRefused::Draining));
             return;
         }
-        self.lost.remember(&hello.peers);
+        self.parts.restores.remember(&hello.peers);
         let known = self.decisions.participants().get(&hello.participant);
         let vote_timeout = self.config.vote_timeout.as_millis();
         let greeting = v1::CoordinatorHello {
@@ -156,15 +175,26 @@ impl Owner {
     }
 
     fn on_commit(&mut self, call: CommitCall) {
-        if self.role.epoch().is_some()
-            && let Some(call) = self.ask_before_commit(call)
+        let (parts, cx) = &mut self.parts();
+        if cx.leads()
+            && let Some(call) = parts.unclaimed.ask_before_commit(cx, call)
         {
             self.commit(call);
         }
     }
 
+    /// Goes on with the calls whose participants have all answered, or did not answer in time.
+    pub(super) fn answer_questions(&mut self) {
+        for question in self.parts.unclaimed.take_ready() {
+            let is_known = self.is_known(question.txn());
+            if let Some(call) = question.answer(&self.decisions, is_known) {
+                self.commit(call);
+            }
+        }
+    }
+
     /// Starts or continues the transaction, or refuses the call.
-    pub(super) fn commit(&mut self, call: CommitCall) {
+    fn commit(&mut self, call: CommitCall) {
         let CommitCall {
             submission,
             applied,
@@ -210,10 +240,18 @@ impl Owner {
             || self.exceeds_unconfirmed_quota(&submission.terms)
         {
             Some(Answered::TooManyOpen)
-        } else if !self.has_memory_for(submission) {
+        } else if !self
+            .memory
+            .has_room_for(self.role.coordinator(), submission)
+        {
             Some(Answered::MemoryBudget)
         } else {
-            self.refuse_if_away(&submission.terms)
+            away::refuse_if_away(
+                &self.config,
+                &self.decisions,
+                &self.sessions,
+                &submission.terms,
+            )
         }
     }
 
@@ -264,7 +302,7 @@ impl Owner {
     }
 
     /// Whether the log has a record of `txn`, or the coordinator has it in flight.
-    pub(super) fn is_known(&self, txn: TxnId) -> bool {
+    fn is_known(&self, txn: TxnId) -> bool {
         let Role::Leading(leading) = &self.role else {
             return false;
         };
@@ -273,15 +311,16 @@ impl Owner {
     }
 
     fn on_abort(&mut self, txn: TxnId, tell: Vec<ParticipantId>, reply: oneshot::Sender<Answered>) {
-        let Some(reply) = self.ask_before_abort(txn, &tell, reply) else {
+        let (parts, cx) = &mut self.parts();
+        let Some(reply) = parts.unclaimed.ask_before_abort(cx, txn, &tell, reply) else {
             return;
         };
         let has_ended = matches!(self.decisions.record_state(txn), RecordState::Ended(_));
         // Store no notice for a call that is refused as busy: no record would follow, and only a record
         // removes the notice.
         if self.role.epoch().is_some() && !tell.is_empty() && (has_ended || self.admits_caller()) {
-            self.abort_notices.insert(txn, tell);
-            self.send_abort_notices(txn);
+            let (parts, cx) = &mut self.parts();
+            parts.abort_notices.on_call(cx, txn, tell);
         }
         let Some(reply) = self.answer_without_coordinator(txn, reply) else {
             return;
@@ -292,107 +331,9 @@ impl Owner {
         });
     }
 
-    /// Sends the abort of `txn` to the participants that the client named, once the log has its record.
-    /// These participants then undo the work that an application has prepared there, even if no one has
-    /// asked to commit it.
-    pub(super) fn send_abort_notices(&mut self, txn: TxnId) {
-        let ended = match self.decisions.record_state(txn) {
-            RecordState::Absent | RecordState::Open(_) => return,
-            RecordState::Ended(ended) => Some(ended),
-            RecordState::Forgotten => None,
-        };
-        let tell = self.abort_notices.remove(&txn).unwrap_or_default();
-        if let Some(ended) = ended.filter(|ended| ended.outcome == Decision::Abort) {
-            let digest = ended.digest.unwrap_or(Digest([0; 32]));
-            for participant in tell {
-                self.sessions
-                    .send(participant, (txn, digest, Request::Abort).into());
-            }
-        }
-    }
-
     /// The parts of `txn` that did not end as decided.
     pub(super) fn ended_otherwise(&self, txn: TxnId) -> Parts {
         let parts = self.decisions.ended_otherwise().get(&txn);
         parts.cloned().unwrap_or_default()
-    }
-
-    fn on_ended_otherwise(
-        &mut self,
-        txn: TxnId,
-        participant: ParticipantId,
-        how: Arc<str>,
-        reply: oneshot::Sender<()>,
-    ) {
-        if self.role.epoch().is_none() {
-            return;
-        }
-        let waiting = self.reporting.entry((txn, participant)).or_default();
-        waiting.push(reply);
-        // A repeated call waits for the record that is proposed already.
-        if waiting.len() == 1 {
-            self.proposals.extend([Record::EndedOtherwise {
-                txn,
-                participant,
-                how,
-            }]);
-        }
-    }
-
-    fn on_register(&mut self, call: RegisterCall) {
-        let RegisterCall {
-            mut register,
-            newest,
-            by,
-            reply,
-        } = call;
-        if self.role.epoch().is_none() {
-            return;
-        }
-        // Folders are never deleted from the registry. So this one belongs to another cluster of the same
-        // name, or this cluster has lost its state.
-        let known = self.decisions.participants();
-        let restored = self.decisions.past().bound > Horizon::default();
-        register.id = register.id.filter(|_| restored);
-        // The registry lacks the folder of a participant that was removed before it came back.
-        if let Some(id) = register.id
-            && known.get(&id).is_some_and(|known| known.removed)
-        {
-            let disk = register.disk;
-            let removed = RegistrationRefused::Removed { id, disk };
-            let _ = reply.send(Err(RegistrationError::Refused(removed)));
-            return;
-        }
-        if register.previous > Incarnation(0)
-            && !restored
-            && !known.values().any(|known| known.disk == register.disk)
-        {
-            let _ = reply.send(Err(RegistrationError::UnknownFolder));
-            return;
-        }
-        if let Some(lacking) = self
-            .sessions
-            .lacking(&self.decisions, register.disk, newest)
-        {
-            let _ = reply.send(Err(RegistrationError::Lacks(lacking)));
-            return;
-        }
-        register.at_millis = self.clock.millis();
-        let pending = self.registering.entry(register.nonce);
-        let is_new = matches!(pending, Entry::Vacant(_));
-        let pending = pending.or_insert_with(|| PendingRegistration {
-            address: register.address.clone(),
-            replies: Vec::new(),
-        });
-        pending.replies.push(reply);
-        // A repeated call waits for the record that is proposed already. But the participant may have
-        // restarted at another address in between. Then a second record follows.
-        if is_new || pending.address != register.address {
-            pending.address = register.address.clone();
-            if let Some(action) = self.change_by_register(&register) {
-                self.record_action(&by, &action);
-            }
-            self.proposals.extend([Record::Register(register)]);
-        }
     }
 }

@@ -1,0 +1,83 @@
+//! Participants that are away: not connected, or without their database. New transactions that name one are refused
+//! at once, so that they lock nothing elsewhere. A restart within `away_after` costs nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use triumvir_protocol::{Decisions, ParticipantId, Phase, Registration, Terms, TxnId};
+
+use crate::Config;
+use crate::owner::context::Context;
+use crate::owner::sessions::Sessions;
+use crate::state::input::Answered;
+
+/// The participants that were away at the last tick.
+#[derive(Default)]
+pub(crate) struct Away {
+    participants: BTreeSet<ParticipantId>,
+}
+
+impl Away {
+    /// The transactions that wait for the votes of participants that are away now and were not at the last call.
+    pub(crate) fn votes_to_give_up(&mut self, cx: &Context<'_>) -> Vec<TxnId> {
+        let known = cx.decisions.participants().keys().copied();
+        let away = known.filter(|id| is_away(cx.config, cx.decisions, cx.sessions, *id));
+        let away: BTreeSet<_> = away.collect();
+        let new: Vec<_> = away.difference(&self.participants).copied().collect();
+        self.participants = away;
+        let Some(coordinator) = cx.coordinator.filter(|_| !new.is_empty()) else {
+            return Vec::new();
+        };
+        let waits = |txn| {
+            let mut missing = coordinator.waiting_for(txn).into_iter().flatten();
+            missing.any(|id| new.contains(&id))
+        };
+        let voting = coordinator
+            .in_flight()
+            .filter(|(.., phase)| *phase == Phase::Voting);
+        voting
+            .map(|(txn, ..)| txn)
+            .filter(|txn| waits(*txn))
+            .collect()
+    }
+}
+
+/// Whether `participant` is away. A participant that was removed or replaced is not.
+pub(crate) fn is_away(
+    config: &Config,
+    decisions: &Decisions,
+    sessions: &Sessions,
+    participant: ParticipantId,
+) -> bool {
+    let known = decisions.participants().get(&participant);
+    let trouble = sessions.trouble(participant);
+    known.is_some_and(Registration::is_current)
+        && trouble.is_some_and(|(since, _)| since >= config.away_after)
+}
+
+/// The names of the participants that are away, with the reason.
+pub(crate) fn those_away(cx: &Context<'_>) -> BTreeMap<String, String> {
+    let known = cx.decisions.participants().iter();
+    let away = known.filter(|(id, _)| is_away(cx.config, cx.decisions, cx.sessions, **id));
+    away.filter_map(|(id, known)| {
+        let (_, why) = cx.sessions.trouble(*id)?;
+        Some((known.name.to_string(), why.to_owned()))
+    })
+    .collect()
+}
+
+/// The refusal of a new transaction with these `terms`, if one of its participants is away.
+pub(crate) fn refuse_if_away(
+    config: &Config,
+    decisions: &Decisions,
+    sessions: &Sessions,
+    terms: &Terms,
+) -> Option<Answered> {
+    let mut listed = terms.participants.iter().copied();
+    let participant = listed.find(|id| is_away(config, decisions, sessions, *id))?;
+    let (since, why) = sessions.trouble(participant)?;
+    Some(Answered::Away {
+        participant,
+        since,
+        why: why.to_owned(),
+    })
+}

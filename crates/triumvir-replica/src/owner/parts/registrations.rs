@@ -1,0 +1,148 @@
+//! Participants register at each start. The call is answered when its record is applied.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::sync::Arc;
+
+use tokio::sync::oneshot;
+use triumvir_protocol::{
+    Decisions, Horizon, Incarnation, ParticipantId, Record, Register, RegistrationRefused,
+};
+
+use super::audit;
+use crate::owner::context::Context;
+use crate::state::input::{RegisterCall, Registered, RegistrationError};
+
+/// Registrations that are proposed and not yet applied, by their nonce.
+#[derive(Default)]
+pub(crate) struct Registrations {
+    pending: HashMap<u128, PendingRegistration>,
+}
+
+/// A registration that is proposed and not yet applied.
+struct PendingRegistration {
+    /// The address that was proposed last.
+    address: Arc<str>,
+    replies: Vec<oneshot::Sender<Result<Registered, RegistrationError>>>,
+}
+
+impl Registrations {
+    pub(crate) fn on_call(&mut self, cx: &mut Context<'_>, call: RegisterCall) {
+        let RegisterCall {
+            mut register,
+            newest,
+            by,
+            reply,
+        } = call;
+        if !cx.leads() {
+            return;
+        }
+        // Folders are never deleted from the registry. So this one belongs to another cluster of the same
+        // name, or this cluster has lost its state.
+        let known = cx.decisions.participants();
+        let restored = cx.decisions.past().bound > Horizon::default();
+        register.id = register.id.filter(|_| restored);
+        // The registry lacks the folder of a participant that was removed before it came back.
+        if let Some(id) = register.id
+            && known.get(&id).is_some_and(|known| known.removed)
+        {
+            let disk = register.disk;
+            let removed = RegistrationRefused::Removed { id, disk };
+            let _ = reply.send(Err(RegistrationError::Refused(removed)));
+            return;
+        }
+        if register.previous > Incarnation(0)
+            && !restored
+            && !known.values().any(|known| known.disk == register.disk)
+        {
+            let _ = reply.send(Err(RegistrationError::UnknownFolder));
+            return;
+        }
+        if let Some(lacking) = cx.sessions.lacking(cx.decisions, register.disk, newest) {
+            let _ = reply.send(Err(RegistrationError::Lacks(lacking)));
+            return;
+        }
+        register.at_millis = cx.clock.millis();
+        let pending = self.pending.entry(register.nonce);
+        let is_new = matches!(pending, Entry::Vacant(_));
+        let pending = pending.or_insert_with(|| PendingRegistration {
+            address: register.address.clone(),
+            replies: Vec::new(),
+        });
+        pending.replies.push(reply);
+        // A repeated call waits for the record that is proposed already. But the participant may have
+        // restarted at another address in between. Then a second record follows.
+        if is_new || pending.address != register.address {
+            pending.address = register.address.clone();
+            if let Some(action) = change_by_register(cx.decisions, &register) {
+                audit::record_action(cx, &by, &action);
+            }
+            cx.proposals.extend([Record::Register(register)]);
+        }
+    }
+
+    /// The record of a registration was applied.
+    pub(crate) fn on_applied(
+        &mut self,
+        decisions: &Decisions,
+        nonce: u128,
+        result: Result<(ParticipantId, Incarnation), RegistrationRefused>,
+    ) {
+        let registered = result
+            .map(|(id, incarnation)| registered(decisions, id, incarnation))
+            .map_err(RegistrationError::Refused);
+        let pending = self.pending.remove(&nonce);
+        for reply in pending.into_iter().flat_map(|pending| pending.replies) {
+            let _ = reply.send(registered.clone());
+        }
+    }
+
+    /// Whether no registration is proposed.
+    pub(super) fn is_empty(&self) -> bool {
+        self.pending.is_empty()
+    }
+
+    /// Drops callers that no longer wait.
+    pub(crate) fn forget_cancelled(&mut self, decisions: &Decisions) {
+        // Who closes a restore must know all registrations that are on their way.
+        let restoring = decisions.past().bound > Horizon::default();
+        self.pending.retain(|_, pending| {
+            pending.replies.retain(|reply| !reply.is_closed());
+            restoring || !pending.replies.is_empty()
+        });
+    }
+
+    /// This replica no longer leads.
+    pub(crate) fn drop_calls(&mut self) {
+        self.pending.clear();
+    }
+}
+
+fn registered(
+    decisions: &Decisions,
+    participant: ParticipantId,
+    incarnation: Incarnation,
+) -> Registered {
+    let all = decisions.participants();
+    let own = &all[&participant];
+    let replaced = all
+        .iter()
+        .filter(|(_, known)| known.name == own.name && known.replaced && !known.removed);
+    Registered {
+        participant,
+        incarnation,
+        name_since_millis: own.name_since_millis,
+        replaced: replaced.map(|(id, _)| *id).collect(),
+    }
+}
+
+/// What an operator changes by starting a participant: it is new, or it replaces a lost data folder.
+fn change_by_register(decisions: &Decisions, register: &Register) -> Option<String> {
+    let name = &register.name;
+    let Some(known) = decisions.participant(name) else {
+        return Some(format!("add participant {name}"));
+    };
+    let lost = decisions.participants()[&known].disk != register.disk;
+    (lost && register.replace)
+        .then(|| format!("replace the lost data folder of participant {name}"))
+}
