@@ -1,5 +1,5 @@
-# The image of Triumvir: one program, and folders for data and certificates that belong to its user. There is no shell and no
-# system library. `cargo xtask image` builds the program, puts it into the folder `root`, and runs this file.
+# The image of Triumvir: one program, and directories for data and certificates that belong to its user. There is no shell and no
+# system library. `cargo xtask image` builds the program, puts it into the directory `root`, and runs this file.
 FROM scratch
 COPY --chown=65532:65532 root/ /
 USER 65532:65532

@@ -1,5 +1,5 @@
 # A cluster on one machine: three replicas, two key-value participants, Prometheus and Grafana.
-# docs/operations.md explains how to start and use it. For production, run each replica on a machine of its own.
+# docs/run/containers.md explains how to start and use it. For production, run each replica on a machine of its own.
 x-triumvir: &triumvir
   image: ${TRIUMVIR_IMAGE:-triumvir:latest}
   restart: unless-stopped

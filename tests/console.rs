@@ -213,7 +213,7 @@ async fn a_participant_is_drained_and_resumed_by_buttons() -> anyhow::Result<()>
     let browser = Browser::open(&system).await?;
     let pages = [
         ("drain/orders", "Drain orders", "orders is drained"),
-        ("resume/orders", "Let it take part", "All is well"),
+        ("resume/orders", "Let it participate", "All is well"),
     ];
     for (page, button, words) in pages {
         let done = browser.press(page, button)?;
@@ -366,7 +366,7 @@ async fn what_can_be_repaired_is_not_left_to_a_decision() -> anyhow::Result<()> 
     shop.prepare("stock", txn, 1).await?;
     let cluster = &mut shop.system.cluster;
     let words = [
-        "1 transaction waits for a person at stock",
+        "1 transaction waits for an operator at stock",
         "GRANT that role",
     ];
     for page in ["", "waiting"] {

@@ -1,6 +1,6 @@
 //! Counts what a transaction costs: fsyncs, Raft entries and frames. Unlike a benchmark, the counts
 //! do not depend on the speed of the machine. A change that adds a step to every transaction fails
-//! here. The savings from batching depend on timing; docs/performance.md describes them.
+//! here. The savings from batching depend on timing; docs/internals/performance.md describes them.
 
 use anyhow::{Context as _, ensure};
 use procfs::process::Process;

@@ -1,5 +1,5 @@
 //! Checks the files in deploy/ and what the person on call relies on: the alerts, their sections in
-//! docs/operations.md, and the metrics that alerts and dashboard name.
+//! docs/run/alerts.md, and the metrics that alerts and dashboard name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -34,11 +34,11 @@ fn alerts_fire_only_in_trouble() -> anyhow::Result<()> {
     promtool(&["check", "config"], "deploy/prometheus/prometheus.yml")
 }
 
-/// Proves: docs/operations.md has a section for each alert, and tests/operations/alerts.yml a test.
+/// Proves: docs/run/alerts.md has a section for each alert, and tests/operations/alerts.yml a test.
 #[test]
 fn every_alert_has_a_section_and_a_test() -> anyhow::Result<()> {
     let (alerts, tests) = (read(ALERTS)?, read("tests/operations/alerts.yml")?);
-    let page = read("docs/operations.md")?;
+    let page = read("docs/run/alerts.md")?;
     let names: Vec<_> = alerts
         .lines()
         .filter_map(|line| line.split_once("- alert: "))
@@ -48,7 +48,7 @@ fn every_alert_has_a_section_and_a_test() -> anyhow::Result<()> {
         let heading = format!("### {name}");
         ensure!(
             page.lines().any(|line| line == heading),
-            "docs/operations.md lacks {heading}"
+            "docs/run/alerts.md lacks {heading}"
         );
         ensure!(
             tests.contains(&format!("alertname: {name}\n")),
@@ -73,7 +73,7 @@ fn kubernetes_manifests_fit_their_schemas() -> anyhow::Result<()> {
         output.context("cannot start kubectl (Debian: apt-get install kubernetes-client)")?;
     ensure!(output.status.success(), "{kubectl:?}: {output:?}");
     let text = String::from_utf8(output.stdout)?;
-    // `kubectl apply` must not change the number of replicas: see docs/operations.md.
+    // `kubectl apply` must not change the number of replicas: see docs/run/containers.md.
     ensure!(text.contains("\n  replicas: 3\n"), "{text}");
     std::fs::write(&rendered, text)?;
     // `cargo xtask test` installs it.

@@ -20,13 +20,13 @@ async fn the_package_for_python_passes_its_tests() -> anyhow::Result<()> {
     with_postgres(pytest(&others)?).await
 }
 
-/// Proves: docs/contract.md holds with each driver for PostgreSQL.
+/// Proves: docs/use/contract.md holds with each driver for PostgreSQL.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_contract_holds_with_postgres() -> anyhow::Result<()> {
     with_postgres(pytest(&[CONTRACT])?).await
 }
 
-/// Proves: docs/contract.md holds with each driver for MariaDB and MySQL.
+/// Proves: docs/use/contract.md holds with each driver for MariaDB and MySQL.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_contract_holds_with_mysql() -> anyhow::Result<()> {
     with_mysql(pytest(&[CONTRACT])?).await
@@ -56,6 +56,15 @@ async fn a_django_project_tests_with_a_cluster() -> anyhow::Result<()> {
     with_postgres(pytest(&["-p", "pytest_django.plugin", project])?).await
 }
 
+/// Proves: the README's commands and its program work as they stand.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_snippets_of_the_readme_run() -> anyhow::Result<()> {
+    let server = Postgres::start(&[]).await?;
+    let role = "create role app login createdb";
+    server.psql("postgres", &[role]).await?;
+    as_app(pytest(&["tests/readme.py"])?, &server).await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_careless_programs() -> anyhow::Result<()> {
     let [mut postgres, mut mysql] = [pytest(&[CARELESS])?, pytest(&[CARELESS])?];
@@ -64,7 +73,7 @@ async fn soak_careless_programs() -> anyhow::Result<()> {
     tokio::try_join!(with_postgres(postgres), with_mysql(mysql)).map(drop)
 }
 
-async fn with_postgres(mut tests: Command) -> anyhow::Result<()> {
+async fn with_postgres(tests: Command) -> anyhow::Result<()> {
     let server = Postgres::start(&[]).await?;
     let databases = PARTICIPANTS.map(|name| format!("create database {name} owner app"));
     let statements = [
@@ -73,6 +82,10 @@ async fn with_postgres(mut tests: Command) -> anyhow::Result<()> {
         &databases[1],
     ];
     server.psql("postgres", &statements).await?;
+    as_app(tests, &server).await
+}
+
+async fn as_app(mut tests: Command, server: &Postgres) -> anyhow::Result<()> {
     tests
         .env("PGHOST", server.address().ip().to_string())
         .env("PGPORT", server.address().port().to_string())

@@ -1,5 +1,5 @@
 //! What a release promises to the ones after it: they open its data directories and backup files, and programs that were
-//! written for it keep working. `released/` has these files and the interfaces. docs/testing.md says how to add to them.
+//! written for it keep working. `released/` has these files and the interfaces. docs/internals/testing.md says how to add to them.
 
 mod backups;
 mod folders;

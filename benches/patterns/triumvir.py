@@ -4,7 +4,7 @@ The shop sends all changes in one request. An adapter beside each database runs 
 them, and commits them if all others can do so, too. The event is published if and only if the
 transaction commits.
 
-Source: docs/applications.md and docs/messages.md in this repository
+Source: docs/use/http.md and docs/use/messages.md in this repository
 """
 
 import asyncio

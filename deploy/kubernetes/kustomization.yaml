@@ -1,5 +1,5 @@
 # Three replicas in the current namespace: kubectl apply -k deploy/kubernetes
-# docs/operations.md explains the steps, and how to replace a replica.
+# docs/run/containers.md explains the steps, and how to replace a replica.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
@@ -8,7 +8,7 @@ resources:
   - disruption-budget.yaml
   - backup.yaml
 replicas:
-  # To add replicas, first see docs/operations.md: each needs `triumvir cluster add`.
+  # To add replicas, first see docs/run/containers.md: each needs `triumvir cluster add`.
   - name: triumvir
     count: 3
 images:

@@ -1,6 +1,6 @@
 # An example: the PostgreSQL database `orders` as a participant. Its URL is in a secret:
 #   kubectl create secret generic orders-database --from-literal=url=postgres://app:PASSWORD@orders-db/orders
-# and its certificate in another one: see docs/operations.md.
+# and its certificate in another one: see docs/run/containers.md.
 # Not part of kustomization.yaml. Copy it for each of your databases.
 apiVersion: v1
 kind: Service

@@ -1,4 +1,4 @@
-# Makes a new cluster from the file of backup.yaml, after a majority of the replicas is lost: see docs/disasters.md.
+# Makes a new cluster from the file of backup.yaml, after a majority of the replicas is lost: see docs/run/disasters.md.
 # It needs an id that was never used. If 4 was, write the next one here and below. Write your image below, too.
 #
 #   kubectl scale statefulset triumvir --replicas 0

@@ -84,7 +84,7 @@ spec:
             - { name: data, mountPath: /data }
             - { name: certs, mountPath: /certs, readOnly: true }
       volumes:
-        # A folder for each secret, which docs/operations.md creates. A pod takes the certificate of its own id, and
+        # A directory for each secret, which docs/run/containers.md creates. A pod takes the certificate of its own id, and
         # commands take that of the operator. Replicas that are added later have the ids from 4 on.
         - name: certs
           projected:

@@ -1,4 +1,4 @@
-# Alerts for a Triumvir cluster. docs/operations.md has a section for each, with what to do. `page` means: at
+# Alerts for a Triumvir cluster. docs/run/alerts.md has a section for each, with what to do. `page` means: at
 # once, also at night. `ticket` means: on the next working day.
 # TriumvirReplicaDown expects the name of the job in prometheus.yml.
 groups:
@@ -95,10 +95,10 @@ groups:
         for: 1m
         labels: { severity: ticket }
         annotations:
-          summary: "The certificate of {{ $labels.instance }} ends within two weeks; then other processes refuse it"
+          summary: "The certificate of {{ $labels.instance }} expires within two weeks; then other processes refuse it"
       - alert: TriumvirCertificateEnded
         expr: triumvir_certificate_end_timestamp_seconds - time() < 86400
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: "The certificate of {{ $labels.instance }} has ended or ends within a day; other processes refuse it then"
+          summary: "The certificate of {{ $labels.instance }} has expired or expires within a day; other processes refuse it then"

@@ -49,7 +49,7 @@ async fn clients_commit_while_replicas_fail_and_are_replaced() -> anyhow::Result
     }
     containers.wait_progress(&load).await?;
 
-    // As in docs/operations.md.
+    // As in docs/run/containers.md.
     containers.triumvir(&["cluster", "remove", "3"]).await?;
     containers
         .triumvir(&["cluster", "add", "4=tv3:7401"])

@@ -21,7 +21,7 @@ const HOLDS: u32 = 20;
 /// Proves: no report and no dump of `triumvir snapshot` shows half a transaction, while writers go on and leaders are
 /// killed. A hold whose leader is killed is not reported as good.
 ///
-/// With `TRIUMVIR_TEST_ROUNDS=25` it prints the figures of docs/sizing.md.
+/// With `TRIUMVIR_TEST_ROUNDS=25` it prints the figures of docs/use/isolation.md.
 #[tokio::test(flavor = "multi_thread")]
 #[allow(clippy::print_stdout)]
 async fn reports_and_dumps_show_whole_transactions() -> anyhow::Result<()> {

@@ -1,4 +1,4 @@
-//! The adapter from docs/adapters.md, whose broker is a folder.
+//! The adapter from docs/internals/adapters.md, whose broker is a folder.
 
 use std::process::Stdio;
 

@@ -76,10 +76,7 @@ impl Shop {
             .arg("--data")
             .arg(folder.path().join("data"))
             .env("PATH", std::env::join_paths(path)?)
-            .env(
-                "PYTHONPATH",
-                triumvir_tests::path("clients/python/src"),
-            )
+            .env("PYTHONPATH", triumvir_tests::path("clients/python/src"))
             .env("PYTHONDONTWRITEBYTECODE", "1")
             .kill_on_drop(true);
         Ok(command)

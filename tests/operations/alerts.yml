@@ -41,14 +41,14 @@ tests:
         alertname: TriumvirCertificateEnds
         exp_alerts:
           - exp_labels: { severity: ticket, instance: tv1 }
-            exp_annotations: { summary: 'The certificate of tv1 ends within two weeks; then other processes refuse it' }
+            exp_annotations: { summary: 'The certificate of tv1 expires within two weeks; then other processes refuse it' }
           - exp_labels: { severity: ticket, instance: tv2 }
-            exp_annotations: { summary: 'The certificate of tv2 ends within two weeks; then other processes refuse it' }
+            exp_annotations: { summary: 'The certificate of tv2 expires within two weeks; then other processes refuse it' }
       - eval_time: 20m
         alertname: TriumvirCertificateEnded
         exp_alerts:
           - exp_labels: { severity: page, instance: tv2 }
-            exp_annotations: { summary: 'The certificate of tv2 has ended or ends within a day; other processes refuse it then' }
+            exp_annotations: { summary: 'The certificate of tv2 has expired or expires within a day; other processes refuse it then' }
       - eval_time: 30s
         alertname: TriumvirContradiction
         exp_alerts: []

@@ -1,4 +1,4 @@
-//! Runs the examples in docs/examples for each framework, and does what docs/applications.md warns
+//! Runs the examples in docs/examples for each framework, and does what docs/use/http.md warns
 //! of.
 
 use std::path::{Path, PathBuf};
@@ -33,7 +33,7 @@ type Program = Vec<PathBuf>;
 
 /// Proves, for the example of each framework: it places an order in both databases, although its
 /// first transaction is aborted while the example works. If one database refuses an order, nothing
-/// of it is in the other. The traps are as docs/applications.md describes them. All connections to
+/// of it is in the other. The traps are as docs/use/http.md describes them. All connections to
 /// the cluster are encrypted.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_example_of_each_framework_works() -> anyhow::Result<()> {

@@ -1,4 +1,4 @@
-//! Applications that die at any step and recover as docs/applications.md describes, while adapters
+//! Applications that die at any step and recover as docs/use/http.md describes, while adapters
 //! crash. Each order must be in both databases exactly once, from the same attempt.
 
 use std::sync::Arc;

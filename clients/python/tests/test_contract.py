@@ -1,4 +1,4 @@
-"""The cases of docs/contract.md, by their numbers, with each driver."""
+"""The cases of docs/use/contract.md, by their numbers, with each driver."""
 
 import asyncio
 import datetime
@@ -532,7 +532,7 @@ def test_17_a_participant_is_away(triumvir_cluster):
             for stack in stacks.ALL:
                 stack.open()
                 order = Order(stack)
-                with pytest.raises(Unavailable, match="keys has been away"):
+                with pytest.raises(Unavailable, match="keys has been down"):
                     order.place(with_key(order), type(stack.client)(patience=0.1))
                 assert (order.calls, order.is_nowhere()) == (1, True)
                 stack.close()

@@ -55,7 +55,7 @@ pub struct Args {
 enum ChaosCommand {
     /// Judge the history of an earlier run again
     Check {
-        /// The folder of the run
+        /// The directory of the run
         folder: PathBuf,
     },
 }
@@ -76,7 +76,7 @@ pub struct RunArgs {
     /// Start a cluster on this machine for the run, and remove it at the end
     #[arg(long)]
     pub(crate) local: bool,
-    /// With --local: a database, a message broker or a service that takes part, too, such as
+    /// With --local: a database, a message broker or a service that participates, too, such as
     /// NAME=postgres://HOST/DATABASE. Repeat the flag for several
     #[arg(long, visible_alias = "postgres", value_name = "NAME=URL", requires = "local",
         value_parser = local::participant)]
@@ -84,7 +84,7 @@ pub struct RunArgs {
     /// A message broker, a service or another participant that gets only the ids of transactions. The file says how
     #[arg(long, value_name = "NAME=FILE", value_parser = store::other)]
     pub(crate) other: Vec<(String, store::Other)>,
-    /// A participant of the running cluster that takes part. Name at least two
+    /// A participant of the running cluster that participates. Name at least two
     #[arg(long, value_name = "NAME", conflicts_with = "local")]
     pub(crate) at: Vec<String>,
     /// Make no faults: only run transactions and judge them
@@ -106,8 +106,8 @@ pub struct RunArgs {
     /// Determines the faults and the transactions. Default: a random number
     #[arg(long, value_name = "N")]
     pub(crate) seed: Option<u64>,
-    /// The folder for the report, which must not exist yet. Default: triumvir-chaos-TIME
-    #[arg(long, value_name = "FOLDER")]
+    /// The directory for the report, which must not exist yet. Default: triumvir-chaos-TIME
+    #[arg(long, value_name = "DIR")]
     pub(crate) folder: Option<PathBuf>,
     /// Keep the history even if the verdict is good
     #[arg(long)]
@@ -166,7 +166,7 @@ pub fn run<'a>(
         };
         let history = History::read(&folder).map_err(|error| {
             let next =
-                "name the folder of a run. After a good verdict it has a history only with --keep";
+                "name the directory of a run. After a good verdict it has a history only with --keep";
             Failure::usage(error.to_string()).next(next)
         })?;
         let verdict = judge(&history);

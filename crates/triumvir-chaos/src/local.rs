@@ -58,7 +58,7 @@ impl Local {
     ///
     /// A process does not start.
     pub(crate) async fn start(databases: &[(String, String)]) -> anyhow::Result<Self> {
-        let binary = std::env::current_exe().context("finding the program itself")?;
+        let binary = std::env::current_exe().context("finding the binary")?;
         let mut config = ClusterConfig::new(binary).with_participants(PARTICIPANTS);
         config.name = NAME.to_owned();
         config.deadline = START_MAX;

@@ -142,8 +142,8 @@ fn folder(args: &RunArgs) -> Result<PathBuf, Failure> {
     });
     let created = DirBuilder::new().mode(0o700).create(&folder);
     created.map_err(|error| {
-        let message = format!("cannot create the folder {}: {error}", folder.display());
-        Failure::usage(message).next("name another folder with --folder")
+        let message = format!("cannot create the directory {}: {error}", folder.display());
+        Failure::usage(message).next("name another directory with --folder")
     })?;
     Ok(folder)
 }

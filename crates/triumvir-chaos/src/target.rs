@@ -193,7 +193,7 @@ impl Target {
         };
         let failure = Failure::new(
             Exit::Refused,
-            format!("the participant {name} cannot take part: {refused}"),
+            format!("the participant {name} cannot participate: {refused}"),
         );
         Err(failure.next(
             "check that its database exists and can be reached. Use --other for a message broker or a service",

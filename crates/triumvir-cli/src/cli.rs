@@ -17,8 +17,8 @@ Examples:
   triumvir cluster status
   triumvir completions bash > ~/.local/share/bash-completion/completions/triumvir";
 
-/// Commits transactions across several services and databases. Each transaction is applied at all
-/// of them or at none, even if processes crash.
+/// A distributed transaction coordinator for databases, message brokers and services. Each transaction
+/// is applied at all of them or at none, even if processes crash.
 #[derive(Debug, Parser)]
 #[command(
     name = "triumvir",
@@ -179,13 +179,13 @@ pub(crate) enum BackupCommand {
     /// Save the state of the running cluster in a file
     #[command(after_help = command::backup::save::HELP)]
     Save(command::backup::save::Args),
-    /// Show what a backup, or the data folder of a replica, knows of its cluster
+    /// Show what a backup, or the data directory of a replica, knows of its cluster
     #[command(after_help = command::backup::inspect::HELP)]
     Inspect(command::backup::inspect::Args),
     /// Make a new cluster from what is left of a lost one
     #[command(after_help = command::backup::restore::HELP)]
     Restore(command::backup::restore::Args),
-    /// After a restore, list the transactions that only a person can decide
+    /// After a restore, list the transactions that only an operator can decide
     #[command(after_help = command::backup::undecided::UNDECIDED_HELP)]
     Undecided,
     /// Decide one of these transactions

@@ -70,11 +70,11 @@ pub(crate) struct Globals {
         hide_env_values = true
     )]
     pub(crate) timeout: Duration,
-    /// The folder with your certificate, if the cluster is encrypted: ca.crt, tls.crt and tls.key
+    /// The directory with your certificate, if the cluster is encrypted: ca.crt, tls.crt and tls.key
     #[arg(
         long,
         global = true,
-        value_name = "FOLDER",
+        value_name = "DIR",
         env = "TRIUMVIR_TLS",
         hide_env_values = true
     )]
@@ -104,7 +104,7 @@ impl Globals {
 /// The failure of a process or command whose certificate cannot be used.
 pub(crate) fn unusable_certificate(error: CredentialsError) -> Failure {
     Failure::usage(error.to_string()).next(
-        "name the folder of this process or person with --tls. `triumvir cert show` checks a folder, \
+        "name the directory of this process or user with --tls. `triumvir cert show` checks a directory, \
          `triumvir cert issue` and `triumvir cert renew` make new certificates",
     )
 }

@@ -151,7 +151,7 @@ impl fmt::Display for AbortCause {
                 replaced: true,
             } => write!(
                 f,
-                "{participant} was replaced, because its data folder was lost"
+                "{participant} was replaced, because its data directory was lost"
             ),
             Self::Removed { participant, .. } => {
                 write!(f, "{participant} was removed from the cluster")

@@ -33,7 +33,7 @@ impl Participant {
     /// A participant that does not run yet.
     pub(crate) fn new(name: String, folder: PathBuf, replica: SocketAddr) -> anyhow::Result<Self> {
         // The commands find this program, also if it is not installed.
-        let program = std::env::current_exe().context("finding the program itself")?;
+        let program = std::env::current_exe().context("finding the binary")?;
         let own = program.parent().map(Path::to_owned);
         let path = std::env::var_os("PATH").unwrap_or_default();
         let path = own.into_iter().chain(std::env::split_paths(&path));
@@ -107,7 +107,7 @@ impl Participant {
         };
         ensure!(
             self.folder.is_dir(),
-            "the participant must keep its data folder at $TRIUMVIR_DATA"
+            "the participant must keep its data directory at $TRIUMVIR_DATA"
         );
         signal(group, Signal::SIGSTOP)?;
         let copied = replace(&self.folder, image).await;

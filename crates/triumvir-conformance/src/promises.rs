@@ -63,16 +63,16 @@ impl Promise {
             Self::CrashLocks => "Prepared work stays locked after a crash of the process",
             Self::CrashAnywhere => "A crash at any step loses and repeats no change",
             Self::CrashVoting => {
-                "After a crash during the vote, the work can be repeated or undone"
+                "After a crash during the vote, the work can be retried or rolled back"
             }
-            Self::CrashCommitted => "A commit that is repeated after a crash is applied once",
-            Self::CrashAborted => "An abort that is repeated after a crash changes nothing",
+            Self::CrashCommitted => "A commit that is retried after a crash is applied once",
+            Self::CrashAborted => "An abort that is retried after a crash changes nothing",
             Self::StorePrepared => "A vote YES survives a crash of the store",
             Self::StoreCommitting => {
                 "A crash of the store during commits loses and repeats no change"
             }
-            Self::ByHand => "Work that was undone by hand is not reported as committed",
-            Self::Abandoned => "Prepared work without a commit request is undone",
+            Self::ByHand => "Work that was rolled back by hand is not reported as committed",
+            Self::Abandoned => "Prepared work without a commit request is rolled back",
         }
     }
 
@@ -92,7 +92,7 @@ impl Promise {
             | Self::CrashAborted
             | Self::StoreCommitting => IDEMPOTENCE,
             Self::CrashVoting => {
-                "A branch that is not passed to recover has no vote. What is left of it is undone"
+                "A branch that is not passed to recover has no vote. What is left of it is rolled back"
             }
             Self::ByHand => {
                 "A store that can lose a prepared branch distinguishes a lost branch from one that has ended"

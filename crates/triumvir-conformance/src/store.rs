@@ -53,7 +53,7 @@ pub(crate) async fn by_hand(trial: &mut Trial) -> Kept {
     let line = trial.subject.undo_by_hand.clone().unwrap_or_default();
     let line = line.replace("{txn}", &txn.to_string());
     trial.participant.run(&line).await?;
-    trial.note(format!("{number}: undid the prepared work by hand"));
+    trial.note(format!("{number}: rolled back the prepared work by hand"));
     trial.note(format!("{number}: the cluster committed the transaction"));
     trial.relay.hold(txn, None);
     trial.wait_ended(txn, &number).await?;

@@ -56,7 +56,7 @@ pub(crate) enum Crash {
 impl Trial {
     /// Starts a cluster and the participant.
     pub(crate) async fn start(subject: Subject) -> anyhow::Result<Self> {
-        let program = std::env::current_exe().context("finding the program itself")?;
+        let program = std::env::current_exe().context("finding the binary")?;
         let mut config = ClusterConfig::new(program);
         config.name = "triumvir".to_owned();
         config.encryption = Encryption::None;
@@ -336,7 +336,7 @@ impl Trial {
     pub(crate) async fn crash_back_to(&mut self, image: &Path) -> anyhow::Result<()> {
         self.kill().await?;
         self.note(
-            "put its data folder back to the state before, as if it had crashed earlier; a store \
+            "put its data directory back to the state before, as if it had crashed earlier; a store \
              elsewhere keeps the changes",
         );
         self.participant.restore_folder(image).await

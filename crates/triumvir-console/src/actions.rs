@@ -67,7 +67,7 @@ impl NotDone {
         match self.is_unknown {
             true => Card::new(Tone::Bad, "It is not known whether this was done").says(
                 format!("{}.", capital(&self.why)),
-                "Look before you repeat it.",
+                "Look before you retry it.",
             ),
             false => Card::new(Tone::Bad, format!("Not done: {}", self.why))
                 .says("", "Nothing was changed by this request."),
@@ -280,7 +280,8 @@ fn abort(look: &Look, txn: TxnId) -> (Card, Option<Form>) {
     let card = Card::new(Tone::Wait, "Abort this transaction?").says(format!("`{id}`"), rows);
     let form = Form {
         lose: vec![
-            "All its changes. They are undone in all participants, never in only one.".to_owned(),
+            "All its changes. They are rolled back in all participants, never in only one."
+                .to_owned(),
             "If it is committed before your request arrives, it stays committed, and you are told."
                 .to_owned(),
         ],
@@ -347,9 +348,9 @@ fn drain(look: &Look, name: &str) -> (Card, Option<Form>) {
     let form = Form {
         lose: vec![
             format!(
-                "New transactions that need {name} fail until you let it take part again. Applications can repeat them then."
+                "New transactions that need {name} fail until you let it participate again. Applications can retry them then."
             ),
-            "What applications have prepared there, and not asked to commit yet, is undone."
+            "What applications have prepared there, and not asked to commit yet, is rolled back."
                 .to_owned(),
         ],
         typed: None,
@@ -362,14 +363,14 @@ fn drain(look: &Look, name: &str) -> (Card, Option<Form>) {
 }
 
 fn resume(name: &str) -> (Card, Option<Form>) {
-    let heading = format!("Let {name} take part in transactions again?");
+    let heading = format!("Let {name} participate in transactions again?");
     let card = Card::new(Tone::None, heading).says("", "Do this when its maintenance has ended.");
     let form = Form {
         lose: vec!["Nothing.".to_owned()],
         typed: None,
         because: false,
         ends: None,
-        button: "Let it take part".to_owned(),
+        button: "Let it participate".to_owned(),
         back: "members".to_owned(),
     };
     (card, Some(form))
@@ -410,7 +411,7 @@ async fn remove(source: &Source, look: &Look, name: &str) -> (Card, Option<Form>
             format!(
                 "{waits} for it{oldest}. Their part at {name} is never applied. The others keep theirs."
             ),
-            "Its data folder can never be used again. If you can still start it, do that instead."
+            "Its data directory can never be used again. If you can still start it, do that instead."
                 .to_owned(),
             format!(
                 "What it has prepared stays locked in its database until a new adapter has the name {name}, or somebody \
@@ -444,7 +445,7 @@ fn instead_of_removal(look: &Look, name: &str) -> Card {
         "triumvir participant {kind} --name {name} --replace-lost-folder --replicas {} …",
         replicas.join(",")
     );
-    let place = "With the settings of the old one, an empty data folder, and";
+    let place = "With the settings of the old one, an empty data directory, and";
     let todo = Todo {
         heading: "Start the adapter on another machine".to_owned(),
         commands: vec![(place.to_owned(), command)],

@@ -101,7 +101,7 @@ impl Card {
             return self;
         }
         self.asks(Todo {
-            heading: "Read its log, in the data folder of this cluster".to_owned(),
+            heading: "Read its log, in the data directory of this cluster".to_owned(),
             commands: Vec::new(),
             text: "What has ended is started again. So this process ends each time, or it hangs: then kill it."
                 .to_owned(),
@@ -170,7 +170,7 @@ fn stopped(look: &Look) -> Option<Card> {
             .iter()
             .map(|replica| start_replica(replica))
             .collect(),
-        text: "Starting them is always safe. Never delete or restore a data folder.".to_owned(),
+        text: "Starting them is always safe. Never delete or restore a data directory.".to_owned(),
         link: None,
     };
     let gone = silent.iter().filter_map(|one| one.since).max();
@@ -207,7 +207,7 @@ pub(crate) fn participant_away(look: &Look, participant: &Participant) -> Card {
         }
     };
     let rest = format!(
-        "Nothing is lost: what fails is applied nowhere, and can be repeated. What waits ends without help once {name} \
+        "Nothing is lost: what fails is applied nowhere, and can be retried. What waits ends without help once {name} \
          runs again."
     );
     let service = service(participant);
@@ -241,7 +241,7 @@ fn trouble(participant: &Participant) -> Option<Card> {
     let name = &participant.name;
     let card = Card::new(
         Tone::Bad,
-        format!("{name} cannot take part in transactions"),
+        format!("{name} cannot participate in transactions"),
     );
     let rest = "Transactions that need it fail, or wait. They go on when this has ended.";
     let todo = Todo {
@@ -269,8 +269,8 @@ fn participant_drained(look: &Look, participant: &Participant) -> Card {
     let todo = Todo {
         heading: "End that after its maintenance".to_owned(),
         commands: Vec::new(),
-        text: "New transactions work again once it takes part.".to_owned(),
-        link: Some((format!("resume/{name}"), format!("Let {name} take part"))),
+        text: "New transactions work again once it participates.".to_owned(),
+        link: Some((format!("resume/{name}"), format!("Let {name} participate"))),
     };
     Card::new(Tone::None, format!("{name} is drained"))
         .says("New transactions that need it fail.", rest)
@@ -304,7 +304,7 @@ fn silent_replica(look: &Look) -> Option<Card> {
         commands: silent.iter().map(|replica| start_replica(replica)).collect(),
         text: "Starting it is always safe. If it does not start, `journalctl -u triumvir -n 50` says why.".to_owned(),
         link: silent.iter().find_map(|replica| replica.id).map(|id| {
-            let question = "Is its machine or its data folder lost?";
+            let question = "Is its machine or its data directory lost?";
             (format!("replace/{id}"), question.to_owned())
         }),
     };
@@ -384,7 +384,7 @@ fn well(look: &Look) -> Card {
             text: "It appears here within a second.".to_owned(),
             link: None,
         };
-        let rest = "A participant is a database, a service or a message broker that takes part in transactions.";
+        let rest = "A participant is a database, a service or a message broker that participates in transactions.";
         return Card::new(
             Tone::Good,
             "The cluster is ready. It has no participant yet",

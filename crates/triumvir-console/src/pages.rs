@@ -198,7 +198,7 @@ impl<'a> Members<'a> {
         let troubled: Vec<_> = troubled.map(|one| one.name.as_str()).collect();
         let heading = match (silent.len(), &away[..]) {
             (0, []) if !troubled.is_empty() => {
-                format!("{} cannot take part", crate::words::list(&troubled))
+                format!("{} cannot participate", crate::words::list(&troubled))
             }
             (0, []) => "All members answer".to_owned(),
             (0, some) => {

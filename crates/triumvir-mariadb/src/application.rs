@@ -34,7 +34,7 @@ const ROLLED_BACK: u16 = 1402;
 
 const STILL_CONNECTED: &str = "still-connected";
 const NOT_NAMED: &str = "work was prepared here, but the commit request did not name this participant: the work was \
-                         undone";
+                         rolled back";
 
 /// What the first round has found. This data folder knows all votes since then.
 #[derive(Debug, Default)]

@@ -49,7 +49,7 @@ pub enum Problem {
     },
     /// A table has an engine without transactions.
     #[error(
-        "the table {0} has a storage engine other than InnoDB, so its changes cannot be undone. Run \
+        "the table {0} has a storage engine other than InnoDB, so its changes cannot be rolled back. Run \
          `ALTER TABLE {0} ENGINE = InnoDB`"
     )]
     Engine(String),
@@ -67,9 +67,9 @@ pub enum Problem {
     MissingTable(String),
     /// This participant has voted in another database.
     #[error(
-        "this data folder belongs to another database: the table triumvir_branch was created again, or \
+        "this data directory belongs to another database: the table triumvir_branch was created again, or \
          the URL has changed. Start the adapter with the URL of the right database. If that database is \
-         lost for good, start with an empty data folder and --replace-lost-folder"
+         lost for good, start with an empty data directory and --replace-lost-folder"
     )]
     OtherDatabase,
     /// Another adapter runs under this participant's name.

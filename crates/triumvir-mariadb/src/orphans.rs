@@ -21,7 +21,7 @@ use crate::waiters;
 const CLEAN_EVERY: Duration = Duration::from_secs(60);
 
 const CLUSTER: &str = "the cluster's decision";
-const FOLDER: &str = "the data folder to be usable";
+const FOLDER: &str = "the data directory to be usable";
 
 /// A prepared transaction.
 type Orphan = database::Orphan<Listed>;
@@ -225,7 +225,7 @@ async fn judge(
         // The cluster would not have committed without the vote for this work.
         Ok(Ending::Committed) => Verdict::Commit("lost-data-folder"),
         Ok(Ending::Expired) => Verdict::LeaveToOperator(
-            "the cluster has forgotten the transaction, and this data folder never knew it",
+            "the cluster has forgotten the transaction, and this data directory never knew it",
         ),
     }
 }

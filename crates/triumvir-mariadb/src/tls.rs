@@ -185,9 +185,7 @@ fn platform() -> Result<Vec<Vec<u8>>, String> {
         .filter(|one| usable.add(one.clone()).is_ok());
     let found: Vec<_> = found.map(|one| one.to_vec()).collect();
     match found.is_empty() {
-        true => Err(
-            "this machine has no certificates of authorities: name a file with ssl-ca".to_owned(),
-        ),
+        true => Err("this machine has no CA certificates: name a file with ssl-ca".to_owned()),
         false => Ok(found),
     }
 }

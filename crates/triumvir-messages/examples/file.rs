@@ -98,7 +98,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut words = std::env::args().skip(1);
     let (Some(name), Some(replicas), Some(messages)) = (words.next(), words.next(), words.next())
     else {
-        return Err("usage: file NAME REPLICAS FOLDER".into());
+        return Err("usage: file NAME REPLICAS DIR".into());
     };
     let config = Config {
         data: format!("{name}-data").into(),

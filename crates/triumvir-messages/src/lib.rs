@@ -15,7 +15,7 @@
 //! already published. Each message therefore has an id that never changes: `<txn>/<participant>/<n>`.
 //!
 //! To add a broker, implement [`Broker`] and [`Connection`], and pass the broker to [`Messages`]. It is
-//! the [`Resource`](triumvir_participant::Resource) for the participant's runtime. docs/adapters.md
+//! the [`Resource`](triumvir_participant::Resource) for the participant's runtime. docs/internals/adapters.md
 //! shows all steps.
 
 mod broker;

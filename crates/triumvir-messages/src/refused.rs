@@ -71,7 +71,7 @@ impl Refused {
                 waiting = count,
                 first = %txn,
                 %waits_for,
-                "ALARM: the broker refuses a committed message; it is repeated"
+                "ALARM: the broker refuses a committed message; it is retried"
             );
             *logged = Some((now, count));
         }

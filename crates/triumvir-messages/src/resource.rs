@@ -140,7 +140,7 @@ impl<B: Broker> Resource for Messages<B> {
             Err(error) => {
                 return vec![Unfinished {
                     txn: None,
-                    waits_for: format!("the data folder: {error}"),
+                    waits_for: format!("the data directory: {error}"),
                     for_a_person: false,
                 }];
             }

@@ -111,7 +111,7 @@ pub struct Bounds {
     /// Whether the run fails if a participant raises an [`Alarm`](triumvir_protocol::Alarm).
     pub alarms: bool,
     /// Whether to check in every state that the transaction can finish under each condition of
-    /// *Non-blocking* (docs/protocol.md). The check first restarts all parties that the condition
+    /// *Non-blocking* (docs/internals/protocol.md). The check first restarts all parties that the condition
     /// names.
     pub conditions: bool,
     /// Whether to repeat the check of `conditions` without the restart. The parties then continue

@@ -1,4 +1,4 @@
-//! Checks the property *Non-blocking* of docs/protocol.md. The check starts in a given state, and
+//! Checks the property *Non-blocking* of docs/internals/protocol.md. The check starts in a given state, and
 //! all messages in the network are lost. Then only the parties that a condition names continue,
 //! under a fair schedule, until all their branches are decided. The check runs once after a restart
 //! of these parties and once with the data in their memory, because both the loss of this data and

@@ -20,10 +20,10 @@ pub enum StartError {
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
     /// The data folder cannot be opened.
-    #[error("the data folder cannot be opened")]
+    #[error("the data directory cannot be opened")]
     Open(#[from] OpenError),
     /// The data folder belongs to another participant or cluster.
-    #[error("the data folder {path} cannot be used")]
+    #[error("the data directory {path} cannot be used")]
     Identity {
         /// The folder.
         path: PathBuf,
@@ -72,7 +72,7 @@ pub enum RunError {
     Refused(Failure),
     /// The cluster assigned an id that differs from the id in the data folder.
     #[error(
-        "the data folder belongs to {stored}, but the cluster assigned {given}: the cluster has lost its \
+        "the data directory belongs to {stored}, but the cluster assigned {given}: the cluster has lost its \
          state, or it is another cluster of the same name"
     )]
     OtherId {

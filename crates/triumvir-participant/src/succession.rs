@@ -22,7 +22,7 @@ pub(crate) async fn remove_former(
     if former.is_empty() {
         return;
     }
-    tracing::info!("this data folder replaces a lost one; looking for what is prepared");
+    tracing::info!("this data directory replaces a lost one; looking for what is prepared");
     resource.inherit().await;
     let network = &context.config.network;
     for id in former {
@@ -31,11 +31,11 @@ pub(crate) async fn remove_former(
             match remove(context, id).await {
                 Ok(removed) => {
                     let waited = removed.records;
-                    tracing::info!(%id, waited, "transactions no longer wait for the lost data folder");
+                    tracing::info!(%id, waited, "transactions no longer wait for the lost data directory");
                     break;
                 }
                 Err(failure) => {
-                    tracing::warn!(%id, %failure, "the lost data folder is not removed yet");
+                    tracing::warn!(%id, %failure, "the lost data directory is not removed yet");
                     let pause = pauses.next().unwrap_or(network.reconnect_max);
                     tokio::time::sleep(pause).await;
                 }

@@ -138,7 +138,7 @@ impl Encryption {
             _ if self.mode == Mode::Disable => None,
             None if self.mode >= Mode::VerifyCa => {
                 return Err(
-                    "sslmode=verify-ca and verify-full need the authorities to trust: add \
+                    "sslmode=verify-ca and verify-full need the CAs to trust: add \
                      sslrootcert=FILE, or sslrootcert=system for those that this machine trusts"
                         .to_owned(),
                 );

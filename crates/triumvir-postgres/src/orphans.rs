@@ -244,7 +244,7 @@ async fn judge_other(shared: &Shared, name: &str, patient: bool) -> Verdict {
 const SECOND_COPY: &str = "second-copy";
 const NEVER_VOTED_ON: &str = "never-voted-on";
 
-const FOLDER: &str = "the data folder to be usable";
+const FOLDER: &str = "the data directory to be usable";
 
 /// The verdict if the journal alone is sufficient.
 fn by_journal(shared: &Shared, txn: TxnId) -> Option<Verdict> {
@@ -349,7 +349,7 @@ async fn by_ending(
             "the transaction is committed, but it is unknown whether this prepared transaction belongs to it",
         ),
         (Ending::Expired, _) => Verdict::LeaveToOperator(
-            "the cluster has forgotten the transaction, and this data folder never knew it",
+            "the cluster has forgotten the transaction, and this data directory never knew it",
         ),
     }
 }

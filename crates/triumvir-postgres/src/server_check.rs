@@ -103,7 +103,7 @@ pub(crate) async fn inherit(
         inherited: true,
         ..PostgresBranch::default()
     };
-    tracing::warn!(%txn, "found a transaction whose vote was in a lost data folder");
+    tracing::warn!(%txn, "found a transaction whose vote was in a lost data directory");
     writes.force(branches::inherit(txn, &branch)).await?;
     Ok(())
 }

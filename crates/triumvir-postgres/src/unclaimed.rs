@@ -15,10 +15,10 @@ const RECORDED_EVERY: Duration = Duration::from_millis(10);
 
 /// What the cluster tells clients and operators about work that was prepared after its transaction had committed.
 pub(crate) const COPY: &str = "other work was prepared under this id after the transaction had committed, and was \
-                               undone: each transaction needs a new id";
+                               rolled back: each transaction needs a new id";
 /// The same about work of a committed transaction whose commit request did not name this participant.
 pub(crate) const NOT_NAMED: &str = "work was prepared here, but the commit request did not name this participant: the \
-                                    work was undone";
+                                    work was rolled back";
 
 impl Shared {
     /// The names of this work. A second copy of committed work is undone here, so that nothing stays locked.

@@ -64,7 +64,7 @@ impl Trusted {
         provider: Arc<CryptoProvider>,
     ) -> Result<Self, String> {
         if certificates.is_empty() {
-            return Err("there is no authority to trust".to_owned());
+            return Err("there is no CA to trust".to_owned());
         }
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(certificates.iter().cloned());

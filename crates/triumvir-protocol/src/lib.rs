@@ -4,7 +4,7 @@
 //! Three state machines make all decisions. Every replica applies the same [`Record`]s to a
 //! [`Decisions`], which is the replicated state. The leader also runs a [`Coordinator`], which
 //! collects votes and repeats lost messages. It has no durable state. Each participant runs a
-//! [`Participant`], which is a durable acceptor (as in Paxos) for its branches. docs/protocol.md
+//! [`Participant`], which is a durable acceptor (as in Paxos) for its branches. docs/internals/protocol.md
 //! explains each rule and its reason.
 //!
 //! The crate contains no async code, channels, clocks, randomness, serialisation, metrics or

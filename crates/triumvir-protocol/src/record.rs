@@ -7,7 +7,7 @@ use crate::{
     Ballot, Decision, Digest, DiskId, Horizon, Incarnation, ParticipantId, ReplicaId, Terms, TxnId,
 };
 
-/// One change of the replicated state. docs/protocol.md, "The coordinator's records", lists the
+/// One change of the replicated state. docs/internals/protocol.md, "The coordinator's records", lists the
 /// condition under which each record has an effect.
 /// [`Decisions::apply`](crate::Decisions::apply) applies them.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]

@@ -23,19 +23,19 @@ pub enum ReplicaError {
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
     /// The data folder cannot be opened.
-    #[error("cannot open the data folder")]
+    #[error("cannot open the data directory")]
     Open(#[from] OpenError),
     /// The data folder belongs to another replica, to a participant, or to another cluster.
-    #[error("the data folder cannot be used by this replica")]
+    #[error("the data directory cannot be used by this replica")]
     Identity(#[from] IdentityError),
     /// The data folder cannot be read.
-    #[error("cannot read the data folder")]
+    #[error("cannot read the data directory")]
     Storage(#[from] StorageError),
     /// The cluster has recorded another data folder for this replica. A replica that lost its data
     /// must not vote again under its id.
     #[error(
-        "according to replica {replica} ({witness}), this replica has the data folder with disk id {known}, \
-         but the folder found here has {found}: a replica that lost its data folder must join under a new id"
+        "according to replica {replica} ({witness}), this replica has the data directory with disk id {known}, \
+         but the directory found here has {found}: a replica that lost its data directory must join under a new id"
     )]
     WipedDisk {
         /// The replica that answered.
@@ -72,7 +72,7 @@ pub enum ReplicaError {
         replica: u64,
     },
     /// The data folder is an old copy, perhaps from a backup.
-    #[error("the data folder is an old copy: {0}")]
+    #[error("the data directory is an old copy: {0}")]
     OldCopy(String),
     /// A socket cannot be bound.
     #[error("cannot listen on {address}")]

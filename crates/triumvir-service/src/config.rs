@@ -41,7 +41,7 @@ pub enum StartError {
     Authorities(#[source] std::io::Error),
     /// The adapter is asked to take the place of a lost one.
     #[error(
-        "this participant cannot replace a lost data folder by itself, because only that folder knew \
+        "this participant cannot replace a lost data directory by itself, because only that directory knew \
          the open reservations of the service"
     )]
     LostFolder,

@@ -1,7 +1,7 @@
 //! A service that is called over HTTP as a participant.
 //!
 //! The service knows nothing of the commit protocol. It reserves (`prepare`), and later makes the
-//! reservation real (`commit`) or releases it (`abort`). docs/services.md describes the three calls for the
+//! reservation real (`commit`) or releases it (`abort`). docs/use/services.md describes the three calls for the
 //! authors of such services.
 //!
 //! [`Service`] is the [`Resource`](triumvir_participant::Resource) for the participant's runtime.

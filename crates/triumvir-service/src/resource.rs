@@ -208,7 +208,7 @@ impl Shared {
                 && self.open.failed(txn, &why, arrived > Arrived::No)
             {
                 let call = call.as_str();
-                tracing::warn!(%txn, call, why, "the service has not done what was decided; repeating");
+                tracing::warn!(%txn, call, why, "the service has not done what was decided; retrying");
             }
             sleep(pauses.next().unwrap_or(PAUSE_MAX)).await;
         }

@@ -1,4 +1,4 @@
-//! Checks the invariants of docs/protocol.md after every record that a replica applies, every write of a participant,
+//! Checks the invariants of docs/internals/protocol.md after every record that a replica applies, every write of a participant,
 //! and every message to or from a participant.
 //!
 //! Transactions do not depend on each other, so each has its own [`Case`], and a step costs only the cases that it touches.

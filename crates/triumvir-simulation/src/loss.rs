@@ -1,4 +1,4 @@
-//! A cluster loses its replicas for good, and a new one begins with what is left, as docs/disasters.md says.
+//! A cluster loses its replicas for good, and a new one begins with what is left, as docs/run/disasters.md says.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! What the operator of a simulated cluster does: replaces lost replicas, as docs/operations.md says, and completes
-//! a restored cluster, as docs/disasters.md says.
+//! What the operator of a simulated cluster does: replaces lost replicas, as docs/run/replicas.md says, and completes
+//! a restored cluster, as docs/run/disasters.md says.
 
 use std::time::Duration;
 

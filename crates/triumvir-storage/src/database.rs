@@ -306,7 +306,11 @@ impl Database {
             }
             txn.open_table(FORMAT)?.insert(FORMAT_KEY, wanted)?;
             txn.commit()?;
-            tracing::info!(found, wanted, "migrated the data folder to a newer format");
+            tracing::info!(
+                found,
+                wanted,
+                "migrated the data directory to a newer format"
+            );
         }
         Ok(true)
     }

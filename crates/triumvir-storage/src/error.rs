@@ -53,7 +53,7 @@ from_redb!(
 pub enum OpenError {
     /// The folder could not be created. If permission is missing or the disk is full, the error is
     /// `Permission` or `Io` instead.
-    #[error("cannot create the data folder {path}")]
+    #[error("cannot create the data directory {path}")]
     Folder {
         /// The data folder.
         path: PathBuf,

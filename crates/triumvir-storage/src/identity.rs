@@ -61,7 +61,7 @@ pub struct Identity {
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     /// The folder belongs to another cluster.
-    #[error("the data folder belongs to cluster {found:?}, not {wanted:?}")]
+    #[error("the data directory belongs to cluster {found:?}, not {wanted:?}")]
     OtherCluster {
         /// The cluster in the folder.
         found: String,
@@ -69,7 +69,7 @@ pub enum IdentityError {
         wanted: String,
     },
     /// The folder belongs to another process of this cluster.
-    #[error("the data folder belongs to {found}, not {wanted}")]
+    #[error("the data directory belongs to {found}, not {wanted}")]
     OtherProcess {
         /// The process in the folder.
         found: Process,
@@ -77,10 +77,10 @@ pub enum IdentityError {
         wanted: Process,
     },
     /// No process has claimed the folder.
-    #[error("the data folder has not been claimed by any process")]
+    #[error("the data directory has not been claimed by any process")]
     Unclaimed,
     /// Reading or writing the folder failed.
-    #[error("cannot read or write the identity of the data folder")]
+    #[error("cannot read or write the identity of the data directory")]
     Storage(#[from] StorageError),
 }
 

@@ -1,5 +1,5 @@
 //! Exit statuses. They are a stable interface: a number never changes its meaning. The table is
-//! also in docs/command-line.md.
+//! also in docs/run/command-line.md.
 
 use std::process::ExitCode;
 
@@ -47,7 +47,7 @@ Exit status:
   1  internal error, or a process that cannot start or continue
   2  wrong usage or configuration; nothing was done
   3  the transaction is aborted: nothing of it is or will be applied
-  4  the outcome is unknown: repeat the command with the same transaction id
+  4  the outcome is unknown: retry the command with the same transaction id
   5  the cluster refused the request; nothing was applied
   6  no answer from the cluster in time, or the moment for `snapshot`, `backup point` or
      `hold` was too short; nothing was applied

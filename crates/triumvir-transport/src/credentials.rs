@@ -137,7 +137,7 @@ impl Credentials {
     pub async fn watch(self) {
         describe_gauge!(
             "triumvir_certificate_end_timestamp_seconds",
-            "When the certificate in use ends, in seconds since 1970"
+            "When the certificate in use expires, in seconds since 1970"
         );
         while let Some(ends) = self.ends() {
             let since_1970 = ends.duration_since(SystemTime::UNIX_EPOCH);

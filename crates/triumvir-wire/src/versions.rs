@@ -1,5 +1,5 @@
 //! What two processes agree on when they connect, and the feature level that the replicas share. Together
-//! they let a running cluster be upgraded process by process; docs/operations.md, *Upgrade*, says how.
+//! they let a running cluster be upgraded process by process; docs/run/upgrade.md says how.
 
 use crate::{Code, Failure, v1};
 

@@ -1,4 +1,4 @@
-"""Does what docs/applications.md warns of, with each Python framework, and checks what happens."""
+"""Does what docs/use/http.md warns of, with each Python framework, and checks what happens."""
 
 import asyncio
 import sys

@@ -47,7 +47,7 @@ class Refused(Error):
     def __init__(self, message: str, answer: Mapping[str, Any] | None = None) -> None:
         super().__init__(message)
         self.answer: Mapping[str, Any] = answer or {}
-        """The whole answer of the cluster, as docs/applications.md describes it."""
+        """The whole answer of the cluster, as docs/use/http.md describes it."""
         cause = self.answer.get("cause") or {}
         self.participant: str | None = cause.get("participant")
         """The participant that has refused its part, if it was one."""

@@ -122,9 +122,9 @@ class Cluster:
         answer = yield from self._begin([participant])
         known = answer["participants"][0]
         if not (known["prepare"] or known.get("first")):
-            raise Refused(f"{participant} ({known['kind']}) does not take part with an own transaction: use `add`")
+            raise Refused(f"{participant} ({known['kind']}) cannot use your own transaction: use `add`")
         if known.get("away"):
-            raise Unavailable(f"{participant} is away: {known['away']}", participants=[participant])
+            raise Unavailable(f"{participant} is down: {known['away']}", participants=[participant])
         self._databases[participant] = kind = str(known["kind"])
         return kind
 

@@ -117,7 +117,7 @@ class State:
 
 @dataclass(eq=False)
 class Branches:
-    """What a transaction does at its participants. Each part is a document, as in docs/applications.md."""
+    """What a transaction does at its participants. Each part is a document, as in docs/use/http.md."""
 
     id: str
     """The id of the transaction."""

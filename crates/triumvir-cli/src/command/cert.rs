@@ -18,11 +18,11 @@ use crate::output::Output;
 use crate::paint::Tone;
 
 pub(crate) const INIT_HELP: &str = "\
-The folder gets one folder for each process and person: replica-1, participant-orders,
+The directory gets one directory for each process and user: replica-1, participant-orders,
 client-web, operator-alice. Copy each to where it is used, and name it there with --tls.
 Each has the files ca.crt, tls.crt and tls.key, like a Kubernetes secret for TLS.
 
-If root runs the command, the files get the owner of the folder.
+If root runs the command, the files get the owner of the directory.
 
 ca.key can make a certificate for everybody. It is needed only for `triumvir cert issue` and
 `triumvir cert renew`. Do not leave it on a machine that runs the cluster.
@@ -41,7 +41,7 @@ Roles:
   replica      one of the processes that coordinate transactions; the name is its id
   participant  a process that holds data; the name is its name in transactions
   client       an application: it commits transactions and reads
-  operator     a person or program that runs the cluster: it may do everything else, too
+  operator     runs the cluster, and may do everything else, too
 
 Examples:
   triumvir cert issue certs participant payments
@@ -72,16 +72,16 @@ const DAY: u64 = 86400;
 /// The commands below `triumvir cert`.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum CertCommand {
-    /// Make an authority, and the certificates for a whole cluster
+    /// Make a CA, and the certificates for a whole cluster
     #[command(after_help = INIT_HELP)]
     Init(InitArgs),
-    /// Make a certificate for one more process or person
+    /// Make a certificate for one more process or user
     #[command(after_help = ISSUE_HELP)]
     Issue(IssueArgs),
-    /// Make new certificates in place of those that end soon
+    /// Make new certificates in place of those that expire soon
     #[command(after_help = RENEW_HELP)]
     Renew(RenewArgs),
-    /// Show whose certificates a folder has, when they end, and whether they can be used
+    /// Show whose certificates a directory has, when they expire, and whether they can be used
     #[command(after_help = SHOW_HELP)]
     Show(ShowArgs),
 }
@@ -98,8 +98,8 @@ pub(crate) struct Valid {
 /// Arguments of `triumvir cert init`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct InitArgs {
-    /// The folder for the authority and all certificates
-    #[arg(value_name = "FOLDER")]
+    /// The directory for the CA and all certificates
+    #[arg(value_name = "DIR")]
     folder: PathBuf,
     /// The cluster's name, as in the settings of its processes
     #[arg(long, value_name = "NAME", default_value = "triumvir")]
@@ -118,10 +118,10 @@ pub(crate) struct InitArgs {
     /// application may use only these participants
     #[arg(long, value_name = "NAMES")]
     clients: Vec<String>,
-    /// The names of the people who run the cluster
+    /// The names of the operators of the cluster
     #[arg(long, value_name = "NAMES", default_value = "admin")]
     operators: Vec<String>,
-    /// Change nothing if the folder has an authority already
+    /// Change nothing if the directory has a CA already
     #[arg(long)]
     keep: bool,
     #[command(flatten)]
@@ -131,10 +131,10 @@ pub(crate) struct InitArgs {
 /// Arguments of `triumvir cert issue`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct IssueArgs {
-    /// The folder of `triumvir cert init`, with ca.key
-    #[arg(value_name = "FOLDER")]
+    /// The directory of `triumvir cert init`, with ca.key
+    #[arg(value_name = "DIR")]
     folder: PathBuf,
-    /// What the process or person does
+    /// What the process or user does
     #[arg(value_name = "ROLE", value_parser = role)]
     role: Role,
     /// Its name, or the id of a replica. For a client also NAME=PARTICIPANT+PARTICIPANT…
@@ -143,8 +143,8 @@ pub(crate) struct IssueArgs {
     /// Host names and addresses, for programs that connect with HTTPS
     #[arg(long, value_name = "LIST")]
     hosts: Vec<String>,
-    /// Write the certificate into this folder, over the one that is there [default: ROLE-NAME in FOLDER]
-    #[arg(long, value_name = "FOLDER")]
+    /// Write the certificate into this directory, over the one that is there [default: ROLE-NAME in DIR]
+    #[arg(long, value_name = "DIR")]
     into: Option<PathBuf>,
     #[command(flatten)]
     valid: Valid,
@@ -153,10 +153,10 @@ pub(crate) struct IssueArgs {
 /// Arguments of `triumvir cert renew`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RenewArgs {
-    /// The folder of `triumvir cert init`, with ca.key
-    #[arg(value_name = "FOLDER")]
+    /// The directory of `triumvir cert init`, with ca.key
+    #[arg(value_name = "DIR")]
     folder: PathBuf,
-    /// The folders in it whose certificates to renew [default: those that end within 30 days]
+    /// The directories in it whose certificates to renew [default: those that expire within 30 days]
     #[arg(value_name = "NAME")]
     names: Vec<String>,
     #[command(flatten)]
@@ -166,8 +166,8 @@ pub(crate) struct RenewArgs {
 /// Arguments of `triumvir cert show`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ShowArgs {
-    /// A folder with a certificate, or with such folders
-    #[arg(value_name = "FOLDER", required = true)]
+    /// A directory with a certificate, or with such directories
+    #[arg(value_name = "DIR", required = true)]
     folders: Vec<PathBuf>,
 }
 
@@ -207,7 +207,7 @@ fn init(args: &InitArgs, output: &Output) -> anyhow::Result<()> {
             .join(triumvir_certificates::AUTHORITY_KEY)
             .exists()
     {
-        output.note("the folder has an authority already; nothing is changed");
+        output.note("the directory has a CA already; nothing is changed");
         return Ok(());
     }
     let mut wanted = Vec::new();
@@ -237,7 +237,7 @@ fn init(args: &InitArgs, output: &Output) -> anyhow::Result<()> {
     if let Some((twice, _)) = issued.iter().find(|(folder, _)| !folders.insert(folder)) {
         let message = format!("two certificates would be in {}", twice.display());
         return Err(Failure::usage(message)
-            .next("name each process and person once")
+            .next("name each process and user once")
             .into());
     }
     authority.write(&args.folder)?;
@@ -295,7 +295,7 @@ fn renew(args: &RenewArgs, output: &Output) -> anyhow::Result<()> {
         hand_over(folder, &args.folder)?;
     }
     if folders.is_empty() {
-        output.note("no certificate ends within 30 days");
+        output.note("no certificate expires within 30 days");
         return Ok(());
     }
     report(folders, output)
@@ -312,7 +312,7 @@ fn show(args: &ShowArgs, output: &Output) -> anyhow::Result<()> {
     if folders.is_empty() {
         let message = format!("there is no certificate in {}", args.folders[0].display());
         return Err(Failure::usage(message)
-            .next("name a folder with the file tls.crt")
+            .next("name a directory with the file tls.crt")
             .into());
     }
     let unusable = folders
@@ -455,10 +455,10 @@ fn failure(error: impl Into<anyhow::Error>) -> anyhow::Error {
     let error = error.into();
     let next = match error.downcast_ref::<CertificateError>() {
         Some(CertificateError::Exists(_)) => {
-            "to replace a certificate, use `triumvir cert renew`; for a new cluster, name another folder"
+            "to replace a certificate, use `triumvir cert renew`; for a new cluster, name another directory"
         }
         Some(CertificateError::File { .. }) => {
-            "name the folder of `triumvir cert init`, with ca.crt and ca.key"
+            "name the directory of `triumvir cert init`, with ca.crt and ca.key"
         }
         Some(_) => "`triumvir cert issue --help` explains names and roles",
         None if error.is::<AddressError>() => return Failure::usage(error.to_string()).into(),

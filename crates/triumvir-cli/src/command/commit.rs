@@ -44,7 +44,7 @@ The file for --file is a JSON document, such as:
   The fields "id", "mode" and "wait" are optional. A value is text, an integer, or
   {"hex": "00ff"} for other bytes. The HTTP interface accepts the same document.
 
-If the outcome is unknown (exit status 4), repeat the command with the same content and
+If the outcome is unknown (exit status 4), retry the command with the same content and
 with the printed id (--id). Then nothing is applied twice."#;
 
 /// Arguments of `triumvir commit`.
@@ -62,7 +62,7 @@ pub(crate) struct Args {
     /// The transaction id, a UUID of version 7 [default: a new one]
     #[arg(long, value_name = "TXN", value_parser = view::parse_txn)]
     id: Option<TxnId>,
-    /// If the transaction is aborted by a conflict with another one, repeat it with a new id
+    /// If the transaction is aborted by a conflict with another one, retry it with a new id
     #[arg(long)]
     retry_conflicts: bool,
     /// When to return [default: applied]
@@ -140,8 +140,8 @@ pub(crate) async fn run(
             let next = match last.code {
                 Code::IdExpired => last.code.next().to_owned(),
                 _ => format!(
-                    "repeat the command with --id {txn} and the same content, or run \
-                     `triumvir outcome {txn}`. Do not repeat the work under a new id"
+                    "retry the command with --id {txn} and the same content, or run \
+                     `triumvir outcome {txn}`. Do not retry the work under a new id"
                 ),
             };
             let failure = Failure {

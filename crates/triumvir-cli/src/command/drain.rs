@@ -24,7 +24,7 @@ unfinished, and returns when there are none. If it is a database, prepared trans
 for which no commit request has come are rolled back.
 
 The participant stays drained until `triumvir participant resume`, even if it is restarted
-or this command is interrupted. If it is away, it is drained as soon as it is back. `triumvir cluster status` shows it.
+or this command is interrupted. If it is down, it is drained as soon as it is back. `triumvir cluster status` shows it.
 
 Use this before you upgrade or move a database server, or lower its setting
 max_prepared_transactions.
@@ -71,7 +71,7 @@ pub(crate) async fn drain(
             let message = format!(
                 "{name} does not answer. As soon as it is back, it refuses new transactions: {error:#}"
             );
-            let next = "repeat the command then, to see whether it has unfinished transactions";
+            let next = "retry the command then, to see whether it has unfinished transactions";
             return Err(Failure::new(Exit::Unreachable, message).next(next).into());
         }
         asked => asked?,
@@ -138,7 +138,11 @@ fn waits(one: &v1::UnfinishedTransaction) -> String {
         true => "a transaction without an id".to_owned(),
         false => view::txn_text(&one.txn),
     };
-    let person = if one.for_a_person { "a person: " } else { "" };
+    let person = if one.for_a_person {
+        "an operator: "
+    } else {
+        ""
+    };
     format!("{txn} waits for {person}{}", one.waits_for)
 }
 

@@ -10,7 +10,7 @@ pub(crate) const HELP: &str = "\
 COMMAND begins snapshots of the databases, for example of their volumes. Readers see every
 earlier commit, and nothing else is committed until COMMAND ends. It must end within a
 second (--hold-max of the replicas). Otherwise the status is 6: discard the snapshots, and
-try again. Before you restore them, read \"A database was restored\" in docs/databases.md.
+try again. Before you restore them, read \"Restore one database\" in docs/run/backups.md.
 
 For PostgreSQL, `triumvir snapshot` and `triumvir backup point` do more of the work.
 

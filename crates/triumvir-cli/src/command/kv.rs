@@ -27,7 +27,7 @@ Examples:
   triumvir kv get --at 127.0.0.1:7421 42        (works even if no replica runs)
   triumvir kv scan --data /var/lib/triumvir/stock > stock.txt
 
-With --data, the participant must not run. Its folder is copied to the folder for temporary
+With --data, the participant must not run. Its directory is copied to the directory for temporary
 files (TMPDIR) and read there, and does not change.";
 
 /// The commands below `triumvir kv`.
@@ -59,8 +59,8 @@ pub(crate) struct Source {
     /// The participant's name, or its address HOST:PORT
     #[arg(long, value_name = "PARTICIPANT")]
     at: Option<String>,
-    /// The data folder of a participant that does not run
-    #[arg(long, value_name = "FOLDER")]
+    /// The data directory of a participant that does not run
+    #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
 }
 

@@ -63,15 +63,15 @@ fn open(folder: &Path, output: &Output) -> anyhow::Result<(KvFolder, TempDir)> {
                 .next("read from the running participant with --at, or stop it first")
         }
         _ => Failure::usage(error.to_string())
-            .next("name the data folder of a key-value participant"),
+            .next("name the data directory of a key-value participant"),
     })?;
     if !data.is_store()? {
-        output.note("this folder has no key-value data");
+        output.note("this directory has no key-value data");
     }
     let undecided = data.undecided();
     if undecided > 0 {
         output.note(format!(
-            "transactions whose outcome this folder does not know: {undecided}. Their changes are not shown"
+            "transactions whose outcome this directory does not know: {undecided}. Their changes are not shown"
         ));
     }
     Ok((data, scratch))

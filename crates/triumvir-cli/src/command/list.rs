@@ -17,8 +17,8 @@ use crate::view::{self, CauseView};
 use super::prepared::{self, PreparedView};
 
 pub(crate) const LIST_HELP: &str = "\
-Also lists what participants have prepared if it waits for a commit request, or for a
-person. The oldest transactions come first. If there are more than --limit, repeat the
+Also lists what participants have prepared if it waits for a commit request, or for an
+operator. The oldest transactions come first. If there are more than --limit, retry the
 command with --after and the last id that it has printed.
 
 Examples:

@@ -56,7 +56,7 @@ pub(crate) struct AbortArgs {
     /// The transaction id
     #[arg(value_parser = view::parse_txn)]
     txn: TxnId,
-    /// Participants with prepared work of this transaction: NAME,NAME,… They undo the work at once
+    /// Participants with prepared work of this transaction: NAME,NAME,… They roll back the work at once
     #[arg(long, value_name = "LIST")]
     at: Vec<String>,
 }
@@ -141,11 +141,11 @@ fn ended_otherwise(report: &OutcomeReport) -> Failure {
 fn unknown(report: &OutcomeReport) -> Failure {
     let next = match report.state {
         State::NoRecord => {
-            "repeat the commit with the same id and content, or abort the transaction with \
-             `triumvir abort`. Name the databases in which it is prepared with --at, so that they undo it at once"
+            "retry the commit with the same id and content, or abort the transaction with \
+             `triumvir abort`. Name the databases in which it is prepared with --at, so that they roll it back at once"
         }
         State::Expired => "check in the participants' data whether the transaction was applied",
-        _ => "repeat the command. `triumvir describe` shows what the transaction waits for",
+        _ => "retry the command. `triumvir describe` shows what the transaction waits for",
     };
     let code = match report.state {
         State::Expired => Code::IdExpired,

@@ -12,7 +12,7 @@ use crate::output::Output;
 
 pub(crate) const ADD_HELP: &str = "\
 The new replica is a learner: it receives all data and does not vote. Start it with
-the printed command on an empty data folder. When it has caught up, make it a voter
+the printed command on an empty data directory. When it has caught up, make it a voter
 with `triumvir cluster promote`. Other replicas, participants and clients must be able to
 connect to its address.
 
@@ -113,8 +113,8 @@ pub(crate) async fn add(
     if globals.credentials()?.are_encrypted() {
         let host = triumvir_wire::host(address)?;
         output.note(format!(
-            "the new replica needs a certificate: make it with `triumvir cert issue FOLDER replica {replica} \
-             --hosts {host}`, and add --tls with its folder to the command above"
+            "the new replica needs a certificate: make it with `triumvir cert issue DIR replica {replica} \
+             --hosts {host}`, and add --tls with its directory to the command above"
         ));
     }
     Ok(Exit::Ok.into())
@@ -193,7 +193,9 @@ impl Report {
             format!("voters {voters}; learners {learners}"),
         ];
         if let Some(command) = &self.command {
-            lines.push("\nstart the replica on its machine, with an empty data folder:".to_owned());
+            lines.push(
+                "\nstart the replica on its machine, with an empty data directory:".to_owned(),
+            );
             lines.push(format!("  {command}"));
             let promote = format!("triumvir cluster promote {}", self.replica);
             lines.push(format!(

@@ -23,7 +23,7 @@ use crate::paint::Tone;
 use crate::view;
 
 pub(crate) const ORPHANS_HELP: &str = "\
-The oldest transactions come first. If WAITS FOR begins with `a person`, you must finish
+The oldest transactions come first. If WAITS FOR begins with `an operator`, you must finish
 the transaction by hand: see `triumvir participant settle --help`.
 
 For a database, the command also lists what the cluster does not know yet: an application prepares a transaction, and then asks the cluster to commit it. If no
@@ -75,7 +75,7 @@ pub(crate) struct SettleArgs {
 enum Ends {
     /// The changes are kept
     Committed,
-    /// The changes are undone
+    /// The changes are rolled back
     Aborted,
 }
 
@@ -258,10 +258,10 @@ impl Row {
     pub(super) fn facts(&self) -> [comfy_table::Cell; 3] {
         let waits = view::plain(&self.waits_for);
         let waits = match (self.for_a_person, self.undone_in_millis) {
-            (true, _) => Tone::Bad.cell(format!("a person: {waits}")),
+            (true, _) => Tone::Bad.cell(format!("an operator: {waits}")),
             (false, Some(left)) => {
                 let left = view::millis(left);
-                comfy_table::Cell::new(format!("{waits}; undone in {left}"))
+                comfy_table::Cell::new(format!("{waits}; rolled back in {left}"))
             }
             (false, None) => comfy_table::Cell::new(waits),
         };

@@ -22,8 +22,8 @@ and exits with status 2. With --force:
     are aborted.
   - Work that the participant has prepared is not finished by the cluster. It may end
     differently from the rest of its transaction.
-  - The participant's data folder can never be used again (TV0046).
-  - A new participant with an empty data folder can use the name.
+  - The participant's data directory can never be used again (TV0046).
+  - A new participant with an empty data directory can use the name.
 
 Use the name, or the id that `triumvir cluster status` shows, such as p3. You need not
 remove a participant that you replace with --replace-lost-folder.
@@ -86,7 +86,7 @@ pub(crate) async fn run(
         let unknown = failure.applied == Applied::Unknown;
         let failure = Failure::from(failure);
         match unknown {
-            true => failure.next("repeat the command: that is safe"),
+            true => failure.next("retry the command: that is safe"),
             false => failure,
         }
     })?;
@@ -149,10 +149,10 @@ impl RemovalView {
     fn refusal(&self) -> Failure {
         let message = format!("{} was not removed: --force is missing", self.who());
         let next = if self.session {
-            "the participant is running. To remove it for good, stop it and repeat the command with \
+            "the participant is running. To remove it for good, stop it and retry the command with \
              --force"
         } else {
-            "start the participant if you can. Only if it never comes back, repeat the command with \
+            "start the participant if you can. Only if it never comes back, retry the command with \
              --force (see `triumvir participant remove --help`)"
         };
         Failure::usage(message).next(next)

@@ -33,7 +33,7 @@ Applications can also use HTTP with JSON. The interface is described at /v1/open
 on the HTTP port, and the metrics are at /metrics. By default the HTTP port is the gRPC
 port plus 100, and accepts connections only from this machine.
 
-If other machines connect, use --tls. See docs/security.md.
+If other machines connect, use --tls. See docs/run/security.md.
 
 After SIGTERM or SIGINT the replica finishes running transactions and stops. A second
 signal stops it at once.";
@@ -54,17 +54,17 @@ const fn key(path: &'static str, kind: Kind, value: &'static str, help: &'static
 
 #[rustfmt::skip]
 const KEYS: &[Key] = &[
-    key("replica", Kind::ReplicaId, "ID", "This replica's id in --initial-cluster. Always use the same data folder for the same id. With `auto`, the replica finds its id by its address in --advertise. If its data folder was lost, it waits until an operator has added a new id for this address [required]"),
+    key("replica", Kind::ReplicaId, "ID", "This replica's id in --initial-cluster. Always use the same data directory for the same id. With `auto`, the replica finds its id by its address in --advertise. If its data directory was lost, it waits until an operator has added a new id for this address [required]"),
     key("initial_cluster", Kind::Text, "LIST", "The ids and addresses of all replicas: 1=HOST:PORT,2=HOST:PORT,… Start every replica with the same list [required]"),
     key("join", Kind::Switch, "BOOL", "Join a running cluster. Use it for a replica that was added with `triumvir cluster add`"),
     key("cluster", Kind::Text, "NAME", "The cluster's name. Connections from other clusters are refused"),
-    key("data", Kind::Path, "FOLDER", "The data folder [default: triumvir-data/replica-ID]"),
+    key("data", Kind::Path, "DIR", "The data directory [default: triumvir-data/replica-ID]"),
     key("listen", Kind::Listen, "IP:PORT", "The address for gRPC [default: this replica's port in --initial-cluster]"),
     key("http_listen", Kind::Listen, "IP:PORT", "The address for HTTP: transactions in JSON, metrics, health [default: the gRPC port plus 100, only for connections from this machine]"),
     key("http_hosts", Kind::List, "LIST", "More host names for HTTP requests without encryption, for example that of a proxy on this machine. Addresses and the replica's own names always work"),
     key("metrics_listen", Kind::Listen, "IP:PORT", "Another address for metrics and health checks, without encryption, for programs that have no certificate [default: none]"),
     key("http_idle_timeout", Kind::Time, "TIME", "How long an HTTP client may neither send nor read anything before its connection is closed"),
-    key("tls", Kind::Path, "FOLDER", "The folder with this replica's certificate: ca.crt, tls.crt and tls.key. `triumvir cert init` makes it [default: none, connections are not encrypted]"),
+    key("tls", Kind::Path, "DIR", "The directory with this replica's certificate: ca.crt, tls.crt and tls.key. `triumvir cert init` makes it [default: none, connections are not encrypted]"),
     key("tls_optional", Kind::Switch, "BOOL", "With --tls: accept connections without encryption, too. Only while a running cluster is moved to TLS"),
     key("tls_check_interval", Kind::Time, "TIME", "How often the certificate files are checked for changes"),
     key("insecure", Kind::Switch, "BOOL", "Without --tls: open the ports to other machines nevertheless. Everybody who can connect may do everything"),
@@ -106,7 +106,7 @@ const KEYS: &[Key] = &[
 
 /// The advice if the certificate cannot be used.
 pub(super) const CERTIFICATE: &str =
-    "name the folder of this process with --tls. `triumvir cert show` checks a folder";
+    "name the directory of this process with --tls. `triumvir cert show` checks a directory";
 
 /// The default HTTP port is the gRPC port plus this number.
 const HTTP_ABOVE: u16 = 100;
@@ -165,7 +165,7 @@ pub(crate) async fn run(settings: &Settings<Server>, output: &Output) -> anyhow:
 /// The failure of a process that would open its ports to everybody.
 pub(super) fn exposed(error: Exposed) -> Failure {
     Failure::usage(format!("this process {error}")).next(
-        "make certificates with `triumvir cert init`, and name this process's folder with --tls. Use \
+        "make certificates with `triumvir cert init`, and name this process's directory with --tls. Use \
          --insecure only if the network itself is protected",
     )
 }
@@ -213,17 +213,17 @@ fn failure(error: ReplicaError) -> anyhow::Error {
             return Failure::usage(error.to_string()).next(CERTIFICATE).into();
         }
         ReplicaError::Identity(_) => {
-            "use --data with the folder of this replica, or --replica with the id of the folder"
+            "use --data with the directory of this replica, or --replica with the id of the directory"
         }
         ReplicaError::WipedDisk { .. } => {
-            "use --data with the folder of this replica, never with a copy. If the folder is lost, remove \
+            "use --data with the directory of this replica, never with a copy. If the directory is lost, remove \
              the id with `triumvir cluster remove` and add a new replica"
         }
         ReplicaError::JoinRefused { failure, .. } => failure.code.next(),
         ReplicaError::OldCopy(_) => triumvir_client::Code::OldCopy.next(),
         ReplicaError::Removed { .. } => {
             "do not start this replica again. For a new one, use `triumvir cluster add` with a new id and \
-             an empty folder"
+             an empty directory"
         }
         ReplicaError::OtherCluster { .. } => {
             "compare --cluster and --initial-cluster of both replicas"
@@ -232,9 +232,9 @@ fn failure(error: ReplicaError) -> anyhow::Error {
             "stop the process that uses the address, or set another one with --listen, --http-listen or --metrics-listen"
         }
         ReplicaError::Open(_) => {
-            "check that no other process uses the folder and that it is writable"
+            "check that no other process uses the directory and that it is writable"
         }
-        _ => "read the log above, and start the replica again on the same data folder",
+        _ => "read the log above, and start the replica again on the same data directory",
     };
     let code = error.code();
     let message = format!("{:#}", anyhow::Error::new(error));

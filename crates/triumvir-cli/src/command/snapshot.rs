@@ -28,7 +28,7 @@ const SNAPSHOT: &str = "{snapshot}";
 /// The snapshot is taken with the first query.
 const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
 
-const NOT_SHARED: &str = "MariaDB and MySQL cannot share a snapshot. docs/mariadb.md shows how `triumvir hold` makes \
+const NOT_SHARED: &str = "MariaDB and MySQL cannot share a snapshot. docs/run/backups.md shows how `triumvir hold` makes \
      dumps that fit together";
 
 /// Arguments of `triumvir snapshot`.

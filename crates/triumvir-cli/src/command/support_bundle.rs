@@ -26,7 +26,7 @@ key-value participants it also has the locks.
 It has no values or payloads of transactions, no names of locked keys, and no passwords. Log
 lines can name keys and errors of databases, so look through them before you pass the file on.
 
-If a process does not answer, its folder in the file has only `error.txt`.
+If a process does not answer, its directory in the file has only `error.txt`.
 
 Example:
   triumvir support-bundle --replicas host1:7401,host2:7401";

@@ -62,8 +62,8 @@ pub(crate) struct Args {
     /// A participant: NAME=postgres://… or NAME=mysql://… for a database, NAME=nats://… or NAME=amqp://… for a message broker, NAME=http://… for a service, NAME=kv for a key-value store
     #[arg(long = "participant", value_name = "NAME=WHAT", required = true, value_parser = participant)]
     participants: Vec<Participant>,
-    /// The folder for data and logs
-    #[arg(long, value_name = "FOLDER", default_value = "triumvir-data/dev")]
+    /// The directory for data and logs
+    #[arg(long, value_name = "DIR", default_value = "triumvir-data/dev")]
     data: PathBuf,
     /// The port of the first replica. The others use the next two ports, and their HTTP interfaces the ports 100 above
     #[arg(long, value_name = "PORT", default_value_t = Ports::default().0, value_parser = clap::value_parser!(u16).range(1..=65000))]
@@ -323,7 +323,7 @@ async fn ready(
         }
         if Instant::now() > until {
             let message = "the cluster is not ready after one minute";
-            let next = "read the log files in the data folder";
+            let next = "read the log files in the data directory";
             return Err(Failure::new(Exit::Internal, message).next(next));
         }
         sleep(Duration::from_millis(100)).await;

@@ -51,7 +51,7 @@ fn remove_kept_folder(output: &Output) {
     let kept = String::from_utf8_lossy(&output.stderr);
     let folder = kept
         .lines()
-        .find_map(|line| line.strip_prefix("data folders and logs: "));
+        .find_map(|line| line.strip_prefix("data directories and logs: "));
     std::fs::remove_dir_all(folder.expect("a failing demo keeps its folder")).unwrap();
 }
 

@@ -64,7 +64,7 @@ pub(super) fn for_a_person(look: &Look) -> Vec<Card> {
                 count(some, "session waits", "sessions wait")
             ),
         };
-        Card::new(Tone::Bad, format!("{number} for a person at {at}"))
+        Card::new(Tone::Bad, format!("{number} for an operator at {at}"))
             .says(
                 format!("{}.", capital(why)),
                 format!("What they have locked there stays locked until then.{behind}"),
@@ -97,7 +97,7 @@ pub(super) fn unasked(look: &Look) -> Option<Card> {
         ),
     };
     let undone = Waiting::undone(some.iter().copied());
-    let rest = format!("It is undone {undone}, unless the application asks before. {behind}");
+    let rest = format!("It is rolled back {undone}, unless the application asks before. {behind}");
     let text = match worst.behind.len() {
         0 => "You can abort the oldest one now:",
         _ => "You can abort the one behind which most sessions wait:",

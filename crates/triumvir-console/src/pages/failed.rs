@@ -147,7 +147,7 @@ fn groups(failed: Vec<TransactionSummary>) -> Vec<Group> {
             Kind::Broken => (
                 "broken",
                 "Something did not work",
-                "Applications can repeat these transactions",
+                "Applications can retry these transactions",
             ),
             Kind::Refused => (
                 "refused",

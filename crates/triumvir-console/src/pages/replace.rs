@@ -20,11 +20,11 @@ struct Page {
 pub(super) fn page(look: &Look, lost: u64, frame: Frame) -> askama::Result<String> {
     let card = Card::new(
         Tone::Bad,
-        format!("Is the machine or the data folder of replica {lost} lost?"),
+        format!("Is the machine or the data directory of replica {lost} lost?"),
     )
     .says(
         "Then replace it. Transactions go on meanwhile, and nothing is lost.",
-        "If you can still start it on its own data folder, do that instead.",
+        "If you can still start it on its own data directory, do that instead.",
     );
     let known = look.replicas.iter().find(|one| one.id == Some(lost));
     let page = Page {

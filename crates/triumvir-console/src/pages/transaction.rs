@@ -130,7 +130,7 @@ fn card(described: &TransactionDescription, waiting: Option<&Waiting>) -> Card {
         );
     }
     if let Some(Cause::Person(at, why)) = waiting.map(|one| &one.cause) {
-        return Card::new(Tone::Bad, format!("It waits for a person at {at}")).says(
+        return Card::new(Tone::Bad, format!("It waits for an operator at {at}")).says(
             format!("{}.", capital(why)),
             "Once that is repaired, it ends without help.",
         );
@@ -159,7 +159,7 @@ fn card(described: &TransactionDescription, waiting: Option<&Waiting>) -> Card {
         .says(
             "It ends by itself.",
             format!(
-                "If no request comes, it is undone {}.",
+                "If no request comes, it is rolled back {}.",
                 Waiting::undone(waiting)
             ),
         ),
@@ -238,9 +238,10 @@ fn branches(
             Branch { awaited: true, .. } => (Tone::Wait, "has not answered yet".to_owned()),
             _ if !branch.ended_otherwise.is_empty() => (Tone::Bad, "differs".to_owned()),
             // Nobody waits for it, but it may still hold locks.
-            Branch { session: false, .. } if !committed && branch.state != "aborted" => {
-                (Tone::Wait, "down. Undoes it when it runs again".to_owned())
-            }
+            Branch { session: false, .. } if !committed && branch.state != "aborted" => (
+                Tone::Wait,
+                "down. Rolls it back when it runs again".to_owned(),
+            ),
             _ if committed => (Tone::Good, "applied".to_owned()),
             _ => (Tone::None, "done".to_owned()),
         };
@@ -309,7 +310,7 @@ fn choices(
         ),
         _ => choice(
             "Abort it",
-            "All its changes are undone, in every participant. The application can try again.",
+            "All its changes are rolled back, in every participant. The application can try again.",
             Some((format!("abort/{txn}"), "Abort")),
         ),
     };

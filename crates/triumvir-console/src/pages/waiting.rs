@@ -64,7 +64,7 @@ fn card(look: &Look, causes: &BTreeMap<Cause, Vec<&Waiting>>) -> Card {
         };
     };
     let parts = causes.iter().map(|(cause, some)| match cause {
-        Cause::Person(at, _) => format!("{} for a person at {at}", some.len()),
+        Cause::Person(at, _) => format!("{} for an operator at {at}", some.len()),
         Cause::Away(name) => format!("{} for {name}", some.len()),
         Cause::Application => format!("{} for the application", some.len()),
         Cause::Progress(_) => format!("{} for connected participants", some.len()),
@@ -119,7 +119,7 @@ fn group<'a>(cause: &Cause, mut rows: Vec<&'a Waiting>) -> Group<'a> {
     let (id, heading, note) = match cause {
         Cause::Person(at, _) => (
             format!("person-{at}"),
-            some(&format!("for a person at {at}")),
+            some(&format!("for an operator at {at}")),
             match rows.first().map(|one| &one.cause) {
                 Some(Cause::Person(_, why)) => cards::capital(why),
                 _ => String::new(),
@@ -134,7 +134,7 @@ fn group<'a>(cause: &Cause, mut rows: Vec<&'a Waiting>) -> Group<'a> {
             "application".to_owned(),
             some("for the application"),
             format!(
-                "Undone {}, unless it asks to commit before",
+                "Rolled back {}, unless it asks to commit before",
                 Waiting::undone(rows.iter().copied())
             ),
         ),

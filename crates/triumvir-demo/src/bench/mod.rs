@@ -38,7 +38,7 @@ use triumvir_terminal::view;
 pub const HELP: &str = "\
 Each client runs one transaction after the other. A transaction writes one key at each
 participant. The clients measure latencies. The durations of the phases and the
-number of fsyncs come from the metrics of the processes, and processor time from /proc.
+number of fsyncs come from the metrics of the processes, and CPU time from /proc.
 
 --local starts a cluster for the benchmark, so --replicas and --http are not allowed with
 it. --duration and --warmup are not allowed with --kills.
@@ -99,10 +99,10 @@ pub struct Args {
         conflicts_with = "local"
     )]
     http: Vec<SocketAddr>,
-    /// With --local: where to create the temporary folder. Choose a disk, not a folder in memory
+    /// With --local: where to create the temporary directory. Choose a disk, not a directory in memory
     #[arg(long, value_name = "DIR", requires = "local")]
     dir: Option<PathBuf>,
-    /// With --local: keep the data folders and logs
+    /// With --local: keep the data directories and logs
     #[arg(long, requires = "local")]
     keep: bool,
 }
@@ -163,7 +163,7 @@ async fn show(args: &Args, target: &mut Target, output: &Output) -> anyhow::Resu
     }
     let in_memory = target.is_in_memory();
     if in_memory {
-        output.note("the temporary folder is in memory, where fsync costs nothing; see --dir");
+        output.note("the temporary directory is in memory, where fsync costs nothing; see --dir");
     }
     let work = Arc::new(work(args, target));
     if let Some(kills) = args.kills {

@@ -87,7 +87,7 @@ impl Reading {
         {
             reading.usage.insert(who.to_string(), usage);
         }
-        let own = Usage::of_self().context("reading the processor time of this process")?;
+        let own = Usage::of_self().context("reading the CPU time of this process")?;
         reading.usage.insert("bench client".to_owned(), own);
         Ok(reading)
     }

@@ -35,7 +35,7 @@ impl Target {
             Ok(count) => (1..=count).map(|number| format!("p{number}")).collect(),
             Err(_) => items(&args.participants).map(str::to_owned).collect(),
         };
-        let binary = std::env::current_exe().context("finding the program itself")?;
+        let binary = std::env::current_exe().context("finding the binary")?;
         let mut config = ClusterConfig::new(binary).with_participants(participants.clone());
         config.name = "bench".to_owned();
         if args.insecure {

@@ -96,10 +96,10 @@ pub struct Args {
     #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = "",
         conflicts_with = "postgres")]
     mariadb: Option<String>,
-    /// Keep the data folders and logs, and the tables in your database
+    /// Keep the data directories and logs, and the tables in your database
     #[arg(long)]
     keep: bool,
-    /// Where to create the temporary folder and the page
+    /// Where to create the temporary directory and the page
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
     /// Break a store before the audit, to see the audit fail
@@ -189,7 +189,7 @@ async fn play(
     if !played.as_ref().is_ok_and(|report| report.sound) {
         cluster.keep();
         output.note(format!(
-            "data folders and logs: {}",
+            "data directories and logs: {}",
             cluster.folder().display()
         ));
     }
@@ -216,7 +216,7 @@ async fn start(
     databases: Option<&Databases>,
     output: &Output,
 ) -> anyhow::Result<(Cluster, Serving)> {
-    let binary = std::env::current_exe().context("finding the program itself")?;
+    let binary = std::env::current_exe().context("finding the binary")?;
     let mut config = ClusterConfig::new(binary);
     match databases {
         Some(databases) => {

@@ -97,7 +97,7 @@ impl Report {
         };
         text.push_str(&format!("\n\n{verdict}"));
         if let Some(folder) = &self.folder {
-            text.push_str(&format!("\nData folders and logs: {folder}"));
+            text.push_str(&format!("\nData directories and logs: {folder}"));
         }
         text.push_str(&format!("\nWhat happened, as a page: {}", self.page));
         text

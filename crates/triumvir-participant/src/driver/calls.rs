@@ -211,7 +211,7 @@ where
                 counter.increment(1);
                 let pauses = pauses.get_or_insert_with(|| dial::pauses(RETRY_MIN, RETRY_MAX));
                 let pause = pauses.next().unwrap_or(RETRY_MAX);
-                tracing::error!(%txn, call = what, %error, ?pause, "the resource failed; repeating");
+                tracing::error!(%txn, call = what, %error, ?pause, "the resource failed; retrying");
                 tokio::time::sleep(pause).await;
             }
         }

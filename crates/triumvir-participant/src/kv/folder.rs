@@ -28,7 +28,7 @@ pub enum KvFolderError {
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// The folder belongs to another process.
-    #[error("this is not the folder of a participant")]
+    #[error("this is not the directory of a participant")]
     NoParticipant,
 }
 

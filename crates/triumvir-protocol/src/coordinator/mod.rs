@@ -37,7 +37,7 @@ use crate::{
 /// - Messages in `send` may be lost. Do not send them before the call has returned.
 /// - When a caller's deadline passes, send it the answer *unknown* and call [`leave`](Self::leave).
 ///
-/// Every decision needs evidence (docs/protocol.md, "Evidence"). After the coordinator has proposed a
+/// Every decision needs evidence (docs/internals/protocol.md, "Evidence"). After the coordinator has proposed a
 /// record, it reports no outcome of that transaction until the record is applied.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Coordinator {

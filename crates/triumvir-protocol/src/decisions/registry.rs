@@ -45,7 +45,7 @@ impl Registration {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum RegistrationRefused {
     /// The name belongs to another data folder.
-    #[error("the name belongs to {id}, which has the data folder {disk}")]
+    #[error("the name belongs to {id}, which has the data directory {disk}")]
     OtherDisk {
         /// The id that has the name.
         id: ParticipantId,
@@ -54,7 +54,7 @@ pub enum RegistrationRefused {
     },
     /// The data folder is an old copy: the cluster has registered a later incarnation.
     #[error(
-        "the data folder is an old copy: it stores incarnation {stored}, the cluster knows {known}"
+        "the data directory is an old copy: it stores incarnation {stored}, the cluster knows {known}"
     )]
     OldCopy {
         /// The incarnation that the cluster knows.
@@ -63,7 +63,7 @@ pub enum RegistrationRefused {
         stored: Incarnation,
     },
     /// The data folder belongs to a participant with another name.
-    #[error("the data folder {disk} belongs to {id}, which has another name")]
+    #[error("the data directory {disk} belongs to {id}, which has another name")]
     OtherName {
         /// The id of the folder.
         id: ParticipantId,
@@ -71,7 +71,7 @@ pub enum RegistrationRefused {
         disk: DiskId,
     },
     /// The data folder was declared lost.
-    #[error("the data folder {disk} was declared lost; its name belongs to {id}")]
+    #[error("the data directory {disk} was declared lost; its name belongs to {id}")]
     Replaced {
         /// The id that has the requested name now. If no participant has it, the id of the folder.
         id: ParticipantId,
@@ -79,7 +79,9 @@ pub enum RegistrationRefused {
         disk: DiskId,
     },
     /// The data folder belongs to a participant that an operator has removed.
-    #[error("the data folder {disk} belongs to {id}, which was removed from the cluster for good")]
+    #[error(
+        "the data directory {disk} belongs to {id}, which was removed from the cluster for good"
+    )]
     Removed {
         /// The id that was removed.
         id: ParticipantId,

@@ -1,4 +1,4 @@
-//! docs/protocol.md, "Evidence", abort: a prepared branch is undone only with one of the proofs (a)
+//! docs/internals/protocol.md, "Evidence", abort: a prepared branch is undone only with one of the proofs (a)
 //! to (e).
 
 use super::history::{COORDINATOR, Key};

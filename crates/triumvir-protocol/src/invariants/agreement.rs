@@ -1,4 +1,4 @@
-//! docs/protocol.md, "Guarantees", agreement: no transaction commits at one participant and aborts
+//! docs/internals/protocol.md, "Guarantees", agreement: no transaction commits at one participant and aborts
 //! at another. Of all contents that share an id, at most one commits.
 
 use super::{History, Verdict, Violation};

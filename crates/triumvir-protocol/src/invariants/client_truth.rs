@@ -1,4 +1,4 @@
-//! docs/protocol.md, "Invariants", client truth: if a client received the answer *committed*,
+//! docs/internals/protocol.md, "Invariants", client truth: if a client received the answer *committed*,
 //! commit is chosen. If a client received the answer *aborted*, the transaction never commits.
 
 use super::history::Key;

@@ -1,4 +1,4 @@
-//! docs/protocol.md, "Invariants", closure: if a client received the answer *aborted* for a content
+//! docs/internals/protocol.md, "Invariants", closure: if a client received the answer *aborted* for a content
 //! without a record, no PreCommit record of that content is applied later.
 
 use super::{History, Verdict, Violation};

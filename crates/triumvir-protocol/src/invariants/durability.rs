@@ -1,4 +1,4 @@
-//! docs/protocol.md, "Invariants", durability of answers. A participant's answer says only what is
+//! docs/internals/protocol.md, "Invariants", durability of answers. A participant's answer says only what is
 //! on its disk when it is sent. Exception: the participant may report an outcome that it is still
 //! applying, if other parties have made this outcome certain.
 

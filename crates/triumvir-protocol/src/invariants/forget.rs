@@ -1,4 +1,4 @@
-//! docs/protocol.md, "Invariants", forget: a commit ends only after all YES voters, except removed
+//! docs/internals/protocol.md, "Invariants", forget: a commit ends only after all YES voters, except removed
 //! ones, have applied it durably. Until then, no participant forgets its branch.
 
 use super::{History, Verdict, View, Violation};

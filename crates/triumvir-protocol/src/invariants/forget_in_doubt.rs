@@ -1,4 +1,4 @@
-//! docs/protocol.md, "Invariants", nobody forgets while a peer is in doubt. The check compares the
+//! docs/internals/protocol.md, "Invariants", nobody forgets while a peer is in doubt. The check compares the
 //! states before and after one step.
 //!
 //! A participant may forget a branch only after an applied horizon has passed the transaction. If

@@ -1,4 +1,4 @@
-//! docs/protocol.md, "Invariants", isolation: no lock is released before the outcome is known.
+//! docs/internals/protocol.md, "Invariants", isolation: no lock is released before the outcome is known.
 //! Every branch in doubt holds its locks.
 
 use super::{Verdict, View, Violation};

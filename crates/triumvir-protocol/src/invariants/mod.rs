@@ -1,4 +1,4 @@
-//! The invariants of docs/protocol.md, "Invariants": one function for each, which checks a view of
+//! The invariants of docs/internals/protocol.md, "Invariants": one function for each, which checks a view of
 //! the whole system. The model checker and the tests use the same functions.
 //!
 //! The functions depend only on what participants and replicas have made durable or sent.
@@ -103,7 +103,7 @@ pub struct SentRequest<'a> {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{property} does not hold: {detail}")]
 pub struct Violation {
-    /// The name in docs/protocol.md, "Invariants".
+    /// The name in docs/internals/protocol.md, "Invariants".
     pub property: &'static str,
     /// The facts that violate the invariant.
     pub detail: String,

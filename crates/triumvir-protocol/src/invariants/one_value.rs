@@ -1,4 +1,4 @@
-//! docs/protocol.md, "Invariants", one value per ballot. Also checks that a value chosen at one
+//! docs/internals/protocol.md, "Invariants", one value per ballot. Also checks that a value chosen at one
 //! ballot is the value of every later ballot.
 
 use super::{History, Verdict, Violation, opposite};

@@ -1,4 +1,4 @@
-//! docs/protocol.md, "Invariants", durability of requests and inquiries. An Accept is sent only
+//! docs/internals/protocol.md, "Invariants", durability of requests and inquiries. An Accept is sent only
 //! after its sender has recorded the ballot and the decision. A participant also stores the ballot
 //! of a fence before it sends the fence. An outcome is sent only under two conditions. First, it is
 //! certain, because the sender or other parties have made it durable. Second, the sender can know

@@ -1,4 +1,4 @@
-//! docs/protocol.md, "Invariants", no resurrection: a transaction at or below the horizon never
+//! docs/internals/protocol.md, "Invariants", no resurrection: a transaction at or below the horizon never
 //! gets a first record or a new branch. The check compares the states before and after one step.
 
 use super::{History, Verdict, View, Violation};

@@ -1,4 +1,4 @@
-//! docs/protocol.md, "Invariants", stability: decisions and NO votes are final, and ballots only
+//! docs/internals/protocol.md, "Invariants", stability: decisions and NO votes are final, and ballots only
 //! grow, both at participants and at the coordinator. The check compares the states before and
 //! after one step.
 

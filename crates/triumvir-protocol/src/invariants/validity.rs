@@ -1,4 +1,4 @@
-//! docs/protocol.md, "Invariants", validity: a transaction commits only if every listed participant
+//! docs/internals/protocol.md, "Invariants", validity: a transaction commits only if every listed participant
 //! has voted YES or READ for the same digest.
 
 use super::{History, Verdict, Violation};

@@ -1,4 +1,4 @@
-//! docs/protocol.md, "Invariants", witness: if a branch is pre-committed at a ballot, the
+//! docs/internals/protocol.md, "Invariants", witness: if a branch is pre-committed at a ballot, the
 //! coordinator has recorded commit at that ballot.
 
 use super::history::COORDINATOR;

@@ -1,5 +1,5 @@
 //! How participants finish a transaction without a coordinator: polls and fence rounds
-//! (docs/protocol.md, "Finishing without a coordinator").
+//! (docs/internals/protocol.md, "Finishing without a coordinator").
 
 use super::*;
 use crate::Accepted;

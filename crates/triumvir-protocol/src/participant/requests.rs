@@ -1,5 +1,5 @@
 //! Handles requests from leaders and peers. The reaction depends on the state of the branch. The
-//! match arms follow the table in docs/protocol.md, "The participant".
+//! match arms follow the table in docs/internals/protocol.md, "The participant".
 
 use super::*;
 use crate::Accepted;

@@ -1,5 +1,5 @@
 //! The end of an execution. The faults stop, and one of the conditions of *Non-blocking* in
-//! docs/protocol.md holds. Every transaction must then be decided.
+//! docs/internals/protocol.md holds. Every transaction must then be decided.
 
 use triumvir_protocol::{
     BranchState, Mode, ParticipantId, ParticipantTimer, Record, ReplicaId, Terms, TxnId,

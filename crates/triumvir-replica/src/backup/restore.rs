@@ -1,4 +1,4 @@
-//! Makes a new cluster of one replica from the last known state of a lost one. docs/protocol.md, *Restoring a lost
+//! Makes a new cluster of one replica from the last known state of a lost one. docs/internals/protocol.md, *Restoring a lost
 //! cluster*, says why that contradicts no promise.
 
 use std::collections::BTreeMap;
@@ -27,13 +27,13 @@ pub const FOUNDER_MAX: u64 = 100_000;
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
     /// A data folder cannot be opened.
-    #[error("cannot open the data folder")]
+    #[error("cannot open the data directory")]
     Open(#[from] OpenError),
     /// A data folder cannot be read.
-    #[error("cannot read the data folder")]
+    #[error("cannot read the data directory")]
     Storage(#[from] StorageError),
     /// The data folder belongs to a participant, or to nobody.
-    #[error("{0} is not the data folder of a replica")]
+    #[error("{0} is not the data directory of a replica")]
     NoReplica(PathBuf),
     /// The log in the data folder is unreadable.
     #[error(transparent)]
@@ -131,7 +131,7 @@ impl LastState {
         };
         let mut saved = SavedState::read(database)?;
         saved.used.insert(id);
-        let source = format!("the folder of replica {id}");
+        let source = format!("the directory of replica {id}");
         Self::new(cluster, source, None, saved).map(Some)
     }
 

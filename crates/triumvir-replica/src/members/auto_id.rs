@@ -184,7 +184,7 @@ fn choose(config: &Config, disk: Option<u128>, answers: &[v1::StatusResponse]) -
         Ok(Some(known)) if known.0 == 0 => Found::Id { id, join: true },
         Ok(Some(known)) if Some(known.0) == disk => Found::Id { id, join: false },
         _ => Found::Wait(format!(
-            "replica {id} had this address and another data folder, which is lost. To replace it, run `triumvir \
+            "replica {id} had this address and another data directory, which is lost. To replace it, run `triumvir \
              cluster remove {id}`, then `{add}`. If {next} was the id of an earlier replica, use a higher one"
         )),
     }

@@ -216,7 +216,7 @@ fn judge(config: &Config, own: DiskId, answers: &Answers) -> Result<Verdict, Rep
         Verdict::Admitted(Admission::Member)
     } else if let Some(replica) = unaware {
         let why = format!(
-            "replica {replica} belongs to a cluster that does not know this data folder; start a \
+            "replica {replica} belongs to a cluster that does not know this data directory; start a \
              replica that was added to a running cluster with --join"
         );
         Verdict::Wait(why)

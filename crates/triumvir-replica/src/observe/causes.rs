@@ -83,7 +83,7 @@ pub(crate) fn cause_text(names: &Directory, cause: &AbortCause) -> String {
         }
         AbortCause::Recorded(AbortReason::Removed(id)) if was_replaced(names, cause) => {
             format!(
-                "{} was replaced, because its data folder was lost",
+                "{} was replaced, because its data directory was lost",
                 name(id)
             )
         }

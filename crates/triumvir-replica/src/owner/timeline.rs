@@ -43,7 +43,7 @@ fn text(directory: &Directory, event: &Event, kind: EventKind, participant: &str
             return format!("decided: aborted ({cause})");
         }
         EventKind::Applied => "has committed its part",
-        EventKind::Undone => "has undone its part",
+        EventKind::Undone => "has rolled back its part",
         EventKind::Ended => "ended: all required confirmations have arrived",
     };
     match participant {

@@ -1,5 +1,5 @@
 //! After the last fault of some simulations, a part of the cluster stays away. The others must get on without it, as
-//! *Non-blocking* and *Forgetting* in docs/protocol.md promise.
+//! *Non-blocking* and *Forgetting* in docs/internals/protocol.md promise.
 
 use std::time::Duration;
 

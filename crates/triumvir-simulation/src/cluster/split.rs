@@ -1,7 +1,7 @@
 //! The operator takes a cluster for lost and restores it, but it still runs. Its messages are held up, one participant
 //! may not reach the new cluster, and the operator decides by the toss of a coin.
 //!
-//! No process crashes here: *Known limits* in docs/protocol.md says what a decision could contradict then.
+//! No process crashes here: *Known limits* in docs/internals/protocol.md says what a decision could contradict then.
 
 use std::time::Duration;
 

@@ -101,7 +101,7 @@ impl ChangeLog {
         let damaged = |why: &str| Err(StorageError::Corrupted(why.to_owned()));
         let file = self.content().map_err(redb::StorageError::Io)?;
         if !file.starts_with(&self.file_header()) {
-            return damaged("its log of changes is missing or belongs to another folder");
+            return damaged("its log of changes is missing or belongs to another directory");
         }
         let first = self.next;
         // The records begin in one part, and may go on in the other one.

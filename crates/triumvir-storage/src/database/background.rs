@@ -84,8 +84,8 @@ impl Database {
             Some(Force::Committed) => self.write_commit(),
             Some(Force::Running(thread)) => thread
                 .join()
-                .unwrap_or_else(|_| failed("the force panicked")),
-            Some(Force::Failed) => failed("an earlier force has failed"),
+                .unwrap_or_else(|_| failed("the fsync panicked")),
+            Some(Force::Failed) => failed("an earlier fsync has failed"),
         };
         if ended.is_err() {
             *background.begun() = Some(Force::Failed);

@@ -72,7 +72,7 @@ impl<B: StorageBackend> Log<B> {
                 Self::create(files, len, salt)
             }
             _ if lens == [0, 0] => {
-                let why = "its write-ahead log is missing; data folders of releases without a \
+                let why = "its write-ahead log is missing; data directories of releases without a \
                            write-ahead log cannot be read";
                 Err(damaged(why))
             }

@@ -36,7 +36,7 @@ impl WriterThread {
             && let Err(error) = self.database.complete()
         {
             // Nothing is lost: the next start reads the log of changes.
-            tracing::error!(%error, "the last force of the database failed");
+            tracing::error!(%error, "the last fsync of the database failed");
         }
         // After a failure, a force may still run and keep the files open. Nothing depends on its result.
         let _ = self.database.end_background();

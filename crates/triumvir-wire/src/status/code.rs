@@ -90,11 +90,11 @@ macro_rules! table {
 table! {
     /// The replica knows no leader, or cannot reach it.
     NoLeader = "TV0001", Unavailable, NotApplied, repeat,
-        "no leader can be reached", "repeat the call at any replica. If the error persists, check that a \
+        "no leader can be reached", "retry the call at any replica. If the error persists, check that a \
         majority of the replicas runs and that they reach each other";
     /// The deadline passed, or the leader was lost, before the outcome was known.
     OutcomeUnknown = "TV0002", DeadlineExceeded, Unknown, repeat,
-        "the outcome is not known", "repeat the commit with the same id and content: it returns the \
+        "the outcome is not known", "retry the commit with the same id and content: it returns the \
         outcome and applies nothing twice";
     /// The id belongs to a transaction with other content.
     IdInUse = "TV0003", AlreadyExists, NotApplied, stop,
@@ -137,14 +137,14 @@ table! {
     /// There are too many undecided transactions.
     Busy = "TV0013", ResourceExhausted, NotApplied, repeat,
         "too many transactions are in flight",
-        "repeat the call after a pause. If the error persists, lower the load or raise `inflight_max`";
+        "retry the call after a pause. If the error persists, lower the load or raise `inflight_max`";
     /// Too many records are open: participants have not confirmed the outcomes of these transactions.
     TooManyOpen = "TV0014", ResourceExhausted, NotApplied, repeat,
         "too many transactions wait for a participant to confirm their outcome",
         "find the participant that is down with `triumvir cluster status` and start it";
     /// The replica is about to stop and accepts no new transactions.
     Draining = "TV0015", Unavailable, NotApplied, repeat,
-        "the replica is about to stop", "repeat the call at another replica";
+        "the replica is about to stop", "retry the call at another replica";
     /// The caller belongs to another cluster.
     WrongCluster = "TV0016", FailedPrecondition, NotApplied, stop,
         "the processes belong to different clusters",
@@ -158,33 +158,33 @@ table! {
         "run only one process with this name";
     /// The participant's name belongs to another data folder.
     OtherDisk = "TV0019", FailedPrecondition, NotApplied, stop,
-        "the participant's name belongs to another data folder",
-        "start the participant on its own folder, or with another name. Only if the folder is lost \
+        "the participant's name belongs to another data directory",
+        "start the participant on its own directory, or with another name. Only if the directory is lost \
         for good, start the participant once with `--replace-lost-folder`";
     /// The cluster has seen a newer state of the data folder.
     OldCopy = "TV0020", FailedPrecondition, NotApplied, stop,
-        "the data folder is an old copy",
+        "the data directory is an old copy",
         "start the process on the newest copy. Only if that is lost for good: start a participant once \
-        on an empty folder with `--replace-lost-folder`, or replace the replica (docs/disasters.md)";
+        on an empty directory with `--replace-lost-folder`, or replace the replica (docs/run/disasters.md)";
     /// An operator has declared the data folder lost.
     DiskReplaced = "TV0021", FailedPrecondition, NotApplied, stop,
-        "the data folder was declared lost, and another one has its name now",
-        "do not use this folder any more";
+        "the data directory was declared lost, and another one has its name now",
+        "do not use this directory any more";
     /// The participant has not registered, or has registered with another disk id.
     NotRegistered = "TV0022", FailedPrecondition, NotApplied, stop,
         "the participant is not registered", "register before opening a session";
     /// The replica was shut down, or stopped because its disk failed.
     Stopped = "TV0023", Unavailable, Unknown, repeat,
-        "the replica has stopped", "repeat the call at another replica. The log of the stopped replica \
+        "the replica has stopped", "retry the call at another replica. The log of the stopped replica \
         has the reason";
     /// A bug.
     Internal = "TV0024", Internal, Unknown, repeat,
-        "an internal error", "repeat the call with the same id and content. Keep the logs of the \
+        "an internal error", "retry the call with the same id and content. Keep the logs of the \
         replica, and report the bug";
     /// A read waited until its deadline for a key that an undecided transaction has locked.
     KeyInDoubt = "TV0025", DeadlineExceeded, NotApplied, repeat,
         "the key is locked by an undecided transaction",
-        "repeat the read. If the error persists, `triumvir describe` shows what the transaction waits for";
+        "retry the read. If the error persists, `triumvir describe` shows what the transaction waits for";
     /// The operations of a part are not valid.
     MalformedOperations = "TV0026", InvalidArgument, NotApplied, stop,
         "the operations are malformed", "fix the operation named in the message";
@@ -197,7 +197,7 @@ table! {
     /// The connection was lost, or the answer did not come from Triumvir.
     Transport = "TV0029", Unavailable, Unknown, repeat,
         "the connection failed before the answer came",
-        "repeat the call with the same id and content: it applies nothing twice";
+        "retry the call with the same id and content: it applies nothing twice";
     /// The transaction was aborted. This is an outcome and not a failure. Only programs that report
     /// outcomes as errors use this code.
     Aborted = "TV0030", Aborted, NotApplied, stop,
@@ -207,23 +207,23 @@ table! {
         "the client settings are not valid", "fix the setting named in the message";
     /// A call that only reads got no answer before its deadline.
     NoAnswer = "TV0032", DeadlineExceeded, NotApplied, repeat,
-        "no answer came before the deadline", "repeat the call; it changes nothing";
+        "no answer came before the deadline", "retry the call; it changes nothing";
     /// The transaction is committed, but its results cannot be decoded.
     UnreadableResults = "TV0033", Internal, Applied, stop,
         "the transaction is committed, and its results cannot be read",
-        "do not repeat the transaction under a new id; read the data instead";
+        "do not retry the transaction under a new id; read the data instead";
     /// A transaction with the same id and other content is in progress, and is not recorded yet.
     IdContested = "TV0034", Aborted, NotApplied, repeat,
         "a different transaction is in progress under this id",
-        "use a new id for a new transaction. To find out which transaction got the id, repeat this call";
+        "use a new id for a new transaction. To find out which transaction got the id, retry this call";
     /// A process has stopped because its disk failed.
     DiskFailed = "TV0035", Unavailable, Unknown, stop,
         "the disk failed", "free disk space or repair the disk, then restart the process on the \
-        same data folder";
+        same data directory";
     /// The data folder does not contain what was written to it.
     DataDamaged = "TV0036", DataLoss, NotApplied, stop,
-        "the data folder is damaged",
-        "do not change the folder, and do not use an older copy. Replace the process under a new id";
+        "the data directory is damaged",
+        "do not change the directory, and do not use an older copy. Replace the process under a new id";
     /// The id for a new replica belongs, or belonged, to a member.
     ReplicaIdUsed = "TV0037", AlreadyExists, NotApplied, stop,
         "the replica id was used before",
@@ -237,12 +237,12 @@ table! {
     ReplicaRemoved = "TV0039", FailedPrecondition, NotApplied, stop,
         "the replica was removed from the cluster",
         "do not start this replica again. For a new one, use `triumvir cluster add` with a new id and an empty \
-        folder";
+        directory";
     /// The learner cannot become a voter yet, because it has not caught up.
     NotCaughtUp = "TV0040", FailedPrecondition, NotApplied, stop,
         "the learner has not caught up",
         "check that the learner runs, wait until `triumvir cluster status` shows a small lag, and \
-        repeat the call";
+        retry the call";
     /// If the replica were removed, no majority of the voters would answer.
     MajorityAtRisk = "TV0041", FailedPrecondition, NotApplied, stop,
         "the cluster would lose its majority",
@@ -250,15 +250,15 @@ table! {
         the replica anyway. Then nothing can be committed until a majority answers";
     /// Another membership change is in progress.
     MembersChanging = "TV0042", Unavailable, NotApplied, repeat,
-        "another membership change is in progress", "repeat the call after a pause";
+        "another membership change is in progress", "retry the call after a pause";
     /// The leader or the majority was lost during a membership change.
     MembersUnknown = "TV0043", DeadlineExceeded, Unknown, repeat,
         "it is not known whether the members were changed",
-        "repeat the call: that is safe. `triumvir cluster status` shows the members";
+        "retry the call: that is safe. `triumvir cluster status` shows the members";
     /// The replica's id belongs to another data folder.
     ReplicaOtherDisk = "TV0044", FailedPrecondition, NotApplied, stop,
-        "the replica's id belongs to another data folder",
-        "start the replica on its own folder. If the folder is lost, remove the id with `triumvir \
+        "the replica's id belongs to another data directory",
+        "start the replica on its own directory. If the directory is lost, remove the id with `triumvir \
         cluster remove` and add a new replica";
     /// Another member has the address.
     AddressTaken = "TV0045", AlreadyExists, NotApplied, stop,
@@ -266,7 +266,7 @@ table! {
     /// An operator has removed the participant from the cluster for good.
     ParticipantRemoved = "TV0046", FailedPrecondition, NotApplied, stop,
         "the participant was removed from the cluster for good",
-        "do not use this folder any more. Start the participant on an empty folder, and compare the old \
+        "do not use this directory any more. Start the participant on an empty directory, and compare the old \
         data with the data of the other participants";
     /// A participant did not follow the decision.
     EndedOtherwise = "TV0047", DataLoss, Unknown, stop,
@@ -281,20 +281,20 @@ table! {
     /// A client tried to abort a committed transaction.
     TooLateToAbort = "TV0049", FailedPrecondition, Applied, stop,
         "it is too late to abort: the transaction is committed",
-        "undo it with another transaction if necessary";
+        "reverse it with another transaction if necessary";
     /// The cluster, or the data folder, was written by a later version.
     VersionTooOld = "TV0050", FailedPrecondition, NotApplied, stop,
-        "this version is too old for the cluster or for its data folder",
+        "this version is too old for the cluster or for its data directory",
         "start the version that the other replicas run, or a later one";
     /// Too many bytes wait in the process: its memory budget is used up.
     MemoryBudget = "TV0051", ResourceExhausted, NotApplied, repeat,
         "the memory budget is used up",
-        "repeat the call after a pause. If the error persists, find the participant that votes slowly with \
+        "retry the call after a pause. If the error persists, find the participant that votes slowly with \
         `triumvir list`, or raise `memory_budget_bytes`";
     /// The data folder belongs to a participant with another name.
     OtherName = "TV0052", FailedPrecondition, NotApplied, stop,
-        "the data folder belongs to a participant with another name",
-        "start the participant with the name that it had, or on an empty folder";
+        "the data directory belongs to a participant with another name",
+        "start the participant with the name that it had, or on an empty directory";
     /// The certificate of the caller does not allow this call.
     NotPermitted = "TV0053", PermissionDenied, NotApplied, stop,
         "the caller may not do this",
@@ -314,8 +314,8 @@ table! {
         without the id of the last event";
     /// A participant is not connected, or cannot use its database.
     ParticipantAway = "TV0057", Unavailable, NotApplied, repeat,
-        "a participant is away",
-        "repeat the request once the participant is back: `triumvir cluster status` shows it. Until then, undo what \
+        "a participant is down",
+        "retry the request once the participant is back: `triumvir cluster status` shows it. Until then, roll back what \
         you have prepared elsewhere";
     /// An application has prepared work at a participant, and its commit request does not name it.
     PreparedElsewhere = "TV0058", FailedPrecondition, NotApplied, stop,
@@ -324,12 +324,12 @@ table! {
     /// After a restore, an operator wants to decide or to close something that is not ready for it.
     RestoreUndecided = "TV0059", FailedPrecondition, NotApplied, stop,
         "this cannot be decided now",
-        "`triumvir backup undecided` lists what waits for a person";
+        "`triumvir backup undecided` lists what waits for an operator";
     /// Commits cannot be held back now.
     CannotHold = "TV0060", Unavailable, NotApplied, repeat,
         "commits cannot be held back now",
-        "repeat the call after a pause. If the error persists, see with `triumvir cluster status` whether a participant \
-        is away";
+        "retry the call after a pause. If the error persists, see with `triumvir cluster status` whether a participant \
+        is down";
     /// The hold has ended before its caller ended it.
     HoldEnded = "TV0061", Aborted, NotApplied, stop,
         "the hold had ended", "discard the snapshots that you took during the hold, and begin a new one";

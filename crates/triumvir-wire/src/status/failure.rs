@@ -258,6 +258,6 @@ mod tests {
     fn the_text_has_the_error_whether_it_was_applied_and_what_to_do() {
         let shown = Failure::new(Code::Busy, "256 in flight").to_string();
         assert!(shown.starts_with("TV0013: too many transactions are in flight (256 in flight); "));
-        assert!(shown.contains("; nothing was applied; repeat the call after a pause"));
+        assert!(shown.contains("; nothing was applied; retry the call after a pause"));
     }
 }

@@ -1,4 +1,4 @@
-//! Checks the manifests, and that dependencies between crates follow docs/ARCHITECTURE.md.
+//! Checks the manifests, and that dependencies between crates follow docs/internals/architecture.md.
 
 use toml::{Table, Value};
 
@@ -152,7 +152,7 @@ pub(super) fn check(findings: &mut Findings) -> anyhow::Result<()> {
     for name in &folders {
         let path = std::path::Path::new("crates").join(name).join("Cargo.toml");
         if !root().join(&path).exists() {
-            // The package for Python is no crate.
+            // The link to the Python package.
             continue;
         }
         let manifest: Table = read(&path)?.parse()?;

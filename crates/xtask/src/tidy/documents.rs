@@ -9,8 +9,13 @@ use crate::process::root;
 /// The sources that define the stable error codes.
 const CODES: &str = "crates/triumvir-wire/src/status";
 
+/// The pages that released binaries and deployment files name.
+const RELEASED: &str = "docs/applications.md docs/databases.md docs/disasters.md docs/mariadb.md docs/operations.md \
+    docs/security.md docs/services.md";
+
 pub(super) fn check(files: &[PathBuf], findings: &mut Findings) -> anyhow::Result<()> {
     check_codes(files, findings)?;
+    check_named_pages(files, findings);
     for path in files
         .iter()
         .filter(|path| path.extension().is_some_and(|end| end == "md"))
@@ -35,6 +40,24 @@ pub(super) fn check(files: &[PathBuf], findings: &mut Findings) -> anyhow::Resul
         }
     }
     Ok(())
+}
+
+/// Messages and comments name pages by their path from the root.
+fn check_named_pages(files: &[PathBuf], findings: &mut Findings) {
+    let texts = files
+        .iter()
+        .filter_map(|path| Some((path.display().to_string(), read(path).ok()?)));
+    for (place, text) in texts.chain([("a release".to_owned(), RELEASED.to_owned())]) {
+        let words = text.split(|c: char| !(c.is_alphanumeric() || "/.-_".contains(c)));
+        let pages = words
+            .map(|word| Path::new(word.trim_end_matches('.')))
+            .filter(|page| {
+                page.starts_with("docs") && page.extension().is_some_and(|end| end == "md")
+            });
+        for page in pages.filter(|page| !root().join(page).exists()) {
+            findings.add(&place, format!("{} does not exist", page.display()));
+        }
+    }
 }
 
 fn check_codes(files: &[PathBuf], findings: &mut Findings) -> anyhow::Result<()> {

@@ -67,7 +67,7 @@ class Scope:
         with self._stack:
             self.enlist(aliases)
             if not self._connections:
-                raise ValueError("no database takes part: see DATABASES and TRIUMVIR in the settings")
+                raise ValueError("no database participates: see DATABASES and TRIUMVIR in the settings")
             if connections[DEFAULT_DB_ALIAS] not in self._connections:
                 self._stand_in(connections[DEFAULT_DB_ALIAS], self._connections[0])
             yield

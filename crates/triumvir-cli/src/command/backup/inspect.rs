@@ -11,8 +11,8 @@ use crate::output::Output;
 use crate::view;
 
 pub(crate) const HELP: &str = "\
-If several folders of one cluster are left, the one with the highest term has the newest
-state; if the terms are equal, the one with the highest entry. The folder does not change,
+If several directories of one cluster are left, the one with the highest term has the newest
+state; if the terms are equal, the one with the highest entry. The directory does not change,
 and its replica must not run.
 
 Example:
@@ -21,8 +21,8 @@ Example:
 /// Arguments of `triumvir backup inspect`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// A file of `triumvir backup save`, or the data folder of a replica
-    #[arg(value_name = "FILE|FOLDER")]
+    /// A file of `triumvir backup save`, or the data directory of a replica
+    #[arg(value_name = "FILE|DIR")]
     source: PathBuf,
 }
 

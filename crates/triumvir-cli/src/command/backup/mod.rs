@@ -34,9 +34,10 @@ fn unreadable(error: &RecoveryError) -> Failure {
     let failure = Failure::usage(causes.join(": "));
     match error {
         RecoveryError::Open(triumvir_storage::OpenError::Locked { .. }) => {
-            failure.next("stop the replica that runs on this folder")
+            failure.next("stop the replica that runs on this directory")
         }
-        _ => failure
-            .next("name the data folder of a stopped replica, or a file of `triumvir backup save`"),
+        _ => failure.next(
+            "name the data directory of a stopped replica, or a file of `triumvir backup save`",
+        ),
     }
 }

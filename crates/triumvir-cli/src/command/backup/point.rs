@@ -14,7 +14,7 @@ use crate::output::Output;
 pub(crate) const HELP: &str = "\
 Sets a restore point in each PostgreSQL database, and prints its name: NAME, the time, and
 a random suffix. Restored to this point, the databases have the same transactions. Their
-servers must archive their logs. docs/operations.md has the steps.
+servers must archive their logs. docs/run/backups.md has the steps.
 
 For MariaDB and MySQL, prints the file and the position in the binary log.
 

@@ -27,7 +27,7 @@ never run again, also if they come back. Participants come back by themselves, a
 they have prepared. Clients that ask for a transaction of which only the lost cluster knew the
 outcome hear that it has expired (TV0004, outcome unknown), never that it is aborted.
 
-The folder or file that you restore from does not change.
+The directory or file that you restore from does not change.
 
 Examples:
   triumvir backup restore /var/lib/triumvir/server --data /var/lib/triumvir/new --replica 4=tv3:7401
@@ -40,9 +40,9 @@ const CONNECT_TIME: Duration = Duration::from_secs(2);
 /// Arguments of `triumvir backup restore`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The data folder of a replica that is left, or a file of `triumvir backup save`
+    /// The data directory of a replica that is left, or a file of `triumvir backup save`
     #[arg(
-        value_name = "FOLDER|FILE",
+        value_name = "DIR|FILE",
         required_unless_present = "nothing",
         conflicts_with = "nothing"
     )]
@@ -53,8 +53,8 @@ pub(crate) struct Args {
     /// The name of the cluster, with --nothing
     #[arg(long, value_name = "NAME", requires = "nothing")]
     cluster: Option<String>,
-    /// The folder to make. It must not exist, or be empty
-    #[arg(long, value_name = "FOLDER")]
+    /// The directory to make. It must not exist, or be empty
+    #[arg(long, value_name = "DIR")]
     data: PathBuf,
     /// The new replica: an id that was never used, and its address. With --nothing, 101 is a good id
     #[arg(long, value_name = "ID=HOST:PORT", value_parser = new_replica)]
@@ -131,7 +131,7 @@ fn check_empty(data: &Path) -> Result<(), Failure> {
         return Ok(());
     }
     let message = format!("{} is not empty", data.display());
-    Err(Failure::usage(message).next("name a new folder with --data"))
+    Err(Failure::usage(message).next("name a new directory with --data"))
 }
 
 fn check_id(replica: u64, state: &LastState) -> Result<(), Failure> {
@@ -177,7 +177,7 @@ fn given_up(state: &LastState, args: &Args) -> String {
          given up:\n  \
            former replicas  {replicas}: they can never run again\n  \
            outcomes         those that are not in this state. Participants finish them; clients hear that they are \
-         unknown\n  \
+         unknown (expired, TV0004)\n  \
            new ids          for {}, only the cluster makes valid ones (see --ids-ahead)\n\
          If the other replicas are only unreachable, stop here and repair the network.",
         view::plain(&state.cluster),

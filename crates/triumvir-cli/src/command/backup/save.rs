@@ -54,7 +54,7 @@ pub(crate) async fn run(
     let file = &args.file;
     write(file, &content).map_err(|error| {
         let message = format!("cannot write {}: {error}", file.display());
-        Failure::new(Exit::Internal, message).next("free or choose another place, and repeat")
+        Failure::new(Exit::Internal, message).next("free or choose another place, and retry")
     })?;
     let bytes = content.len();
     output.show(&Saved { file, bytes }, || {

@@ -116,7 +116,7 @@ pub(crate) async fn list(globals: &Globals, output: &Output) -> anyhow::Result<E
 
 fn text(output: &Output, undecided: &Undecided) -> String {
     if undecided.transactions.is_empty() {
-        return "nothing waits for a person".to_owned();
+        return "nothing waits for an operator".to_owned();
     }
     let mut table = output.table(["TRANSACTION", "PARTICIPANTS"]);
     for transaction in &undecided.transactions {

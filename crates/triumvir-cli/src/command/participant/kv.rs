@@ -22,7 +22,7 @@ Examples:
   triumvir participant kv --name stock --data /var/lib/stock --listen 10.0.0.7:7421 \\
                           --replicas host1:7401,host2:7401,host3:7401
 
-Always start a participant with the same name and data folder. The folder has the keys and
+Always start a participant with the same name and data directory. The directory has the keys and
 values, and the votes of the participant. SIGTERM and SIGINT stop the participant.";
 
 /// The settings of a key-value participant.

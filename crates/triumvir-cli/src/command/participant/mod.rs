@@ -68,17 +68,17 @@ const RUNTIME_KEYS: &[Key] = &[
     key("name", Kind::Text, "NAME", "The participant's name in transactions [required]"),
     key("cluster", Kind::Text, "NAME", "The cluster's name"),
     key("replicas", Kind::List, "LIST", "The addresses of all replicas of the cluster: HOST:PORT,… [default: ports 7401 to 7403 of this machine]"),
-    key("data", Kind::Path, "FOLDER", "The data folder [default: triumvir-data/NAME]"),
+    key("data", Kind::Path, "DIR", "The data directory [default: triumvir-data/NAME]"),
     key("listen", Kind::Listen, "IP:PORT", "The address to which other participants and reading clients connect. Port 0 chooses a free port at every start. Set a fixed port so that other participants can connect after a restart even if no replica runs"),
     key("http_listen", Kind::Listen, "IP:PORT", "The address for metrics and health checks over HTTP [default: none]"),
     key("http_idle_timeout", Kind::Time, "TIME", "How long an HTTP client may neither send nor read anything before its connection is closed"),
-    key("tls", Kind::Path, "FOLDER", "The folder with this participant's certificate: ca.crt, tls.crt and tls.key. `triumvir cert init` makes it [default: none, connections are not encrypted]"),
+    key("tls", Kind::Path, "DIR", "The directory with this participant's certificate: ca.crt, tls.crt and tls.key. `triumvir cert init` makes it [default: none, connections are not encrypted]"),
     key("tls_optional", Kind::Switch, "BOOL", "With --tls: accept connections without encryption, too. Only while a running cluster is moved to TLS"),
     key("tls_check_interval", Kind::Time, "TIME", "How often the certificate files are checked for changes"),
     key("insecure", Kind::Switch, "BOOL", "Without --tls: open the port to other machines nevertheless. Everybody who can connect may do everything"),
     key("advertise", Kind::Address, "HOST:PORT", "The address to which other processes connect, if it differs from --listen [default: the address of --listen]"),
     key("peer_addresses", Kind::Map, "LIST", "Addresses of other participants: NAME=HOST:PORT,… They replace the addresses that the cluster reports"),
-    key("replace_lost_folder", Kind::Switch, "BOOL", "Use this once if the participant's machine or data folder is lost for good: the participant starts with an empty folder, and takes the place of the lost one. The adapter of a database finishes what the lost one had prepared"),
+    key("replace_lost_folder", Kind::Switch, "BOOL", "Use this once if the participant's machine or data directory is lost for good: the participant starts with an empty directory, and takes the place of the lost one. The adapter of a database finishes what the lost one had prepared"),
     key("log", Kind::Text, "FILTER", "The log filter, such as info or warn,triumvir_participant=debug"),
     key("log_format", Kind::Text, "FORMAT", "The log format: text or json"),
     key("timers.inquire", Kind::Time, "TIME", "How long a transaction may be in doubt before the participant asks for its outcome: first the replicas, then other participants"),
@@ -202,9 +202,9 @@ fn stopped(error: RunError) -> Failure {
             };
         }
         RunError::OtherId { .. } => {
-            "check that --replicas and --cluster name the cluster that this folder belongs to"
+            "check that --replicas and --cluster name the cluster that this directory belongs to"
         }
-        _ => "read the log above, and start the participant again on the same data folder",
+        _ => "read the log above, and start the participant again on the same data directory",
     };
     let code = error.code();
     let message = format!("{:#}", anyhow::Error::new(error));
@@ -230,15 +230,15 @@ fn start_failure(error: StartError) -> anyhow::Error {
             return Failure::usage(error.to_string()).next(CERTIFICATE).into();
         }
         StartError::Identity { .. } => {
-            "use --data with the folder of this participant, or --name with the name of the folder"
+            "use --data with the directory of this participant, or --name with the name of the directory"
         }
         StartError::Listen { .. } => {
             "stop the process that uses the address, or set another address with --listen"
         }
         StartError::Open(_) => {
-            "check that no other process uses the folder and that it is writable"
+            "check that no other process uses the directory and that it is writable"
         }
-        _ => "read the log above; the data folder is unchanged",
+        _ => "read the log above; the data directory is unchanged",
     };
     let code = error.code();
     let message = format!("{:#}", anyhow::Error::new(error));

@@ -32,7 +32,7 @@ Examples:
   triumvir participant postgres --name orders --url postgres://app@db1/orders
   triumvir participant postgres --name stock --url postgres://app@db2/stock --allow-sql
 
-If the machine or the data folder of this process is lost, run the same command on any other
+If the machine or the data directory of this process is lost, run the same command on any other
 machine and add --replace-lost-folder. It finishes what the lost process had prepared.
 
 If a value is not in the URL, for example the password, it is taken from the environment

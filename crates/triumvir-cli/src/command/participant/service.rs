@@ -19,7 +19,7 @@ use crate::settings::{Key, Kind, Layers, Process, Settings};
 
 pub(crate) const HELP: &str = "\
 The service needs no library. This process runs beside it, and sends it HTTP requests: prepare
-makes a reservation, and commit or abort ends it. docs/services.md describes them, with a
+makes a reservation, and commit or abort ends it. docs/use/services.md describes them, with a
 complete service in Python.
 
 Example:
@@ -87,7 +87,7 @@ const KEYS: &[Key] = &[
     key("url", Kind::Text, "URL", "Where the service accepts the requests: http://HOST:PORT/PATH or https://… [required]"),
     key("secret", Kind::Text, "SECRET", "The secret that signs the requests: whsec_ and random bytes in base64. A service on another machine must have one [default: none, requests are not signed]"),
     key("secret_file", Kind::Path, "FILE", "A file with the secret"),
-    key("call_timeout", Kind::Time, "TIME", "How long the service may take to answer a request before it is repeated"),
+    key("call_timeout", Kind::Time, "TIME", "How long the service may take to answer a request before it is retried"),
 ];
 
 /// Runs the participant until a signal.
@@ -143,7 +143,7 @@ fn secret(extra: &ServiceExtra) -> anyhow::Result<Option<Secret>> {
 fn unusable(error: StartError) -> Failure {
     let next = match &error {
         StartError::LostFolder => Some(
-            "see \"If the data folder is lost\" in docs/services.md, and start the participant without \
+            "see \"If the data directory is lost\" in docs/use/services.md, and start the participant without \
              --replace-lost-folder",
         ),
         _ => None,

@@ -177,7 +177,7 @@ fn transaction_result(
             why,
         } => {
             let (name, since) = (names.name(participant), since.as_secs());
-            let detail = format!("{name} has been away for {since} s: {why}");
+            let detail = format!("{name} has been down for {since} s: {why}");
             Err(Failure::new(Code::ParticipantAway, detail))
         }
         Answered::NotNamed(found) => {

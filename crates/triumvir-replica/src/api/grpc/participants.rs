@@ -341,7 +341,7 @@ fn refused(error: RegistrationError) -> Failure {
     let refusal = match error {
         RegistrationError::Refused(refusal) => refusal,
         RegistrationError::UnknownFolder => {
-            let detail = "the data folder was registered before, but never in this cluster: it belongs to \
+            let detail = "the data directory was registered before, but never in this cluster: it belongs to \
                           another cluster of the same name, or this cluster has lost its state";
             return Failure::new(Code::WrongCluster, detail);
         }

@@ -81,7 +81,7 @@ impl Problem {
     }
 }
 
-/// Chooses the HTTP status and the advice about retries. The table in docs/applications.md says the same:
+/// Chooses the HTTP status and the advice about retries. The table in docs/use/http.md says the same:
 /// change both.
 impl From<Failure> for Problem {
     fn from(failure: Failure) -> Self {

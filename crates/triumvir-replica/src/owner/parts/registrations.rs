@@ -144,5 +144,5 @@ fn change_by_register(decisions: &Decisions, register: &Register) -> Option<Stri
     };
     let lost = decisions.participants()[&known].disk != register.disk;
     (lost && register.replace)
-        .then(|| format!("replace the lost data folder of participant {name}"))
+        .then(|| format!("replace the lost data directory of participant {name}"))
 }

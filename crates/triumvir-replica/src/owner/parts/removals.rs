@@ -138,7 +138,7 @@ pub(crate) fn close_former_participants(decisions: &Decisions, sessions: &mut Se
     for (participant, known) in participants.filter(|(_, known)| !known.is_current()) {
         let (code, why) = match known.removed {
             true => (Code::ParticipantRemoved, "the participant was removed"),
-            false => (Code::DiskReplaced, "another data folder has its name"),
+            false => (Code::DiskReplaced, "another data directory has its name"),
         };
         sessions.close(*participant, code, why);
         if decisions.participant(&known.name).is_none() {
