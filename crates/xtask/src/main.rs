@@ -81,8 +81,12 @@ fn main() -> anyhow::Result<()> {
         Task::Upgrade(args) => upgrade::run_upgrade(&args),
         Task::Ci => {
             let mut steps = Steps::default();
-            // It waits for downloads, and needs only one core.
-            let python = std::thread::spawn(python::check);
+            // These wait for downloads, and need only one core.
+            let python = std::thread::spawn(|| {
+                let checked = python::check();
+                test::download();
+                checked
+            });
             steps.run("format", || process::cargo(["fmt", "--all", "--check"]));
             steps.run("tidy", tidy::run);
             steps.run("clippy", || {

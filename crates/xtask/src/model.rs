@@ -1,7 +1,7 @@
 //! Runs the model checker on the protocol core, with all rules and with each rule broken.
 
 use std::process::{Child, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::ensure;
 
@@ -32,12 +32,16 @@ pub(crate) fn begin_short() -> anyhow::Result<Child> {
     Ok(nice.stdout(Stdio::piped()).spawn()?)
 }
 
-/// Waits for these runs, and prints their results. On a busy machine they would never end, so after
-/// a while those that have not passed run again, with the usual priority.
+/// Waits for these runs, and prints their results. On a busy machine they would never end, so if they
+/// starve, those that have not passed run again, with the usual priority.
 pub(crate) fn end(mut runs: Child) -> anyhow::Result<()> {
-    let until = Instant::now() + Duration::from_secs(40);
-    while runs.try_wait()?.is_none() && Instant::now() < until {
-        std::thread::sleep(Duration::from_millis(100));
+    while runs.try_wait()?.is_none() {
+        let before = cpu_ticks(&runs);
+        std::thread::sleep(Duration::from_secs(2));
+        // A tick is 10 ms, so this is a quarter of a core.
+        if cpu_ticks(&runs) < before + 50 {
+            break;
+        }
     }
     runs.kill()?;
     let output = runs.wait_with_output()?;
@@ -50,6 +54,13 @@ pub(crate) fn end(mut runs: Child) -> anyhow::Result<()> {
     let mut args = vec!["short", "--seconds", "7200"];
     args.extend(passed(&report).flat_map(|name| ["--skip", name]));
     checker(&args)
+}
+
+/// The CPU time that a process has spent in user mode.
+fn cpu_ticks(process: &Child) -> u64 {
+    let stat = std::fs::read_to_string(format!("/proc/{}/stat", process.id())).unwrap_or_default();
+    let ticks = stat.split(' ').nth(13).and_then(|ticks| ticks.parse().ok());
+    ticks.unwrap_or_default()
 }
 
 /// The names of the runs that have visited all states without a fault.

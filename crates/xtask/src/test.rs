@@ -161,6 +161,13 @@ fn before_path(programs: PathBuf) -> anyhow::Result<PathBuf> {
     Ok(std::env::join_paths(all)?.into())
 }
 
+/// Gets the tools ahead of time. The step that needs one reports its error.
+pub(crate) fn download() {
+    let _ = tools::prepare();
+    let _ = tools::cargo_tool("cargo-nextest");
+    let _ = servers::mysql();
+}
+
 /// Adds the tests that `args` select to `steps`.
 pub(crate) fn add(args: &Args, steps: &mut Steps) {
     let mut prepared = None;
