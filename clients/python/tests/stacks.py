@@ -255,4 +255,6 @@ else:
         Alchemy("asyncpg", with_session=False, is_async=True, autocommit=True),
         Alchemy("psycopg", with_session=False, is_async=True),
     ]
-ALL = [*DRIVERS, Django("django", autocommit=True)]
+# Django refuses PostgreSQL 13. `cargo xtask test --servers oldest` says that it did not run.
+HAS_DJANGO = servers.IS_MYSQL or int(servers.query("orders", "show server_version_num")[0][0]) >= 140000
+ALL = [*DRIVERS, *[Django("django", autocommit=True)] * HAS_DJANGO]
