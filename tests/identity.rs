@@ -1,6 +1,8 @@
 //! Processes that restart without their data folder. The cluster refuses them under their old
 //! identity, and accepts them when the folder is back.
 
+mod gone_back;
+
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;

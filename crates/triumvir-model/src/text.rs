@@ -113,6 +113,8 @@ impl Bounds {
             Record::Drain { .. } => "DRAIN".into(),
             Record::Decide { outcome, .. } => format!("DECIDE {}", value(*outcome)),
             Record::Close => "CLOSE".into(),
+            Record::Found(_) => "FOUND".into(),
+            Record::Compare { name, .. } => format!("COMPARE {name}"),
             Record::EndedOtherwise { participant, .. } => {
                 format!("ENDED-OTHERWISE {participant}")
             }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use prost::Message as _;
 use redb::{ReadableTable, TableDefinition};
-use triumvir_protocol::{Branch, Horizon, Incarnation, Joined, ParticipantId, TxnId};
+use triumvir_protocol::{Branch, Horizon, Incarnation, Joined, LogMark, ParticipantId, TxnId};
 use triumvir_storage::{Database, StorageError, WriteBatch, existing};
 use triumvir_wire::stored::decode_branch;
 use triumvir_wire::v1;
@@ -15,6 +15,7 @@ const BRANCHES: TableDefinition<'_, u128, &[u8]> = TableDefinition::new("journal
 const MARKS: TableDefinition<'_, &str, u128> = TableDefinition::new("journal_marks");
 const DIRECTORY: TableDefinition<'_, u32, &[u8]> = TableDefinition::new("journal_directory");
 const REPLICAS: TableDefinition<'_, (), &[u8]> = TableDefinition::new("journal_replicas");
+const SEEN: TableDefinition<'_, (), &[u8]> = TableDefinition::new("journal_seen");
 
 const HORIZON: &str = "horizon";
 const PARTICIPANT: &str = "participant";
@@ -36,6 +37,8 @@ pub(crate) enum JournalEntry {
     Forget(TxnId),
     /// All transactions up to this id are over.
     Horizon(Horizon),
+    /// The log of the cluster has come this far.
+    Seen(LogMark),
 }
 
 impl JournalEntry {
@@ -44,7 +47,7 @@ impl JournalEntry {
     pub(crate) fn size_bytes(&self) -> usize {
         match self {
             Self::Branch(_, bytes) => bytes.len() + 64,
-            Self::Forget(_) | Self::Horizon(_) => 64,
+            Self::Forget(_) | Self::Horizon(_) | Self::Seen(_) => 64,
         }
     }
 }
@@ -69,6 +72,8 @@ pub(crate) struct Journal {
     pub drain_order: u64,
     /// What this participant knows about the last restore of the cluster.
     pub joined: Joined,
+    /// How far it has seen the log of the cluster.
+    pub seen: Option<LogMark>,
     /// Last known addresses of the other participants.
     pub directory: BTreeMap<ParticipantId, v1::DirectoryEntry>,
     /// Last known list of replicas.
@@ -131,6 +136,12 @@ impl Journal {
             let replicas = stored.map(|bytes| decode("the list of replicas", bytes.value()));
             journal.replicas = replicas.transpose()?;
         }
+        if let Some(table) = existing(&read, SEEN)?
+            && let Some(bytes) = table.get(())?
+        {
+            let mark: v1::LogMark = decode("the mark of the log", bytes.value())?;
+            journal.seen = Some((&mark).try_into().map_err(|_| corrupted("seen"))?);
+        }
         Ok(journal)
     }
 
@@ -174,6 +185,9 @@ impl Journal {
                 JournalEntry::Forget(txn) => write.remove(BRANCHES, txn.as_u128())?,
                 JournalEntry::Horizon(Horizon(txn)) => {
                     write.insert(MARKS, HORIZON, txn.as_u128())?;
+                }
+                JournalEntry::Seen(mark) => {
+                    write.insert(SEEN, (), &*v1::LogMark::from(mark).encode_to_vec())?;
                 }
             }
         }

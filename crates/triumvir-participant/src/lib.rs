@@ -52,6 +52,7 @@ mod register;
 mod replicas;
 mod resource;
 mod runtime;
+mod seen;
 mod server;
 mod session;
 mod simulation;

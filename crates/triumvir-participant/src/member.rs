@@ -19,6 +19,7 @@ use crate::erased::AnyResource;
 use crate::outbox::Outbox;
 use crate::replicas::Replicas;
 use crate::resource::{Refusal, Unfinished};
+use crate::seen::Seen;
 
 /// The identity that the cluster assigned to this start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -102,6 +103,7 @@ pub(crate) struct Context {
     pub(crate) kind: ParticipantKind,
     pub(crate) directory: Arc<Directory>,
     pub(crate) replicas: Replicas,
+    pub(crate) seen: Arc<Seen>,
     pub(crate) outbox: Arc<Outbox>,
     pub(crate) inbox: mpsc::Sender<Input>,
     /// Whether an operator has drained this participant.

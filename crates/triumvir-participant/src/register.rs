@@ -128,6 +128,7 @@ fn request(
         kind: Some((&context.kind).into()),
         newest: newest.map(ids::txn_bytes),
         participant: stored.map_or(0, |(id, _)| id.0),
+        seen: context.seen.latest().map(Into::into),
     }
 }
 

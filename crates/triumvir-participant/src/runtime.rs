@@ -32,6 +32,7 @@ use crate::prepared::PreparedWorkService;
 use crate::register::{Before, register};
 use crate::replicas::Replicas;
 use crate::resource::Resource;
+use crate::seen::Seen;
 use crate::{server, session, store, succession};
 
 /// How long connections may take to close at shutdown.
@@ -214,6 +215,7 @@ impl Parts {
                 folder.journal.replicas.clone(),
                 writer.clone(),
             ),
+            seen: Arc::new(Seen::new(folder.journal.seen)),
             outbox: Arc::new(Outbox::new(hub.clone())),
             inbox: sender,
             drained: watch::Sender::new(folder.journal.drained),
@@ -340,7 +342,7 @@ impl Parts {
             inbox,
             context.drained.clone(),
         )
-        .joined(journal.joined);
+        .with_marks(journal.joined, context.seen.clone());
         let Running {
             stop,
             tasks,

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::Streaming;
-use triumvir_protocol::{Epoch, Horizon, NotJoined, Participant, ReplicaId};
+use triumvir_protocol::{Epoch, Horizon, LogMark, NotJoined, Participant, ReplicaId};
 use triumvir_transport::{Expected, Identity, Role};
 use triumvir_wire::limits::FRAME_BYTES_MAX;
 use triumvir_wire::v1::participants_client::ParticipantsClient;
@@ -89,8 +89,13 @@ async fn keep(
             }
             End::Refused(failure) if failure.code == Code::NotRegistered => {
                 tracing::warn!(replica = address, %end, "the cluster does not know this start");
-                if let Err(error) = register::repeat(&context, registration).await {
-                    return Some(error);
+                match register::repeat(&context, registration).await {
+                    Ok(()) => {}
+                    // Its branches can still end with its peers, and it joins when the cluster is restored.
+                    Err(RunError::Refused(failure)) if failure.code == Code::WrongCluster => {
+                        tracing::error!(replica = address, %failure, "refusing this cluster");
+                    }
+                    Err(error) => return Some(error),
                 }
             }
             end if was_up => tracing::warn!(replica = address, %end, "session down"),
@@ -126,6 +131,11 @@ enum End {
     Hello,
     #[error("{0}")]
     NotJoined(#[from] NotJoined),
+    #[error(
+        "the replica does not know the id of this participant's cluster. If it has gone back to an earlier state, \
+         use `triumvir backup restore`"
+    )]
+    WentBack,
     #[error("the replica was removed or has another address")]
     Removed,
     #[error("the participant closed the session")]
@@ -177,7 +187,8 @@ async fn run(
     if removed.is_cancelled() {
         return End::Removed;
     }
-    let opened = open(context, registration, address, (outgoing, found)).await;
+    let seen = context.seen.latest();
+    let opened = open(context, (registration, seen), address, (outgoing, found)).await;
     let ((replica, since), first, mut incoming) = match opened {
         Ok(opened) => opened,
         Err(end) => return end,
@@ -186,10 +197,13 @@ async fn run(
     *was_up = true;
     context.replicas.record(address, replica);
     tracing::info!(address, %replica, "session up");
+    // A restore begins a new log.
+    let seen = seen.filter(|seen| seen.restored == since);
+    let from = (replica, since, address);
     let end = tokio::select! {
         () = ended.cancelled() => End::Dropped,
         () = removed.cancelled() => End::Removed,
-        end = receive(context, (replica, since, address), first, &mut incoming, &answers) => end,
+        end = receive(context, from, seen, first, &mut incoming, &answers) => end,
     };
     match context.outbox.close(replica, &ended) {
         Remaining::Replacement if !end.is_final() => return End::Replaced,
@@ -204,7 +218,7 @@ async fn run(
 
 async fn open(
     context: &Context,
-    registration: Registration,
+    (registration, seen): (Registration, Option<LogMark>),
     address: &str,
     (outgoing, answers): (
         mpsc::Receiver<frames::Envelope>,
@@ -235,6 +249,7 @@ async fn open(
         answers_unclaimed: true,
         knows_restores: true,
         peers: context.directory.all(),
+        seen: seen.map(Into::into),
     };
     let reports = frames::Reports {
         drained: context.drained.subscribe(),
@@ -289,6 +304,7 @@ fn check_inquire(context: &Context, address: &str, hello: &v1::CoordinatorHello)
 async fn receive(
     context: &Context,
     from: (ReplicaId, Horizon, &str),
+    mut seen: Option<LogMark>,
     first: v1::CoordinatorFrame,
     incoming: &mut Streaming<v1::CoordinatorFrame>,
     answers: &mpsc::Sender<v1::ParticipantFrame>,
@@ -298,6 +314,17 @@ async fn receive(
     }
     let mut frame = first;
     loop {
+        match frame.mark.as_ref().map(LogMark::try_from) {
+            // A replica sends a mark only when its log has what the hello has shown.
+            Some(Ok(mark)) => {
+                context.seen.advance(mark);
+                seen = None;
+            }
+            Some(Err(error)) => return End::Refused(error.into()),
+            // An earlier version ignores what the hello has shown. Its first frame has a directory.
+            None if seen.is_some() && frame.directory.is_some() => return End::WentBack,
+            None => {}
+        }
         store::answer(context, &frame.unclaimed, answers);
         for question in std::mem::take(&mut frame.lost) {
             let asked = Input::Lost(Box::new(LostQuestion {

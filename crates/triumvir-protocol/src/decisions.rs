@@ -2,6 +2,8 @@
 //! of participants.
 
 mod commits;
+mod effect;
+mod lineage;
 mod lost;
 mod registry;
 
@@ -9,12 +11,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 pub use commits::Commits;
+pub use effect::Effect;
+pub use lineage::{ClusterId, Lineage, LogMark, Stretch};
 pub use lost::Past;
 pub use registry::{Registration, RegistrationRefused};
 
 use crate::{
     AbortReason, Accepted, AuditEntry, Ballot, Decision, Digest, Epoch, Failed, Horizon,
-    HorizonNotice, Incarnation, ParticipantId, Record, ReplicaId, Rules, Terms, TxnId,
+    HorizonNotice, ParticipantId, Record, ReplicaId, Rules, Terms, TxnId,
 };
 
 /// The state that every replica derives from the log.
@@ -42,6 +46,9 @@ pub struct Decisions {
     failed: VecDeque<Failed>,
     drains: BTreeMap<Arc<str>, Drain>,
     past: Past,
+    lineage: Option<Lineage>,
+    /// Set by the last record that a replica applies, so no snapshot has it.
+    went_back: bool,
 }
 
 /// An operator's last word on whether a participant refuses new transactions.
@@ -102,44 +109,6 @@ pub enum RecordState<'a> {
     Ended(&'a Ended),
 }
 
-/// What the leader has to react to after a record was applied.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Effect {
-    /// A record of this transaction was applied. It may have changed nothing. Read its new state
-    /// with [`Decisions::record_state`].
-    Transaction(TxnId),
-    /// The horizon moved.
-    Horizon(Horizon),
-    /// A leader was activated.
-    Activated {
-        /// Its epoch.
-        epoch: Epoch,
-        /// The leader.
-        replica: ReplicaId,
-        /// The random number that identifies this activation.
-        nonce: u64,
-    },
-    /// A registration was accepted or refused.
-    Registered {
-        /// The random number that identifies the participant's start.
-        nonce: u128,
-        /// The participant's id and incarnation, or why it was refused.
-        result: Result<(ParticipantId, Incarnation), RegistrationRefused>,
-    },
-    /// A participant was removed for good.
-    Removed(ParticipantId),
-    /// This participant reported that its branch ended differently from the decision.
-    EndedOtherwise(TxnId, ParticipantId),
-    /// The cluster uses a higher feature level.
-    FeatureLevel(u32),
-    /// An operator's action was recorded.
-    Audited(AuditEntry),
-    /// A participant must refuse new transactions, or accept them again.
-    Drain(Arc<str>),
-    /// The record changed nothing, and no caller waits for it.
-    Nothing,
-}
-
 impl Decisions {
     /// How many actions of operators are kept.
     pub const AUDIT_MAX: usize = 1000;
@@ -156,6 +125,9 @@ impl Decisions {
 
     /// Applies the record at log `index`. The record must have passed [`Record::check`].
     pub fn apply(&mut self, index: u64, record: Record) -> Effect {
+        if let Some(lineage) = &mut self.lineage {
+            lineage.extend(index, &record);
+        }
         match record {
             Record::PreCommit { txn, terms, voters } => self.apply_pre_commit(txn, terms, voters),
             Record::Abort {
@@ -192,13 +164,7 @@ impl Decisions {
                 txn,
                 participant,
                 how,
-            } => {
-                if self.record_state(txn) != RecordState::Forgotten {
-                    let parts = self.ended_otherwise.entry(txn).or_default();
-                    parts.entry(participant).or_insert(how);
-                }
-                Effect::EndedOtherwise(txn, participant)
-            }
+            } => self.apply_ended_otherwise(txn, participant, how),
             Record::FeatureLevel(level) if level > self.feature_level => {
                 self.feature_level = level;
                 Effect::FeatureLevel(level)
@@ -223,7 +189,17 @@ impl Decisions {
                 outcome,
             } => self.apply_decide(txn, digest, outcome),
             Record::Close => self.apply_close(),
+            Record::Found(cluster) => self.apply_found(index, cluster),
+            Record::Compare { name, mark } => self.apply_compare(name, mark),
         }
+    }
+
+    fn apply_ended_otherwise(&mut self, txn: TxnId, by: ParticipantId, how: Arc<str>) -> Effect {
+        if self.record_state(txn) != RecordState::Forgotten {
+            let parts = self.ended_otherwise.entry(txn).or_default();
+            parts.entry(by).or_insert(how);
+        }
+        Effect::EndedOtherwise(txn, by)
     }
 
     fn apply_pre_commit(
@@ -470,11 +446,7 @@ impl Decisions {
             registry,
             names,
             ended_otherwise,
-            feature_level: 0,
-            audit: VecDeque::new(),
-            failed: VecDeque::new(),
-            drains: BTreeMap::new(),
-            past: Past::default(),
+            ..Self::default()
         }
     }
 }

@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use crate::{
-    Ballot, Decision, Digest, DiskId, Horizon, Incarnation, ParticipantId, ReplicaId, Terms, TxnId,
+    Ballot, ClusterId, Decision, Digest, DiskId, Horizon, Incarnation, LogMark, ParticipantId,
+    ReplicaId, Terms, TxnId,
 };
 
 /// One change of the replicated state. docs/internals/protocol.md, "The coordinator's records", lists the
@@ -103,6 +104,15 @@ pub enum Record {
     /// An operator declares that nothing waits any more for transactions from before the cluster was restored. They
     /// are over from now on.
     Close,
+    /// The cluster gets its id. Only the first such record has an effect.
+    Found(ClusterId),
+    /// A participant has seen the log up to `mark`. If this log lacks that, the cluster has gone back.
+    Compare {
+        /// The participant's name.
+        name: Arc<str>,
+        /// What it has seen.
+        mark: LogMark,
+    },
 }
 
 /// A transaction that has failed, and why.
@@ -279,7 +289,9 @@ impl Record {
             Self::EndedOtherwise { how, .. } if how.len() > Self::TEXT_MAX => {
                 Err(RecordError::Text(Self::TEXT_MAX))
             }
-            Self::Drain { name, .. } if name.is_empty() || name.len() > Self::NAME_MAX => {
+            Self::Drain { name, .. } | Self::Compare { name, .. }
+                if name.is_empty() || name.len() > Self::NAME_MAX =>
+            {
                 Err(RecordError::Name(Self::NAME_MAX))
             }
             Self::Audit(AuditEntry { by, action, .. })

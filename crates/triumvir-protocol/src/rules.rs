@@ -159,6 +159,14 @@ rules! {
     close_in_doubt,
     /// 33: a restore is closed before every participant has joined and answered.
     close_unjoined,
+    /// 34: a cluster takes up the participants of another one.
+    hear_new_cluster,
+    /// 34: a cluster aborts a transaction that is older than itself.
+    abort_older,
+    /// 35: a cluster goes on although a participant has seen more of its log.
+    hear_gone_back,
+    /// 35: a leader that has just started aborts an unknown transaction before it has heard the participants.
+    abort_unconfirmed,
 }
 
 #[cfg(feature = "mutants")]

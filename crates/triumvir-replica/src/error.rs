@@ -74,6 +74,11 @@ pub enum ReplicaError {
     /// The data folder is an old copy, perhaps from a backup.
     #[error("the data directory is an old copy: {0}")]
     OldCopy(String),
+    /// All replicas, or a majority, run on old copies. This participant has shown it.
+    #[error(
+        "the cluster has gone back to an earlier state: the participant {0:?} has seen more of its log"
+    )]
+    WentBack(String),
     /// A socket cannot be bound.
     #[error("cannot listen on {address}")]
     Listen {
@@ -145,6 +150,7 @@ impl ReplicaError {
             Self::Removed { .. } => Some(Code::ReplicaRemoved),
             Self::WipedDisk { .. } => Some(Code::ReplicaOtherDisk),
             Self::OldCopy(_) => Some(Code::OldCopy),
+            Self::WentBack(_) => Some(Code::WentBack),
             Self::State { .. } => Some(Code::DataDamaged),
             Self::FeatureLevel { .. } => Some(Code::VersionTooOld),
             error => Fault::of(error).map(|fault| match fault {

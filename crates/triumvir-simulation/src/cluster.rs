@@ -2,6 +2,7 @@
 //! runs until it waits for something.
 
 mod absence;
+mod gone_back;
 mod split;
 
 use std::collections::BTreeSet;
@@ -23,7 +24,7 @@ use triumvir_client::Client;
 use triumvir_replica::recovery::LastState;
 
 use crate::disk::{End, Folder};
-use crate::faults::{Fault, Kind, has_storm, is_split, plan};
+use crate::faults::{Fault, Kind, goes_back, has_storm, is_split, plan};
 use crate::judge::Judge;
 use crate::loss::lose_cluster;
 use crate::network::{Network, NodeId, set_running};
@@ -94,6 +95,9 @@ pub(crate) fn simulate(settings: &Settings, trace: &Trace) -> anyhow::Result<Str
     }
     if is_split(settings.seed) {
         return cluster.split(2 * settings.rate);
+    }
+    if goes_back(settings.seed) {
+        return cluster.go_back(settings.rate);
     }
     let number = cluster.nodes.len();
     let faults = plan(settings.seed, number, settings.time.mul_f64(0.8));

@@ -131,6 +131,11 @@ pub(crate) fn is_split(seed: u64) -> bool {
     seed.is_multiple_of(8)
 }
 
+/// Whether the only fault is that all replicas start on old copies of their directories, or on empty ones.
+pub(crate) fn goes_back(seed: u64) -> bool {
+    seed % 16 == 4
+}
+
 /// The faults of a simulation, in the order of their beginning.
 pub(crate) fn plan(seed: u64, nodes: usize, within: Duration) -> Vec<Fault> {
     let mut random = StdRng::seed_from_u64(seed);

@@ -119,6 +119,20 @@ impl Judge {
         state.split.as_ref().context("one cluster")?.agreement()
     }
 
+    /// Whether a participant has stored the commit of `txn`. Known only after [`split`](Self::split).
+    pub(crate) fn is_committed(&self, txn: TxnId) -> bool {
+        let state = self.lock();
+        state
+            .split
+            .as_ref()
+            .is_some_and(|split| split.is_committed(txn))
+    }
+
+    /// Whether the cluster has its id.
+    pub(crate) fn is_founded(&self) -> bool {
+        self.lock().decisions.cluster().is_some()
+    }
+
     /// The latest horizon.
     pub(crate) fn horizon(&self) -> Horizon {
         self.lock().decisions.horizon()

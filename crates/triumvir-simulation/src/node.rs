@@ -329,14 +329,18 @@ impl Node {
         self.folder = folder;
     }
 
+    /// What an image of the machine has, if it is taken now.
+    pub(crate) fn image(&self) -> Folder {
+        self.folder.recovered(End::PowerLost, &mut Random::new(0))
+    }
+
     /// What a copy of the folder of a replica says about the cluster. `None` if it never took part.
     ///
     /// # Errors
     ///
     /// The folder cannot be read.
     pub(crate) fn last_state(&self) -> anyhow::Result<Option<LastState>> {
-        let copy = self.folder.recovered(End::PowerLost, &mut Random::new(0));
-        let (database, _steps) = copy.open()?;
+        let (database, _steps) = self.image().open()?;
         Ok(LastState::of_database(&database)?)
     }
 

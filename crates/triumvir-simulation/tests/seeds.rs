@@ -24,3 +24,22 @@ fn writes_that_are_not_forced_are_noticed() {
     let fails = |seed| !simulate(seed, &["--break=force"]).status.success();
     assert!((1..=50).any(fails));
 }
+
+/// In these seeds, all replicas start on old copies of their directories, or on empty ones.
+#[cfg(feature = "mutants")]
+#[test]
+fn each_rule_about_clusters_that_go_back_is_needed() {
+    for (rule, fault) in [
+        ("hear_new_cluster", "joined a new cluster"),
+        ("abort_older", "told that it is aborted"),
+        ("hear_gone_back", "told that it is aborted"),
+        ("abort_unconfirmed", "told that it is aborted"),
+    ] {
+        let is_noticed = |seed| {
+            let output = simulate(seed, &[&format!("--break={rule}")]);
+            String::from_utf8_lossy(&output.stdout).contains(fault)
+        };
+        let seed = (4..500).step_by(16).find(|seed| is_noticed(*seed));
+        assert!(simulate(seed.expect(rule), &[]).status.success(), "{rule}");
+    }
+}

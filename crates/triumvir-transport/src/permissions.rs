@@ -91,6 +91,7 @@ const TABLE: &[(&str, &[Role])] = &[
     ("POST /v1/transactions/{id}/abort", &[Client, Operator]),
     ("POST /v1/holds", &[Client, Operator]),
     ("DELETE /v1/holds/{id}", &[Client, Operator]),
+    ("GET /v1/cluster", EVERYBODY),
     ("GET /v1/openapi.json", EVERYBODY),
     ("GET /metrics", EVERYBODY),
     ("GET /livez", EVERYBODY),

@@ -11,6 +11,7 @@ use crate::v1;
 mod answer;
 mod envelope;
 mod horizon;
+mod mark;
 mod request;
 mod terms;
 

@@ -58,7 +58,7 @@ impl From<Versions> for v1::VersionRange {
 /// level is raised, each replica can go back to the version before.
 #[must_use]
 pub fn feature_level_max() -> u32 {
-    RESTORE_LEVEL + u32::from(is_successor())
+    LINEAGE_LEVEL + u32::from(is_successor())
 }
 
 /// The feature level since which the log has records of failed transactions.
@@ -69,6 +69,9 @@ pub const DRAIN_LEVEL: u32 = 2;
 
 /// The feature level of clusters that were restored after a loss. Their state says what they do not know.
 pub const RESTORE_LEVEL: u32 = 3;
+
+/// The feature level since which a cluster has an id, and notices that it has gone back.
+pub const LINEAGE_LEVEL: u32 = 4;
 
 /// Whether this process plays the next version of itself: one protocol version and one feature level more.
 /// Process tests upgrade a cluster to it.

@@ -1,13 +1,13 @@
 //! Combines the answers of all replicas into one report. Each replica reports its own state. For
 //! the state of the cluster, the report uses the answer of the leader with the highest term.
 
-use comfy_table::Cell;
 use serde::Serialize;
 use triumvir_client::{Failure, StatusResponse};
 use triumvir_terminal::last_hour;
 use triumvir_wire::v1::Minute;
 
 use super::cluster_participants::{self as participants, ParticipantView};
+use super::cluster_replicas::{self as replicas, ReplicaView};
 use crate::output::Output;
 use crate::paint::Tone;
 use crate::view;
@@ -23,6 +23,8 @@ pub(super) struct Answer {
 #[derive(Debug, Serialize)]
 pub(super) struct ClusterReport {
     cluster: Option<String>,
+    /// The random id of the cluster, once it has one.
+    cluster_id: Option<String>,
     /// The leader, if it answered and can get decisions stored by a majority.
     leader: Option<u64>,
     pub(super) voters: usize,
@@ -66,30 +68,6 @@ struct ProblemView {
     problem: String,
     /// For people.
     detail: String,
-}
-
-#[derive(Debug, Serialize)]
-struct ReplicaView {
-    replica: Option<u64>,
-    address: String,
-    /// `leader`, `follower`, `learner`, `draining`, `stale-leader`, `unreachable` or `removed`.
-    role: &'static str,
-    version: Option<String>,
-    /// The highest feature level that it supports.
-    feature_level_max: Option<u32>,
-    /// The process id.
-    pid: Option<u32>,
-    term: Option<u64>,
-    applied: Option<u64>,
-    /// The number of log entries that the replica has not confirmed to the leader. If the leader
-    /// does not report this: the number of entries that the replica has not applied.
-    lag: Option<u64>,
-    snapshot: Option<u64>,
-    error: Option<String>,
-    /// Time since it last answered the leader, or since that one began to lead.
-    last_seen_millis: Option<u64>,
-    /// Whether the replica is a voter. `None` if it is not a member, or if the members are unknown.
-    voter: Option<bool>,
 }
 
 impl MinuteView {
@@ -138,6 +116,9 @@ impl ClusterReport {
         let minutes = last_hour::minutes(&statuses);
         Self {
             cluster: best.map(|best| best.cluster.clone()),
+            cluster_id: best
+                .map(|best| best.cluster_id.clone())
+                .filter(|id| !id.is_empty()),
             leader: leader.map(|leader| leader.replica),
             voters: count,
             reachable,
@@ -208,7 +189,7 @@ impl ClusterReport {
             lines.push(self.last_hour.clone());
             lines.push(self.feature_level_text());
         }
-        lines.extend([String::new(), self.replica_table(output)]);
+        lines.extend([String::new(), replicas::table(&self.replicas, output)]);
         if !self.participants.is_empty() {
             let table = participants::table(&self.participants, self.reachable, output);
             lines.extend([String::new(), table]);
@@ -256,91 +237,6 @@ impl ClusterReport {
                 behind.join(", ")
             ),
             false => format!("feature level {level}"),
-        }
-    }
-
-    fn replica_table(&self, output: &Output) -> String {
-        let columns = [
-            "replica", "address", "version", "pid", "role", "term", "applied", "lag",
-        ];
-        let mut table = output.table(columns);
-        let number = |value: Option<u64>| value.map_or("-".to_owned(), |value| value.to_string());
-        for replica in &self.replicas {
-            let role = match replica.role {
-                "leader" => Tone::Good.cell(replica.role),
-                "unreachable" | "stale-leader" | "removed" => Tone::Bad.cell(replica.role),
-                "draining" => Tone::Odd.cell(replica.role),
-                role => Cell::new(role),
-            };
-            table.add_row([
-                Cell::new(number(replica.replica)),
-                Cell::new(&replica.address),
-                Cell::new(replica.version.as_deref().unwrap_or("-")),
-                Cell::new(number(replica.pid.map(u64::from))),
-                role,
-                Cell::new(number(replica.term)),
-                Cell::new(number(replica.applied)),
-                Cell::new(number(replica.lag)),
-            ]);
-        }
-        table.trim_fmt()
-    }
-}
-
-impl ReplicaView {
-    fn new(
-        answer: &Answer,
-        best: Option<&StatusResponse>,
-        leader: Option<&StatusResponse>,
-    ) -> Self {
-        let address = answer.address.clone();
-        let members = || best.into_iter().flat_map(|best| &best.members);
-        let status = match &answer.status {
-            Ok(status) => status,
-            Err(failure) => {
-                let member = members().find(|member| member.address == answer.address);
-                return Self {
-                    replica: member.map(|member| member.replica),
-                    address,
-                    role: "unreachable",
-                    version: None,
-                    feature_level_max: None,
-                    pid: None,
-                    term: None,
-                    applied: None,
-                    lag: member.and_then(|member| member.lag),
-                    snapshot: None,
-                    error: Some(format!("{}: {}", failure.code, failure.detail)),
-                    last_seen_millis: member.and_then(|member| member.last_seen_millis),
-                    voter: member.map(|member| member.voter),
-                };
-            }
-        };
-        let member = members().find(|member| member.replica == status.replica);
-        let leads = leader.is_some_and(|leader| leader.replica == status.replica);
-        let role = match status {
-            status if status.draining => "draining",
-            _ if leads => "leader",
-            status if status.leader == Some(status.replica) => "stale-leader",
-            _ if member.is_some_and(|member| !member.voter) => "learner",
-            _ if member.is_none() && members().next().is_some() => "removed",
-            _ => "follower",
-        };
-        let behind = best.map(|best| best.committed.saturating_sub(status.applied));
-        Self {
-            replica: Some(status.replica),
-            address,
-            role,
-            version: Some(status.version.clone()),
-            feature_level_max: Some(status.feature_level_max),
-            pid: Some(status.pid),
-            term: Some(status.term),
-            applied: Some(status.applied),
-            lag: member.and_then(|member| member.lag).or(behind),
-            snapshot: Some(status.snapshot),
-            error: None,
-            last_seen_millis: member.and_then(|member| member.last_seen_millis),
-            voter: member.map(|member| member.voter),
         }
     }
 }

@@ -5,6 +5,7 @@ pub(crate) mod backup;
 pub(crate) mod cert;
 pub(crate) mod cluster;
 mod cluster_participants;
+mod cluster_replicas;
 mod cluster_report;
 pub(crate) mod commit;
 mod commit_report;

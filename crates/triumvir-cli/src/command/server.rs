@@ -221,6 +221,7 @@ fn failure(error: ReplicaError) -> anyhow::Error {
         }
         ReplicaError::JoinRefused { failure, .. } => failure.code.next(),
         ReplicaError::OldCopy(_) => triumvir_client::Code::OldCopy.next(),
+        ReplicaError::WentBack(_) => triumvir_client::Code::WentBack.next(),
         ReplicaError::Removed { .. } => {
             "do not start this replica again. For a new one, use `triumvir cluster add` with a new id and \
              an empty directory"

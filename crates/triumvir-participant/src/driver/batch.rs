@@ -15,6 +15,7 @@ use super::expired::Expired;
 use crate::frames::Envelope;
 use crate::journal::{Journal, JournalEntry};
 use crate::outbox::Outbox;
+use crate::seen::Seen;
 use crate::{Write, Writes};
 
 /// The records, resource writes and messages of one or more calls of the core.
@@ -56,6 +57,14 @@ impl Batch {
         };
         self.size_bytes += entry.size_bytes();
         self.journal.push(entry);
+    }
+
+    /// Adds how far the log was when the records of this batch were made.
+    pub(super) fn mark(&mut self, seen: &Seen) {
+        if !self.journal.is_empty() {
+            self.journal
+                .extend(seen.take_unstored().map(JournalEntry::Seen));
+        }
     }
 
     pub(super) fn write(&mut self, write: Write) {

@@ -45,6 +45,7 @@ use crate::frames::Envelope;
 use crate::member::Input;
 use crate::outbox::Outbox;
 use crate::resource::{Prepared, Refusal};
+use crate::seen::Seen;
 
 /// Maximum number of inputs of each kind in one batch: results of calls, expired timers, and
 /// confirmed timers.
@@ -75,6 +76,7 @@ pub(crate) struct Driver {
     registered: bool,
     /// Whom this participant listens to after a restore: see [`join`](Self::join).
     joined: Joined,
+    seen: Arc<Seen>,
     /// Transactions whose client waits until the commit is applied, each with the replica that will
     /// answer the client.
     awaited: HashMap<TxnId, ReplicaId, RandomState>,
@@ -113,15 +115,20 @@ impl Driver {
             inbox,
             registered: false,
             joined: Joined::default(),
+            seen: Arc::default(),
             awaited: HashMap::default(),
             drained,
             forbidden: HashMap::default(),
         }
     }
 
-    /// The journal's marks of the cluster's last restore.
-    pub(crate) fn joined(self, joined: Joined) -> Self {
-        Self { joined, ..self }
+    /// What the journal knows of the cluster: its last restore, and how far its log was.
+    pub(crate) fn with_marks(self, joined: Joined, seen: Arc<Seen>) -> Self {
+        Self {
+            joined,
+            seen,
+            ..self
+        }
     }
 
     /// Runs until `stop`. Submitted batches may still be in the writer then.
@@ -214,6 +221,7 @@ impl Driver {
 
     fn submit(&mut self) {
         self.crowded = self.batch.is_crowd();
+        self.batch.mark(&self.seen);
         self.submitter.submit(std::mem::take(&mut self.batch));
     }
 

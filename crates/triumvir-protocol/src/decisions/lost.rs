@@ -25,6 +25,11 @@ impl Decisions {
     /// Turns the last known state of a lost cluster into the first state of a new one. Every id that the lost cluster
     /// can have used must be at or below `bound`.
     pub fn restore_after_loss(&mut self, bound: Horizon) {
+        if std::mem::take(&mut self.went_back) {
+            // It may have aborted what it had committed before it went back.
+            self.ended
+                .retain(|_, ended| ended.outcome == Decision::Commit);
+        }
         if !self.rules.open_restored() {
             // A YES voter also takes part in the decision of the others, so their outcome is not known.
             let open = std::mem::take(&mut self.open).into_iter();

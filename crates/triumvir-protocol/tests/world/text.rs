@@ -157,6 +157,8 @@ impl World {
                 format!("DECIDE {} {}", value(*outcome), self.txn(*txn))
             }
             Record::Close => "CLOSE".into(),
+            Record::Found(_) => "FOUND".into(),
+            Record::Compare { name, .. } => format!("COMPARE {name}"),
             Record::EndedOtherwise { participant, .. } => {
                 format!("ENDED-OTHERWISE {participant}")
             }

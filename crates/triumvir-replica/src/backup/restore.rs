@@ -198,6 +198,12 @@ impl LastState {
         self.saved.position
     }
 
+    /// The id of the cluster, if it had one.
+    #[must_use]
+    pub fn cluster_id(&self) -> Option<String> {
+        self.decisions.cluster().map(|id| id.to_string())
+    }
+
     /// The replicas, voters and learners, with their addresses.
     #[must_use]
     pub fn members(&self) -> BTreeMap<u64, String> {

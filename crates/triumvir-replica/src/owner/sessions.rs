@@ -1,6 +1,8 @@
 //! The participants' sessions: which participants are connected, and the messages that wait for them.
 //! Each round sends at most one frame to a participant, unless its messages exceed the frame's limits.
 
+mod frames;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,12 +11,11 @@ use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio_util::sync::CancellationToken;
 use triumvir_protocol::{
-    Coordinator, Decisions, Digest, DiskId, Horizon, Incarnation, ParticipantId, Registration,
-    Request, TxnId,
+    Coordinator, Decisions, Digest, DiskId, Horizon, Incarnation, LogMark, ParticipantId,
+    Registration, Request, TxnId,
 };
-use triumvir_wire::{Code, Failure, MemoryBudget, ids, limits, v1};
+use triumvir_wire::{Code, Failure, MemoryBudget, limits, v1};
 
-use crate::observe::metrics;
 use crate::state::input::{Hello, Opened, QueuedFrame, SessionRefused};
 use crate::state::view::Directory;
 
@@ -37,6 +38,8 @@ struct Session {
     /// What `frames` holds, in bytes.
     backlog: MemoryBudget,
     closed: CancellationToken,
+    /// What the participant has seen of the log, until this replica has applied it. So long, it gets only the greeting.
+    ahead: Option<LogMark>,
     /// Sent with the first frame.
     greeting: Option<v1::CoordinatorHello>,
     /// The version of the directory that the participant has.
@@ -185,6 +188,7 @@ impl Sessions {
             // A participant that does not read must leave room for the others.
             backlog: MemoryBudget::new(self.memory.max() / 2),
             closed: closed.clone(),
+            ahead: hello.seen,
             greeting: Some(greeting),
             directory: None,
             horizon: None,
@@ -195,6 +199,20 @@ impl Sessions {
         self.sessions.insert(participant, session);
         self.due.insert(participant);
         Ok(Opened { serial, closed })
+    }
+
+    /// The participants that have seen more of the log than this replica has applied.
+    pub(super) fn ahead(&self) -> impl Iterator<Item = (ParticipantId, LogMark)> {
+        let sessions = self.sessions.iter();
+        sessions.filter_map(|(participant, session)| Some((*participant, session.ahead?)))
+    }
+
+    /// This replica has applied all that `participant` has seen.
+    pub(super) fn caught_up(&mut self, participant: ParticipantId) {
+        if let Some(session) = self.sessions.get_mut(&participant) {
+            session.ahead = None;
+            self.due.insert(participant);
+        }
     }
 
     /// Whether `serial` is the current session of `participant`.
@@ -372,96 +390,5 @@ impl Sessions {
         let session = self.sessions.remove(&participant)?;
         self.ended.insert(participant, Instant::now());
         Some(session)
-    }
-}
-
-impl Session {
-    fn flush(
-        &mut self,
-        participant: ParticipantId,
-        header: FrameHeader<'_>,
-        memory: &MemoryBudget,
-    ) -> Result<(), TrySendError<()>> {
-        if !self.backlog.has_room(0) {
-            return Err(TrySendError::Full(()));
-        }
-        let (frames, backlog) = (&self.frames, &self.backlog);
-        let send = |frame, bytes| send(frames, frame, [memory, backlog], bytes);
-        let mut frame = v1::CoordinatorFrame {
-            hello: self.greeting.take(),
-            epoch: header.coordinator.map_or(0, |leading| leading.epoch().0),
-            unclaimed: self.unclaimed.drain(..).map(ids::txn_bytes).collect(),
-            lost: std::mem::take(&mut self.lost),
-            ..v1::CoordinatorFrame::default()
-        };
-        let lost = header.decisions.past().bound;
-        let horizon = (header.decisions.horizon(), lost);
-        // Without the bound, a participant would take lost transactions for aborted.
-        let understood = self.knows_restores || lost == Horizon::default();
-        if self.horizon != Some(horizon) && understood {
-            self.horizon = Some(horizon);
-            let notice = match header.coordinator {
-                Some(leading) => leading.horizon_notice(header.decisions, participant),
-                None => header.decisions.horizon_notice(participant),
-            };
-            frame.horizon = Some(notice.into());
-        }
-        if self.directory != Some(header.directory.version) {
-            self.directory = Some(header.directory.version);
-            frame.directory = Some(header.directory.wire.clone());
-        }
-        let mut bytes = 0;
-        for outgoing in self.queue.drain(..) {
-            let client = outgoing.client.as_deref().unwrap_or_default();
-            let size = size_estimate(&outgoing.request) + client.len();
-            let full = frame.messages.len() >= limits::FRAME_MESSAGES_MAX
-                || bytes + size > limits::FRAME_BYTES_TARGET;
-            if full && !frame.messages.is_empty() {
-                let next = v1::CoordinatorFrame {
-                    epoch: frame.epoch,
-                    ..v1::CoordinatorFrame::default()
-                };
-                send(std::mem::replace(&mut frame, next), bytes)?;
-                bytes = 0;
-            }
-            bytes += size;
-            frame.messages.push(v1::CoordinatorMessage {
-                awaited: outgoing.awaited,
-                client: client.to_owned(),
-                ..(outgoing.txn, outgoing.digest, outgoing.request).into()
-            });
-        }
-        send(frame, bytes)
-    }
-}
-
-/// Queues a frame of `bytes`. It is lost if the queue is full.
-fn send(
-    frames: &Frames,
-    frame: v1::CoordinatorFrame,
-    budgets: [&MemoryBudget; 2],
-    bytes: usize,
-) -> Result<(), TrySendError<()>> {
-    if !frame.messages.is_empty() {
-        metrics::frame();
-    }
-    let queued = QueuedFrame {
-        frame: Ok(frame),
-        _charges: budgets.map(|budget| budget.charge(bytes)),
-    };
-    frames.try_send(queued).map_err(|error| match error {
-        TrySendError::Full(_) => TrySendError::Full(()),
-        TrySendError::Closed(_) => TrySendError::Closed(()),
-    })
-}
-
-/// The approximate size of a request in bytes.
-fn size_estimate(request: &Request) -> usize {
-    match request {
-        Request::CanCommit { terms, payload, .. } => {
-            let payload = payload.as_ref().map_or(0, |payload| payload.len());
-            128 + 5 * terms.participants.len() + payload
-        }
-        _ => 96,
     }
 }

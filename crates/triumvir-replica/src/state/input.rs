@@ -9,8 +9,8 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use triumvir_protocol::{
-    AbortCause, AuditEntry, Decision, Digest, DiskId, Ended, Incarnation, Message, ParticipantId,
-    Payload, Register, RegistrationRefused, Reply, Submission, TxnId,
+    AbortCause, AuditEntry, Decision, Digest, DiskId, Ended, Incarnation, LogMark, Message,
+    ParticipantId, Payload, Register, RegistrationRefused, Reply, Submission, TxnId,
 };
 use triumvir_replication::ReplicatedLog;
 use triumvir_wire::{Charge, Failure, v1};
@@ -99,6 +99,8 @@ pub(crate) struct RegisterCall {
     pub(crate) register: Register,
     /// The highest transaction that the data folder knows or has forgotten.
     pub(crate) newest: Option<TxnId>,
+    /// How far it has seen the log of its cluster.
+    pub(crate) seen: Option<LogMark>,
     /// The URI in the participant's certificate, or an empty text.
     pub(crate) by: Arc<str>,
     pub(crate) reply: oneshot::Sender<Result<Registered, RegistrationError>>,
@@ -187,6 +189,8 @@ pub(crate) struct Hello {
     pub(crate) knows_restores: bool,
     /// The other participants that it has ever known.
     pub(crate) peers: Arc<[(ParticipantId, String)]>,
+    /// How far it has seen the log of its cluster.
+    pub(crate) seen: Option<LogMark>,
 }
 
 /// Why a session is refused.
@@ -251,6 +255,7 @@ pub(crate) struct ListQuery {
 /// The state of this replica: what it has applied, and its participants.
 #[derive(Debug, Default)]
 pub(crate) struct ReplicaStatus {
+    pub(crate) cluster_id: String,
     pub(crate) epoch: u64,
     pub(crate) horizon: TxnId,
     pub(crate) undecided: usize,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-use triumvir_protocol::{Decisions, Epoch, Horizon, ParticipantId, ParticipantKind};
+use triumvir_protocol::{ClusterId, Decisions, Epoch, Horizon, ParticipantId, ParticipantKind};
 use triumvir_wire::v1;
 
 /// The published state of this replica.
@@ -22,6 +22,8 @@ pub(crate) struct View {
     pub(crate) idle: bool,
     /// The feature level that the cluster uses.
     pub(crate) feature_level: u32,
+    /// The id of the cluster, once it has one.
+    pub(crate) cluster: Option<ClusterId>,
 }
 
 impl View {

@@ -70,6 +70,7 @@ pub(crate) fn registration(name: &str, disk: u128) -> v1::RegisterRequest {
         replace: false,
         newest: None,
         participant: 0,
+        seen: None,
     }
 }
 
@@ -94,6 +95,7 @@ pub(crate) fn hello(registered: &v1::RegisterResponse, disk: u128) -> v1::Partic
         answers_unclaimed: false,
         knows_restores: true,
         peers: Vec::new(),
+        seen: None,
     }
 }
 

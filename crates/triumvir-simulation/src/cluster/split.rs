@@ -77,7 +77,7 @@ impl Cluster {
     }
 }
 
-async fn commit_at_all(client: Client, participants: Vec<String>) {
+pub(super) async fn commit_at_all(client: Client, participants: Vec<String>) {
     let commit = || {
         let names = participants.iter();
         let all = names.fold(client.transaction(), |all, name| {

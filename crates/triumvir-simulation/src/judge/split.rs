@@ -74,8 +74,14 @@ impl Split {
         let committed = all.iter().filter(|one| **one == Decision::Commit).count();
         let (aborted, removed) = (all.len() - committed, self.removed.len());
         Ok(format!(
-            "{committed} committed, {aborted} aborted in two clusters; {removed} participants removed"
+            "{committed} committed, {aborted} aborted in two logs; {removed} participants removed"
         ))
+    }
+
+    /// Whether a participant has accepted or applied the commit of `txn`.
+    pub(super) fn is_committed(&self, txn: TxnId) -> bool {
+        let mut stored = self.outcomes.get(&txn).into_iter().flatten();
+        stored.any(|(by, outcome)| by.is_some() && *outcome == Decision::Commit)
     }
 
     fn note(&mut self, txn: TxnId, by: Option<ParticipantId>, outcome: Decision) {

@@ -333,6 +333,11 @@ table! {
     /// The hold has ended before its caller ended it.
     HoldEnded = "TV0061", Aborted, NotApplied, stop,
         "the hold had ended", "discard the snapshots that you took during the hold, and begin a new one";
+    /// A participant has seen more of the log than the cluster has.
+    WentBack = "TV0062", FailedPrecondition, NotApplied, stop,
+        "the cluster has gone back to an earlier state",
+        "start the replicas on their newest directories. If those are lost for good, make a new cluster from this \
+        directory with `triumvir backup restore` (docs/run/disasters.md)";
 }
 
 impl Code {

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use bytes::{Buf, Bytes};
 use prost::Message as _;
 use triumvir_protocol::{
-    Commits, Decisions, Ended, EndedOtherwise, Epoch, Incarnation, Open, ParticipantId, Past,
-    Record, Registration, ReplicaId, Rules, TxnId,
+    ClusterId, Commits, Decisions, Ended, EndedOtherwise, Epoch, Incarnation, Lineage, Open,
+    ParticipantId, Past, Record, Registration, ReplicaId, Rules, Stretch, TxnId,
 };
 
 use super::{StoredError, decode, numbers, set};
@@ -72,8 +72,25 @@ pub fn encode_decisions(decisions: &Decisions) -> Vec<u8> {
             outcomes: ended_wire(&decisions.past().outcomes),
             restored: ids::horizon_bytes(decisions.past().restored),
         }),
+        lineage: decisions.lineage().map(lineage_wire),
     };
     stored.encode_to_vec()
+}
+
+fn lineage_wire(lineage: &Lineage) -> state::Lineage {
+    let stretch = |&Stretch { nonce, first, last }| state::Stretch { nonce, first, last };
+    state::Lineage {
+        cluster: ids::number_bytes(lineage.cluster.0),
+        stretches: lineage.stretches.iter().map(stretch).collect(),
+    }
+}
+
+fn lineage(stored: state::Lineage) -> Result<Lineage, WireError> {
+    let stretch = |state::Stretch { nonce, first, last }| Stretch { nonce, first, last };
+    Ok(Lineage {
+        cluster: ClusterId(ids::number("lineage.cluster", &stored.cluster)?),
+        stretches: stored.stretches.into_iter().map(stretch).collect(),
+    })
 }
 
 fn ended_wire(ended: &BTreeMap<TxnId, Ended>) -> Vec<state::Ended> {
@@ -130,6 +147,7 @@ pub fn decode_decisions(bytes: impl Buf, rules: Rules) -> Result<Decisions, Stor
         let name = name.into();
         decisions.apply(index, Record::Drain { name, drained });
     }
+    let decisions = decisions.with_lineage(stored.lineage.map(lineage).transpose()?);
     let Some(past) = stored.past else {
         return Ok(decisions);
     };

@@ -3,8 +3,8 @@
 use bytes::Buf;
 use prost::Message as _;
 use triumvir_protocol::{
-    AbortReason, AuditEntry, Decision, Digest, Failed, Incarnation, ParticipantId, Record,
-    Register, ReplicaId,
+    AbortReason, AuditEntry, ClusterId, Decision, Digest, Failed, Incarnation, LogMark,
+    ParticipantId, Record, Register, ReplicaId,
 };
 
 use super::{StoredError, decode, numbers, set};
@@ -100,6 +100,8 @@ impl From<&Record> for v1::Record {
                 outcome,
             } => (Some(*txn), decide(*digest, *outcome)),
             Record::Close => (None, Kind::Close(record::Close {})),
+            Record::Found(cluster) => (None, Kind::Found(ids::number_bytes(cluster.0))),
+            Record::Compare { name, mark } => (None, compare(name, *mark)),
         };
         Self {
             txn: txn.map(ids::txn_bytes).unwrap_or_default(),
@@ -113,6 +115,13 @@ fn drain(name: &str, drained: bool) -> Kind {
         name: name.to_owned(),
         drained,
         index: 0,
+    })
+}
+
+fn compare(name: &str, mark: LogMark) -> Kind {
+    Kind::Compare(record::Compare {
+        name: name.to_owned(),
+        mark: Some(mark.into()),
     })
 }
 
@@ -180,6 +189,11 @@ impl TryFrom<v1::Record> for Record {
                 outcome: decision("decide", outcome)?,
             },
             Kind::Close(record::Close {}) => Self::Close,
+            Kind::Found(cluster) => Self::Found(ClusterId(ids::number("found", &cluster)?)),
+            Kind::Compare(record::Compare { name, mark }) => Self::Compare {
+                name: name.into(),
+                mark: (&set("compare.mark", mark)?).try_into()?,
+            },
         })
     }
 }

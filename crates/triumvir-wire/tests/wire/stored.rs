@@ -2,9 +2,9 @@
 //! causes no panic, and the bytes are the same in every release.
 
 use triumvir_protocol::{
-    AbortReason, Accepted, AuditEntry, Ballot, Branch, BranchState, Decision, Decisions, Digest,
-    DiskId, Effect, Failed, Horizon, Incarnation, Mode, NoReason, ParticipantId, ParticipantKind,
-    Record, Register, ReplicaId, Rules, Terms, TxnId,
+    AbortReason, Accepted, AuditEntry, Ballot, Branch, BranchState, ClusterId, Decision, Decisions,
+    Digest, DiskId, Effect, Failed, Horizon, Incarnation, Mode, NoReason, ParticipantId,
+    ParticipantKind, Record, Register, ReplicaId, Rules, Terms, TxnId,
 };
 use triumvir_wire::stored::{
     StoredError, decode_branch, decode_decisions, decode_records, encode_branch, encode_decisions,
@@ -135,6 +135,19 @@ fn restored() -> ([Record; 3], Decisions) {
     ([decide, back, Record::Close], state)
 }
 
+/// The records that feature level 4 has brought, and the state after them.
+fn founded() -> ([Record; 2], Decisions) {
+    let (found, mut state) = (Record::Found(ClusterId(u128::MAX - 7)), restored().1);
+    state.apply(101, found.clone());
+    state.apply(103, records().remove(0));
+    let compare = Record::Compare {
+        name: "orders".into(),
+        mark: state.mark().unwrap(),
+    };
+    state.apply(104, compare.clone());
+    ([found, compare], state)
+}
+
 /// A branch in every state.
 fn branches() -> Vec<Branch> {
     let age = TxnId::at_millis(5);
@@ -188,7 +201,7 @@ fn state() -> Decisions {
 
 #[test]
 fn records_are_read_back() {
-    let records = records();
+    let records = [records(), founded().0.into()].concat();
     let bytes = encode_records(&records);
     assert_eq!(decode_records(&*bytes).unwrap(), records);
 }
@@ -201,12 +214,10 @@ fn the_replicated_state_is_read_back() {
     assert!(matches!(state.apply(31, drain()), Effect::Drain(_)));
     let bytes = encode_decisions(&state);
     assert_eq!(decode_decisions(&*bytes, Rules::default()).unwrap(), state);
-    let (_, restored) = restored();
-    let bytes = encode_decisions(&restored);
-    assert_eq!(
-        decode_decisions(&*bytes, Rules::default()).unwrap(),
-        restored
-    );
+    for state in [restored().1, founded().1] {
+        let bytes = encode_decisions(&state);
+        assert_eq!(decode_decisions(&*bytes, Rules::default()).unwrap(), state);
+    }
 }
 
 #[test]
@@ -269,6 +280,8 @@ fn the_formats_are_fixed() {
         format!("level-2 {}", hex(encode_records(&[drain()]))),
         format!("level-3 {}", hex(encode_records(&restored().0))),
         format!("level-3-state {}", hex(encode_decisions(&restored().1))),
+        format!("level-4 {}", hex(encode_records(&founded().0))),
+        format!("level-4-state {}", hex(encode_decisions(&founded().1))),
     ];
     lines.extend(
         branches()

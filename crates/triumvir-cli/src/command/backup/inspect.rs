@@ -29,6 +29,7 @@ pub(crate) struct Args {
 #[derive(Debug, Serialize)]
 struct Report {
     cluster: String,
+    cluster_id: Option<String>,
     source: String,
     /// When the backup was made. Absent for a folder.
     saved_at: Option<String>,
@@ -77,6 +78,7 @@ impl Report {
         });
         Self {
             cluster: state.cluster.clone(),
+            cluster_id: state.cluster_id(),
             source: state.source.clone(),
             saved_at: state.saved_millis.map(instant),
             term: state.position().term,
@@ -106,6 +108,9 @@ impl Report {
         ];
         if let Some(saved_at) = &self.saved_at {
             lines.insert(1, format!("saved               {saved_at}"));
+        }
+        if let Some(id) = &self.cluster_id {
+            lines.insert(1, format!("cluster id          {id}"));
         }
         for party in self.replicas.iter().chain(&self.participants) {
             let (name, address) = (view::plain(&party.name), view::plain(&party.address));

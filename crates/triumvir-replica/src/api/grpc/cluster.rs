@@ -100,6 +100,7 @@ impl Cluster for ClusterService {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             term: raft.leadership.term,
             leader: raft.leadership.leader,
+            cluster_id: own.cluster_id,
             epoch: own.epoch,
             last_log: index(raft.last_log_index),
             committed: index(raft.committed_index),

@@ -9,7 +9,9 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
-use triumvir_protocol::{Incarnation, ParticipantId, Record, Register, RegistrationRefused};
+use triumvir_protocol::{
+    Incarnation, LogMark, ParticipantId, Record, Register, RegistrationRefused,
+};
 use triumvir_transport::{Origin, Role};
 use triumvir_wire::v1::participants_client::ParticipantsClient;
 use triumvir_wire::v1::participants_server::Participants;
@@ -68,6 +70,7 @@ impl ParticipantsService {
             .map_err(|error| Failure::new(Code::Malformed, error.to_string()))?;
         let newest = request.newest.as_deref();
         let newest = newest.map(|txn| ids::txn("newest", txn)).transpose()?;
+        let seen = request.seen.as_ref().map(LogMark::try_from).transpose()?;
         let by: Arc<str> = call.origin.uri().into();
         let (request, register, by) = (&request, &register, &by);
         let local = || async move {
@@ -77,6 +80,7 @@ impl ParticipantsService {
                     Input::Register(RegisterCall {
                         register,
                         newest,
+                        seen,
                         by,
                         reply,
                     })
@@ -199,6 +203,7 @@ impl ParticipantsService {
             answers_unclaimed: hello.answers_unclaimed,
             knows_restores: hello.knows_restores,
             peers: peers.collect(),
+            seen: hello.seen.as_ref().map(LogMark::try_from).transpose()?,
         })
     }
 
@@ -342,7 +347,8 @@ fn refused(error: RegistrationError) -> Failure {
         RegistrationError::Refused(refusal) => refusal,
         RegistrationError::UnknownFolder => {
             let detail = "the data directory was registered before, but never in this cluster: it belongs to \
-                          another cluster of the same name, or this cluster has lost its state";
+                          another cluster of the same name, or this cluster has lost its state. Then stop it, and \
+                          use `triumvir backup restore`";
             return Failure::new(Code::WrongCluster, detail);
         }
         RegistrationError::Lacks(txn) => {

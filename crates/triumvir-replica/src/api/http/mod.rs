@@ -2,6 +2,7 @@
 //! probes.
 
 mod answers;
+mod cluster;
 mod holds;
 mod host;
 mod problem;

@@ -15,7 +15,7 @@ use triumvir_transport::Origin;
 use super::problem::{self, Problem};
 use super::server::HttpCaller;
 use super::transactions::{self, Api};
-use super::{holds, host, watch};
+use super::{cluster, holds, host, watch};
 use crate::observe::health;
 use crate::state::handle::Shared;
 
@@ -50,6 +50,7 @@ fn api_routes(shared: Arc<Shared>) -> Router {
         .route("/v1/transactions/{id}", get(transactions::describe))
         .route("/v1/transactions/{id}/commit", post(transactions::commit))
         .route("/v1/transactions/{id}/abort", post(transactions::abort))
+        .route("/v1/cluster", get(cluster::describe))
         .route("/v1/openapi.json", get(openapi))
         .route("/v1/holds", post(holds::hold))
         .route("/v1/holds/{id}", delete(holds::end))

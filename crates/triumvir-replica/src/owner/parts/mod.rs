@@ -11,6 +11,7 @@ pub(super) mod drains;
 pub(super) mod failures;
 pub(super) mod heuristic_outcomes;
 pub(super) mod holds;
+pub(super) mod lineage;
 pub(super) mod registrations;
 pub(super) mod removals;
 pub(super) mod restores;
@@ -30,6 +31,7 @@ pub(super) struct OwnerParts {
     pub(super) unclaimed: unclaimed::Unclaimed,
     pub(super) failures: failures::Failures,
     pub(super) away: away::Away,
+    pub(super) lineage: lineage::Lineage,
 }
 
 impl OwnerParts {
@@ -44,5 +46,6 @@ impl OwnerParts {
         self.holds.drop_calls();
         self.restores.drop_calls();
         self.unclaimed.drop_calls();
+        self.lineage.drop_calls();
     }
 }

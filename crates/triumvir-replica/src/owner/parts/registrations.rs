@@ -31,6 +31,7 @@ impl Registrations {
         let RegisterCall {
             mut register,
             newest,
+            seen,
             by,
             reply,
         } = call;
@@ -41,6 +42,9 @@ impl Registrations {
         // name, or this cluster has lost its state.
         let known = cx.decisions.participants();
         let restored = cx.decisions.past().bound > Horizon::default();
+        let was_registered = register.previous > Incarnation(0) || register.id.is_some();
+        let is_unknown =
+            was_registered && !restored && !known.values().any(|known| known.disk == register.disk);
         register.id = register.id.filter(|_| restored);
         // The registry lacks the folder of a participant that was removed before it came back.
         if let Some(id) = register.id
@@ -51,10 +55,14 @@ impl Registrations {
             let _ = reply.send(Err(RegistrationError::Refused(removed)));
             return;
         }
-        if register.previous > Incarnation(0)
-            && !restored
-            && !known.values().any(|known| known.disk == register.disk)
-        {
+        let is_foreign = match seen {
+            Some(seen) => {
+                !cx.decisions.has_reached(&seen)
+                    || is_unknown && seen.restored != cx.decisions.past().restored
+            }
+            None => is_unknown,
+        };
+        if is_foreign {
             let _ = reply.send(Err(RegistrationError::UnknownFolder));
             return;
         }

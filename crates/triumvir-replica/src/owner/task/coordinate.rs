@@ -12,6 +12,7 @@ use crate::observe::metrics;
 use crate::observe::trace::Decided;
 use crate::owner::role::Role;
 use crate::owner::sessions::Outgoing;
+use crate::state::input::Input;
 
 impl Owner {
     /// Calls the coordinator with `act` if this replica leads, and carries out its outputs.
@@ -173,6 +174,14 @@ impl Owner {
             let leads = self.role.epoch().is_some();
             if let Message::Inquiry(inquiry) = &message {
                 let (parts, cx) = &mut self.parts();
+                if parts.lineage.must_wait(cx, txn) {
+                    parts.lineage.hold(Input::Frame {
+                        participant: from,
+                        serial,
+                        messages: vec![(txn, digest, message)],
+                    });
+                    continue;
+                }
                 parts.restores.on_inquiry(cx, txn, &inquiry.terms);
             }
             match message {

@@ -25,6 +25,9 @@ const CALLERS_PER_TRANSACTION: usize = 4;
 impl Owner {
     pub(super) fn on_input(&mut self, input: Input) {
         let (parts, cx) = &mut self.parts();
+        let Some(input) = parts.lineage.admit(cx, input) else {
+            return;
+        };
         match input {
             Input::Started(log) => {
                 self.election.watch(&log);
@@ -156,12 +159,32 @@ impl Owner {
                 restored => ids::horizon_bytes(restored),
             },
         };
-        let participant = hello.participant;
+        let (participant, seen) = (hello.participant, hello.seen);
         let opened = self.sessions.open(hello, program, known, frames, greeting);
         let accepted = opened.is_ok();
         let _ = reply.send(opened);
-        if accepted {
-            self.coordinate(|coordinator, _, out| coordinator.on_connected(participant, out));
+        if accepted && seen.is_none_or(|seen| self.decisions.has_reached(&seen)) {
+            self.on_caught_up(participant);
+        }
+    }
+
+    /// This replica has applied all that `participant` has seen of the log, and may speak to it.
+    fn on_caught_up(&mut self, participant: ParticipantId) {
+        self.sessions.caught_up(participant);
+        self.parts.lineage.confirm(participant);
+        self.coordinate(|coordinator, _, out| coordinator.on_connected(participant, out));
+    }
+
+    /// Goes on with the sessions and inputs that have waited until the log was compared with what participants have seen.
+    pub(super) fn advance_lineage(&mut self) {
+        let reached = self.sessions.ahead();
+        let reached = reached.filter(|(_, seen)| self.decisions.has_reached(seen));
+        for (participant, _) in reached.collect::<Vec<_>>() {
+            self.on_caught_up(participant);
+        }
+        let (parts, cx) = &mut self.parts();
+        for input in parts.lineage.advance(cx) {
+            self.on_input(input);
         }
     }
 

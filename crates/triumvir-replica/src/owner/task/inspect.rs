@@ -235,6 +235,11 @@ impl Owner {
         let otherwise = self.decisions.ended_otherwise().keys().rev();
         let otherwise = otherwise.take(OTHERWISE_MAX);
         ReplicaStatus {
+            cluster_id: self
+                .decisions
+                .cluster()
+                .map(|id| id.to_string())
+                .unwrap_or_default(),
             epoch: self.decisions.epoch().0,
             horizon: self.decisions.horizon().0,
             undecided: self.undecided(),

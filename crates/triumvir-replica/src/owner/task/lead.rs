@@ -56,6 +56,11 @@ impl Election {
         self.leadership.as_ref()?.borrow().leader
     }
 
+    /// Whether Raft has elected another replica than `me`.
+    pub(super) fn is_following(&self, me: u64) -> bool {
+        self.leader().is_some_and(|leader| leader != me)
+    }
+
     /// Waits until Raft's leadership changes, or until it is time to retry.
     pub(super) async fn next(&mut self) {
         let leadership = async {

@@ -222,6 +222,7 @@ impl Owner {
         if self.is_draining() {
             self.proposals.release_deferred_ends();
         }
+        self.advance_lineage();
         self.advance_holds();
         if let Some(log) = &self.log {
             self.proposals
@@ -250,6 +251,7 @@ impl Owner {
                 && view.leader == leader
                 && view.idle == idle
                 && view.feature_level == feature_level
+                && view.cluster == self.decisions.cluster()
                 && view.directory.version == self.directory.version;
             if view.leading != leading {
                 view.leading_since = leading.map(|_| Instant::now());
@@ -258,6 +260,7 @@ impl Owner {
                 (view.leading, view.leader, view.idle) = (leading, leader, idle);
                 view.directory = self.directory.clone();
                 view.feature_level = feature_level;
+                view.cluster = self.decisions.cluster();
             }
             !same
         });
@@ -282,6 +285,9 @@ impl Owner {
         self.ticks += 1;
         self.proposals.release_deferred_ends();
         self.reconsider_role();
+        if self.role.epoch().is_some() || self.election.is_following(self.me.0) {
+            self.parts.lineage.on_leader();
+        }
         self.publish_membership();
         for (caller, txn) in self.callers.take_cancelled() {
             self.role.leave(caller, txn);

@@ -91,12 +91,12 @@ impl Owner {
             if let Record::FeatureLevel(level) = record {
                 feature_level::check(level)?;
             }
-            self.apply_record(index, record);
+            self.apply_record(index, record)?;
         }
         Ok(())
     }
 
-    fn apply_record(&mut self, index: u64, record: Record) {
+    fn apply_record(&mut self, index: u64, record: Record) -> Result<(), ReplicaError> {
         if let Record::End { txn, .. } = &record
             && let Some(open) = self.decisions.open().get(txn)
         {
@@ -153,8 +153,14 @@ impl Owner {
                     "every replica supports a higher feature level: it is used from now on"
                 );
             }
+            Effect::Founded(id) => {
+                tracing::info!(%id, "the cluster has its id");
+                self.sessions.send_to_all();
+            }
+            Effect::WentBack(name) => return Err(ReplicaError::WentBack(name.to_string())),
             Effect::Nothing => {}
         }
+        Ok(())
     }
 
     fn on_registered(&mut self, participant: ParticipantId, incarnation: Incarnation) {
