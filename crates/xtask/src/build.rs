@@ -1,17 +1,23 @@
-//! The one build that tests, the simulator and the model checker share.
+//! The one build that lints, tests, the simulator and the model checker share.
 
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
+use serde_json::Value;
 
-use crate::process::{FEATURES, cargo_command};
+use crate::process::{self, FEATURES, cargo_command};
+
+/// The script says what it changes.
+const WRAPPER: &str = "--config=build.rustc-workspace-wrapper='crates/xtask/rustc.sh'";
 
 /// A cargo command for this build. Other packages or features would compile dependencies again.
 pub(crate) fn cargo(subcommand: &[&str]) -> Command {
     let mut command = cargo_command();
     command.args(subcommand);
-    command.args(["--workspace", "--locked"]).args(FEATURES);
+    command
+        .args(["--workspace", "--locked", WRAPPER])
+        .args(FEATURES);
     command
 }
 
@@ -30,16 +36,39 @@ pub(crate) fn all() -> anyhow::Result<PathBuf> {
     find(command, "triumvir")
 }
 
+/// Builds everything, and fails if rustc or clippy warn.
+pub(crate) fn lint() -> anyhow::Result<()> {
+    // Without clippy, the build would pass.
+    process::cargo(["clippy", "--version"])?;
+    let mut command = cargo(&["build", "--profile", "test", "--all-targets"]);
+    let (is_built, messages) = messages(command.args(["--message-format", "json"]))?;
+    let texts = messages
+        .iter()
+        .filter_map(|one| one["message"]["rendered"].as_str());
+    let warnings = texts.inspect(|text| eprint!("{text}")).count();
+    ensure!(is_built && warnings == 0, "{warnings} warnings or errors");
+    Ok(())
+}
+
 fn find(mut build: Command, name: &str) -> anyhow::Result<PathBuf> {
-    build.args(["--message-format", "json-render-diagnostics"]);
-    let output = build.stderr(Stdio::inherit()).output();
-    let output = output.context("cannot start cargo build")?;
-    anyhow::ensure!(output.status.success(), "building failed");
-    String::from_utf8_lossy(&output.stdout)
-        .lines()
-        .filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok())
+    let (is_built, messages) =
+        messages(build.args(["--message-format", "json-render-diagnostics"]))?;
+    ensure!(is_built, "building failed");
+    messages
+        .iter()
         .filter(|message| message["target"]["name"] == name)
         .filter(|message| message["profile"]["test"] == false)
         .find_map(|message| message["executable"].as_str().map(PathBuf::from))
         .with_context(|| format!("cargo has not built {name}"))
+}
+
+/// Runs a build. Returns whether it has succeeded, and what cargo has reported.
+fn messages(build: &mut Command) -> anyhow::Result<(bool, Vec<Value>)> {
+    let output = build.stderr(Stdio::inherit()).output();
+    let output = output.context("cannot start cargo build")?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    let messages = text
+        .lines()
+        .filter_map(|line| serde_json::from_str(line).ok());
+    Ok((output.status.success(), messages.collect()))
 }

@@ -89,10 +89,7 @@ fn main() -> anyhow::Result<()> {
             });
             steps.run("format", || process::cargo(["fmt", "--all", "--check"]));
             steps.run("tidy", tidy::run);
-            steps.run("clippy", || {
-                let mut lint = build::cargo(&["clippy", "--all-targets", "--profile", "test"]);
-                process::run(lint.args(["--", "-D", "warnings"]))
-            });
+            steps.run("build and clippy", build::lint);
             steps.run("ruff and mypy", || {
                 python.join().expect("it does not panic")
             });
