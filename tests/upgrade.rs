@@ -99,8 +99,9 @@ async fn a_cluster_is_upgraded_under_load() -> anyhow::Result<()> {
     replace(&mut system, &third, Later).await?;
     system.cluster.wait_ready().await?;
     load.wait_progress(&mut system).await?;
-    if earlier_binary().is_none() {
-        system.wait_level(earlier + 1).await?;
+    let later = system.wait_status(&third).await?.feature_level_max;
+    if earlier_binary().is_none() || later > earlier {
+        system.wait_level(later).await?;
         load.wait_progress(&mut system).await?;
         replace(&mut system, &second, Earlier).await?;
         let status = system.cluster.wait_exit(&second).await?;
