@@ -125,6 +125,14 @@ async fn participants_refuse_replicas_that_all_start_empty() -> anyhow::Result<(
     let told = system.client.abort(txn).await?;
     ensure!(told.outcome.is_none(), "{told:?}");
     ensure!(system.wait_status(&FIRST).await?.participants.is_empty());
+    let is_shown = async || {
+        let shown = system.run_ok(&["cluster", "status"]).await?.stdout;
+        Ok(shown
+            .contains("belongs to another cluster")
+            .then_some(())
+            .ok_or(shown))
+    };
+    wait("the status to name the participant", is_shown).await?;
 
     kill_replicas(&mut system).await?;
     system.restore(Left::Backup, &backup).await?;

@@ -200,6 +200,7 @@ impl Replica {
             config,
             clock,
             health: watch::Sender::default(),
+            foreign: watch::Sender::default(),
             disk,
             starts,
             named: Named::default(),

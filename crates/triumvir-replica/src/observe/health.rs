@@ -22,6 +22,8 @@ const CHECK_EVERY: Duration = Duration::from_millis(500);
 const CHECK_AGAIN: Duration = Duration::from_millis(100);
 /// How long a write, an entry or an answer may take before it is a problem.
 const PATIENCE: Duration = Duration::from_secs(3);
+/// For how long a refused participant is a problem. One that runs tries again sooner.
+const FOREIGN_FOR: Duration = Duration::from_secs(45);
 /// The maximum number of committed log entries that a ready replica has not applied yet.
 const LAG_READY_MAX: u64 = 1000;
 
@@ -99,6 +101,15 @@ impl Judge {
         if status.applied_index.unwrap_or(0) + LAG_READY_MAX < committed {
             let detail = "it is still applying the log".to_owned();
             problems.insert((own, Problem::CatchingUp), detail);
+        }
+        if let Some((name, at)) = &*self.shared.foreign.borrow()
+            && at.elapsed() < FOREIGN_FOR
+        {
+            let detail = format!(
+                "the participant {name:?} belongs to another cluster. If the replicas have lost their directories, \
+                 use `triumvir backup restore`"
+            );
+            problems.insert((own, Problem::OtherCluster), detail);
         }
         problems.extend(self.behind(&status));
         problems.extend(self.wrong_clocks());

@@ -2,7 +2,7 @@
 //! view, and the connections to other replicas.
 
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio_util::task::TaskTracker;
@@ -27,6 +27,8 @@ pub(crate) struct Shared {
     pub(crate) clock: Arc<ClusterClock>,
     /// What is wrong with the replicas, as this one sees it.
     pub(crate) health: watch::Sender<Health>,
+    /// The last participant that was refused because it belongs to another cluster, and when.
+    pub(crate) foreign: watch::Sender<Option<(Arc<str>, Instant)>>,
     pub(crate) disk: DiskId,
     pub(crate) starts: Starts,
     pub(crate) named: Named,

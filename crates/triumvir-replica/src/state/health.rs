@@ -17,15 +17,18 @@ pub(crate) enum Problem {
     Behind,
     /// Its clock differs from those of the others.
     Clock,
+    /// A participant of another cluster wants to register. Perhaps this one has lost its state.
+    OtherCluster,
 }
 
 impl Problem {
-    pub(crate) const ALL: [Self; 5] = [
+    pub(crate) const ALL: [Self; 6] = [
         Self::Disk,
         Self::NoLeader,
         Self::CatchingUp,
         Self::Behind,
         Self::Clock,
+        Self::OtherCluster,
     ];
 
     /// The name in metrics, logs and JSON.
@@ -36,6 +39,7 @@ impl Problem {
             Self::CatchingUp => "catching-up",
             Self::Behind => "behind",
             Self::Clock => "clock",
+            Self::OtherCluster => "other-cluster",
         }
     }
 }

@@ -86,6 +86,10 @@ impl ParticipantsService {
                     })
                 })
                 .await?;
+            if let Err(RegistrationError::UnknownFolder) = registered {
+                let foreign = (request.name.as_str().into(), std::time::Instant::now());
+                shared.foreign.send_replace(Some(foreign));
+            }
             let response = |registered: Registered| v1::RegisterResponse {
                 participant: registered.participant.0,
                 incarnation: registered.incarnation.0,

@@ -98,7 +98,9 @@ impl Lineage {
         let mut known = cx.decisions.participants().iter();
         let has_all = known.all(|(id, known)| !known.is_current() || self.confirmed.contains(id));
         let has_waited = self.led_since.is_some_and(|since| since.elapsed() >= WAIT);
-        (has_all || has_waited) && self.ahead.is_empty() && cx.sessions.ahead().next().is_none()
+        // While all are down, an abort would release no locks.
+        let has_enough = has_all || has_waited && !self.confirmed.is_empty();
+        has_enough && self.ahead.is_empty() && cx.sessions.ahead().next().is_none()
     }
 
     /// This replica has applied all that `participant` has seen.
