@@ -1,5 +1,6 @@
-#!/bin/sh
+#!/usr/bin/env bash
 # In the build for tests, cargo compiles the workspace's own crates through this script. Its arguments are rustc's command.
+# sh would drop the variables that have a hyphen in their names.
 
 # A crate's tests take longer to optimise than to run. Those of these crates try millions of cases.
 case "$CARGO_PKG_NAME: $* " in
