@@ -1,5 +1,7 @@
 //! The pages of `triumvir console`: what they say about a cluster in trouble, whom they answer, and what their buttons do.
 
+mod concerns;
+
 use anyhow::{Context as _, ensure};
 use reqwest::header::{HOST, ORIGIN};
 use reqwest::redirect::Policy;

@@ -34,7 +34,7 @@ fn alerts_fire_only_in_trouble() -> anyhow::Result<()> {
     promtool(&["check", "config"], "deploy/prometheus/prometheus.yml")
 }
 
-/// Proves: docs/run/alerts.md has a section for each alert, and tests/operations/alerts.yml a test.
+/// Proves: docs/run/alerts.md has a section for each alert, which links it, and tests/operations/alerts.yml a test.
 #[test]
 fn every_alert_has_a_section_and_a_test() -> anyhow::Result<()> {
     let (alerts, tests) = (read(ALERTS)?, read("tests/operations/alerts.yml")?);
@@ -50,6 +50,8 @@ fn every_alert_has_a_section_and_a_test() -> anyhow::Result<()> {
             page.lines().any(|line| line == heading),
             "docs/run/alerts.md lacks {heading}"
         );
+        let link = format!("alerts.md#{}\n", name.to_lowercase());
+        ensure!(alerts.contains(&link), "{name} has no runbook_url");
         ensure!(
             tests.contains(&format!("alertname: {name}\n")),
             "no test of {name}"

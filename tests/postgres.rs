@@ -6,7 +6,7 @@ mod by_hand;
 mod commit;
 mod crashes;
 mod drain;
-mod dump;
+pub(crate) mod dump;
 mod encryption;
 mod example;
 mod failover;

@@ -1,6 +1,7 @@
 # Alerts for a Triumvir cluster. docs/run/alerts.md has a section for each, with what to do. `page` means: at
 # once, also at night. `ticket` means: on the next working day.
-# TriumvirReplicaDown expects the name of the job in prometheus.yml.
+# The rules with `up` expect the names of the jobs in prometheus.yml. Each runbook_url points to the Debian package's copy
+# of that page: replace the path if you serve it elsewhere.
 groups:
   - name: triumvir
     rules:
@@ -9,80 +10,94 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} received a message that contradicts its journal ({{ $labels.kind }})"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvircontradiction
       - alert: TriumvirEndedOtherwise
         expr: triumvir_participant_ended_otherwise_total > 0
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} ended a prepared transaction differently from the decision"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirendedotherwise
       - alert: TriumvirMaybeLost
-        expr: triumvir_adapter_maybe_lost_total > 0
+        expr: max by (participant) (triumvir_participant_lost_commits) > 0
         labels: { severity: page }
         annotations:
-          summary: "After a failover, the database of {{ $labels.instance }} may lack committed transactions"
+          summary: "After a failover or a restore, the database of {{ $labels.participant }} may lack committed transactions"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirmaybelost
       - alert: TriumvirNoLeader
         expr: max(triumvir_raft_leader) < 1 or absent(triumvir_raft_leader)
         for: 15s
         labels: { severity: page }
         annotations:
           summary: No replica can get a decision stored, and nothing commits
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirnoleader
       - alert: TriumvirInDoubt
         expr: max(triumvir_oldest_in_doubt_seconds) > 60
         for: 1m
         labels: { severity: page }
         annotations:
           summary: "A transaction has waited for a participant for {{ $value | humanizeDuration }}"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirindoubt
       - alert: TriumvirPreparedForAPerson
         expr: triumvir_adapter_for_a_person > 0
         for: 1m
         labels: { severity: page }
         annotations:
           summary: "{{ $value }} prepared transactions in the database of {{ $labels.instance }} need an operator"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirpreparedforaperson
       - alert: TriumvirDatabaseDown
         expr: triumvir_adapter_up == 0
         for: 1m
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} cannot use its database or service"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirdatabasedown
       - alert: TriumvirMessagesWait
         expr: triumvir_messages_oldest_seconds > 300
         labels: { severity: page }
         annotations:
           summary: "A committed message of {{ $labels.instance }} has waited for the broker for {{ $value | humanizeDuration }}"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirmessageswait
       - alert: TriumvirParticipantDown
         expr: max by (participant) (triumvir_participant_session_up) == 0
-        for: 5m
+        for: 30s
         labels: { severity: page }
         annotations:
-          summary: "The participant {{ $labels.participant }} is not connected to any replica"
+          summary: "The participant {{ $labels.participant }} is not connected to any replica; what is prepared there stays locked"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirparticipantdown
       - alert: TriumvirReplicaDown
         expr: up{job="triumvir-replica"} == 0
         for: 5m
         labels: { severity: page }
         annotations:
           summary: "The replica {{ $labels.instance }} does not answer; if one more fails, nothing commits"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirreplicadown
       - alert: TriumvirReplicaProblem
         expr: max by (replica, problem) (triumvir_replica_problem{problem!="clock"}) > 0
         for: 1m
         labels: { severity: page }
         annotations:
           summary: "Replica {{ $labels.replica }} has a problem: {{ $labels.problem }}"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirreplicaproblem
       - alert: TriumvirWrongClock
         expr: max by (replica) (triumvir_replica_problem{problem="clock"}) > 0
         for: 1m
         labels: { severity: ticket }
         annotations:
           summary: "The clock of replica {{ $labels.replica }} is wrong"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirwrongclock
       - alert: TriumvirLeaderChanges
         expr: max(changes(triumvir_raft_term[15m])) >= 4
         labels: { severity: ticket }
         annotations:
           summary: "The leader changed {{ $value }} times within 15 minutes"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirleaderchanges
       - alert: TriumvirSlowDisk
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(triumvir_storage_fsync_seconds_bucket[5m]))) > 0.1
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: "One in a hundred fsyncs of {{ $labels.instance }} takes longer than {{ $value | humanizeDuration }}"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirslowdisk
       - alert: TriumvirRecordsNearLimit
         # One participant may use half of the limit, so the first refusals come at 0.5.
         expr: max(triumvir_records_open) / max(triumvir_records_open_max) > 0.4
@@ -90,15 +105,64 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $value | humanizePercentage }} of the open records are in use; at 50% a participant that is down blocks new transactions"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirrecordsnearlimit
       - alert: TriumvirCertificateEnds
         expr: triumvir_certificate_end_timestamp_seconds - time() < 14 * 86400
         for: 1m
         labels: { severity: ticket }
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires within two weeks; then other processes refuse it"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvircertificateends
       - alert: TriumvirCertificateEnded
         expr: triumvir_certificate_end_timestamp_seconds - time() < 86400
         for: 1m
         labels: { severity: page }
         annotations:
           summary: "The certificate of {{ $labels.instance }} has expired or expires within a day; other processes refuse it then"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvircertificateended
+      - alert: TriumvirCallerCertificateEnds
+        # After its end, TriumvirCertificateRefused takes over if the application still calls.
+        expr: max by (caller) (triumvir_caller_certificate_end_timestamp_seconds{role="client"}) - time() < 14 * 86400 > 0
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The certificate of the application {{ $labels.caller }} expires within two weeks"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvircallercertificateends
+      - alert: TriumvirCertificateRefused
+        expr: max(max_over_time(triumvir_callers_refused[1m])) > 0
+        labels: { severity: page }
+        annotations:
+          summary: "Certificates of callers are refused; `triumvir cluster status` and the logs name them"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvircertificaterefused
+      - alert: TriumvirRestoreUnfinished
+        expr: max(triumvir_restore_unfinished) > 0
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The cluster was restored, and the restore is not closed"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirrestoreunfinished
+      - alert: TriumvirNoBackup
+        # A replica forgets the time when it restarts. A new cluster has 90 minutes for its first backup.
+        expr: time() - max(max_over_time(triumvir_backup_timestamp_seconds[2h])) > 90 * 60
+        for: 90m
+        labels: { severity: ticket }
+        annotations:
+          summary: "No backup of the cluster's state was saved lately"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirnobackup
+      - alert: TriumvirTargetDown
+        expr: up{job="triumvir-participant"} == 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The metrics of {{ $labels.instance }} cannot be scraped, so its alerts cannot fire"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirtargetdown
+      - alert: TriumvirTargetMissing
+        expr: >-
+          absent(up{job="triumvir-replica"})
+          or max(triumvir_raft_voters) > count(up{job="triumvir-replica"})
+          or count(max by (participant) (triumvir_participant_session_up) == 1) > (count(up{job="triumvir-participant"}) or vector(0))
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The cluster has replicas or participants that are not among the targets of Prometheus"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirtargetmissing

@@ -83,7 +83,12 @@ async fn committed_work_that_an_old_copy_lacks_raises_an_alarm() -> anyhow::Resu
     depot.system.wait_logged(&stock(), &lost(after)).await?;
     let log = std::fs::read_to_string(depot.system.cluster.slot(&stock())?.log())?;
     ensure!(!log.contains(&lost(before)), "{log}");
-    Ok(())
+    let probe = async || {
+        let status = depot.system.run(&["cluster", "status"]).await?;
+        let is_shown = status.stdout.contains(&after.to_string());
+        Ok(is_shown.then_some(()).ok_or(status))
+    };
+    triumvir_tests::wait("the status to show the loss", probe).await
 }
 
 /// Proves: if a copy of the server has work that was only prepared then, the adapter does not commit it, also after a

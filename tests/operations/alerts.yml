@@ -1,5 +1,5 @@
-# Tests of deploy/prometheus/alerts.yml, for `promtool test rules`. Each alert fires in the first test, and none
-# in the second.
+# Tests of deploy/prometheus/alerts.yml, for `promtool test rules`. No alert fires in the second test, and each
+# in another one.
 rule_files: [../../deploy/prometheus/alerts.yml]
 evaluation_interval: 15s
 tests:
@@ -9,7 +9,7 @@ tests:
       - { series: 'triumvir_participant_alarms_total{instance="orders", kind="contradiction"}', values: '0x4 1x80' }
       - { series: 'triumvir_participant_alarms_total{instance="orders", kind="no-branch"}', values: '0x84' }
       - { series: 'triumvir_participant_ended_otherwise_total{instance="stock"}', values: '1x84' }
-      - { series: 'triumvir_adapter_maybe_lost_total{instance="stock"}', values: '2x84' }
+      - { series: 'triumvir_participant_lost_commits{instance="tv1", participant="stock"}', values: '2x84' }
       - { series: 'triumvir_raft_leader{instance="tv1"}', values: '0x84' }
       - { series: 'triumvir_raft_leader{instance="tv2"}', values: '0x84' }
       # Seen by two replicas.
@@ -36,19 +36,65 @@ tests:
       # The test begins at the time 0.
       - { series: 'triumvir_certificate_end_timestamp_seconds{instance="tv1"}', values: '1000000x84' }
       - { series: 'triumvir_certificate_end_timestamp_seconds{instance="tv2"}', values: '600x84' }
+      - { series: 'triumvir_caller_certificate_end_timestamp_seconds{instance="tv1", role="client", caller="web"}', values: '9000x84' }
+      - { series: 'triumvir_callers_refused{instance="tv1"}', values: '1x84' }
+      - { series: 'triumvir_restore_unfinished{instance="tv1"}', values: '1x84' }
+      - { series: 'triumvir_raft_voters{instance="tv1"}', values: '3x84' }
+      - { series: 'up{job="triumvir-participant", instance="stock"}', values: '0x84' }
     alert_rule_test:
+      - eval_time: 20m
+        alertname: TriumvirCallerCertificateEnds
+        exp_alerts:
+          - exp_labels: { severity: ticket, caller: web }
+            exp_annotations:
+              summary: 'The certificate of the application web expires within two weeks'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvircallercertificateends
+      - eval_time: 20m
+        alertname: TriumvirCertificateRefused
+        exp_alerts:
+          - exp_labels: { severity: page }
+            exp_annotations:
+              summary: 'Certificates of callers are refused; `triumvir cluster status` and the logs name them'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvircertificaterefused
+      - eval_time: 20m
+        alertname: TriumvirRestoreUnfinished
+        exp_alerts:
+          - exp_labels: { severity: ticket }
+            exp_annotations:
+              summary: 'The cluster was restored, and the restore is not closed'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirrestoreunfinished
+      - eval_time: 20m
+        alertname: TriumvirTargetDown
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: triumvir-participant, instance: stock }
+            exp_annotations:
+              summary: 'The metrics of stock cannot be scraped, so its alerts cannot fire'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirtargetdown
+      - eval_time: 20m
+        alertname: TriumvirTargetMissing
+        exp_alerts:
+          - exp_labels: { severity: ticket }
+            exp_annotations:
+              summary: 'The cluster has replicas or participants that are not among the targets of Prometheus'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirtargetmissing
       - eval_time: 20m
         alertname: TriumvirCertificateEnds
         exp_alerts:
           - exp_labels: { severity: ticket, instance: tv1 }
-            exp_annotations: { summary: 'The certificate of tv1 expires within two weeks; then other processes refuse it' }
+            exp_annotations:
+              summary: 'The certificate of tv1 expires within two weeks; then other processes refuse it'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvircertificateends
           - exp_labels: { severity: ticket, instance: tv2 }
-            exp_annotations: { summary: 'The certificate of tv2 expires within two weeks; then other processes refuse it' }
+            exp_annotations:
+              summary: 'The certificate of tv2 expires within two weeks; then other processes refuse it'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvircertificateends
       - eval_time: 20m
         alertname: TriumvirCertificateEnded
         exp_alerts:
           - exp_labels: { severity: page, instance: tv2 }
-            exp_annotations: { summary: 'The certificate of tv2 has expired or expires within a day; other processes refuse it then' }
+            exp_annotations:
+              summary: 'The certificate of tv2 has expired or expires within a day; other processes refuse it then'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvircertificateended
       - eval_time: 30s
         alertname: TriumvirContradiction
         exp_alerts: []
@@ -56,32 +102,44 @@ tests:
         alertname: TriumvirContradiction
         exp_alerts:
           - exp_labels: { severity: page, instance: orders, kind: contradiction }
-            exp_annotations: { summary: 'orders received a message that contradicts its journal (contradiction)' }
+            exp_annotations:
+              summary: 'orders received a message that contradicts its journal (contradiction)'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvircontradiction
       - eval_time: 20m
         alertname: TriumvirEndedOtherwise
         exp_alerts:
           - exp_labels: { severity: page, instance: stock }
-            exp_annotations: { summary: 'stock ended a prepared transaction differently from the decision' }
+            exp_annotations:
+              summary: 'stock ended a prepared transaction differently from the decision'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirendedotherwise
       - eval_time: 20m
         alertname: TriumvirMaybeLost
         exp_alerts:
-          - exp_labels: { severity: page, instance: stock }
-            exp_annotations: { summary: 'After a failover, the database of stock may lack committed transactions' }
+          - exp_labels: { severity: page, participant: stock }
+            exp_annotations:
+              summary: 'After a failover or a restore, the database of stock may lack committed transactions'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirmaybelost
       - eval_time: 20m
         alertname: TriumvirNoLeader
         exp_alerts:
           - exp_labels: { severity: page }
-            exp_annotations: { summary: 'No replica can get a decision stored, and nothing commits' }
+            exp_annotations:
+              summary: 'No replica can get a decision stored, and nothing commits'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirnoleader
       - eval_time: 20m
         alertname: TriumvirReplicaProblem
         exp_alerts:
           - exp_labels: { severity: page, replica: 3, problem: disk }
-            exp_annotations: { summary: 'Replica 3 has a problem: disk' }
+            exp_annotations:
+              summary: 'Replica 3 has a problem: disk'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirreplicaproblem
       - eval_time: 20m
         alertname: TriumvirWrongClock
         exp_alerts:
           - exp_labels: { severity: ticket, replica: 2 }
-            exp_annotations: { summary: 'The clock of replica 2 is wrong' }
+            exp_annotations:
+              summary: 'The clock of replica 2 is wrong'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirwrongclock
       - eval_time: 1m
         alertname: TriumvirInDoubt
         exp_alerts: []
@@ -89,17 +147,23 @@ tests:
         alertname: TriumvirInDoubt
         exp_alerts:
           - exp_labels: { severity: page }
-            exp_annotations: { summary: 'A transaction has waited for a participant for 20m 0s' }
+            exp_annotations:
+              summary: 'A transaction has waited for a participant for 20m 0s'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirindoubt
       - eval_time: 20m
         alertname: TriumvirPreparedForAPerson
         exp_alerts:
           - exp_labels: { severity: page, instance: stock }
-            exp_annotations: { summary: '3 prepared transactions in the database of stock need an operator' }
+            exp_annotations:
+              summary: '3 prepared transactions in the database of stock need an operator'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirpreparedforaperson
       - eval_time: 20m
         alertname: TriumvirDatabaseDown
         exp_alerts:
           - exp_labels: { severity: page, instance: stock }
-            exp_annotations: { summary: 'stock cannot use its database or service' }
+            exp_annotations:
+              summary: 'stock cannot use its database or service'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirdatabasedown
       - eval_time: 4m
         alertname: TriumvirMessagesWait
         exp_alerts: []
@@ -107,42 +171,63 @@ tests:
         alertname: TriumvirMessagesWait
         exp_alerts:
           - exp_labels: { severity: page, instance: events }
-            exp_annotations: { summary: 'A committed message of events has waited for the broker for 20m 0s' }
-      - eval_time: 4m
+            exp_annotations:
+              summary: 'A committed message of events has waited for the broker for 20m 0s'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirmessageswait
+      - eval_time: 15s
         alertname: TriumvirParticipantDown
         exp_alerts: []
-      - eval_time: 20m
+      - eval_time: 45s
         alertname: TriumvirParticipantDown
         exp_alerts:
           - exp_labels: { severity: page, participant: stock }
-            exp_annotations: { summary: 'The participant stock is not connected to any replica' }
+            exp_annotations:
+              summary: 'The participant stock is not connected to any replica; what is prepared there stays locked'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirparticipantdown
       - eval_time: 20m
         alertname: TriumvirReplicaDown
         exp_alerts:
           - exp_labels: { severity: page, job: triumvir-replica, instance: tv3 }
-            exp_annotations: { summary: 'The replica tv3 does not answer; if one more fails, nothing commits' }
+            exp_annotations:
+              summary: 'The replica tv3 does not answer; if one more fails, nothing commits'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirreplicadown
       - eval_time: 20m
         alertname: TriumvirLeaderChanges
         exp_alerts:
           - exp_labels: { severity: ticket }
-            exp_annotations: { summary: 'The leader changed 4 times within 15 minutes' }
+            exp_annotations:
+              summary: 'The leader changed 4 times within 15 minutes'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirleaderchanges
       - eval_time: 20m
         alertname: TriumvirSlowDisk
         exp_alerts:
           - exp_labels: { severity: ticket, instance: tv1 }
-            exp_annotations: { summary: 'One in a hundred fsyncs of tv1 takes longer than 198ms' }
+            exp_annotations:
+              summary: 'One in a hundred fsyncs of tv1 takes longer than 198ms'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirslowdisk
       - eval_time: 20m
         alertname: TriumvirRecordsNearLimit
         exp_alerts:
           - exp_labels: { severity: page }
-            exp_annotations: { summary: '45% of the open records are in use; at 50% a participant that is down blocks new transactions' }
+            exp_annotations:
+              summary: '45% of the open records are in use; at 50% a participant that is down blocks new transactions'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirrecordsnearlimit
 
   - name: a healthy cluster
     interval: 15s
     input_series:
       - { series: 'triumvir_participant_alarms_total{instance="orders", kind="contradiction"}', values: '0x84' }
       - { series: 'triumvir_participant_ended_otherwise_total{instance="stock"}', values: '0x84' }
-      - { series: 'triumvir_adapter_maybe_lost_total{instance="stock"}', values: '0x84' }
+      # Acknowledged.
+      - { series: 'triumvir_participant_lost_commits{instance="tv1", participant="stock"}', values: '2x40 0x44' }
+      - { series: 'triumvir_callers_refused{instance="tv1"}', values: '1x40 0x44' }
+      - { series: 'triumvir_restore_unfinished{instance="tv1"}', values: '1x70 0x14' }
+      # Renewed, and seen by one replica so far; and an application that was retired.
+      - { series: 'triumvir_caller_certificate_end_timestamp_seconds{instance="tv1", role="client", caller="web"}', values: '9000x84' }
+      - { series: 'triumvir_caller_certificate_end_timestamp_seconds{instance="tv2", role="client", caller="web"}', values: '2000000x84' }
+      - { series: 'triumvir_caller_certificate_end_timestamp_seconds{instance="tv1", role="client", caller="old"}', values: '600x84' }
+      - { series: 'triumvir_raft_voters{instance="tv1"}', values: '2x84' }
+      - { series: 'up{job="triumvir-participant", instance="stock"}', values: '1x84' }
       # One replica has just been restarted.
       - { series: 'triumvir_raft_leader{instance="tv1"}', values: '2x84' }
       - { series: 'triumvir_raft_leader{instance="tv2"}', values: '2x80 0x4' }
@@ -176,4 +261,36 @@ tests:
         alertname: TriumvirNoLeader
         exp_alerts:
           - exp_labels: { severity: page }
-            exp_annotations: { summary: 'No replica can get a decision stored, and nothing commits' }
+            exp_annotations:
+              summary: 'No replica can get a decision stored, and nothing commits'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirnoleader
+
+  - name: no participant is a target
+    interval: 15s
+    input_series:
+      - { series: 'up{job="triumvir-replica", instance="tv1"}', values: '1x84' }
+      - { series: 'triumvir_participant_session_up{instance="tv1", participant="stock"}', values: '1x84' }
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: TriumvirTargetMissing
+        exp_alerts:
+          - exp_labels: { severity: ticket }
+            exp_annotations:
+              summary: 'The cluster has replicas or participants that are not among the targets of Prometheus'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirtargetmissing
+
+  - name: hourly backups end after the third, and the replica restarts
+    interval: 5m
+    input_series:
+      - { series: 'triumvir_backup_timestamp_seconds{instance="tv1"}', values: '0x11 3600x11 7200x11 10800x2 0x48' }
+    alert_rule_test:
+      - eval_time: 5h
+        alertname: TriumvirNoBackup
+        exp_alerts: []
+      - eval_time: 6h10m
+        alertname: TriumvirNoBackup
+        exp_alerts:
+          - exp_labels: { severity: ticket }
+            exp_annotations:
+              summary: "No backup of the cluster's state was saved lately"
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirnobackup

@@ -120,8 +120,8 @@ async fn work_under_a_forgotten_id_is_named() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Proves: while a database cannot be reached, transactions that name it are refused at once, and others commit. The
-/// status of the cluster says why.
+/// Proves: while a database cannot be reached, ids and transactions that name it are refused at once, and others commit.
+/// The status of the cluster says why.
 #[tokio::test(flavor = "multi_thread")]
 async fn transactions_over_a_database_that_is_down_are_refused_at_once() -> anyhow::Result<()> {
     let stock_server = Shop::server(&[]).await?;
@@ -149,7 +149,14 @@ async fn transactions_over_a_database_that_is_down_are_refused_at_once() -> anyh
         .cluster
         .wait_until("the database to be away", probe)
         .await?;
-    let txn = draw(&shop).await?;
+    let (status, answer) = post(&shop, "", &json!({ "participants": PARTICIPANTS })).await?;
+    ensure!(status == 503 && answer["code"] == "TV0057", "{answer}");
+    let (status, answer) = post(&shop, "", &json!({ "participants": [orders] })).await?;
+    ensure!(status == 200, "{answer}");
+    shop.client().check_participants(&[orders]).await?;
+    let checked = shop.client().check_participants(&PARTICIPANTS).await;
+    ensure!(checked.is_err_and(|failure| failure.detail.contains(stock)));
+    let txn = triumvir_client::draw_txn();
     let (status, answer) = commit(&shop, txn, &PARTICIPANTS).await?;
     let detail = answer["detail"].as_str().unwrap_or_default();
     ensure!(status == 503 && answer["code"] == "TV0057", "{answer}");

@@ -198,11 +198,11 @@ async fn work_that_a_restore_brings_back_waits_for_a_person() -> anyhow::Result<
 }
 
 /// Proves the same for a copy of the server's files, such as a snapshot of its volume: no setting and no new timeline
-/// tell of this restore.
+/// tell of this restore. The work is not taken for an orphan that still waits for its commit request.
 #[tokio::test(flavor = "multi_thread")]
 async fn work_that_a_copy_brings_back_waits_for_a_person() -> anyhow::Result<()> {
     let point = "participant::before-ack-sent=return(kill)";
-    let setup = Setup::no_timeouts().participants_with(&SOON);
+    let setup = Setup::no_timeouts().participants_with(&["--orphan-after", "1h"]);
     let mut shop = Shop::open_with(setup.failpoints(stock(), point)).await?;
     let txn = draw_txn();
     shop.prepare("stock", txn, 1).await?;

@@ -92,7 +92,7 @@ def away(cluster: LocalCluster, participant: str):
 
     def reasons():
         answers = (post(one, "/v1/transactions", {"participants": [participant]})[1] for one in cluster.replicas)
-        return [answer["participants"][0]["away"] for answer in answers]
+        return [answer.get("code") == "TV0057" for answer in answers]
 
     def is_wanted(process):
         try:

@@ -1,5 +1,7 @@
 //! What an adapter asks the cluster and tells it, beyond the commit protocol.
 
+mod losses;
+
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use tokio::time::sleep;

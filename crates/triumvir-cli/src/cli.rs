@@ -145,6 +145,9 @@ pub(crate) enum ParticipantCommand {
     Drain(command::drain::Args),
     /// Let a drained participant accept new transactions again
     Resume(command::drain::Args),
+    /// Stop showing the commits that a participant's database has lost
+    #[command(after_help = command::acknowledge::HELP)]
+    Acknowledge(command::acknowledge::Args),
     /// Remove a participant that never comes back
     #[command(after_help = command::removal::HELP)]
     Remove(command::removal::Args),

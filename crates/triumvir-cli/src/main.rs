@@ -213,6 +213,9 @@ async fn run_participant(
         ParticipantCommand::Settle(args) => command::prepared::settle(&args, globals, output).await,
         ParticipantCommand::Drain(args) => command::drain::drain(&args, globals, output).await,
         ParticipantCommand::Resume(args) => command::drain::resume(&args, globals, output).await,
+        ParticipantCommand::Acknowledge(args) => {
+            command::acknowledge::run(&args, globals, output).await
+        }
         ParticipantCommand::Remove(args) => command::removal::run(&args, globals, output).await,
     }
 }

@@ -7,6 +7,7 @@ use triumvir_wire::{Code, Failure, v1};
 
 use crate::Client;
 use crate::call::{CallError, call};
+use crate::losses::or_default;
 use crate::stub::timed;
 
 impl Client {
@@ -34,6 +35,24 @@ impl Client {
             },
         );
         saved.await.map_err(CallError::into_read_failure)
+    }
+
+    /// Tells a replica that a backup is stored, for its metric `triumvir_backup_timestamp_seconds`.
+    ///
+    /// # Errors
+    ///
+    /// No replica answered in time.
+    pub async fn report_backup(&self) -> Result<(), Failure> {
+        let answer = call(
+            self.replicas(),
+            self.deadline(),
+            Code::NoAnswer,
+            |channel, time| async move {
+                let request = timed(v1::ReportBackupRequest {}, time);
+                or_default(ClusterClient::new(channel).report_backup(request).await)
+            },
+        );
+        answer.await.map(drop).map_err(CallError::into_read_failure)
     }
 
     /// After a restore: what `action` asks for, or the transactions that only a person can decide.

@@ -40,6 +40,7 @@ mod error;
 mod hold;
 mod id;
 mod kv;
+mod losses;
 mod members;
 mod operation;
 mod outcome;

@@ -145,7 +145,8 @@ impl Client {
     /// If `work` returns an error, the participants undo at once what it has prepared, and this
     /// call fails, unless the work has called [`Attempt::retry`]. If this future is dropped, or the
     /// process dies, the participants undo the work after half a minute (their setting
-    /// `--orphan-after`).
+    /// `--orphan-after`). An adapter that is down undoes nothing: [`Client::check_participants`] tells that
+    /// beforehand.
     ///
     /// # Errors
     ///

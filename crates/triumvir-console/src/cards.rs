@@ -1,5 +1,6 @@
 //! Says in sentences what is wrong, and what to do. Each page begins with a card: a fact, what it means, and one thing to do.
 
+mod concerns;
 mod work;
 
 use std::time::Duration;
@@ -115,6 +116,7 @@ pub(crate) fn all(look: &Look) -> Vec<Card> {
     let mut cards = Vec::new();
     let away = look.participants.iter().filter(|one| !one.is_connected());
     cards.extend(away.map(|one| participant_away(look, one)));
+    cards.extend(concerns::all(look));
     cards.extend(work::otherwise(look));
     cards.extend(work::for_a_person(look));
     cards.extend(look.participants.iter().filter_map(trouble));
@@ -129,7 +131,7 @@ pub(crate) fn all(look: &Look) -> Vec<Card> {
     cards.extend(work::slow(look));
     cards.extend(work::incomplete(look));
     if cards.is_empty() && look.commits {
-        cards.push(well(look));
+        cards.push(concerns::failed(look).unwrap_or_else(|| well(look)));
     }
     cards.sort_by_key(|card| card.tone);
     // Nothing is worse than this.
@@ -206,8 +208,14 @@ pub(crate) fn participant_away(look: &Look, participant: &Participant) -> Card {
             )
         }
     };
+    let locks = match triumvir_terminal::concerns::is_database(&participant.kind) {
+        true => {
+            "What applications have prepared in its database stays locked, and this page cannot show it. "
+        }
+        false => "",
+    };
     let rest = format!(
-        "Nothing is lost: what fails is applied nowhere, and can be retried. What waits ends without help once {name} \
+        "{locks}Nothing is lost: what fails is applied nowhere, and can be retried. What waits ends without help once {name} \
          runs again."
     );
     let service = service(participant);
@@ -394,17 +402,9 @@ fn well(look: &Look) -> Card {
     }
     let participants = look.participants.len();
     let participants = format!("{participants} of {participants} participants");
-    let failed: u64 = look.minutes.iter().map(|minute| minute.failed).sum();
-    let failed = match usize::try_from(failed).unwrap_or(usize::MAX) {
-        0 => String::new(),
-        some => format!(
-            " In the last hour, {} failed.",
-            count(some, "transaction", "transactions")
-        ),
-    };
     Card::new(Tone::Good, "All is well").says(
         "",
-        format!("{answer} and {participants} answer. Nothing waits.{failed}"),
+        format!("{answer} and {participants} answer. Nothing waits."),
     )
 }
 

@@ -6,8 +6,8 @@ mod waiting;
 use std::time::SystemTime;
 
 use triumvir_client::{Failure, ListResponse, StatusResponse};
-use triumvir_terminal::{last_hour, view};
-use triumvir_wire::v1::Minute;
+use triumvir_terminal::{concerns, last_hour, view};
+use triumvir_wire::v1::{Loss, Minute, RefusedCertificate};
 
 pub(crate) use self::members::{Participant, Replica, ReplicaState};
 pub(crate) use self::waiting::{Cause, Waiting};
@@ -32,6 +32,10 @@ pub(crate) struct Look {
     pub(crate) supervised: bool,
     /// Who has not told what it has prepared.
     pub(crate) silent: Vec<(String, String)>,
+    /// Commits that databases may have lost.
+    pub(crate) losses: Vec<Loss>,
+    pub(crate) refused: Vec<RefusedCertificate>,
+    pub(crate) restore_unfinished: bool,
     /// Transactions of which a participant has not followed the decision, the latest first.
     pub(crate) otherwise: Vec<String>,
     /// The transactions of the last hour, the oldest minute first.
@@ -62,6 +66,9 @@ impl Look {
             more_wait: false,
             supervised,
             silent: Vec::new(),
+            losses: best.map_or_else(Vec::new, |best| best.losses.clone()),
+            refused: concerns::refused(&statuses),
+            restore_unfinished: best.is_some_and(|best| best.restore_unfinished),
             otherwise: best.map_or_else(Vec::new, |best| {
                 let listed = best.ended_otherwise.iter();
                 listed.map(|txn| view::txn_text(txn)).collect()

@@ -66,8 +66,14 @@ pub(crate) async fn report(
         lost.extend(missing(shared, some).await?);
     }
     for txn in &lost {
-        metrics::counter!("triumvir_adapter_maybe_lost_total").increment(1);
         tracing::error!(%txn, "ALARM: the server was restored and has lost this committed transaction");
+    }
+    if !lost.is_empty() {
+        let (cluster, why) = (
+            &shared.frame.cluster,
+            "the server was restored or has failed over",
+        );
+        cluster.report_loss(why, lost.clone()).await;
     }
     let reported = Write::new(lost.len() * 32, move |write| {
         write.remove_range(BROUGHT_BACK, u128::MIN, u128::MAX)?;

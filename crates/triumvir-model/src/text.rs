@@ -112,6 +112,8 @@ impl Bounds {
             Record::Failed(_) => "FAILED".into(),
             Record::Drain { .. } => "DRAIN".into(),
             Record::Decide { outcome, .. } => format!("DECIDE {}", value(*outcome)),
+            Record::Loss { name, .. } => format!("LOSS {name}"),
+            Record::Acknowledge(name) => format!("ACKNOWLEDGE {name}"),
             Record::Close => "CLOSE".into(),
             Record::Found(_) => "FOUND".into(),
             Record::Compare { name, .. } => format!("COMPARE {name}"),

@@ -194,12 +194,16 @@ async fn judge(
     }
     let ours = orphan.age < round.name_age && prepared > alone;
     if orphan.age >= FRESH
-        && let Some(verdict) = by_records(shared, round, orphan, txn, (ours, complete)).await
+        && let Some(verdict) =
+            by_records(shared, round, orphan, txn, (ours, complete), patient).await
     {
         return verdict;
     }
     if !patient {
-        return Verdict::Wait("a commit request");
+        return match shared.branches.kept(txn) {
+            Ok(Some(branch)) if !branch.inherited => committed_before(session, orphan, &branch),
+            _ => Verdict::Wait("a commit request"),
+        };
     }
     let Ok(ending) = shared.frame.cluster.decide(txn).await else {
         return Verdict::Wait("the cluster to answer");
@@ -246,6 +250,20 @@ const NEVER_VOTED_ON: &str = "never-voted-on";
 
 const FOLDER: &str = "the data directory to be usable";
 
+/// What work of a committed transaction waits for. No commit request will come for it.
+const COMMITTED: &str = "the adapter's check: the transaction is committed";
+
+/// The verdict for a young orphan whose transaction was committed here as `branch`. It may have been listed just before
+/// its commit, so it is not finished yet.
+fn committed_before(session: &Session, orphan: &Orphan, branch: &PostgresBranch) -> Verdict {
+    let mut pieces = branch.pieces.iter();
+    let is_same = pieces.any(|piece| piece.xid == orphan.found.found.xid);
+    match is_same && restored::has_brought_back(session, branch) {
+        true => Verdict::RESTORED,
+        false => Verdict::Wait(COMMITTED),
+    }
+}
+
 /// The verdict if the journal alone is sufficient.
 fn by_journal(shared: &Shared, txn: TxnId) -> Option<Verdict> {
     if shared.branches.live(txn).is_some() {
@@ -267,6 +285,7 @@ async fn by_records(
     orphan: &Orphan,
     txn: TxnId,
     (ours, complete): (bool, bool),
+    patient: bool,
 ) -> Option<Verdict> {
     let recorded = shared.frame.cluster.recorded(txn).await.ok()?;
     // The participant may have voted in the meantime, and the transaction may be committed because of that vote.
@@ -282,6 +301,7 @@ async fn by_records(
         None if ours && recorded.aborted => Some(Verdict::RollBack("aborted")),
         // The commit request did not name this participant.
         None if complete && recorded.committed => Some(Verdict::RollBack(NEVER_VOTED_ON)),
+        None if recorded.committed && !patient => Some(Verdict::Wait(COMMITTED)),
         Some(branch) if branch.inherited => match shared.frame.cluster.ending(txn).await.ok()? {
             ending @ (Ending::Committed | Ending::Aborted) => {
                 Some(by_ending(shared, session, orphan, ending, Some(&branch), ours, false).await)

@@ -52,11 +52,9 @@ pub(crate) async fn report(
             .branches
             .among_committed(usize::MAX, |branch| branch.committed_millis > complete)?,
         None if !is_same && !shared.branches.among_committed(1, |_| true)?.is_empty() => {
-            metrics::counter!("triumvir_adapter_maybe_lost_total").increment(1);
-            tracing::error!(
-                "ALARM: the database was created again, and nothing in it says how old its data is. Compare it with \
-                 the other databases"
-            );
+            let why = "the database was created again, and nothing in it says how old its data is";
+            tracing::error!("ALARM: {why}. Compare it with the other databases");
+            shared.frame.cluster.report_loss(why, []).await;
             Vec::new()
         }
         _ if is_same_timeline => behind(shared, session)?,

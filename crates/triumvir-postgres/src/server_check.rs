@@ -121,19 +121,24 @@ async fn report_lost(shared: &Shared, session: &Session, timeline: u32) -> anyho
     report(shared, behind, "has failed over").await
 }
 
-/// Raises an alarm for each of these transactions that is not prepared again.
+/// Raises an alarm for each of these transactions that is not prepared again, and reports them to the cluster.
 pub(crate) async fn report(
     shared: &Shared,
     behind: Vec<(TxnId, PostgresBranch)>,
     why: &str,
 ) -> anyhow::Result<()> {
+    let mut lost = Vec::new();
     for (txn, branch) in behind {
         let seen = shared.look(txn).await?;
         let again = |piece: &PostgresPiece| seen.found.iter().any(|f| f.xid == piece.xid && f.here);
         if !branch.pieces.iter().all(again) {
-            metrics::counter!("triumvir_adapter_maybe_lost_total").increment(1);
+            lost.push(txn);
             tracing::error!(%txn, "ALARM: the server {why} and may have lost this committed transaction");
         }
+    }
+    if !lost.is_empty() {
+        let why = format!("the server {why}");
+        shared.frame.cluster.report_loss(&why, lost).await;
     }
     Ok(())
 }

@@ -4,6 +4,7 @@
 mod commits;
 mod effect;
 mod lineage;
+mod losses;
 mod lost;
 mod registry;
 
@@ -13,6 +14,7 @@ use std::sync::Arc;
 pub use commits::Commits;
 pub use effect::Effect;
 pub use lineage::{ClusterId, Lineage, LogMark, Stretch};
+pub use losses::{Loss, Losses};
 pub use lost::Past;
 pub use registry::{Registration, RegistrationRefused};
 
@@ -45,6 +47,7 @@ pub struct Decisions {
     audit: VecDeque<AuditEntry>,
     failed: VecDeque<Failed>,
     drains: BTreeMap<Arc<str>, Drain>,
+    losses: Losses,
     past: Past,
     lineage: Option<Lineage>,
     /// Set by the last record that a replica applies, so no snapshot has it.
@@ -183,6 +186,8 @@ impl Decisions {
                 Effect::Drain(name)
             }
             Record::Drain { .. } => Effect::Nothing,
+            Record::Loss { name, loss } => self.apply_loss(name, loss),
+            Record::Acknowledge(name) => self.apply_acknowledge(name),
             Record::Decide {
                 txn,
                 digest,

@@ -88,8 +88,8 @@ pub use coordinator::{
     Phase, Reply, Submission,
 };
 pub use decisions::{
-    ClusterId, Commits, Decisions, Drain, Effect, Ended, EndedOtherwise, Lineage, LogMark, Open,
-    Past, RecordState, Registration, RegistrationRefused, Stretch,
+    ClusterId, Commits, Decisions, Drain, Effect, Ended, EndedOtherwise, Lineage, LogMark, Loss,
+    Losses, Open, Past, RecordState, Registration, RegistrationRefused, Stretch,
 };
 pub use horizon::{Horizon, HorizonNotice};
 pub use id::{DiskId, Epoch, Incarnation, ParticipantId, ReplicaId, TxnId};

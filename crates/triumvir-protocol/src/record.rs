@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use crate::{
-    Ballot, ClusterId, Decision, Digest, DiskId, Horizon, Incarnation, LogMark, ParticipantId,
-    ReplicaId, Terms, TxnId,
+    Ballot, ClusterId, Decision, Digest, DiskId, Horizon, Incarnation, LogMark, Loss,
+    ParticipantId, ReplicaId, Terms, TxnId,
 };
 
 /// One change of the replicated state. docs/internals/protocol.md, "The coordinator's records", lists the
@@ -91,6 +91,15 @@ pub enum Record {
         /// Whether it refuses new transactions.
         drained: bool,
     },
+    /// A participant's store may have lost commits. No rule depends on this record: it only informs operators.
+    Loss {
+        /// The participant's name.
+        name: Arc<str>,
+        /// What it may have lost.
+        loss: Loss,
+    },
+    /// An operator has dealt with the loss of the participant with this name.
+    Acknowledge(Arc<str>),
     /// An operator decides a transaction from before the cluster was restored. It has no effect if the outcome is
     /// known, or if the transaction is newer.
     Decide {
@@ -293,6 +302,14 @@ impl Record {
                 if name.is_empty() || name.len() > Self::NAME_MAX =>
             {
                 Err(RecordError::Name(Self::NAME_MAX))
+            }
+            Self::Loss { name, .. } | Self::Acknowledge(name)
+                if name.is_empty() || name.len() > Self::NAME_MAX =>
+            {
+                Err(RecordError::Name(Self::NAME_MAX))
+            }
+            Self::Loss { loss, .. } if loss.why.len() > Self::TEXT_MAX => {
+                Err(RecordError::Text(Self::TEXT_MAX))
             }
             Self::Audit(AuditEntry { by, action, .. })
                 if by.len().max(action.len()) > Self::TEXT_MAX =>

@@ -11,7 +11,11 @@ use crate::view::grouped;
 #[must_use]
 pub fn minutes(answers: &[&StatusResponse]) -> Vec<Minute> {
     let mut minutes: BTreeMap<u64, Minute> = BTreeMap::new();
-    for one in answers.iter().flat_map(|answer| &answer.minutes) {
+    // A replica keeps the last sixty minutes that had transactions, however long ago they were.
+    let now = answers.iter().map(|answer| answer.clock_millis).min();
+    let first = (now.unwrap_or_default() / 60_000).saturating_sub(59) * 60_000;
+    let all = answers.iter().flat_map(|answer| &answer.minutes);
+    for one in all.filter(|one| one.at_millis >= first) {
         let known = minutes.entry(one.at_millis).or_insert(*one);
         known.committed = known.committed.max(one.committed);
         known.refused = known.refused.max(one.refused);
@@ -50,6 +54,16 @@ mod tests {
             failed,
             ..Minute::default()
         }
+    }
+
+    #[test]
+    fn earlier_hours_are_left_out() {
+        let answer = StatusResponse {
+            minutes: vec![minute(60_000, 0, 104), minute(120_000, 1, 0)],
+            clock_millis: 61 * 60_000 + 1,
+            ..StatusResponse::default()
+        };
+        assert_eq!(minutes(&[&answer]), [minute(120_000, 1, 0)]);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! What the commands of the program `triumvir` share: how they write results and errors, their exit
 //! statuses, and the words for outcomes and times.
 
+pub mod concerns;
 pub mod exit;
 pub mod failure;
 pub mod last_hour;

@@ -12,7 +12,9 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tonic::transport::Server;
 
+use crate::files::end;
 use crate::greeting::EXPECTS_TLS;
+use crate::refusals::{Reason, naming};
 use crate::socket::{Accepted, Listener};
 use crate::stream::{Caller, Stream};
 use crate::trust::Trust;
@@ -153,12 +155,24 @@ async fn handshake(
     tcp: TcpStream,
     from: SocketAddr,
 ) -> Option<Stream> {
-    match timeout(HANDSHAKE_TIMEOUT, secure(&credentials, protocol, tcp, from)).await {
+    let secured = timeout(HANDSHAKE_TIMEOUT, secure(&credentials, protocol, tcp, from));
+    let (secured, refused) = naming(secured).await;
+    match secured {
         Ok(Ok(stream)) => stream,
         // A health check, or a replica that wants to know whether this process runs.
         Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => None,
         Ok(Err(error)) => {
-            tracing::info!(%from, %error, "refused a connection");
+            let reason = Reason::of(&error);
+            if error.kind() == io::ErrorKind::InvalidData {
+                reason.count(1);
+            }
+            match refused.zip(credentials.refusals()) {
+                Some((caller, refusals)) => {
+                    refusals.refused(&caller, reason);
+                    tracing::warn!(%caller, %from, %error, "refused a connection");
+                }
+                None => tracing::info!(%from, %error, "refused a connection"),
+            }
             None
         }
         Err(_) => {
@@ -184,6 +198,7 @@ async fn secure(
             return Ok(Some(Stream::clear_text(tcp)));
         }
         tracing::info!(%from, "refused a connection in clear text");
+        Reason::ClearText.count(1);
         tcp.write_all(&protocol.refusal()).await?;
         tcp.shutdown().await?;
         // Closing with unread data would discard the answer on its way.
@@ -197,6 +212,9 @@ async fn secure(
     let chain = tls.get_ref().1.peer_certificates();
     let chain = chain.unwrap_or_default().to_vec();
     let caller = Caller::new(chain.first(), loaded.identity.cluster());
+    if let (Caller::Known { identity, .. }, Some(refusals)) = (&caller, credentials.refusals()) {
+        refusals.accepted(identity, end(&chain[0]));
+    }
     let trust = Trust::new(credentials.clone(), loaded, chain);
     Ok(Some(Stream::encrypted(tls, caller, trust)))
 }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 use metrics::{describe_gauge, gauge};
 
 use crate::files::{CERTIFICATE, Contents, Loaded};
+use crate::refusals::{Refusals, RefusedCaller};
 use crate::{CredentialsError, Identity, Role};
 
 /// How often the files are compared with those in use, by default.
@@ -25,6 +26,7 @@ struct Folder {
     /// Whether connections in clear text are accepted, too, and tried if the other side has no TLS.
     optional: bool,
     current: Mutex<Current>,
+    refusals: Refusals,
 }
 
 struct Current {
@@ -52,6 +54,7 @@ impl Credentials {
             path,
             optional,
             current,
+            refusals: Refusals::default(),
         }))))
     }
 
@@ -132,14 +135,26 @@ impl Credentials {
         self.current().map(|loaded| loaded.ends)
     }
 
-    /// Notices new files without waiting for the next connection, and reports when the certificate ends, as
-    /// a metric. Never returns.
+    /// The callers whose certificates this process has refused in the last five minutes, unless they have connected since.
+    #[must_use]
+    pub fn refused_callers(&self) -> Vec<RefusedCaller> {
+        self.refusals().map(Refusals::list).unwrap_or_default()
+    }
+
+    pub(crate) fn refusals(&self) -> Option<&Refusals> {
+        self.0.as_ref().map(|folder| &folder.refusals)
+    }
+
+    /// Notices new files without waiting for the next connection, and keeps the metrics about certificates up to
+    /// date. Never returns.
     pub async fn watch(self) {
         describe_gauge!(
             "triumvir_certificate_end_timestamp_seconds",
             "When the certificate in use expires, in seconds since 1970"
         );
+        Refusals::describe_metrics();
         while let Some(ends) = self.ends() {
+            drop(self.refused_callers());
             let since_1970 = ends.duration_since(SystemTime::UNIX_EPOCH);
             let seconds = since_1970.unwrap_or_default().as_secs_f64();
             gauge!("triumvir_certificate_end_timestamp_seconds").set(seconds);

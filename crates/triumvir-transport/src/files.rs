@@ -18,6 +18,7 @@ use rustls::{
 };
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
+use crate::refusals::Naming;
 use crate::{Identity, IdentityError, Protocol};
 
 /// The certificates of the authorities that this process trusts. There may be several.
@@ -143,7 +144,7 @@ impl Loaded {
         let mut server = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&versions)
             .map_err(unusable)?
-            .with_client_cert_verifier(clients.clone())
+            .with_client_cert_verifier(Arc::new(Naming(clients.clone())))
             .with_single_cert(chain.clone(), key.clone_key())
             .map_err(unusable)?;
         // A resumed connection would keep the certificate of an earlier one.

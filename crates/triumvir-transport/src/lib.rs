@@ -16,6 +16,7 @@ mod identity;
 mod idle_timeout;
 mod partition;
 mod permissions;
+mod refusals;
 mod socket;
 mod stream;
 mod trust;
@@ -28,6 +29,7 @@ pub use files::CredentialsError;
 pub use identity::{Identity, IdentityError, Role};
 pub use idle_timeout::{Connection, HTTP_IDLE_TIMEOUT};
 pub use permissions::{Origin, Permissions, allowed, caller, check};
+pub use refusals::RefusedCaller;
 pub use socket::{Listener, probe};
 #[doc(hidden)]
 pub use socket::{SimulatedNetwork, SimulatedStream, simulate};

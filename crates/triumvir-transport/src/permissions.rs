@@ -66,7 +66,11 @@ const TABLE: &[(&str, &[Role])] = &[
     ("/triumvir.v1.Cluster/Audit", &[Operator]),
     // A replica has this state itself.
     ("/triumvir.v1.Cluster/Backup", &[Operator, Replica]),
+    ("/triumvir.v1.Cluster/ReportBackup", &[Operator, Replica]),
     ("/triumvir.v1.Cluster/Lost", &[Operator]),
+    // Each participant only under its own name.
+    ("/triumvir.v1.Cluster/ReportLoss", &[Participant]),
+    ("/triumvir.v1.Cluster/AcknowledgeLoss", &[Operator]),
     // Participants only those whose name they have taken over.
     ("/triumvir.v1.Cluster/RemoveParticipant", &[Operator, Participant]),
     ("/triumvir.v1.Cluster/DrainParticipant", &[Operator]),

@@ -50,6 +50,7 @@ pub fn branch_text(state: &str) -> &str {
         "read" => "has only read",
         "committed" => "applied",
         "aborted" => "undone",
+        "lost" => "may be lost",
         other => other,
     }
 }

@@ -10,6 +10,7 @@ use crate::WireError;
 
 mod branch;
 mod decisions;
+mod losses;
 mod records;
 
 pub use branch::{decode_branch, encode_branch};

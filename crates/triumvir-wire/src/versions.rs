@@ -73,6 +73,9 @@ pub const RESTORE_LEVEL: u32 = 3;
 /// The feature level since which a cluster has an id, and notices that it has gone back.
 pub const LINEAGE_LEVEL: u32 = 4;
 
+/// The feature level since which the log has records of commits that a store may have lost.
+pub const LOSS_LEVEL: u32 = 4;
+
 /// Whether this process plays the next version of itself: one protocol version and one feature level more.
 /// Process tests upgrade a cluster to it.
 fn is_successor() -> bool {

@@ -21,7 +21,7 @@ pub(crate) struct Args {
 const ARCHIVE: [&str; 5] = ["README.md", "CHANGELOG.md", "LICENSE", "docs", "deploy"];
 
 /// The files of the Debian package: the source, and the folder to install it in.
-const PACKAGE: [(&str, &str); 13] = [
+const PACKAGE: [(&str, &str); 14] = [
     ("deploy/systemd/triumvir.service", "lib/systemd/system"),
     (
         "deploy/systemd/triumvir-backup.service",
@@ -52,6 +52,7 @@ const PACKAGE: [(&str, &str); 13] = [
     ("deploy/server.toml", "etc/triumvir"),
     ("deploy/participant.toml", "etc/triumvir"),
     ("CHANGELOG.md", "usr/share/doc/triumvir"),
+    ("docs/run/alerts.md", "usr/share/doc/triumvir"),
     ("LICENSE", "usr/share/doc/triumvir"),
 ];
 

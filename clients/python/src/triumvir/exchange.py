@@ -123,15 +123,18 @@ class Cluster:
         known = answer["participants"][0]
         if not (known["prepare"] or known.get("first")):
             raise Refused(f"{participant} ({known['kind']}) cannot use your own transaction: use `add`")
-        if known.get("away"):
-            raise Unavailable(f"{participant} is down: {known['away']}", participants=[participant])
         self._databases[participant] = kind = str(known["kind"])
         return kind
 
     def is_back(self, participants: Sequence[str]) -> Steps[bool]:
         """Whether none of these participants is away."""
-        answer = yield from self._begin(participants)
-        return not any(known.get("away") for known in answer["participants"])
+        try:
+            yield from self._begin(participants)
+        except Unavailable as error:
+            if error.participants:
+                return False
+            raise
+        return True
 
     def commit(self, work: Branches) -> Steps[None]:
         """Commits all parts, or none."""
@@ -177,6 +180,8 @@ class Cluster:
     def _begin(self, participants: Sequence[str]) -> Steps[dict[str, Any]]:
         body = json.dumps({"participants": list(participants)})
         status, answer = yield from self._send(Exchange("begin", "", body, min(self.patience, BEGIN_PATIENCE)))
+        if answer.get("code") == AWAY:
+            raise Unavailable(explain(answer), participants=list(participants))
         if status != 200:
             raise Refused(explain(answer), answer)
         self._clock = Clock(checked_id(answer["id"]))
@@ -208,7 +213,7 @@ class Cluster:
             else:
                 exchange.in_doubt |= maybe_applied(content)
                 self.replicas.answered(replica, content.get("leader"))
-                if exchange.holds_locks and content.get("code") == AWAY:
+                if (exchange.holds_locks or call == "begin") and content.get("code") == AWAY:
                     return status, content
                 if content.get("retry") != "same-request":
                     if call == "commit" and exchange.in_doubt and status not in DECIDED:

@@ -1,9 +1,11 @@
 //! The commands that call a cluster, and those that run a replica or a participant.
 
+pub(crate) mod acknowledge;
 pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod cert;
 pub(crate) mod cluster;
+mod cluster_concerns;
 mod cluster_participants;
 mod cluster_replicas;
 mod cluster_report;

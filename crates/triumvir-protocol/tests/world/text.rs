@@ -156,6 +156,8 @@ impl World {
             Record::Decide { txn, outcome, .. } => {
                 format!("DECIDE {} {}", value(*outcome), self.txn(*txn))
             }
+            Record::Loss { name, .. } => format!("LOSS {name}"),
+            Record::Acknowledge(name) => format!("ACKNOWLEDGE {name}"),
             Record::Close => "CLOSE".into(),
             Record::Found(_) => "FOUND".into(),
             Record::Compare { name, .. } => format!("COMPARE {name}"),

@@ -40,6 +40,15 @@ impl Activity {
         }
     }
 
+    /// Work that may have been turned away before is accepted now. It counts by how it ends.
+    pub(crate) fn accepted(&mut self, first_attempt: TxnId) {
+        if self.turned_away.remove(&first_attempt)
+            && let Some(minute) = self.minutes.get_mut(&(first_attempt.millis() / 60_000))
+        {
+            minute.failed = minute.failed.saturating_sub(1);
+        }
+    }
+
     /// The minutes in which there were transactions, the oldest first.
     pub(crate) fn minutes(&self) -> Vec<Minute> {
         self.minutes.values().copied().collect()
@@ -68,6 +77,10 @@ mod tests {
             activity.turned_away(TxnId::at_millis(millis));
         }
         assert_eq!(activity.minutes()[0].failed, 2);
+        for millis in [1, 1, 3] {
+            activity.accepted(TxnId::at_millis(millis));
+        }
+        assert_eq!(activity.minutes()[0].failed, 1);
     }
 
     #[test]

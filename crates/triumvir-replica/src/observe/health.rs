@@ -201,6 +201,7 @@ impl Judge {
     /// Publishes the health, and logs what has changed.
     fn publish(&self, now: Health, status: &Status) {
         metrics::leader(status.leadership.leader.filter(|_| now.no_leader.is_none()));
+        metrics::voters(self.log.members().voters.len());
         let before = self.shared.health.send_replace(now.clone()).problems;
         for ((replica, problem), detail) in &now.problems {
             if !before.contains_key(&(*replica, *problem)) {

@@ -77,6 +77,8 @@ pub(crate) struct Entry {
     /// Each event with its time in microseconds since the Unix epoch.
     pub(crate) events: Vec<(u64, Event)>,
     pub(crate) outcome: Option<(Decision, Option<AbortCause>)>,
+    /// Whether an earlier request with this id was aborted, and counted.
+    pub(crate) was_aborted: bool,
     pub(crate) begun: Option<Instant>,
     pub(crate) prepared: Option<Instant>,
     pub(crate) recorded: Option<Instant>,
@@ -186,7 +188,11 @@ impl History {
         let entry = self.entry(txn);
         if *milestone == Milestone::Begun {
             // The old entry is about an earlier attempt, perhaps with other content.
-            *entry = Entry::default();
+            *entry = Entry {
+                was_aborted: entry.was_aborted
+                    || matches!(entry.outcome, Some((Decision::Abort, _))),
+                ..Entry::default()
+            };
         }
         entry.add(Event::Milestone(milestone.clone()));
         let now = Instant::now();

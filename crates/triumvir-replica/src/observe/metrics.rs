@@ -1,4 +1,4 @@
-//! The replica's metrics, and the log lines about transactions. All metric names, units and labels are here.
+//! The replica's metrics, and the log lines about transactions. `concerns.rs` has a few more metrics.
 
 use std::sync::{LazyLock, OnceLock};
 use std::time::{Duration, Instant};
@@ -55,6 +55,7 @@ fn try_install() -> Option<PrometheusHandle> {
     match builder.and_then(PrometheusBuilder::install_recorder) {
         Ok(handle) => {
             describe();
+            super::concerns::describe_metrics();
             Some(handle)
         }
         Err(error) => {
@@ -107,6 +108,7 @@ fn describe() {
         "triumvir_participant_last_seen_seconds",
         "Time since the participant's last session here ended; 0 while it is connected"
     );
+    describe_gauge!("triumvir_raft_voters", "Replicas that vote");
     describe_gauge!("triumvir_raft_term", "This replica's Raft term");
     describe_gauge!(
         "triumvir_raft_leader",
@@ -228,6 +230,7 @@ fn decided(
     let (word, reason) = (word(outcome), cause.map_or("", reason));
     match (outcome, cause) {
         (Decision::Commit, None) => COMMITTED.increment(1),
+        (Decision::Abort, _) if entry.was_aborted => {}
         _ => transactions_total(word, reason).increment(1),
     }
     phase(&PHASES.ack, entry.recorded, Some(now));
@@ -353,6 +356,11 @@ pub(crate) fn raft(status: &Status) {
 /// Sets the gauge of the leader through which this replica can get a decision stored, if it can.
 pub(crate) fn leader(leader: Option<u64>) {
     gauge!("triumvir_raft_leader").set(leader.unwrap_or(0) as f64);
+}
+
+/// Sets the gauge of the replicas that vote.
+pub(crate) fn voters(voters: usize) {
+    gauge!("triumvir_raft_voters").set(voters as f64);
 }
 
 /// Sets the gauge of a problem of a replica.

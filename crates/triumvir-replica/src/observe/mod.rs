@@ -3,6 +3,7 @@
 
 pub(crate) mod activity;
 pub(crate) mod causes;
+pub(crate) mod concerns;
 pub(crate) mod health;
 pub(crate) mod history;
 pub(crate) mod metrics;

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use triumvir_protocol::{
     AbortCause, AuditEntry, Decision, Digest, DiskId, Ended, Incarnation, LogMark, Message,
-    ParticipantId, Payload, Register, RegistrationRefused, Reply, Submission, TxnId,
+    ParticipantId, Payload, Record, Register, RegistrationRefused, Reply, Submission, TxnId,
 };
 use triumvir_replication::ReplicatedLog;
 use triumvir_wire::{Charge, Failure, v1};
@@ -114,6 +114,16 @@ pub(crate) struct DrainCall {
     /// The URI in the operator's certificate, or an empty text.
     pub(crate) by: Arc<str>,
     pub(crate) reply: oneshot::Sender<Option<bool>>,
+}
+
+/// A call that one record carries out, and its entry in the audit log.
+#[derive(Debug)]
+pub(crate) struct AuditedCall {
+    pub(crate) record: Record,
+    /// The URI in the caller's certificate, or an empty text.
+    pub(crate) by: String,
+    pub(crate) action: String,
+    pub(crate) reply: oneshot::Sender<()>,
 }
 
 /// An operator's call about transactions from before a restore.
@@ -265,6 +275,8 @@ pub(crate) struct ReplicaStatus {
     pub(crate) participants: Vec<v1::ParticipantStatus>,
     pub(crate) feature_level: u32,
     pub(crate) minutes: Vec<v1::Minute>,
+    pub(crate) losses: Vec<v1::Loss>,
+    pub(crate) restore_unfinished: bool,
     pub(crate) ended_otherwise: Vec<bytes::Bytes>,
 }
 
@@ -361,6 +373,8 @@ pub(crate) enum Input {
         action: Arc<str>,
         reply: oneshot::Sender<()>,
     },
+    /// Proposes a record that only informs operators, with an entry in the audit log. Answered when both are applied.
+    Audited(Box<AuditedCall>),
     /// List what operators have asked for.
     ListAudit {
         reply: oneshot::Sender<Vec<AuditEntry>>,

@@ -9,7 +9,7 @@ use triumvir_protocol::{
     ParticipantId, Past, Record, Registration, ReplicaId, Rules, Stretch, TxnId,
 };
 
-use super::{StoredError, decode, numbers, set};
+use super::{StoredError, decode, losses, numbers, set};
 use crate::message::{accepted, decision, decision_wire};
 use crate::v1::coordinator_state as state;
 use crate::{WireError, ids, v1};
@@ -67,6 +67,8 @@ pub fn encode_decisions(decisions: &Decisions) -> Vec<u8> {
         commits_forgotten: decisions.commits().forgotten(),
         failed: decisions.failed().iter().map(Into::into).collect(),
         drains: drains.collect(),
+        losses: losses::open_wire(decisions.losses()),
+        acknowledged: losses::acknowledged_wire(decisions.losses()),
         past: (*decisions.past() != Past::default()).then(|| state::Past {
             bound: ids::horizon_bytes(decisions.past().bound),
             outcomes: ended_wire(&decisions.past().outcomes),
@@ -148,6 +150,7 @@ pub fn decode_decisions(bytes: impl Buf, rules: Rules) -> Result<Decisions, Stor
         decisions.apply(index, Record::Drain { name, drained });
     }
     let decisions = decisions.with_lineage(stored.lineage.map(lineage).transpose()?);
+    let decisions = decisions.with_losses(losses::read(&stored.losses, &stored.acknowledged)?);
     let Some(past) = stored.past else {
         return Ok(decisions);
     };

@@ -73,10 +73,7 @@ impl From<&Record> for v1::Record {
             }
             Record::End { txn, outcome } => (Some(*txn), Kind::End(decision_wire(*outcome))),
             Record::Horizon(horizon) => (None, Kind::Horizon(ids::horizon_bytes(*horizon))),
-            Record::Activate { replica, nonce } => {
-                let (replica, nonce) = (replica.0, *nonce);
-                (None, Kind::Activate(record::Activate { replica, nonce }))
-            }
+            Record::Activate { replica, nonce } => (None, activate(*replica, *nonce)),
             Record::Register(register) => (None, Kind::Register(register.into())),
             Record::Remove { participant } => (None, Kind::Remove(participant.0)),
             Record::EndedOtherwise {
@@ -94,6 +91,8 @@ impl From<&Record> for v1::Record {
             Record::Audit(entry) => (None, Kind::Audit(entry.into())),
             Record::Failed(failed) => (None, Kind::Failed(failed.into())),
             Record::Drain { name, drained } => (None, drain(name, *drained)),
+            Record::Loss { name, loss } => (None, Kind::Loss(v1::Loss::of(name, loss))),
+            Record::Acknowledge(name) => (None, Kind::Acknowledge(name.to_string())),
             Record::Decide {
                 txn,
                 digest,
@@ -108,6 +107,11 @@ impl From<&Record> for v1::Record {
             kind: Some(kind),
         }
     }
+}
+
+fn activate(replica: ReplicaId, nonce: u64) -> Kind {
+    let replica = replica.0;
+    Kind::Activate(record::Activate { replica, nonce })
 }
 
 fn drain(name: &str, drained: bool) -> Kind {
@@ -183,6 +187,8 @@ impl TryFrom<v1::Record> for Record {
                 name: name.into(),
                 drained,
             },
+            Kind::Loss(loss) => loss.read().map(|(name, loss)| Self::Loss { name, loss })?,
+            Kind::Acknowledge(name) => Self::Acknowledge(name.into()),
             Kind::Decide(record::Decide { digest, outcome }) => Self::Decide {
                 txn: txn()?,
                 digest: ids::digest("decide.digest", &digest)?,

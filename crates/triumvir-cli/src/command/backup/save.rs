@@ -49,13 +49,19 @@ pub(crate) async fn run(
     globals: &Globals,
     output: &Output,
 ) -> anyhow::Result<ExitCode> {
-    let content = super::super::client(globals)?.backup().await;
+    let client = super::super::client(globals)?;
+    let content = client.backup().await;
     let content = content.map_err(Failure::from)?;
     let file = &args.file;
     write(file, &content).map_err(|error| {
         let message = format!("cannot write {}: {error}", file.display());
         Failure::new(Exit::Internal, message).next("free or choose another place, and retry")
     })?;
+    if let Err(failure) = client.report_backup().await {
+        output.note(format!(
+            "the cluster does not know of this backup: {failure}"
+        ));
+    }
     let bytes = content.len();
     output.show(&Saved { file, bytes }, || {
         format!(

@@ -14,8 +14,9 @@ use triumvir_wire::{Address, Code, Failure, ids, v1};
 
 use super::forward::{Call, Leader, status};
 use super::members::{self, Change};
-use super::{backup, drain, lost, participant_removal};
+use super::{backup, drain, losses, lost, participant_removal};
 use crate::ReplicaError;
+use crate::observe::concerns;
 use crate::state::handle::Shared;
 use crate::state::input::Input;
 use crate::time::clock;
@@ -122,6 +123,9 @@ impl Cluster for ClusterService {
             problems: health.problems(),
             leading_millis: shared.view.borrow().leading_millis(),
             minutes: own.minutes,
+            losses: own.losses,
+            refused: concerns::refused(&shared.credentials),
+            restore_unfinished: own.restore_unfinished,
             ended_otherwise: own.ended_otherwise,
         }))
     }
@@ -208,6 +212,38 @@ impl Cluster for ClusterService {
         answer
             .map(Response::new)
             .map_err(|failure| status(&self.shared, failure))
+    }
+
+    async fn report_loss(
+        &self,
+        request: Request<v1::ReportLossRequest>,
+    ) -> Result<Response<v1::ReportLossResponse>, Status> {
+        let default = self.shared.config.call_timeout;
+        let call = Call::new(request.metadata(), default, Code::NoAnswer);
+        let answer = losses::report(&self.shared, call, request.into_inner()).await;
+        answer
+            .map(Response::new)
+            .map_err(|failure| status(&self.shared, failure))
+    }
+
+    async fn acknowledge_loss(
+        &self,
+        request: Request<v1::AcknowledgeLossRequest>,
+    ) -> Result<Response<v1::AcknowledgeLossResponse>, Status> {
+        let default = self.shared.config.call_timeout;
+        let call = Call::new(request.metadata(), default, Code::NoAnswer);
+        let answer = losses::acknowledge(&self.shared, call, request.into_inner()).await;
+        answer
+            .map(Response::new)
+            .map_err(|failure| status(&self.shared, failure))
+    }
+
+    async fn report_backup(
+        &self,
+        _: Request<v1::ReportBackupRequest>,
+    ) -> Result<Response<v1::ReportBackupResponse>, Status> {
+        concerns::backup_stored(self.shared.clock.millis());
+        Ok(Response::new(v1::ReportBackupResponse {}))
     }
 
     async fn lost(

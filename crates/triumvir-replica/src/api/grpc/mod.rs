@@ -11,6 +11,7 @@ mod deferred;
 mod drain;
 mod forward;
 mod holds;
+mod losses;
 mod lost;
 mod members;
 mod participant_removal;

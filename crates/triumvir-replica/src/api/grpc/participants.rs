@@ -336,7 +336,7 @@ impl ParticipantsService {
 }
 
 /// A participant may act only under the name in its certificate.
-fn check_name(origin: &Origin, name: &str) -> Result<(), Failure> {
+pub(super) fn check_name(origin: &Origin, name: &str) -> Result<(), Failure> {
     match origin.identity() {
         Some(caller) if !caller.is(Role::Participant, name) => {
             let detail = format!("{caller} may not act as participant {name}");

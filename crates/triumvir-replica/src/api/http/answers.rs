@@ -43,8 +43,6 @@ pub(super) struct Participant {
     /// No statements if the application sends its operations in the commit request instead.
     #[serde(flatten)]
     pub(super) branch: Branch,
-    /// Why the participant is away, if it is.
-    pub(super) away: Option<String>,
 }
 
 /// A committed transaction.

@@ -27,6 +27,8 @@ use crate::state::view::{Directory, View};
 /// How long after its start a replica may need to apply the registrations of all participants.
 const CATCH_UP: Duration = Duration::from_secs(3);
 
+const PREPARE_NOTHING: &str = "prepare nothing; ask for an id again once the participant is back";
+
 #[derive(Clone)]
 pub(super) struct Api {
     started: Instant,
@@ -61,7 +63,7 @@ impl Api {
         self.shared.view.borrow().leading.is_some()
     }
 
-    /// Those of `names` that are away, with the reason. Each replica has a session with each participant.
+    /// Those of `names` that are away, with how long and why. Each replica has a session with each participant.
     async fn away(&self, names: &[String]) -> BTreeMap<String, String> {
         if names.is_empty() {
             return BTreeMap::new();
@@ -101,8 +103,12 @@ pub(super) async fn begin(
             "mariadb" => (None, Branch::mysql(&name, txn)),
             _ => (Some(prepare), Branch::default()),
         };
+        // Nobody would roll back what the application prepares there.
+        if let Some(why) = away.get(&name) {
+            let failure = Failure::new(Code::ParticipantAway, format!("{name} has been {why}"));
+            return Err(Problem::from(failure).next(PREPARE_NOTHING));
+        }
         Ok(Participant {
-            away: away.get(&name).cloned(),
             name,
             kind: kind.name.to_string(),
             prepare,

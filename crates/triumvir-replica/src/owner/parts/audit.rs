@@ -7,6 +7,7 @@ use tokio::sync::oneshot;
 use triumvir_protocol::{AuditEntry, Record};
 
 use crate::owner::context::Context;
+use crate::state::input::AuditedCall;
 
 /// Calls of operators that are recorded before they are carried out. Each is answered when its entry is
 /// applied.
@@ -34,6 +35,15 @@ impl Audit {
         }
         let entry = record_action(cx, by, action);
         self.waiting.entry(entry).or_default().push(reply);
+    }
+
+    /// Proposes the record of a call, and records its action. Replies when both are applied.
+    pub(crate) fn on_record(&mut self, cx: &mut Context<'_>, call: AuditedCall) {
+        if cx.leads() {
+            cx.proposals.extend([call.record]);
+            let entry = record_action(cx, &call.by, &call.action);
+            self.waiting.entry(entry).or_default().push(call.reply);
+        }
     }
 
     /// Records an action. The receiver tells when it is applied, and so all that was proposed before.

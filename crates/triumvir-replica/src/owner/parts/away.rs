@@ -54,13 +54,14 @@ pub(crate) fn is_away(
         && trouble.is_some_and(|(since, _)| since >= config.away_after)
 }
 
-/// The names of the participants that are away, with the reason.
+/// The names of the participants that are away, each with a text such as "down for 4 s: it is not connected".
 pub(crate) fn those_away(cx: &Context<'_>) -> BTreeMap<String, String> {
     let known = cx.decisions.participants().iter();
     let away = known.filter(|(id, _)| is_away(cx.config, cx.decisions, cx.sessions, **id));
     away.filter_map(|(id, known)| {
-        let (_, why) = cx.sessions.trouble(*id)?;
-        Some((known.name.to_string(), why.to_owned()))
+        let (since, why) = cx.sessions.trouble(*id)?;
+        let text = format!("down for {} s: {why}", since.as_secs());
+        Some((known.name.to_string(), text))
     })
     .collect()
 }

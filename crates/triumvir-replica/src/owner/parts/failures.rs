@@ -33,6 +33,12 @@ impl Failures {
         if normal || self.unrecorded.len() >= RECORDED_MAX {
             return;
         }
+        // A request that a participant has refused leaves no record, so it runs again if it is resent.
+        if cx.history.get(txn).is_some_and(|entry| entry.was_aborted)
+            || cx.decisions.failed().iter().any(|failed| failed.txn == txn)
+        {
+            return;
+        }
         let outcome = causes::outcome(cx.directory, Decision::Abort, cause);
         let cause = outcome.cause.unwrap_or_default();
         let listed = cx.history.get(txn).map(|entry| entry.branches.keys());

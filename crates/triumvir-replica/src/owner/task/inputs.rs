@@ -51,9 +51,8 @@ impl Owner {
             Input::Hold(call) => parts.holds.on_call(cx, call),
             Input::EndHold { id, reply } => _ = reply.send(parts.holds.on_end(cx, id)),
             Input::Audit { by, action, reply } => parts.audit.on_call(cx, &by, &action, reply),
-            Input::ListAudit { reply } => {
-                drop(reply.send(self.decisions.audit().iter().cloned().collect()));
-            }
+            Input::Audited(call) => parts.audit.on_record(cx, *call),
+            Input::ListAudit { reply } => drop(reply.send(cx.decisions.audit().clone().into())),
             Input::Remove {
                 selector,
                 force,
@@ -234,6 +233,7 @@ impl Owner {
             let _ = reply.send(refusal);
             return;
         }
+        self.activity.accepted(submission.age);
         if let Some(client) = client {
             self.limited_clients.insert(txn, client);
         }

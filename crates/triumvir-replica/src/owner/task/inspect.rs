@@ -10,7 +10,7 @@ use triumvir_wire::{ids, message, v1};
 
 use super::Owner;
 use crate::observe::history::BranchProgress;
-use crate::observe::{causes, metrics};
+use crate::observe::{causes, concerns, metrics};
 use crate::owner::parts::{away, drains, failures};
 use crate::owner::role::Role;
 use crate::owner::timeline::timeline;
@@ -130,7 +130,10 @@ impl Owner {
                 .unwrap_or_default(),
             id: id.0,
         };
-        branches.iter().map(branch).collect()
+        let mut branches = branches.iter().map(branch).collect();
+        let is_up = |id| self.sessions.is_up(id);
+        concerns::mark_lost(&self.decisions, &self.directory, txn, &mut branches, is_up);
+        branches
     }
 
     /// The participants that `txn` waits for.
@@ -206,7 +209,8 @@ impl Owner {
                 .into_iter()
                 .map(|id| self.directory.name(id))
                 .collect(),
-            ended_otherwise: self.decisions.ended_otherwise().contains_key(&txn),
+            ended_otherwise: self.decisions.ended_otherwise().contains_key(&txn)
+                || concerns::is_lost(&self.decisions, txn),
         }
     }
 
@@ -248,6 +252,8 @@ impl Owner {
             oldest_in_doubt_millis: self.oldest_in_doubt_millis(),
             participants: participants.collect(),
             feature_level: self.decisions.feature_level(),
+            losses: concerns::losses(&self.decisions),
+            restore_unfinished: concerns::is_restore_unfinished(&self.decisions),
             minutes: self.activity.minutes(),
             ended_otherwise: otherwise.map(|txn| ids::txn_bytes(*txn)).collect(),
         }
@@ -311,6 +317,7 @@ impl Owner {
     pub(super) fn update_metrics(&self) {
         let (open, ended) = (self.decisions.open().len(), self.decisions.ended().len());
         metrics::transactions(self.undecided(), open, ended, self.oldest_in_doubt_millis());
+        concerns::update_metrics(&self.decisions);
         metrics::memory(self.memory.used(), self.config.memory_budget_bytes);
         for (id, known) in self.decisions.participants() {
             if known.is_current() {

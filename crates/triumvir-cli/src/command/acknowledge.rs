@@ -1,0 +1,56 @@
+//! `triumvir participant acknowledge`: an operator has dealt with the commits that a database has lost.
+
+use std::process::ExitCode;
+
+use serde::Serialize;
+use triumvir_terminal::concerns;
+
+use super::cluster_concerns::LossView;
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::globals::Globals;
+use crate::output::Output;
+
+pub(crate) const HELP: &str = "\
+After a restore or a failover, a database may lack committed transactions. `triumvir cluster
+status`, `triumvir describe`, the console and the alert TriumvirMaybeLost show that until you
+run this command. It changes no data: first enter again what is missing.
+
+Example:
+  triumvir participant acknowledge orders --because 'entered again from the payments'";
+
+/// Arguments of `triumvir participant acknowledge`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// The participant's name
+    name: String,
+    /// What was done about it, for the audit log
+    #[arg(long, value_name = "TEXT")]
+    because: String,
+}
+
+#[derive(Serialize)]
+struct Report {
+    acknowledged: Option<LossView>,
+}
+
+/// Acknowledges the loss.
+///
+/// # Errors
+///
+/// The cluster did not answer, or there is no such participant.
+pub(crate) async fn run(
+    args: &Args,
+    globals: &Globals,
+    output: &Output,
+) -> anyhow::Result<ExitCode> {
+    let client = super::client(globals)?;
+    let loss = client.acknowledge_loss(&args.name, &args.because).await;
+    let loss = loss.map_err(Failure::from)?;
+    let acknowledged = loss.as_ref().map(LossView::new);
+    output.show(&Report { acknowledged }, || match &loss {
+        Some(loss) => format!("acknowledged that {}", concerns::loss_text(loss)),
+        None => format!("{} has no loss that is not acknowledged", args.name),
+    })?;
+    Ok(Exit::Ok.into())
+}

@@ -1,0 +1,106 @@
+//! The calls `ReportLoss` and `AcknowledgeLoss`: commits that a participant's store may have lost.
+
+use tonic::Response;
+use triumvir_protocol::Record;
+use triumvir_wire::v1::cluster_client::ClusterClient;
+use triumvir_wire::versions::LOSS_LEVEL;
+use triumvir_wire::{Code, Failure, WireError, v1};
+
+use super::forward::{Call, Leader};
+use super::participants::check_name;
+use crate::state::handle::Shared;
+use crate::state::input::{AuditedCall, Input};
+
+/// Records a loss, if every replica can read the record.
+///
+/// # Errors
+///
+/// The report is invalid, or no leader answers in time. Retrying is safe.
+pub(super) async fn report(
+    shared: &Shared,
+    call: Call,
+    request: v1::ReportLossRequest,
+) -> Result<v1::ReportLossResponse, Failure> {
+    if request.cluster != shared.config.cluster {
+        return Err(Failure::from(Code::WrongCluster));
+    }
+    let loss = request.loss.as_ref();
+    let (name, loss) = loss.ok_or(WireError::Missing { field: "loss" })?.read()?;
+    check_name(&call.origin, &name)?;
+    let action = format!("at {name}: report lost commits: {}", loss.why);
+    let record = Record::Loss {
+        name: name.clone(),
+        loss,
+    };
+    record
+        .check()
+        .map_err(|error| Failure::new(Code::Malformed, error.to_string()))?;
+    if shared.view.borrow().feature_level < LOSS_LEVEL {
+        return Ok(v1::ReportLossResponse { recorded: false });
+    }
+    let by = call.origin.uri().to_owned();
+    let (request, name, record, by, action) = (&request, &name, &record, &by, &action);
+    let local = || async move {
+        if shared.view().directory.id(name).is_none() {
+            return Some(Err(unknown(name)));
+        }
+        propose(shared, record.clone(), by, action).await?;
+        Some(Ok(v1::ReportLossResponse { recorded: true }))
+    };
+    let remote = |leader: Leader| async move {
+        let mut client = ClusterClient::new(leader.channel.clone());
+        let answer = client.report_loss(leader.request(request.clone()));
+        answer.await.map(Response::into_inner)
+    };
+    call.at_leader(shared, local, remote).await
+}
+
+/// Acknowledges the loss of a participant, if it has one.
+///
+/// # Errors
+///
+/// There is no such participant, or no leader answers in time. Retrying is safe.
+pub(super) async fn acknowledge(
+    shared: &Shared,
+    call: Call,
+    request: v1::AcknowledgeLossRequest,
+) -> Result<v1::AcknowledgeLossResponse, Failure> {
+    let by = call.origin.uri().to_owned();
+    let (request, name, by) = (&request, request.participant.as_str(), &by);
+    let local = || async move {
+        if shared.view().directory.id(name).is_none() {
+            return Some(Err(unknown(name)));
+        }
+        let status = shared.ask(|reply| Input::Status { reply }).await?;
+        let mut losses = status.losses.into_iter();
+        let loss = losses.find(|loss| loss.participant == name);
+        if loss.is_some() {
+            let action = format!("at {name}: acknowledge lost commits: {}", request.because);
+            propose(shared, Record::Acknowledge(name.into()), by, &action).await?;
+        }
+        Some(Ok(v1::AcknowledgeLossResponse { loss }))
+    };
+    let remote = |leader: Leader| async move {
+        let mut client = ClusterClient::new(leader.channel.clone());
+        let answer = client.acknowledge_loss(leader.request(request.clone()));
+        answer.await.map(Response::into_inner)
+    };
+    call.at_leader(shared, local, remote).await
+}
+
+/// Returns when `record` is applied. `None` if this replica does not lead.
+async fn propose(shared: &Shared, record: Record, by: &str, action: &str) -> Option<()> {
+    let call = |reply| AuditedCall {
+        record,
+        by: by.to_owned(),
+        action: action.to_owned(),
+        reply,
+    };
+    shared
+        .ask(|reply| Input::Audited(Box::new(call(reply))))
+        .await
+}
+
+fn unknown(name: &str) -> Failure {
+    Failure::new(Code::UnknownParticipant, format!("{name:?}"))
+}
