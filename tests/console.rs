@@ -1,6 +1,8 @@
 //! The pages of `triumvir console`: what they say about a cluster in trouble, whom they answer, and what their buttons do.
 
+mod commits;
 mod concerns;
+mod desktop;
 
 use anyhow::{Context as _, ensure};
 use reqwest::header::{HOST, ORIGIN};
@@ -22,10 +24,19 @@ struct Browser {
 
 impl Browser {
     async fn open(system: &System) -> anyhow::Result<Self> {
+        Self::open_with(system, DEADLINE, false).await
+    }
+
+    /// `timeout` is that of actions. `supervised` is true under `triumvir dev`.
+    async fn open_with(
+        system: &System,
+        timeout: std::time::Duration,
+        supervised: bool,
+    ) -> anyhow::Result<Self> {
         let replicas = system.cluster.addresses().into_iter();
         let replicas = replicas.map(|address| address.to_string()).collect();
         let credentials = system.cluster.credentials();
-        let console = Console::bind(0, replicas, credentials, DEADLINE, false).await?;
+        let console = Console::bind(0, replicas, credentials, timeout, supervised).await?;
         let url = console.url();
         let mut serving = JoinSet::new();
         serving.spawn(console.serve());

@@ -258,7 +258,7 @@ impl Client {
             ended,
             limit,
             after,
-            failed: false,
+            ..v1::ListRequest::default()
         })
         .await
     }
@@ -276,6 +276,22 @@ impl Client {
             ..v1::ListRequest::default()
         })
         .await
+    }
+
+    /// Lists the latest commits that have ended, at most `limit`, oldest first. `None` if a replica of an earlier version
+    /// has answered, which cannot list them.
+    ///
+    /// # Errors
+    ///
+    /// The cluster did not answer.
+    pub async fn list_committed(&self, limit: u32) -> Result<Option<v1::ListResponse>, Failure> {
+        let request = v1::ListRequest {
+            committed: true,
+            limit,
+            ..v1::ListRequest::default()
+        };
+        let listed = self.list_as(request).await?;
+        Ok(listed.committed.then_some(listed))
     }
 
     async fn list_as(&self, request: v1::ListRequest) -> Result<v1::ListResponse, Failure> {

@@ -1,17 +1,21 @@
 //! The pages before an action, which say what is given up, and the actions. All of them are those of the protocol.
 
+mod settle;
+
 use askama::Template;
+use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use triumvir_client::{Failure, Outcome, ParticipantRef, TxnId};
 use triumvir_terminal::view;
 use triumvir_wire::v1::prepared_work_client::PreparedWorkClient;
 use triumvir_wire::{Applied, ids, v1};
 
+use self::settle::End;
 use crate::cards::{self, Card, Todo, Tone, capital};
 use crate::look::Look;
 use crate::pages::Frame;
 use crate::source::Source;
-use crate::words::{age, count, list};
+use crate::words::{age, argument, count, list};
 
 /// Something that an operator can do.
 #[derive(Clone, Debug)]
@@ -97,52 +101,22 @@ struct Form {
     back: String,
 }
 
-/// How a transaction ends at a participant.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum End {
-    /// Nobody knows how the others have ended it.
-    Open,
-    Committed,
-    Aborted,
-}
-
-impl End {
-    /// How the cluster has decided.
-    async fn of(source: &Source, txn: TxnId) -> Self {
-        let described = source.patient_client().describe(txn).await.ok();
-        let outcome = described.and_then(|described| described.outcome);
-        match outcome.map(|outcome| outcome.decision()) {
-            Some(v1::Decision::Commit) => Self::Committed,
-            Some(v1::Decision::Abort) => Self::Aborted,
-            _ => Self::Open,
-        }
-    }
-
-    /// Whether the word `end` does not contradict the cluster.
-    fn allows(self, end: &str) -> bool {
-        match self {
-            Self::Open => true,
-            Self::Committed => end == "committed",
-            Self::Aborted => end == "aborted",
-        }
-    }
-}
-
 impl Action {
     /// The action with this path below the address of the console.
     pub(crate) fn find(path: &str) -> Option<Self> {
         let (verb, what) = path.split_once('/')?;
         let txn = |text: &str| view::parse_txn(text).ok();
+        let name = |segment| Some(percent_decode_str(segment).decode_utf8().ok()?.into_owned());
         match verb {
             "abort" => Some(Self::Abort(txn(what)?)),
             "settle" => {
                 let (participant, id) = what.split_once('/')?;
-                Some(Self::Settle(participant.to_owned(), txn(id)?))
+                Some(Self::Settle(name(participant)?, txn(id)?))
             }
             _ if what.contains('/') => None,
-            "drain" => Some(Self::Drain(what.to_owned())),
-            "resume" => Some(Self::Resume(what.to_owned())),
-            "remove" => Some(Self::Remove(what.to_owned())),
+            "drain" => Some(Self::Drain(name(what)?)),
+            "resume" => Some(Self::Resume(name(what)?)),
+            "remove" => Some(Self::Remove(name(what)?)),
             _ => None,
         }
     }
@@ -165,7 +139,7 @@ impl Action {
     ) -> askama::Result<String> {
         let (mut card, form) = match self {
             Self::Abort(txn) => abort(look, *txn),
-            Self::Settle(participant, txn) => settle(source, participant, *txn).await,
+            Self::Settle(participant, txn) => settle::page(source, participant, *txn).await,
             Self::Drain(name) => drain(look, name),
             Self::Resume(name) => resume(name),
             Self::Remove(name) => remove(source, look, name).await,
@@ -225,7 +199,7 @@ impl Action {
                     "aborted" => v1::Decision::Abort,
                     _ => return Err("choose how it ends".to_owned().into()),
                 };
-                if !End::of(source, *txn).await.allows(&entered.ends) {
+                if !End::of(source, *txn).await?.allows(&entered.ends) {
                     return Err("the cluster has decided otherwise".to_owned().into());
                 }
                 let participant = look.participants.iter().find(|one| one.name == *name);
@@ -251,7 +225,7 @@ impl Action {
                 Ok(())
             }
             Self::Remove(name) => {
-                if entered.typed.trim() != name {
+                if entered.typed.trim() != name.trim() {
                     return Err(format!("the name that was typed is not {name}").into());
                 }
                 let plan = client.removal(ParticipantRef::Name(name.clone())).await?;
@@ -290,45 +264,6 @@ fn abort(look: &Look, txn: TxnId) -> (Card, Option<Form>) {
         ends: None,
         button: "Abort it".to_owned(),
         back: format!("transaction/{id}"),
-    };
-    (card, Some(form))
-}
-
-async fn settle(source: &Source, participant: &str, txn: TxnId) -> (Card, Option<Form>) {
-    let ends = End::of(source, txn).await;
-    let lost = format!(
-        "Nothing, if {participant} still has the work. If it has lost it for good, use the command line, which records the \
-         difference: `triumvir participant settle --help`."
-    );
-    let (rest, lose) = match ends {
-        End::Committed => (
-            "The cluster has committed it, so it can only be committed here, too.",
-            lost,
-        ),
-        End::Aborted => (
-            "The cluster has aborted it, so it can only be aborted here, too.",
-            lost,
-        ),
-        End::Open => (
-            "The cluster does not know its outcome. Look at the data of the other participants first: if they have its \
-             changes, it is committed.",
-            format!(
-                "The help of the cluster: nobody checks that {participant} agrees with the others."
-            ),
-        ),
-    };
-    let heading = format!("How does this transaction end at {participant}?");
-    let card = Card::new(Tone::Bad, heading).says(format!("`{txn}`"), rest);
-    let form = Form {
-        lose: vec![
-            lose,
-            "If you can repair the reason for which it waits, do that instead: then it ends without help.".to_owned(),
-        ],
-        typed: None,
-        because: true,
-        ends: Some(ends),
-        button: format!("End it at {participant}"),
-        back: format!("transaction/{txn}"),
     };
     (card, Some(form))
 }
@@ -442,7 +377,8 @@ fn instead_of_removal(look: &Look, name: &str) -> Card {
         .map(|one| one.address.as_str())
         .collect();
     let command = format!(
-        "triumvir participant {kind} --name {name} --replace-lost-folder --replicas {} …",
+        "triumvir participant {kind} --name {} --replace-lost-folder --replicas {} …",
+        argument(name),
         replicas.join(",")
     );
     let place = "With the settings of the old one, an empty data directory, and";

@@ -8,10 +8,12 @@ use std::time::Duration;
 use triumvir_wire::v1::AbortCause;
 
 use crate::look::{Cause, Look, Participant, Replica, Waiting};
-use crate::words::{age, count, list};
+use crate::words::{age, argument, count, list, segment};
 
 /// How long it takes at most until somebody has started a process again.
 const STARTED_WITHIN: Duration = Duration::from_secs(15);
+/// Where the logs of such processes are. They are no services of systemd.
+const SUPERVISED_LOGS: &str = "in the data directory of this cluster";
 
 /// The colour of a card, its sign and its meaning.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -91,21 +93,18 @@ impl Card {
     }
 
     /// Asks to start processes, unless somebody does that already. They have been gone for `gone`.
-    fn asks_to_start(mut self, look: &Look, gone: Option<Duration>, todo: Todo) -> Self {
+    fn asks_to_start(self, look: &Look, gone: Option<Duration>, todo: Todo) -> Self {
         if !look.supervised {
             return self.asks(todo);
         }
-        if gone.is_none_or(|gone| gone < STARTED_WITHIN) {
-            self.tone = Tone::Wait;
-            self.rest
-                .push_str(" It is started again within some seconds.");
-            return self;
-        }
+        let heading = match gone.is_none_or(|gone| gone < STARTED_WITHIN) {
+            true => "If this lasts, read its log",
+            false => "Read its log",
+        };
         self.asks(Todo {
-            heading: "Read its log, in the data directory of this cluster".to_owned(),
+            heading: format!("{heading}, {SUPERVISED_LOGS}"),
             commands: Vec::new(),
-            text: "What has ended is started again. So this process ends each time, or it hangs: then kill it."
-                .to_owned(),
+            text: "A process that exits is restarted. One that is paused or hangs is not: resume it, or kill it.".to_owned(),
             link: None,
         })
     }
@@ -119,7 +118,11 @@ pub(crate) fn all(look: &Look) -> Vec<Card> {
     cards.extend(concerns::all(look));
     cards.extend(work::otherwise(look));
     cards.extend(work::for_a_person(look));
-    cards.extend(look.participants.iter().filter_map(trouble));
+    cards.extend(
+        look.participants
+            .iter()
+            .filter_map(|one| trouble(look, one)),
+    );
     let drained = look.participants.iter().filter(|one| one.drained);
     cards.extend(drained.map(|one| participant_drained(look, one)));
     if look.commits {
@@ -228,7 +231,10 @@ pub(crate) fn participant_away(look: &Look, participant: &Participant) -> Card {
         text: format!(
             "Starting it is always safe. If it does not start, `journalctl -u {service} -n 20` says why."
         ),
-        link: Some((format!("remove/{name}"), "Is its machine lost?".to_owned())),
+        link: Some((
+            format!("remove/{}", segment(name)),
+            "Is its machine lost?".to_owned(),
+        )),
     };
     Card::new(Tone::Bad, heading)
         .says(first, rest)
@@ -241,10 +247,18 @@ fn service(participant: &Participant) -> String {
         "" => "KIND",
         kind => kind,
     };
-    format!("triumvir-{kind}@{}", participant.name)
+    argument(&format!("triumvir-{kind}@{}", participant.name))
 }
 
-fn trouble(participant: &Participant) -> Option<Card> {
+/// Where to read the log of a participant, as the subject of a sentence.
+fn log(look: &Look, participant: &Participant) -> String {
+    match look.supervised {
+        true => format!("the log of {} {SUPERVISED_LOGS}", participant.name),
+        false => format!("`journalctl -u {} -n 20`", service(participant)),
+    }
+}
+
+fn trouble(look: &Look, participant: &Participant) -> Option<Card> {
     let why = participant.trouble.as_ref()?;
     let name = &participant.name;
     let card = Card::new(
@@ -255,10 +269,7 @@ fn trouble(participant: &Participant) -> Option<Card> {
     let todo = Todo {
         heading: "See whether its database, broker or service runs".to_owned(),
         commands: Vec::new(),
-        text: format!(
-            "If it runs, `journalctl -u {} -n 20` says what is wrong.",
-            service(participant)
-        ),
+        text: format!("If it runs, {} says what is wrong.", log(look, participant)),
         link: None,
     };
     Some(card.says(format!("{}.", capital(why)), rest).asks(todo))
@@ -278,7 +289,10 @@ fn participant_drained(look: &Look, participant: &Participant) -> Card {
         heading: "End that after its maintenance".to_owned(),
         commands: Vec::new(),
         text: "New transactions work again once it participates.".to_owned(),
-        link: Some((format!("resume/{name}"), format!("Let {name} participate"))),
+        link: Some((
+            format!("resume/{}", segment(name)),
+            format!("Let {name} participate"),
+        )),
     };
     Card::new(Tone::None, format!("{name} is drained"))
         .says("New transactions that need it fail.", rest)

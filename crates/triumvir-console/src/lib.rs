@@ -4,6 +4,7 @@
 //! | module | task |
 //! |---|---|
 //! | [`command`] | the command line |
+//! | `browser` | opens the desktop's browser |
 //! | `source` | asks the cluster, with the operator's certificate |
 //! | `prepared_work` | asks participants what they have prepared |
 //! | `look` | what the cluster has answered: members, and what waits |
@@ -15,6 +16,7 @@
 pub mod command;
 
 mod actions;
+mod browser;
 mod cards;
 mod look;
 mod pages;

@@ -1,5 +1,6 @@
 //! What the cluster has answered: its members, and the transactions that wait.
 
+mod latency;
 mod members;
 mod waiting;
 
@@ -7,7 +8,7 @@ use std::time::SystemTime;
 
 use triumvir_client::{Failure, ListResponse, StatusResponse};
 use triumvir_terminal::{concerns, last_hour, view};
-use triumvir_wire::v1::{Loss, Minute, RefusedCertificate};
+use triumvir_wire::v1::{Latency, Loss, Minute, RefusedCertificate};
 
 pub(crate) use self::members::{Participant, Replica, ReplicaState};
 pub(crate) use self::waiting::{Cause, Waiting};
@@ -17,6 +18,8 @@ use crate::source::Work;
 #[derive(Debug)]
 pub(crate) struct Look {
     pub(crate) at: SystemTime,
+    /// How long commits took in the last hour, the oldest minute first.
+    pub(crate) latencies: Vec<Latency>,
     pub(crate) cluster: String,
     pub(crate) replicas: Vec<Replica>,
     pub(crate) participants: Vec<Participant>,
@@ -57,6 +60,7 @@ impl Look {
         let best = leader.or(newest).copied();
         Self {
             at: SystemTime::now(),
+            latencies: latency::minutes(&statuses),
             cluster: best.map_or(String::new(), |best| best.cluster.clone()),
             replicas: members::replicas(&answers, best),
             participants: members::participants(&statuses, best),

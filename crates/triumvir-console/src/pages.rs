@@ -2,8 +2,11 @@
 
 mod activity;
 mod audit;
+mod chart;
+mod commits;
 mod failed;
 mod replace;
+mod search;
 mod transaction;
 mod waiting;
 
@@ -11,14 +14,16 @@ use askama::Template;
 use triumvir_client::{Credentials, TxnId};
 
 use self::activity::Activity;
+pub(crate) use self::search::Search;
 use crate::cards::{self, Card, Tone};
 use crate::look::{Look, Participant, Replica, ReplicaState};
 use crate::source::Source;
 use crate::words::clock;
 
 /// The pages that each page links, with their names.
-pub(crate) const PAGES: [(&str, &str); 5] = [
+pub(crate) const PAGES: [(&str, &str); 6] = [
     ("", "Overview"),
+    ("commits", "Commits"),
     ("waiting", "Waiting"),
     ("failed", "Failed"),
     ("members", "Members"),
@@ -44,6 +49,8 @@ pub(crate) struct Frame {
     pub(crate) by: String,
     /// Whether the page follows the cluster.
     pub(crate) live: bool,
+    /// The text in the search field.
+    pub(crate) searched: String,
 }
 
 impl Frame {
@@ -74,6 +81,7 @@ impl Frame {
             clock: clock(look.at),
             by,
             live: true,
+            searched: String::new(),
         }
     }
 
@@ -96,11 +104,14 @@ impl Frame {
 #[derive(Clone, Debug)]
 pub(crate) enum Page {
     Overview,
+    Commits,
     Waiting,
     Failed,
     Members,
     Audit,
     Transaction(TxnId),
+    /// A search for something that is no id.
+    NoId(Search),
     /// How to replace the replica with this id.
     Replace(u64),
 }
@@ -110,6 +121,7 @@ impl Page {
     pub(crate) fn find(path: &str) -> Option<Self> {
         Some(match path {
             "" => Self::Overview,
+            "commits" => Self::Commits,
             "waiting" => Self::Waiting,
             "failed" => Self::Failed,
             "members" => Self::Members,
@@ -134,12 +146,14 @@ impl Page {
         let frame = |page| Frame::new(look, base, page, &source.credentials);
         match self {
             Self::Overview => Overview::new(look, frame("Overview")).render(),
+            Self::Commits => commits::page(source, look, frame("Commits")).await,
+            Self::NoId(search) => search::page(search, frame("")),
             Self::Members => Members::new(look, frame("Members")).render(),
             Self::Waiting => waiting::page(look, frame("Waiting")),
             Self::Failed => failed::page(source, look, frame("Failed")).await,
             Self::Replace(lost) => replace::page(look, *lost, frame("Members")),
             Self::Audit => audit::page(source, look, frame("Audit")).await,
-            Self::Transaction(txn) => transaction::page(source, look, *txn, frame("Waiting")).await,
+            Self::Transaction(txn) => transaction::page(source, look, *txn, frame("")).await,
         }
     }
 }

@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
+use axum::extract::rejection::FormRejection;
 use axum::extract::{Form, Request, State};
-use axum::http::{HeaderValue, Method, StatusCode, Uri, header};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{Html, IntoResponse, Redirect, Response};
@@ -25,7 +26,7 @@ use triumvir_client::Credentials;
 
 use crate::actions::{self, Action, Entered};
 use crate::look::Look;
-use crate::pages::Page;
+use crate::pages::{Page, Search};
 use crate::source::Source;
 
 /// How often an open page asks the cluster.
@@ -107,22 +108,7 @@ impl Console {
 
 /// Refuses requests that do not come from a page of this console.
 async fn guard(State(shared): State<Arc<Shared>>, request: Request, next: Next) -> Response {
-    let host = request
-        .headers()
-        .get(header::HOST)
-        .and_then(|host| host.to_str().ok());
-    let port = shared.address.port();
-    let names = [format!("127.0.0.1:{port}"), format!("localhost:{port}")];
-    let is_own = host.is_some_and(|host| names.iter().any(|name| name == host));
-    let origin = request
-        .headers()
-        .get(header::ORIGIN)
-        .and_then(|origin| origin.to_str().ok());
-    let is_foreign = origin.is_some_and(|origin| {
-        let origin = origin.strip_prefix("http://").unwrap_or_default();
-        names.iter().all(|name| name != origin)
-    });
-    let mut response = if !is_own || is_foreign {
+    let mut response = if !is_own(request.headers()) {
         (
             StatusCode::MISDIRECTED_REQUEST,
             "this is not an address of the console",
@@ -152,7 +138,27 @@ async fn guard(State(shared): State<Arc<Shared>>, request: Request, next: Next) 
     response
 }
 
-async fn show(State(shared): State<Arc<Shared>>, method: Method, uri: Uri) -> Response {
+/// Whether a request names this machine, and comes from no other page. The port can be any: that of an SSH tunnel.
+fn is_own(headers: &HeaderMap) -> bool {
+    let host = headers
+        .get(header::HOST)
+        .and_then(|host| host.to_str().ok());
+    let host = host.unwrap_or_default();
+    let name = match host.rsplit_once(':') {
+        Some((name, port)) if port.parse::<u16>().is_ok() => name,
+        _ => host,
+    };
+    let origin = headers.get(header::ORIGIN);
+    matches!(name, "127.0.0.1" | "localhost" | "[::1]")
+        && origin.is_none_or(|origin| *origin == format!("http://{host}"))
+}
+
+async fn show(
+    State(shared): State<Arc<Shared>>,
+    method: Method,
+    uri: Uri,
+    search: Result<Form<Search>, FormRejection>,
+) -> Response {
     debug_assert!(method.is_safe());
     let path = shared.path(&uri).unwrap_or_default();
     let file = match path.as_str() {
@@ -164,7 +170,16 @@ async fn show(State(shared): State<Arc<Shared>>, method: Method, uri: Uri) -> Re
     if let Some((kind, content)) = file {
         return ([(header::CONTENT_TYPE, kind)], content).into_response();
     }
-    let page = Page::find(&path);
+    let page = match path.as_str() {
+        "search" => {
+            let Form(search) = search.unwrap_or_default();
+            if let Some(txn) = search.txn() {
+                return Redirect::to(&format!("{}/transaction/{txn}", shared.base)).into_response();
+            }
+            Some(Page::NoId(search))
+        }
+        path => Page::find(path),
+    };
     if let (Some(page), Some("live")) = (&page, uri.query()) {
         return Sse::new(follow(shared, page.clone()))
             .keep_alive(KeepAlive::default())

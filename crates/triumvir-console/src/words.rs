@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use humantime_serde::re::humantime::format_rfc3339_seconds;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// An age, such as `4 min 37 s`.
 pub(crate) fn age(age: Duration) -> String {
@@ -44,6 +45,23 @@ pub(crate) fn list<T: AsRef<str>>(items: &[T]) -> String {
     }
 }
 
+/// A name as one segment of a path.
+pub(crate) fn segment(name: &str) -> String {
+    const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
+    utf8_percent_encode(name, ENCODED).to_string()
+}
+
+/// A text as one argument of a command in a shell.
+pub(crate) fn argument(text: &str) -> String {
+    match text
+        .chars()
+        .all(|letter| letter.is_ascii_alphanumeric() || "-_.@".contains(letter))
+    {
+        true => text.to_owned(),
+        false => format!("'{}'", text.replace('\'', r"'\''")),
+    }
+}
+
 /// The parts of a sentence, and whether each is code: what stands between two backticks.
 pub(crate) fn pieces(text: &str) -> impl Iterator<Item = (bool, &str)> {
     let pieces = text.split('`').enumerate();
@@ -61,6 +79,13 @@ mod tests {
         assert_eq!(text(277), "4 min 37 s");
         assert_eq!(text(7_260), "2 h 1 min");
         assert_eq!(text(200_000), "2 d 7 h");
+    }
+
+    #[test]
+    fn names_stay_whole() {
+        assert_eq!(segment("a-1 b/c?d#e%"), "a-1%20b%2Fc%3Fd%23e%25");
+        assert_eq!(argument("triumvir-kv@orders"), "triumvir-kv@orders");
+        assert_eq!(argument("it's; $x"), r"'it'\''s; $x'");
     }
 
     #[test]

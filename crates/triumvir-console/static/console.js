@@ -46,6 +46,8 @@ function replace(old, wanted) {
 }
 
 function update(part, wanted) {
+  // A list that moves would slip away before the click.
+  if (part.querySelector(".moves:hover, .moves:focus-within")) return;
   part.className = wanted.className;
   const rows = part.querySelector("tbody"), others = wanted.querySelector("tbody");
   if (!rows?.querySelector("tr[id]") || !others) return replace(part, wanted);

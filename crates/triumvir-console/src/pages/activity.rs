@@ -1,84 +1,87 @@
-//! The picture of how many transactions were committed, and how many failed, in the last minutes.
+//! The charts of the last minutes: how many transactions were committed and have failed, and how long commits took.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::ops::Range;
+use std::time::{Duration, UNIX_EPOCH};
 
 use triumvir_terminal::last_hour;
-use triumvir_terminal::view::grouped;
-use triumvir_wire::v1::Minute;
+use triumvir_terminal::view::{duration, grouped};
+use triumvir_wire::v1::{Latency, Minute};
 
+use super::chart::{Chart, Stack, time};
 use crate::look::Look;
-use crate::words::clock;
 
-/// How many minutes the picture shows.
-const SHOWN: u64 = 30;
-const MINUTE: Duration = Duration::from_secs(60);
-/// The height of a row of bars. Each minute is 100 wide.
-const HEIGHT: u64 = 1_000;
+/// How many minutes the charts can show. They show as few as hold all transactions.
+const SPANS: [u64; 3] = [10, 30, 60];
+const MINUTE_MILLIS: u64 = 60_000;
 
-/// Two rows of bars.
 #[derive(Debug)]
 pub(super) struct Activity {
-    pub(super) committed: Vec<Bar>,
-    /// The most in one minute.
-    pub(super) committed_most: String,
-    pub(super) failed: Vec<Bar>,
-    pub(super) failed_most: String,
+    pub(super) transactions: Chart,
     /// The sums of the last hour, as a sentence.
     pub(super) sums: String,
-    /// When the picture begins, its middle, and its end.
-    pub(super) times: [String; 3],
-}
-
-#[derive(Debug)]
-pub(super) struct Bar {
-    pub(super) class: &'static str,
-    pub(super) x: u64,
-    pub(super) y: u64,
-    pub(super) height: u64,
+    /// With the percentiles of its last minute. `None` if no replica that answers has measured any.
+    pub(super) latency: Option<(Chart, String)>,
 }
 
 impl Activity {
     /// `None` if there was no transaction in the last hour.
     pub(super) fn new(look: &Look) -> Option<Self> {
-        if look.minutes.is_empty() {
-            return None;
-        }
-        let now = look.at.duration_since(UNIX_EPOCH).unwrap_or_default();
-        let first = (now.as_secs() / MINUTE.as_secs() + 1).saturating_sub(SHOWN);
-        let most = |number: fn(&Minute) -> u64| look.minutes.iter().map(number).max();
-        let committed_most = most(|one| one.committed).unwrap_or_default();
-        let failed_most = most(|one| one.refused + one.failed).unwrap_or_default();
-        let (mut commits, mut failures) = (Vec::new(), Vec::new());
-        for one in &look.minutes {
-            let minute = one.at_millis / 60_000;
-            let Some(at) = minute.checked_sub(first).filter(|at| *at < SHOWN) else {
-                continue;
-            };
-            commits.extend(bar("committed", at, 0, one.committed, committed_most));
-            failures.extend(bar("refused", at, 0, one.refused, failed_most));
-            failures.extend(bar("failed", at, one.refused, one.failed, failed_most));
-        }
-        let time =
-            |minutes| -> SystemTime { UNIX_EPOCH + MINUTE * u32::try_from(minutes).unwrap_or(0) };
-        let time = |minutes| clock(time(minutes))[..5].to_owned();
+        let shown = shown(look)?;
+        let latency = Chart::new(&shown, look.latencies.iter().map(latency), micros);
         Some(Self {
-            committed: commits,
-            committed_most: grouped(committed_most),
-            failed: failures,
-            failed_most: grouped(failed_most),
+            transactions: Chart::new(&shown, look.minutes.iter().map(transactions), grouped)?,
             sums: last_hour::text(&look.minutes),
-            times: [time(first), time(first + SHOWN / 2), time(first + SHOWN)],
+            latency: latency.zip(look.latencies.last().map(percentiles)),
         })
     }
 }
 
-/// The bar of the minute `at`, on top of `below` others. `None` if it has no height.
-fn bar(class: &'static str, at: u64, below: u64, number: u64, most: u64) -> Option<Bar> {
-    let share = |number: u64| HEIGHT * number / most;
-    (number > 0).then(|| Bar {
-        class,
-        x: at * 100,
-        y: HEIGHT - share(below + number),
-        height: share(number),
-    })
+/// The minutes in the charts, since the Unix epoch.
+fn shown(look: &Look) -> Option<Range<u64>> {
+    let end = look.at.duration_since(UNIX_EPOCH).ok()?.as_secs() / 60 + 1;
+    let oldest = look.minutes.first()?.at_millis / MINUTE_MILLIS;
+    let span = SPANS.into_iter().find(|span| oldest + span >= end);
+    Some(end.saturating_sub(span.unwrap_or(SPANS[2]))..end)
+}
+
+fn transactions(one: &Minute) -> Stack {
+    let minute = one.at_millis / MINUTE_MILLIS;
+    let parts = [
+        ("committed", one.committed),
+        ("refused", one.refused),
+        ("failed", one.failed),
+    ];
+    let numbers = parts.map(|(what, number)| format!("{} {what}", grouped(number)));
+    Stack {
+        minute,
+        title: format!("{}: {}", time(minute), numbers.join(", ")),
+        parts: parts.into(),
+    }
+}
+
+fn latency(one: &Latency) -> Stack {
+    Stack {
+        minute: one.at_millis / MINUTE_MILLIS,
+        title: percentiles(one),
+        parts: vec![
+            ("p50", one.p50_micros),
+            ("p99", one.p99_micros.saturating_sub(one.p50_micros)),
+        ],
+    }
+}
+
+/// Such as `at 14:00: p50 3.1 ms, p99 12.0 ms`.
+pub(super) fn percentiles(one: &Latency) -> String {
+    let [p50, p99] = [one.p50_micros, one.p99_micros].map(micros);
+    format!(
+        "at {}: p50 {p50}, p99 {p99}",
+        time(one.at_millis / MINUTE_MILLIS)
+    )
+}
+
+fn micros(micros: u64) -> String {
+    match micros {
+        0 => "0".to_owned(),
+        _ => duration(Duration::from_micros(micros)),
+    }
 }

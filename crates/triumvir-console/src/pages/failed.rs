@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
 use askama::Template;
+use triumvir_client::TxnId;
 use triumvir_terminal::{last_hour, view};
 use triumvir_wire::ids;
-use triumvir_wire::v1::{AbortCause, TransactionSummary};
+use triumvir_wire::v1::{AbortCause, Outcome, TransactionSummary};
 
 use super::Frame;
 use crate::cards::{self, Card, Tone};
@@ -73,6 +74,14 @@ pub(super) async fn page(source: &Source, look: &Look, frame: Frame) -> askama::
         groups,
     }
     .render()
+}
+
+/// The outcome of `txn`, if it is among the latest failures. A NO vote aborts without a record, so only this list outlasts
+/// the leader.
+pub(super) async fn outcome(source: &Source, txn: TxnId) -> Option<Outcome> {
+    let failed = source.client().list_failed(LISTED).await.ok()?.transactions;
+    let id = ids::txn_bytes(txn);
+    failed.into_iter().rfind(|one| one.txn == id)?.outcome
 }
 
 /// How many transactions of the last hour have failed and are not listed. The cluster only counts those that it refuses at

@@ -13,7 +13,7 @@ use super::Frame;
 use crate::cards::{self, Card, Tone, capital};
 use crate::look::{Cause, Look, Waiting};
 use crate::source::Source;
-use crate::words::{age, clock, list};
+use crate::words::{age, clock, date, list, segment};
 
 #[derive(Template)]
 #[template(path = "transaction.html")]
@@ -21,6 +21,8 @@ struct Page {
     frame: Frame,
     card: Card,
     txn: String,
+    /// The time in its id.
+    generated: String,
     branches: Vec<BranchRow>,
     began: String,
     /// Whether earlier events are missing.
@@ -54,14 +56,16 @@ pub(super) async fn page(
     frame: Frame,
 ) -> askama::Result<String> {
     let id = txn.to_string();
+    let generated = generated(txn);
     let waiting = look.waiting.iter().find(|one| one.txn == id);
-    let described = match source.client().describe(txn).await {
+    let mut described = match source.client().describe(txn).await {
         Ok(described) => described,
         Err(failure) => {
             let page = Page {
                 frame: frame.titled(&id),
                 card: super::unanswered(&failure),
                 txn: id,
+                generated,
                 branches: Vec::new(),
                 began: String::new(),
                 is_cut: false,
@@ -72,6 +76,9 @@ pub(super) async fn page(
             return page.render();
         }
     };
+    if described.state() == State::NoRecord && described.outcome.is_none() {
+        described.outcome = super::failed::outcome(source, txn).await;
+    }
     let first = described
         .timeline
         .first()
@@ -99,8 +106,17 @@ pub(super) async fn page(
         behind: behind.collect(),
         choices: choices(&id, &described, waiting),
         txn: id,
+        generated,
     };
     page.render()
+}
+
+/// The time in an id. A typing error can put it thousands of years ahead.
+fn generated(txn: TxnId) -> String {
+    /// The end of the year 9999.
+    const MILLIS_MAX: u64 = 253_402_300_799_999;
+    let at = UNIX_EPOCH + Duration::from_millis(txn.millis().min(MILLIS_MAX));
+    format!("{} {}", date(at), clock(at))
 }
 
 fn awaited(described: &TransactionDescription) -> Vec<&str> {
@@ -165,7 +181,8 @@ fn card(described: &TransactionDescription, waiting: Option<&Waiting>) -> Card {
         ),
         (State::NoRecord, _) => Card::new(Tone::None, "The cluster has no record of it").says(
             "",
-            "It was never asked to commit it, or the request is still on its way.",
+            "Its commit request has not arrived. Or it has ended without a record, as an aborted one can, and the leader \
+             no longer remembers it.",
         ),
         (State::Expired, _) => Card::new(Tone::None, "The cluster has forgotten how it ended")
             .says(
@@ -285,7 +302,7 @@ fn choices(
     let mut choices = Vec::new();
     if let Some(Cause::Person(at, _)) = waiting.map(|one| &one.cause) {
         let text = "If the reason cannot be repaired. The others keep their part as it is.";
-        let link = (format!("settle/{at}/{txn}"), "Decide");
+        let link = (format!("settle/{}/{txn}", segment(at)), "Decide");
         choices.push(choice(
             &format!("Decide how it ends at {at}"),
             text,
@@ -325,7 +342,11 @@ fn choices(
         let name = &branch.participant;
         let heading = format!("The machine of {name} is lost");
         let text = "Its data may still be there. Then nothing has to be given up.";
-        choice(&heading, text, Some((format!("remove/{name}"), "Show how")))
+        choice(
+            &heading,
+            text,
+            Some((format!("remove/{}", segment(name)), "Show how")),
+        )
     }));
     choices
 }

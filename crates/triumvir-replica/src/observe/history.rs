@@ -82,6 +82,8 @@ pub(crate) struct Entry {
     pub(crate) begun: Option<Instant>,
     pub(crate) prepared: Option<Instant>,
     pub(crate) recorded: Option<Instant>,
+    /// Of a commit: the time from its request to its decision, if this replica has seen both.
+    pub(crate) latency_micros: Option<u64>,
     /// The tracing span of all log lines about the transaction.
     pub(crate) span: Option<Span>,
     /// The caller's span, if it is sampled.
@@ -200,6 +202,10 @@ impl History {
             Milestone::Begun => entry.begun = Some(now),
             Milestone::Prepared => entry.prepared = Some(now),
             Milestone::Recorded => entry.recorded = entry.recorded.or(Some(now)),
+            Milestone::Decided(Decision::Commit, _) => {
+                let latency = entry.begun.map(|begun| (now - begun).as_micros());
+                entry.latency_micros = latency.and_then(|micros| micros.try_into().ok());
+            }
             Milestone::Voted(..) | Milestone::Decided(..) | Milestone::Ended => {}
         }
         entry

@@ -6,5 +6,6 @@ pub(crate) mod causes;
 pub(crate) mod concerns;
 pub(crate) mod health;
 pub(crate) mod history;
+pub(crate) mod latency;
 pub(crate) mod metrics;
 pub(crate) mod trace;

@@ -258,6 +258,8 @@ pub(crate) struct ListQuery {
     pub(crate) ended: bool,
     /// List the latest failed transactions instead.
     pub(crate) failed: bool,
+    /// List the latest commits instead.
+    pub(crate) committed: bool,
     pub(crate) limit: usize,
     pub(crate) after: Option<TxnId>,
 }
@@ -266,6 +268,7 @@ pub(crate) struct ListQuery {
 #[derive(Debug, Default)]
 pub(crate) struct ReplicaStatus {
     pub(crate) cluster_id: String,
+    pub(crate) latencies: Vec<v1::Latency>,
     pub(crate) epoch: u64,
     pub(crate) horizon: TxnId,
     pub(crate) undecided: usize,

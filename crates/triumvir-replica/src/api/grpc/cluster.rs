@@ -122,6 +122,7 @@ impl Cluster for ClusterService {
             unready: health.no_leader().unwrap_or_default().to_owned(),
             problems: health.problems(),
             leading_millis: shared.view.borrow().leading_millis(),
+            latencies: own.latencies,
             minutes: own.minutes,
             losses: own.losses,
             refused: concerns::refused(&shared.credentials),

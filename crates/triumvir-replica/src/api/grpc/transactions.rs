@@ -221,6 +221,7 @@ impl TransactionsService {
         let query = ListQuery {
             ended: request.ended,
             failed: request.failed,
+            committed: request.committed,
             limit,
             after,
         };

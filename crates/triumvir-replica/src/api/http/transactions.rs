@@ -188,6 +188,7 @@ pub(super) async fn list(
     let request = v1::ListRequest {
         ended: asked.ended,
         failed: asked.failed,
+        committed: false,
         limit,
         after: after.transpose()?.map(ids::txn_bytes).unwrap_or_default(),
     };

@@ -87,6 +87,7 @@ pub(crate) fn list(
     v1::ListResponse {
         transactions: all.iter().skip(earlier).map(summary).collect(),
         more: earlier > 0 || all.len() == Decisions::FAILED_MAX,
+        committed: false,
     }
 }
 

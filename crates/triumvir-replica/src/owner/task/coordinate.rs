@@ -134,6 +134,9 @@ impl Owner {
         }
         let entry = self.history.record_milestone(txn, &milestone);
         metrics::happened(txn, entry, &milestone, self.config.slow, &self.directory);
+        if let (Milestone::Decided(..), Some(micros)) = (&milestone, entry.latency_micros) {
+            self.latencies.record(self.clock.millis(), micros);
+        }
         if let Milestone::Decided(..) = &milestone
             && let Some(parent) = entry.trace.take()
             && self.tracer.is_on()

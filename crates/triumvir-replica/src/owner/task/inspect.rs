@@ -148,6 +148,9 @@ impl Owner {
         if query.failed {
             return failures::list(&self.decisions, &self.clock, query);
         }
+        if query.committed {
+            return self.latest_commits(query.limit);
+        }
         let after = query.after.map_or(Bound::Unbounded, Bound::Excluded);
         let range = (after, Bound::Unbounded);
         // Collect one transaction more than requested, to find out whether the list continues after the
@@ -181,7 +184,24 @@ impl Owner {
         let transactions = listed
             .map(|(txn, phase)| self.summary(txn, phase))
             .collect();
-        v1::ListResponse { transactions, more }
+        v1::ListResponse {
+            transactions,
+            more,
+            committed: false,
+        }
+    }
+
+    /// The latest commits that have ended and whose outcome is kept, oldest first.
+    fn latest_commits(&self, limit: usize) -> v1::ListResponse {
+        let all = self.decisions.commits().kept();
+        let earlier = all.len().saturating_sub(limit);
+        let is_kept = |txn: &&TxnId| self.decisions.ended().contains_key(*txn);
+        let latest = all.range(earlier..).filter(is_kept);
+        v1::ListResponse {
+            transactions: latest.map(|txn| self.summary(*txn, None)).collect(),
+            more: earlier > 0,
+            committed: true,
+        }
     }
 
     fn summary(&self, txn: TxnId, phase: Option<Phase>) -> v1::TransactionSummary {
@@ -211,6 +231,7 @@ impl Owner {
                 .collect(),
             ended_otherwise: self.decisions.ended_otherwise().contains_key(&txn)
                 || concerns::is_lost(&self.decisions, txn),
+            latency_micros: self.history.get(txn).and_then(|entry| entry.latency_micros),
         }
     }
 
@@ -244,6 +265,7 @@ impl Owner {
                 .cluster()
                 .map(|id| id.to_string())
                 .unwrap_or_default(),
+            latencies: self.latencies.minutes(self.clock.millis()),
             epoch: self.decisions.epoch().0,
             horizon: self.decisions.horizon().0,
             undecided: self.undecided(),

@@ -29,6 +29,7 @@ use super::role::Role;
 use super::sessions::{FrameHeader, Sessions};
 use crate::observe::activity::Activity;
 use crate::observe::history::History;
+use crate::observe::latency::Latencies;
 use crate::observe::trace::Tracer;
 use crate::state::input::{Input, OutcomeEvent};
 use crate::state::view::{Directory, View};
@@ -76,6 +77,7 @@ pub(crate) struct Owner {
     memory: Memory,
     sessions: Sessions,
     history: History,
+    latencies: Latencies,
     activity: Activity,
     tracer: Tracer,
     directory: Arc<Directory>,
@@ -121,6 +123,7 @@ impl Owner {
             sessions: Sessions::new(memory.clone()),
             memory: Memory::new(memory),
             history: History::new(config.history_max),
+            latencies: Latencies::default(),
             activity: Activity::default(),
             tracer: Tracer::start(config.trace_endpoint.as_deref()),
             directory: Arc::default(),
