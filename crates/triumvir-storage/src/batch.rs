@@ -1,7 +1,7 @@
 //! The changes that all writes of one batch make together.
 
 use std::borrow::Borrow;
-use std::fmt;
+use std::{fmt, io};
 
 use redb::{
     Key, ReadTransaction, Table, TableDefinition, TableHandle as _, Value, WriteTransaction,
@@ -16,12 +16,16 @@ use crate::rows;
 ///
 /// [`insert`](Self::insert), [`remove`](Self::remove) and [`remove_range`](Self::remove_range) only note a change. If a
 /// batch uses nothing else, a small record of its changes is forced, and the database gets them later.
+///
+/// If a change fails, the whole batch fails, also if the caller ignores the error.
 pub struct WriteBatch<'t> {
     database: &'t Database,
     /// What `transaction` does not have yet.
     changes: Changes,
     /// Set if the batch has changed something that cannot be recorded.
     transaction: Option<WriteTransaction>,
+    /// Why changes were dropped.
+    failure: Option<String>,
 }
 
 impl<'t> WriteBatch<'t> {
@@ -31,11 +35,16 @@ impl<'t> WriteBatch<'t> {
             database,
             changes: Changes::default(),
             transaction: None,
+            failure: None,
         }
     }
 
     /// Makes all changes durable.
     pub(crate) fn force(mut self) -> Result<(), StorageError> {
+        if let Some(failure) = self.failure {
+            let why = format!("a write has ignored an error: {failure}");
+            return Err(redb::StorageError::Io(io::Error::other(why)).into());
+        }
         if self.transaction.is_none() && self.database.force_record(&self.changes)? {
             return Ok(());
         }
@@ -116,12 +125,30 @@ impl<'t> WriteBatch<'t> {
             Some(transaction) => transaction,
             None => self.database.begin_write()?,
         };
-        std::mem::take(&mut self.changes).apply(&transaction)?;
+        let applied = std::mem::take(&mut self.changes).apply(&transaction);
+        applied.map_err(|error| self.remember(error))?;
         Ok(transaction)
     }
 
-    /// Notes a change, or makes it at once if no record can have it.
+    fn remember(&mut self, error: StorageError) -> StorageError {
+        let cause = std::error::Error::source(&error).unwrap_or(&error);
+        self.failure.get_or_insert_with(|| cause.to_string());
+        error
+    }
+
     fn change<K: Key, V: Value>(
+        &mut self,
+        table: TableDefinition<'_, K, V>,
+        action: Action,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<(), StorageError> {
+        let changed = self.try_change(table, action, key, value);
+        changed.map_err(|error| self.remember(error))
+    }
+
+    /// Notes a change, or makes it at once if no record can have it.
+    fn try_change<K: Key, V: Value>(
         &mut self,
         table: TableDefinition<'_, K, V>,
         action: Action,

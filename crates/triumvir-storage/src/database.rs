@@ -248,16 +248,13 @@ impl Database {
             }),
         };
         let found = this.format_version().map_err(storage_error)?;
-        let found = match found {
-            FORMAT_WITH_CHANGES => this.recover_changes().map_err(|error| match error {
-                StorageError::Corrupted(reason) => OpenError::Corrupted {
-                    path: path.to_owned(),
-                    reason,
-                },
-                other => storage_error(other),
-            })?,
-            _ => found,
-        };
+        let found = this.recover_changes(found).map_err(|error| match error {
+            StorageError::Corrupted(reason) => OpenError::Corrupted {
+                path: path.to_owned(),
+                reason,
+            },
+            other => storage_error(other),
+        })?;
         let migrated = this.migrate(found, MIGRATIONS, FORMAT_VERSION);
         let known = migrated.map_err(storage_error)?;
         if !known {

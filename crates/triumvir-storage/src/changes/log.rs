@@ -45,11 +45,13 @@ pub(crate) struct ChangeLog {
     file: Box<dyn StorageBackend>,
     /// Size of each part.
     part_bytes: [u64; 2],
-    /// Size of the file. To ask the system for it would slow down each force.
-    len: u64,
+    /// Up to this offset the file needs no filling with zeros.
+    filled: u64,
     /// Seeds all checksums. Each start has another one, so that no older record is valid.
     salt: u64,
-    /// Number of the next record.
+    /// Whether `salt` is from the database. If not, the database has never used the log.
+    is_known: bool,
+    /// Number of the next record. A batch that is forced with the database takes a number, too.
     next: u64,
     /// The offset of the next record. `None` if the database on the disk does not know of the log yet.
     at: Option<u64>,
@@ -64,8 +66,9 @@ impl ChangeLog {
         Self {
             file: Box::new(file),
             part_bytes,
-            len: 0,
+            filled: 0,
             salt,
+            is_known: false,
             next: 1,
             at: None,
             part: 0,
@@ -88,8 +91,27 @@ impl ChangeLog {
             && let Some(state) = table.get(())?
         {
             (self.salt, self.next) = state.value();
+            self.is_known = true;
         }
         Ok(())
+    }
+
+    /// Checks a log that the database does not ask for. The first record after a start is written when the database has
+    /// the new salt. So a record with a later salt than that of the database proves that the database has lost a commit.
+    ///
+    /// # Errors
+    ///
+    /// [`StorageError::Corrupted`] if there is such a record.
+    pub(crate) fn check_unused(&self) -> Result<(), StorageError> {
+        let file = self.content().map_err(redb::StorageError::Io)?;
+        let is_newer = |block: &[u8]| match self.is_known {
+            true => read_header(next_salt(self.salt), block).is_some(),
+            false => block.starts_with(&MAGIC.to_le_bytes()),
+        };
+        match file.chunks_exact(BLOCK_BYTES).skip(1).any(is_newer) {
+            true => damaged("a commit before the records in its log of changes is lost"),
+            false => Ok(()),
+        }
     }
 
     /// Applies the records that the database does not contain.
@@ -98,10 +120,14 @@ impl ChangeLog {
     ///
     /// [`StorageError::Corrupted`] if the log is damaged, or does not belong to the database.
     pub(crate) fn replay(&mut self, transaction: &WriteTransaction) -> Result<(), StorageError> {
-        let damaged = |why: &str| Err(StorageError::Corrupted(why.to_owned()));
         let file = self.content().map_err(redb::StorageError::Io)?;
         if !file.starts_with(&self.file_header()) {
             return damaged("its log of changes is missing or belongs to another directory");
+        }
+        // Earlier releases do not note the size.
+        let size = read_header(self.salt, &file[HEADER_BYTES..]);
+        if size.is_some_and(|(size, ..)| size > file.len() as u64) {
+            return damaged("its log of changes is truncated");
         }
         let first = self.next;
         // The records begin in one part, and may go on in the other one.
@@ -115,14 +141,16 @@ impl ChangeLog {
                 self.next += 1;
             }
         }
-        // The record that was being written at the crash is the next one. Any later one proves that a forced record
-        // before it is damaged.
+        // The record that was being written at the crash is the next one. Any later one proves that a commit before it
+        // is damaged, here or in the write-ahead log.
         let mut headers = file
             .chunks_exact(BLOCK_BYTES)
             .skip(1)
-            .filter_map(|block| self.read_header(block));
+            .filter_map(|block| read_header(self.salt, block));
         if headers.any(|(number, ..)| number > self.next) {
-            return damaged("a record in its log of changes is damaged, or the log is newer");
+            return damaged(
+                "a commit in the middle of its logs is damaged, or its log of changes is newer",
+            );
         }
         tracing::info!(
             count = self.next - first,
@@ -151,14 +179,17 @@ impl ChangeLog {
             return Ok(false);
         };
         let sum = XxHash3_64::oneshot_with_seed(self.salt, &changes.bytes);
-        let header = self.sealed([MAGIC, self.next, changes.bytes.len() as u64, sum]);
+        let header = sealed(
+            self.salt,
+            [MAGIC, self.next, changes.bytes.len() as u64, sum],
+        );
         self.buffer.clear();
         self.buffer.extend(header);
         self.buffer.extend(&changes.bytes);
         self.buffer.resize(size, 0);
         let end = at + size as u64;
-        if end > self.len {
-            self.grow_to(self.start_of(2).min(end + FILLED_AHEAD_BYTES))?;
+        if end > self.filled {
+            self.fill_to(self.start_of(2).min(end + FILLED_AHEAD_BYTES))?;
         }
         self.file.write(at, &self.buffer)?;
         self.file.sync_data()?;
@@ -173,10 +204,10 @@ impl ChangeLog {
     ///
     /// When the file cannot be written.
     pub(crate) fn fill_ahead(&mut self) -> io::Result<()> {
-        let len = self.start_of(2).min(self.len + FILLED_AHEAD_BYTES);
-        let is_near = |at| at + FILLED_AHEAD_BYTES > self.len;
-        if len > self.len && self.at.is_some_and(is_near) {
-            self.grow_to(len)?;
+        let len = self.start_of(2).min(self.filled + FILLED_AHEAD_BYTES);
+        let is_near = |at| at + FILLED_AHEAD_BYTES > self.filled;
+        if len > self.filled && self.at.is_some_and(is_near) {
+            self.fill_to(len)?;
         }
         Ok(())
     }
@@ -192,16 +223,22 @@ impl ChangeLog {
         self.at.is_some()
     }
 
+    /// Gives the next number to a batch that is forced with the database. If that commit is lost, recovery finds a gap
+    /// before the later records.
+    pub(crate) fn skip_number(&mut self) {
+        self.next += 1;
+    }
+
     /// Goes on in the other part, whose records the database on the disk must have. Recovery finds the new records from
-    /// the former start, too. But the database must be forced with the returned start before the next call, and after the
-    /// first call even before the next record.
+    /// the former start, too. But the database must be forced with the returned start before the next call. After the
+    /// first call, and after [`Self::skip_number`], it must be forced even before the next record.
     ///
     /// # Errors
     ///
     /// When the file cannot be written.
     pub(crate) fn start_part(&mut self) -> io::Result<Start> {
         if self.at.is_none() {
-            (self.salt, self.next) = (self.salt.wrapping_add(1), 1);
+            (self.salt, self.next) = (next_salt(self.salt), 1);
             self.create()?;
         }
         self.part = 1 - self.part;
@@ -219,54 +256,65 @@ impl ChangeLog {
 
     /// Fills the file with zeros, because writes into new blocks take longer to force. Each block gets a write of its
     /// own: Linux caches a large write as one large page, which makes every later force in it slower.
-    fn grow_to(&mut self, len: u64) -> io::Result<()> {
-        self.file.set_len(len)?;
-        for at in (self.len.next_multiple_of(BLOCK)..len).step_by(BLOCK_BYTES) {
+    fn fill_to(&mut self, len: u64) -> io::Result<()> {
+        for at in (self.filled.next_multiple_of(BLOCK)..len).step_by(BLOCK_BYTES) {
             self.file.write(at, &[0; BLOCK_BYTES])?;
         }
-        self.len = len;
+        self.filled = len;
         Ok(())
     }
 
+    /// Gives the file its full size, and notes that after the header, so that recovery notices a truncated file.
     fn create(&mut self) -> io::Result<()> {
-        self.len = self.file.len()?;
-        if self.len < BLOCK {
-            self.grow_to(BLOCK)?;
+        let (found, size) = (self.file.len()?, self.start_of(2));
+        if found < size {
+            self.file.set_len(size)?;
         }
-        self.file.write(0, &self.file_header())?;
+        self.filled = found.max(BLOCK);
+        let headers = [self.file_header(), sealed(self.salt, [MAGIC, size, 0, 0])];
+        self.file.write(0, headers.as_flattened())?;
         self.file.sync_data()
     }
 
     fn file_header(&self) -> [u8; HEADER_BYTES] {
-        self.sealed([MAGIC, 0, 0, 0])
-    }
-
-    /// Four numbers and their checksum.
-    fn sealed(&self, fields: [u64; 4]) -> [u8; HEADER_BYTES] {
-        let mut header = [0; HEADER_BYTES];
-        for (field, place) in fields.iter().zip(header.chunks_exact_mut(8)) {
-            place.copy_from_slice(&field.to_le_bytes());
-        }
-        let (covered, sum) = header.split_at_mut(HEADER_BYTES - 8);
-        let found = XxHash3_64::oneshot_with_seed(self.salt, covered);
-        sum.copy_from_slice(&found.to_le_bytes());
-        header
-    }
-
-    /// The number of the record that begins with `block`, its length and its checksum. `None` if no record begins there.
-    fn read_header(&self, block: &[u8]) -> Option<(u64, u64, u64)> {
-        let header: &[u8; HEADER_BYTES] = block.first_chunk()?;
-        let field = |place: usize| u64::from_le_bytes(header.as_chunks().0[place]);
-        let fields = [field(0), field(1), field(2), field(3)];
-        let valid = fields[0] == MAGIC && self.sealed(fields) == *header;
-        valid.then_some((fields[1], fields[2], fields[3]))
+        sealed(self.salt, [MAGIC, 0, 0, 0])
     }
 
     /// The number of the record at the start of `rest`, and its changes.
     fn read<'f>(&self, rest: &'f [u8]) -> Option<(u64, &'f [u8])> {
-        let (number, len, sum) = self.read_header(rest)?;
+        let (number, len, sum) = read_header(self.salt, rest)?;
         let changes = rest[HEADER_BYTES..].get(..usize::try_from(len).ok()?)?;
         let whole = XxHash3_64::oneshot_with_seed(self.salt, changes) == sum;
         whole.then_some((number, changes))
     }
+}
+
+/// The salt of the start after the one with `salt`.
+fn next_salt(salt: u64) -> u64 {
+    salt.wrapping_add(1)
+}
+
+/// Four numbers and their checksum.
+fn sealed(salt: u64, fields: [u64; 4]) -> [u8; HEADER_BYTES] {
+    let mut header = [0; HEADER_BYTES];
+    for (field, place) in fields.iter().zip(header.chunks_exact_mut(8)) {
+        place.copy_from_slice(&field.to_le_bytes());
+    }
+    let (covered, sum) = header.split_at_mut(HEADER_BYTES - 8);
+    let found = XxHash3_64::oneshot_with_seed(salt, covered);
+    sum.copy_from_slice(&found.to_le_bytes());
+    header
+}
+
+/// The number of the record that begins with `block`, its length and its checksum. `None` if no record begins there.
+fn read_header(salt: u64, block: &[u8]) -> Option<(u64, u64, u64)> {
+    let header: &[u8; HEADER_BYTES] = block.first_chunk()?;
+    let field = |place: usize| u64::from_le_bytes(header.as_chunks().0[place]);
+    let fields = [field(0), field(1), field(2), field(3)];
+    let valid = fields[0] == MAGIC && sealed(salt, fields) == *header;
+    valid.then_some((fields[1], fields[2], fields[3]))
+}
+
+fn damaged(why: &str) -> Result<(), StorageError> {
+    Err(StorageError::Corrupted(why.to_owned()))
 }

@@ -1,6 +1,8 @@
 //! Compares the database with a model in memory. After any number of crashes, at any point, it must have everything that
 //! was answered, and of the batch that was being written all or nothing.
 
+mod damage;
+
 use std::collections::BTreeMap;
 use std::sync::mpsc;
 
@@ -175,7 +177,9 @@ fn a_damaged_or_missing_log_of_changes_is_refused() {
     let whole = with_changes(&power);
     let image = whole[3].platter(&mut Random::new(1));
     assert_eq!(numbers(&open(whole).unwrap()).unwrap().len(), 5);
-    let damage: [fn(&mut Vec<u8>); 4] = [
+    let damage: [fn(&mut Vec<u8>); 6] = [
+        |image| image.truncate(SECOND),
+        |image| image.truncate(4096),
         |image| image[SECOND + 60] ^= 1,
         |image| image[SECOND..SECOND + 4096].fill(0),
         |image| image[..4096].fill(0),
@@ -282,6 +286,27 @@ fn a_write_that_ignores_a_failed_force_loses_nothing_that_was_answered() {
         let mut found = numbers(&open(disks).unwrap()).unwrap();
         found.retain(|key, _| answered.contains_key(key));
         assert_eq!(found, answered, "{careless}");
+    }
+}
+
+#[test]
+fn a_write_that_ignores_a_failed_change_fails_its_batch() {
+    const WRONG: TableDefinition<'_, u128, ()> = TableDefinition::new("numbers");
+    // The change fails at once, or when the batch applies what it has noted.
+    for is_noted in [false, true] {
+        let database = open(with_changes(&Power::new(u64::MAX))).unwrap();
+        let writer = Writer::start(&database, Limits::default());
+        writer.submit_lazy(0, move |write| write.insert(TABLE, 5, 5));
+        writer.submit_lazy(0, move |write| {
+            if is_noted {
+                let kind = crate::rows::kind::<u128, ()>().unwrap();
+                database.checked_tables().insert("numbers".into(), kind);
+            }
+            let _ = write.insert(WRONG, 1, ());
+            let _ = write.open_table(OTHERS);
+            Ok(())
+        });
+        assert!(force(&writer).is_err(), "{is_noted}");
     }
 }
 

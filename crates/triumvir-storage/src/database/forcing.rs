@@ -24,16 +24,19 @@ pub(super) struct Backlog {
 }
 
 impl Database {
-    /// Brings the log of changes into the database. Returns the format version of the folder after that.
-    pub(super) fn recover_changes(&self) -> Result<u32, StorageError> {
-        if let Some(log) = &mut *self.change_log() {
-            let txn = self.begin_write()?;
-            log.replay(&txn)?;
-            txn.open_table(FORMAT)?.insert(FORMAT_KEY, FORMAT_VERSION)?;
-            txn.commit()?;
-            return Ok(FORMAT_VERSION);
+    /// Brings the log of changes into a database with the format version `found`. Returns the version after that.
+    pub(super) fn recover_changes(&self, found: u32) -> Result<u32, StorageError> {
+        match (&mut *self.change_log(), found) {
+            (Some(log), FORMAT_WITH_CHANGES) => {
+                let txn = self.begin_write()?;
+                log.replay(&txn)?;
+                txn.open_table(FORMAT)?.insert(FORMAT_KEY, FORMAT_VERSION)?;
+                txn.commit()?;
+                Ok(FORMAT_VERSION)
+            }
+            (Some(log), FORMAT_VERSION) => log.check_unused().map(|()| found),
+            _ => Ok(found),
         }
-        Ok(FORMAT_WITH_CHANGES)
     }
 
     /// Gets ready for the next batch. If the log of changes is nearly full, the database is forced in the
@@ -107,6 +110,7 @@ impl Database {
         let Some(log) = &mut *log else {
             return self.force_database(txn);
         };
+        log.skip_number();
         let start = log.start_part().map_err(redb::StorageError::Io)?;
         start.put(&txn)?;
         txn.open_table(FORMAT)?
