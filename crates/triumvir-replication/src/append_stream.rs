@@ -21,7 +21,7 @@ use triumvir_wire::v1;
 
 use crate::codec::{self, DecodeError};
 use crate::peer_client::{CallError, PeerClient};
-use crate::types::TypeConfig;
+use crate::types::{LogId, TypeConfig, Vote};
 
 /// Maximum number of requests that wait for the transport.
 const QUEUED_REQUESTS_MAX: usize = 16;
@@ -180,16 +180,24 @@ where
     Some(())
 }
 
+/// Leaves out a commit that a later leadership than `vote` has made. Before openraft 0.10.2, the stream of a former term
+/// can pick one up, and the follower would apply entries that have been overwritten since. Both ends do this, because the
+/// other one may be an earlier release.
+fn own_commit(vote: &Vote, committed: Option<LogId>) -> Option<LogId> {
+    committed.filter(|committed| committed.leader_id <= vote.leader_id)
+}
+
 pub(crate) fn request(
     append: AppendEntriesRequest<TypeConfig>,
     envelope: Option<v1::ReplicaEnvelope>,
 ) -> v1::AppendRequest {
+    let committed = own_commit(&append.vote, append.leader_commit);
     v1::AppendRequest {
         envelope,
         vote: Some(codec::vote(&append.vote)),
         previous: append.prev_log_id.as_ref().map(codec::log_id),
         entries: append.entries.into_iter().map(codec::entry).collect(),
-        committed: append.leader_commit.as_ref().map(codec::log_id),
+        committed: committed.as_ref().map(codec::log_id),
     }
 }
 
@@ -197,11 +205,13 @@ pub(crate) fn request_from(
     append: v1::AppendRequest,
 ) -> Result<AppendEntriesRequest<TypeConfig>, DecodeError> {
     let prev_log_id = append.previous.map(codec::log_id_from);
+    let vote = codec::vote_from(append.vote)?;
+    let committed = append.committed.map(codec::log_id_from);
     Ok(AppendEntriesRequest {
-        vote: codec::vote_from(append.vote)?,
+        vote,
         prev_log_id,
         entries: codec::entries_from(prev_log_id.as_ref(), append.entries)?,
-        leader_commit: append.committed.map(codec::log_id_from),
+        leader_commit: own_commit(&vote, committed),
     })
 }
 

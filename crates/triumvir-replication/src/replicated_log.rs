@@ -58,6 +58,7 @@ pub struct ReplicatedLog {
     /// Held during a membership change.
     pub(crate) change_lock: Arc<Mutex<()>>,
     takeover: Takeover,
+    writer: Writer,
     old_copy: Arc<OnceLock<String>>,
     watcher: Arc<MetricsWatcher>,
 }
@@ -133,6 +134,7 @@ impl ReplicatedLog {
                 applied_members,
                 change_lock: Arc::default(),
                 takeover,
+                writer: writer.clone(),
                 old_copy: Arc::default(),
                 watcher: metrics_watcher,
             })
@@ -388,6 +390,7 @@ impl ReplicatedLog {
             disk: self.config.disk,
             applied_members: self.applied_members.clone(),
             takeover: self.takeover.clone(),
+            writer: self.writer.clone(),
             old_copy: self.old_copy.clone(),
         };
         ReplicationServer::new(service)

@@ -6,7 +6,9 @@ use std::sync::{Arc, OnceLock};
 
 use futures::{Stream, StreamExt as _};
 use openraft::raft::{TransferLeaderError, TransferLeaderRequest, VoteRequest, VoteResponse};
+use tokio::sync::oneshot;
 use tonic::{Request, Response, Status, Streaming};
+use triumvir_storage::Writer;
 use triumvir_transport::{Identity, Role, caller};
 use triumvir_wire::v1::replication_server::Replication;
 use triumvir_wire::{Code, Failure, v1};
@@ -29,6 +31,7 @@ pub struct ReplicationService {
     pub(crate) disk: u128,
     pub(crate) applied_members: AppliedMembers,
     pub(crate) takeover: Takeover,
+    pub(crate) writer: Writer,
     /// How another replica has shown that this data folder is an old copy.
     pub(crate) old_copy: Arc<OnceLock<String>>,
 }
@@ -307,6 +310,11 @@ impl Replication for ReplicationService {
             .install_full_snapshot(vote, snapshot)
             .await
             .map_err(stopped)?;
+        // A snapshot of entries that are committed here is skipped. Before 0.10.2, openraft then answers at once, although
+        // these entries may not be on disk yet.
+        let (sender, durable) = oneshot::channel();
+        self.writer.barrier(move |result| drop(sender.send(result)));
+        durable.await.map_err(stopped)?.map_err(stopped)?;
         Ok(Response::new(v1::SnapshotResponse {
             vote: Some(codec::vote(&installed.vote)),
         }))

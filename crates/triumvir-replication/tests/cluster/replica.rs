@@ -56,7 +56,7 @@ pub(crate) struct Replica {
     pub(crate) log: ReplicatedLog,
     folder: TempDir,
     tune: Tune,
-    writer: Writer,
+    pub(crate) writer: Writer,
     state: watch::Receiver<Vec<String>>,
     refused: Arc<AtomicU64>,
     stop_server: oneshot::Sender<()>,
