@@ -293,6 +293,7 @@ impl Decisions {
         self.horizon = horizon;
         self.ended = self.ended.split_off(&horizon.0.after());
         self.commits.forget(horizon);
+        self.forget_past();
         let open = &self.open;
         self.ended_otherwise
             .retain(|txn, _| !horizon.covers(*txn) || open.contains_key(txn));

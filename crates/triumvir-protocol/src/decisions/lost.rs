@@ -9,6 +9,9 @@ use super::{Decisions, Effect, Ended, RecordState};
 use crate::coordinator::record_decides;
 use crate::{AbortReason, Decision, Digest, Horizon, TxnId};
 
+/// For how long after a restore the known outcomes stay, once it is closed: a week.
+const KEPT_MILLIS: u64 = 7 * 24 * 3600 * 1000;
+
 /// The transactions from before a restore. Empty if the cluster was never restored.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Past {
@@ -88,11 +91,16 @@ impl Decisions {
     }
 
     pub(super) fn apply_close(&mut self) -> Effect {
-        self.past = Past {
-            restored: self.past.restored,
-            ..Past::default()
-        };
+        self.past.bound = Horizon::default();
         Effect::Horizon(self.horizon)
+    }
+
+    /// Forgets the outcomes of a closed restore, if the horizon is far beyond it.
+    pub(super) fn forget_past(&mut self) {
+        let until = self.past.restored.0.millis().saturating_add(KEPT_MILLIS);
+        if self.past.bound == Horizon::default() && self.horizon.0.millis() > until {
+            self.past.outcomes.clear();
+        }
     }
 }
 
@@ -174,6 +182,12 @@ mod tests {
         assert!([1, 2, 5].iter().all(|txn| !state.is_lost(id(*txn))));
         assert!(state.horizon_notice(P1).is_over(id(1)));
         state.apply(9, decide(Decision::Commit));
-        assert_eq!(outcome(&state, 5), None);
+        state.apply(10, Record::Horizon(Horizon(id(30))));
+        let outcomes = |state: &Decisions| [1, 2, 5].map(|txn| outcome(state, txn));
+        let known = [None, Some(Decision::Commit), Some(Decision::Abort)];
+        assert_eq!(outcomes(&state), known);
+        let later = Horizon(TxnId::at_millis(KEPT_MILLIS + 1));
+        state.apply(11, Record::Horizon(later));
+        assert_eq!(outcomes(&state), [None; 3]);
     }
 }
