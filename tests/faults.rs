@@ -5,6 +5,7 @@
 mod absent;
 mod damage;
 mod disk;
+mod hanging;
 mod majority;
 mod start;
 

@@ -15,6 +15,7 @@ pub struct ClientBuilder {
     timeout: Duration,
     connect_timeout: Duration,
     credentials: Credentials,
+    probe_first: bool,
 }
 
 impl ClientBuilder {
@@ -29,6 +30,7 @@ impl ClientBuilder {
             timeout: Self::TIMEOUT,
             connect_timeout: Self::CONNECT_TIMEOUT,
             credentials: Credentials::default(),
+            probe_first: false,
         }
     }
 
@@ -58,6 +60,13 @@ impl ClientBuilder {
         self
     }
 
+    /// Before the first call, finds a replica that answers. That costs a round trip, and saves the seconds in which a
+    /// call would wait for one that hangs. For short-lived programs. Default: off.
+    pub fn probe_first(mut self, probe: bool) -> Self {
+        self.probe_first = probe;
+        self
+    }
+
     /// Builds the client. It connects at the first call.
     ///
     /// # Errors
@@ -80,7 +89,7 @@ impl ClientBuilder {
             expected: Expected::any(Role::Replica),
             connect_timeout: self.connect_timeout,
         };
-        let replicas = Replicas::new(&self.replicas, dialing)?;
+        let replicas = Replicas::new(&self.replicas, dialing)?.probing(self.probe_first);
         Ok(Client::new(replicas, self.timeout))
     }
 }

@@ -72,6 +72,7 @@ pub(crate) async fn call_at<T, F>(
 where
     F: Future<Output = Result<Response<T>, Status>>,
 {
+    replicas.probe(deadline).await;
     let mut pauses = pauses(Duration::from_millis(10), Duration::from_millis(200));
     let min_time = min_time(deadline);
     let mut repeated = false;

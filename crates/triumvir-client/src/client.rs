@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout};
 use tonic::transport::Channel;
@@ -11,13 +10,12 @@ use tonic::{Response, Status};
 use triumvir_protocol::TxnId;
 use triumvir_transport::{Expected, Role};
 use triumvir_wire::v1::chaos_client::ChaosClient;
-use triumvir_wire::v1::cluster_client::ClusterClient;
 use triumvir_wire::v1::participants_client::ParticipantsClient;
 use triumvir_wire::v1::support_client::SupportClient;
 use triumvir_wire::{Code, Failure, ids, limits, v1};
 
 use crate::call::call;
-use crate::replicas::{Dialing, Replica, Replicas};
+use crate::replicas::{Dialing, Replicas};
 use crate::stub::{timed, transactions, unreadable};
 use crate::{BuildError, ClientBuilder, KvReader, OutcomeReport, Transaction, Watch};
 
@@ -313,28 +311,6 @@ impl Client {
         Watch::new(Arc::clone(&self.replicas), self.timeout)
     }
 
-    /// The state of the cluster, from every replica that this client knows. Calls all replicas at
-    /// the same time, and does not repeat failed calls.
-    pub async fn status(&self) -> Vec<ReplicaStatus> {
-        let ask = |replica: Replica| async move {
-            let mut client = ClusterClient::new(replica.channel)
-                .max_decoding_message_size(limits::RESPONSE_BYTES_MAX);
-            let request = timed(v1::StatusRequest {}, self.timeout);
-            let status =
-                match timeout(self.timeout, client.status(request)).await {
-                    Ok(Ok(response)) => Ok(response.into_inner()),
-                    Ok(Err(status)) => Err(Failure::from_status(&status)
-                        .with_applied(triumvir_wire::Applied::NotApplied)),
-                    Err(_) => Err(Code::NoAnswer.into()),
-                };
-            ReplicaStatus {
-                address: replica.given,
-                status,
-            }
-        };
-        join_all(self.replicas.all().into_iter().map(ask)).await
-    }
-
     /// What the replica or participant at `address` (`host:port`) tells about itself: settings, metrics
     /// and the latest log lines.
     ///
@@ -402,6 +378,10 @@ impl Client {
 
     pub(crate) fn replicas(&self) -> &Replicas {
         &self.replicas
+    }
+
+    pub(crate) fn timeout(&self) -> Duration {
+        self.timeout
     }
 
     pub(crate) fn deadline(&self) -> Instant {

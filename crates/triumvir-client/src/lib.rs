@@ -47,6 +47,7 @@ mod outcome;
 mod participants;
 mod replicas;
 mod results;
+mod status;
 mod stub;
 mod transact;
 mod transaction;

@@ -4,6 +4,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use tokio::sync::OnceCell;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 use triumvir_transport::{Credentials, Expected, Target, Timeouts};
@@ -34,6 +35,8 @@ pub(crate) struct Dialing {
 pub(crate) struct Replicas {
     dialing: Dialing,
     known: Mutex<Known>,
+    /// Set when the search for a replica that answers has ended. `None` if the client makes none.
+    probed: Option<OnceCell<()>>,
     pub(crate) ids: Ids,
 }
 
@@ -83,8 +86,28 @@ impl Replicas {
         Ok(Self {
             dialing,
             known,
+            probed: None,
             ids,
         })
+    }
+
+    /// See [`ClientBuilder::probe_first`](crate::ClientBuilder::probe_first).
+    pub(crate) fn probing(self, probe: bool) -> Self {
+        let probed = (probe && self.count() > 1).then(OnceCell::new);
+        Self { probed, ..self }
+    }
+
+    /// Before the first call, looks for a replica that answers, if the client is made so.
+    pub(crate) async fn probe(&self, deadline: Instant) {
+        if let Some(probed) = &self.probed {
+            let search = || Box::pin(crate::status::prefer_responsive(self, deadline));
+            probed.get_or_init(search).await;
+        }
+    }
+
+    /// Calls `replica` from now on.
+    pub(crate) fn prefer(&self, replica: &Replica) {
+        self.lock().preferred = replica.at;
     }
 
     pub(crate) fn dialing(&self) -> &Dialing {

@@ -136,10 +136,12 @@ impl Watcher {
     }
 
     async fn open(&mut self) -> Result<Option<WatchEvent>, Box<(Replica, Failure)>> {
+        let give_up = self.give_up();
+        self.replicas.probe(give_up).await;
         let replica = self.replicas.current();
         let mut client = transactions(replica.channel.clone());
         let request = timed(v1::WatchRequest {}, self.answer_timeout);
-        match timeout_at(self.give_up(), client.watch(request)).await {
+        match timeout_at(give_up, client.watch(request)).await {
             Ok(Ok(response)) => {
                 self.give_up = None;
                 self.stream = Some((replica, response.into_inner()));

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use serde::Serialize;
 use tokio_stream::StreamExt as _;
-use triumvir_client::{Client, Code, Entry, KvReader, StatusResponse};
+use triumvir_client::{Client, Code, Entry, KvReader};
 
 use crate::exit::Exit;
 use crate::failure::Failure;
@@ -265,28 +265,12 @@ async fn reader(at: &str, globals: &Globals) -> Result<KvReader, Failure> {
 
 /// The address of a participant, from the replica that has applied the most log entries.
 pub(super) async fn address(client: &Client, name: &str) -> Result<String, Failure> {
-    let mut failure = None;
-    let mut newest: Option<StatusResponse> = None;
-    for replica in client.status().await {
-        match replica.status {
-            Ok(status)
-                if newest
-                    .as_ref()
-                    .is_none_or(|known| known.applied < status.applied) =>
-            {
-                newest = Some(status);
-            }
-            Ok(_) => {}
-            Err(error) => failure = Some(error),
-        }
-    }
-    let Some(status) = newest else {
-        let failure = failure.unwrap_or_else(|| Code::Unreachable.into());
-        return Err(Failure::from(failure).next(
+    let status = client.newest_status().await.map_err(|failure| {
+        Failure::from(failure).next(
             "start the replicas. `triumvir kv` works without them if --at has the address of the \
              participant, HOST:PORT",
-        ));
-    };
+        )
+    })?;
     let live = || {
         status
             .participants

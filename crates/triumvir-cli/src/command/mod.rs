@@ -52,6 +52,7 @@ fn client(globals: &Globals) -> Result<Client, Failure> {
 fn client_of(globals: &Globals, replicas: Vec<String>) -> Result<Client, Failure> {
     let builder = Client::builder()
         .replicas(replicas)
+        .probe_first(true)
         .credentials(globals.credentials()?);
     Ok(builder.timeout(globals.timeout).build()?)
 }

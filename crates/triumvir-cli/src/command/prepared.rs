@@ -1,7 +1,7 @@
 //! `triumvir participant orphans` and `settle`: list and finish the transactions that have not ended at a
 //! participant.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -132,19 +132,19 @@ pub(crate) async fn orphans(
     globals: &Globals,
     output: &Output,
 ) -> anyhow::Result<ExitCode> {
-    let transactions = at(&args.name, globals).await?;
+    let transactions = rows(connect(&args.name, globals).await?, globals).await?;
     let listing = Listing { transactions };
     output.show(&listing, || listing.text(output))?;
     Ok(Exit::Ok.into())
 }
 
-/// What is prepared at the participant `name`.
+/// What is prepared at a participant.
 ///
 /// # Errors
 ///
 /// The participant cannot be reached.
-pub(super) async fn at(name: &str, globals: &Globals) -> anyhow::Result<Vec<Row>> {
-    let mut client = PreparedWorkClient::new(connect(name, globals).await?)
+async fn rows(participant: Channel, globals: &Globals) -> anyhow::Result<Vec<Row>> {
+    let mut client = PreparedWorkClient::new(participant)
         .max_decoding_message_size(triumvir_wire::limits::RESPONSE_BYTES_MAX);
     let request = timed(v1::ListPreparedRequest { waiting: true }, globals);
     let listed = client.list_prepared(request).await.map_err(refused)?;
@@ -170,14 +170,20 @@ pub(super) async fn at_all(
     globals: &Globals,
     output: &Output,
 ) -> Vec<PreparedView> {
-    let statuses = client.status().await.into_iter();
-    let statuses = statuses.filter_map(|replica| replica.status.ok());
-    let newest = statuses.max_by_key(|status| status.applied);
-    let participants = newest.into_iter().flat_map(|status| status.participants);
-    let connected = participants.filter(|one| one.session && !one.removed);
-    let names: BTreeSet<_> = connected.map(|one| one.name).collect();
-    let asked = names.into_iter().map(async |participant| {
-        let listed = timeout(SOON, at(&participant, globals)).await;
+    let participants = match client.newest_status().await {
+        Ok(status) => status.participants,
+        Err(failure) => {
+            output.note(format!("no replica names the participants: {failure}"));
+            Vec::new()
+        }
+    };
+    let connected = participants.into_iter();
+    let connected = connected.filter(|one| one.session && !one.removed && !one.replaced);
+    let addresses: BTreeMap<_, _> = connected.map(|one| (one.name, one.address)).collect();
+    let asked = addresses.into_iter().map(async |(participant, address)| {
+        let list =
+            async { rows(connect_at(&participant, &address, globals).await?, globals).await };
+        let listed = timeout(SOON, list).await;
         (participant, listed)
     });
     let mut found = Vec::new();
@@ -320,14 +326,16 @@ pub(crate) async fn settle(
 /// Connects to a participant.
 pub(super) async fn connect(name: &str, globals: &Globals) -> anyhow::Result<Channel> {
     let address = super::kv::address(&super::client(globals)?, name).await?;
+    connect_at(name, &address, globals).await
+}
+
+async fn connect_at(name: &str, address: &str, globals: &Globals) -> anyhow::Result<Channel> {
     let timeouts = Timeouts {
         connect: globals.timeout,
         ..Timeouts::default()
     };
     let expected = Expected::named(Role::Participant, name);
-    let target = globals
-        .credentials()?
-        .target(&address, expected, timeouts)?;
+    let target = globals.credentials()?.target(address, expected, timeouts)?;
     let channel = target.connect().await.map_err(|failure| {
         let message = format!("cannot connect to {name}: {}", failure.detail);
         Failure::coded(Exit::Unreachable, failure.code, message)
