@@ -110,6 +110,9 @@ async fn a_request_for_another_host_is_refused() -> anyhow::Result<()> {
         ("localhost".to_owned(), 200),
         ("host.docker.internal:7501".to_owned(), 200),
         ("pages.example.com".to_owned(), 421),
+        // Browsers allow this name, and the parser does not.
+        ("a{b}.example.com".to_owned(), 421),
+        ("pages.example.com@localhost".to_owned(), 421),
     ] {
         let list = reqwest::Client::new().get(format!("http://{address}/v1/transactions"));
         let answer = list.header("host", &host).send().await?;
@@ -123,6 +126,8 @@ async fn a_request_for_another_host_is_refused() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_refusal_has_its_status_and_retry_advice() -> anyhow::Result<()> {
     let mut system = System::start_clear_text().await?;
+    let many = json!({"participants": vec!["orders"; 65]});
+    expect(&post(&system, &FIRST, "", &many).await?, 400, "no")?;
     let txn = draw_txn();
     let refused = commit(&system, txn, &order(txn, 0)).await?;
     expect(&refused, 409, "no")?;

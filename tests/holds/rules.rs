@@ -45,6 +45,10 @@ async fn seen_in_a_hold(finish: &str, points: &str) -> anyhow::Result<[bool; 2]>
         sees(&system, "orders", txn).await?,
         sees(&system, "stock", txn).await?,
     ];
+    // A wrong name does not wait for the hold before it.
+    let misspelt = system.client.hold(["order"], LONG).await.map(drop);
+    let code = misspelt.map_err(|refused| refused.code);
+    ensure!(code == Err(Code::UnknownParticipant), "{code:?}");
     hold.end().await?;
     Ok(seen)
 }

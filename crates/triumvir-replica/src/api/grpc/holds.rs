@@ -18,8 +18,11 @@ impl TransactionsService {
     pub(crate) async fn hold(
         &self,
         call: Call,
-        request: v1::HoldRequest,
+        mut request: v1::HoldRequest,
     ) -> Result<v1::HoldResponse, Failure> {
+        // The owner task gets each participant once, however often it is named.
+        request.participants.sort_unstable();
+        request.participants.dedup();
         let (shared, request) = (&*self.shared, &request);
         let id = ids::number("hold", &request.hold)?;
         if request.participants.is_empty() {

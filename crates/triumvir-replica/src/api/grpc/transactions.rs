@@ -148,8 +148,11 @@ impl TransactionsService {
     pub(crate) async fn abort(
         &self,
         call: Call,
-        request: v1::AbortRequest,
+        mut request: v1::AbortRequest,
     ) -> Result<v1::OutcomeResponse, Failure> {
+        // The owner task gets each participant once, however often it is named.
+        request.participants.sort_unstable();
+        request.participants.dedup();
         let txn = self.txn(&request.txn)?;
         let call = by_operator(call, || format!("abort {txn}"));
         let request = &request;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::http::uri::Authority;
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::Response;
 use triumvir_wire::{Code, Failure, host};
@@ -38,6 +38,15 @@ impl Hosts {
         ))
     }
 
+    /// Whether a request may name `authority`, a host with an optional port. What cannot be parsed is no name of this
+    /// replica: browsers allow more characters in a name than the parser does.
+    fn allows(&self, authority: &[u8]) -> bool {
+        match Authority::try_from(authority) {
+            Ok(named) if !authority.contains(&b'@') => self.contains(named.host()),
+            _ => self.0.is_none(),
+        }
+    }
+
     fn contains(&self, name: &str) -> bool {
         let name = name.trim_end_matches('.').to_ascii_lowercase();
         let is_private = !name.contains('.') || PRIVATE.iter().any(|domain| name.ends_with(domain));
@@ -55,19 +64,20 @@ pub(super) async fn check(
     request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
-    let named = request.headers().get(header::HOST);
-    let named = named.and_then(|host| Authority::try_from(host.as_bytes()).ok());
-    match named {
-        Some(named) if !hosts.contains(named.host()) => {
-            let detail = format!("{} is not a name of this replica", named.host());
-            let failure = Failure::new(Code::NotPermitted, detail);
-            let problem = Problem::new(StatusCode::MISDIRECTED_REQUEST, &failure, Retry::No);
-            Err(problem.next(
-                "use the address of the replica, or add the name to its setting `http_hosts`",
-            ))
-        }
-        _ => Ok(next.run(request).await),
+    // HTTP/2 has the name in the URI.
+    let in_uri = request.uri().authority();
+    let in_uri = in_uri.map(|named| named.as_str().as_bytes());
+    let headers = request.headers().get_all(header::HOST).iter();
+    let mut named = headers.map(HeaderValue::as_bytes).chain(in_uri);
+    if let Some(other) = named.find(|named| !hosts.allows(named)) {
+        let other = String::from_utf8_lossy(other);
+        let detail = format!("{other} is not a name of this replica");
+        let failure = Failure::new(Code::NotPermitted, detail);
+        let problem = Problem::new(StatusCode::MISDIRECTED_REQUEST, &failure, Retry::No);
+        return Err(problem
+            .next("use the address of the replica, or add the name to its setting `http_hosts`"));
     }
+    Ok(next.run(request).await)
 }
 
 #[cfg(test)]

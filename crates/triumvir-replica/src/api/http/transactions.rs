@@ -89,6 +89,11 @@ pub(super) async fn begin(
 ) -> Result<Json<Begun>, Problem> {
     let body = api.body(&headers, body).await?;
     let asked: requests::Begin = requests::optional(&body)?;
+    let max = api.shared.config.participants_max;
+    if asked.participants.len() > max {
+        let detail = format!("`participants` has more than {max} names");
+        return Err(Failure::new(Code::TooManyParticipants, detail).into());
+    }
     let txn = named_ids::with_names(api.shared.clock.new_txn(), &asked.participants);
     let directory = api.directory(&asked.participants).await;
     let away = api.away(&asked.participants).await;

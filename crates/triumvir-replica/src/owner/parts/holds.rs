@@ -82,6 +82,9 @@ impl Holds {
             let what = "participants may still end transactions from before the cluster was restored, until `triumvir \
                         backup close`";
             Failure::new(Code::CannotHold, what)
+        } else if let Err(unknown) = check_names(cx, &call.participants) {
+            // Without waiting for the holds before it.
+            unknown
         } else if self.waiting.len() >= WAITING_MAX {
             Failure::new(Code::CannotHold, "too many callers wait for this")
         } else {
@@ -151,17 +154,23 @@ impl Holds {
     }
 }
 
-/// The participants with these names. A former one whose folder was lost is among them until its commits are in
-/// the database, which it shares with its successor.
-fn participants_to_hold(cx: &Context<'_>, names: &[String]) -> Result<Vec<ParticipantId>, Failure> {
+fn check_names(cx: &Context<'_>, names: &[String]) -> Result<(), Failure> {
     let known = cx.decisions.participants();
     let is_current = |name: &&String| {
         let mut own = known.values().filter(|own| *own.name == ***name);
         own.any(Registration::is_current)
     };
-    if let Some(name) = names.iter().find(|name| !is_current(name)) {
-        return Err(Failure::new(Code::UnknownParticipant, format!("{name:?}")));
+    match names.iter().find(|name| !is_current(name)) {
+        Some(name) => Err(Failure::new(Code::UnknownParticipant, format!("{name:?}"))),
+        None => Ok(()),
     }
+}
+
+/// The participants with these names. A former one whose folder was lost is among them until its commits are in
+/// the database, which it shares with its successor.
+fn participants_to_hold(cx: &Context<'_>, names: &[String]) -> Result<Vec<ParticipantId>, Failure> {
+    check_names(cx, names)?;
+    let known = cx.decisions.participants();
     let named = |own: &Registration| names.iter().any(|name| **name == *own.name);
     let participants = known.iter().filter(|(_, own)| !own.removed && named(own));
     let participants: Vec<_> = participants.map(|(id, _)| *id).collect();
