@@ -2,6 +2,7 @@
 //! promised.
 
 mod decide;
+mod pipes;
 mod steps;
 
 use std::path::Path;
@@ -137,6 +138,11 @@ async fn a_person_decides_what_participants_cannot() -> anyhow::Result<()> {
     system.wait_unlocked().await?;
     ensure!(!system.is_applied(pending.txn).await? && !listed(&system).await?);
     decide::accepted(&system, &close).await?;
+    let told = system.client.outcome(pending.txn).await?;
+    ensure!(
+        matches!(told.outcome, Some(Outcome::Aborted(_))),
+        "{told:?}"
+    );
     let hold = system.client.hold(PARTICIPANTS, Duration::MAX).await?;
     hold.end().await?;
     let audit = system.run_ok(&["cluster", "audit"]).await?.stdout;

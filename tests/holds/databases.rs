@@ -126,7 +126,8 @@ async fn a_point_has_whole_transactions() -> anyhow::Result<()> {
         restored.push(standby);
     }
     accounts.wait_progress().await?;
-    let made = accounts.run(&["backup", "point", "nightly"], &[]).await?;
+    let line = ["backup", "point", "nightly", "--no-archive-check"];
+    let made = accounts.run(&line, &[]).await?;
     let made: serde_json::Value = serde_json::from_str(&made)?;
     let point = made["point"].as_str().context("no point")?;
     accounts.wait_progress().await?;

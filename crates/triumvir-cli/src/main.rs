@@ -5,6 +5,7 @@ mod cli;
 mod command;
 mod dev;
 mod exporter;
+mod file;
 mod globals;
 mod logging;
 mod process;

@@ -1,6 +1,5 @@
 //! `triumvir support-bundle`: packs what is needed to find the cause of a problem into one file.
 
-use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -44,12 +43,6 @@ pub(crate) struct Args {
     /// The file to write. `-` writes to stdout
     #[arg(value_name = "FILE", default_value = "triumvir-support.tar.gz")]
     file: PathBuf,
-}
-
-impl Args {
-    fn is_stdout(&self) -> bool {
-        self.file.as_os_str() == "-"
-    }
 }
 
 /// A file of the bundle: its name and its content.
@@ -118,7 +111,7 @@ pub(crate) async fn run(
             args.file.display()
         ),
     };
-    match args.is_stdout() {
+    match crate::file::is_stdout(&args.file) {
         true if silent == 0 => {}
         true => output.note(text()),
         false => output.show(&json!({"file": args.file, "silent": silent}), text)?,
@@ -148,19 +141,16 @@ async fn locks(client: &Client, address: &str) -> Option<serde_json::Value> {
 }
 
 fn write(args: &Args, files: &[File]) -> anyhow::Result<()> {
-    let target: Box<dyn std::io::Write> = match args.is_stdout() {
-        true => Box::new(std::io::stdout()),
-        false => Box::new(std::fs::File::create(&args.file).map_err(|error| {
-            Failure::usage(format!("cannot write {}: {error}", args.file.display()))
-        })?),
-    };
-    let mut archive = tar::Builder::new(GzEncoder::new(target, Compression::default()));
+    let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
     for (name, content) in files {
         let mut header = tar::Header::new_gnu();
         header.set_size(content.len() as u64);
         header.set_mode(0o644);
         archive.append_data(&mut header, format!("{FOLDER}/{name}"), content.as_bytes())?;
     }
-    archive.into_inner()?.finish()?.flush()?;
+    let content = archive.into_inner()?.finish()?;
+    crate::file::write(&args.file, &content, 0o666).map_err(|error| {
+        Failure::usage(format!("cannot write {}: {error}", args.file.display()))
+    })?;
     Ok(())
 }

@@ -145,9 +145,18 @@ impl LastState {
             path: path.into(),
             source,
         })?;
+        Self::of_backup(file, &path.display().to_string())
+    }
+
+    /// Reads the content of such a file. `name` says where it comes from.
+    ///
+    /// # Errors
+    ///
+    /// See [`RecoveryError`].
+    pub fn of_backup(file: Vec<u8>, name: &str) -> Result<Self, RecoveryError> {
         let backup = file::decode(&file.into())?;
         let saved = SavedState::of_snapshot(backup.meta.unwrap_or_default(), backup.state)?;
-        let source = format!("the backup {}", path.display());
+        let source = format!("the backup {name}");
         Self::new(backup.cluster, source, Some(backup.at_millis), saved)
     }
 

@@ -21,7 +21,7 @@ Example:
 /// Arguments of `triumvir backup inspect`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// A file of `triumvir backup save`, or the data directory of a replica
+    /// A file of `triumvir backup save`, or the data directory of a replica. `-` reads stdin
     #[arg(value_name = "FILE|DIR")]
     source: PathBuf,
 }

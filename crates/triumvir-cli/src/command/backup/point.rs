@@ -1,20 +1,22 @@
 //! `triumvir backup point`: marks one moment in the logs of several databases.
 
 use std::process::ExitCode;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use humantime_serde::re::humantime;
 use serde::Serialize;
 
-use crate::command::moment::{self, At, Server};
+use super::archive::Archiver;
+use crate::command::moment::{self, At, Database, Server};
 use crate::exit::Exit;
+use crate::failure::Failure;
 use crate::globals::Globals;
 use crate::output::Output;
 
 pub(crate) const HELP: &str = "\
 Sets a restore point in each PostgreSQL database, and prints its name: NAME, the time, and
-a random suffix. Restored to this point, the databases have the same transactions. Their
-servers must archive their logs. docs/run/backups.md has the steps.
+a random suffix. Restored to this point, the databases have the same transactions. The
+command succeeds when each server has archived the point. docs/run/backups.md has the steps.
 
 For MariaDB and MySQL, prints the file and the position in the binary log.
 
@@ -40,6 +42,12 @@ pub(crate) struct Args {
     /// A participant and the URL of its database. Repeat the option for each one
     #[arg(long, required = true, value_name = "NAME=URL")]
     at: Vec<At>,
+    /// How long each PostgreSQL server may take to archive the point
+    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = humantime::parse_duration)]
+    archive_wait: Duration,
+    /// Do not check the archive: the log is saved in another way, as by pg_receivewal
+    #[arg(long, conflicts_with = "archive_wait")]
+    no_archive_check: bool,
 }
 
 /// The name goes into configuration files and command lines.
@@ -72,7 +80,7 @@ struct Marked {
 ///
 /// # Errors
 ///
-/// The hold did not stand, or a database has refused.
+/// The hold did not stand, or a database has refused, or has not archived the point.
 pub(crate) async fn run(
     args: &Args,
     globals: &Globals,
@@ -87,6 +95,10 @@ pub(crate) async fn run(
         time.replace(['-', ':'], "")
     );
     let mut databases = moment::connect(&args.at, globals).await?;
+    let mut archivers = Vec::new();
+    for database in &databases {
+        archivers.push(archiver(database, args).await?);
+    }
     let set = format!("SELECT pg_create_restore_point('{point}')");
     let mark = async |server: &mut Server| match server {
         Server::Postgres(console) => console.run(&set).await,
@@ -112,12 +124,34 @@ pub(crate) async fn run(
             has_point,
         });
     }
+    for ((database, marked), archiver) in databases.iter().zip(&marked).zip(archivers) {
+        if let (Server::Postgres(console), Some(archiver)) = (&database.server, archiver) {
+            let archived = archiver.wait(console, &marked.position, args.archive_wait);
+            archived.await.map_err(|why| {
+                let name = &marked.participant;
+                let message = format!("{name}: the point {point} is not in the archive: {why}");
+                Failure::new(Exit::Internal, message)
+                    .next("read the server's log. Repair archive_command, or raise --archive-wait")
+            })?;
+        }
+    }
     let point = Point {
         point,
         databases: marked,
     };
     output.show(&point, || point.text())?;
     Ok(Exit::Ok.into())
+}
+
+/// The archiver that must get the point of this database, if there is one to check.
+async fn archiver(database: &Database, args: &Args) -> Result<Option<Archiver>, Failure> {
+    let (Server::Postgres(console), false) = (&database.server, args.no_archive_check) else {
+        return Ok(None);
+    };
+    Archiver::of(console).await.map(Some).map_err(|why| {
+        let next = "set archive_mode and archive_command, or add --no-archive-check if the log is streamed";
+        Failure::usage(format!("{}: {why}", database.at.name)).next(next)
+    })
 }
 
 impl Point {

@@ -40,7 +40,7 @@ const CONNECT_TIME: Duration = Duration::from_secs(2);
 /// Arguments of `triumvir backup restore`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The data directory of a replica that is left, or a file of `triumvir backup save`
+    /// The data directory of a replica that is left, or a file of `triumvir backup save`. `-` reads stdin
     #[arg(
         value_name = "DIR|FILE",
         required_unless_present = "nothing",

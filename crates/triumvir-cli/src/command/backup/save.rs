@@ -1,8 +1,5 @@
 //! `triumvir backup save`: writes the state of the running cluster into a file.
 
-use std::fs::{File, OpenOptions};
-use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -23,12 +20,13 @@ An existing file is replaced when the new one is complete.
 
 Examples:
   triumvir backup save /backup/triumvir
+  triumvir backup save - | gzip > triumvir.gz
   triumvir backup save /backup/triumvir-$(date +%H) --tls /etc/triumvir/tls/replica-1";
 
 /// Arguments of `triumvir backup save`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The file to write
+    /// The file or pipe to write. `-` writes to stdout
     #[arg(value_name = "FILE")]
     file: PathBuf,
 }
@@ -53,7 +51,7 @@ pub(crate) async fn run(
     let content = client.backup().await;
     let content = content.map_err(Failure::from)?;
     let file = &args.file;
-    write(file, &content).map_err(|error| {
+    crate::file::write(file, &content, 0o600).map_err(|error| {
         let message = format!("cannot write {}: {error}", file.display());
         Failure::new(Exit::Internal, message).next("free or choose another place, and retry")
     })?;
@@ -61,6 +59,9 @@ pub(crate) async fn run(
         output.note(format!(
             "the cluster does not know of this backup: {failure}"
         ));
+    }
+    if crate::file::is_stdout(file) {
+        return Ok(Exit::Ok.into());
     }
     let bytes = content.len();
     output.show(&Saved { file, bytes }, || {
@@ -70,18 +71,4 @@ pub(crate) async fn run(
         )
     })?;
     Ok(Exit::Ok.into())
-}
-
-/// Writes `content` beside `path`, and renames it when it is on disk.
-fn write(path: &Path, content: &[u8]) -> std::io::Result<()> {
-    let mut partial = path.as_os_str().to_owned();
-    partial.push(".partial");
-    let mut how = OpenOptions::new();
-    how.write(true).create(true).truncate(true).mode(0o600);
-    let mut file = how.open(&partial)?;
-    file.write_all(content)?;
-    file.sync_all()?;
-    std::fs::rename(&partial, path)?;
-    let folder = path.parent().filter(|folder| *folder != Path::new(""));
-    File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
 }
