@@ -36,6 +36,7 @@ mod cause;
 mod client;
 mod commit;
 mod commit_stream;
+mod down;
 mod error;
 mod hold;
 mod id;

@@ -1,4 +1,4 @@
-//! Calls that check, remove or drain a participant.
+//! Calls that remove or drain a participant.
 
 use triumvir_wire::v1::cluster_client::ClusterClient;
 use triumvir_wire::v1::remove_participant_request::Who;
@@ -18,33 +18,6 @@ pub enum ParticipantRef {
 }
 
 impl Client {
-    /// Fails if one of these participants is down. Call it before you prepare work in their databases: while an adapter is
-    /// down, nobody rolls that work back, and its rows stay locked.
-    ///
-    /// # Errors
-    ///
-    /// [`Code::ParticipantAway`], or the cluster did not answer.
-    pub async fn check_participants(&self, names: &[&str]) -> Result<(), Failure> {
-        let answer = call(
-            self.replicas(),
-            self.deadline(),
-            Code::NoAnswer,
-            |channel, time| async move {
-                let request = timed(v1::StatusRequest {}, time);
-                ClusterClient::new(channel).status(request).await
-            },
-        );
-        let status = answer.await.map_err(CallError::into_read_failure)?;
-        let mut known = status.participants.iter();
-        match known.find(|one| one.away && names.contains(&one.name.as_str())) {
-            Some(down) => {
-                let detail = format!("{} is down: {}", down.name, down.trouble);
-                Err(Failure::new(Code::ParticipantAway, detail))
-            }
-            None => Ok(()),
-        }
-    }
-
     /// Returns how many transactions wait for a participant. Changes nothing.
     ///
     /// # Errors

@@ -12,6 +12,7 @@ use triumvir_wire::{Address, Code, Failure};
 
 use crate::BuildError;
 use crate::commit_stream::CommitStream;
+use crate::down::Suspects;
 use crate::id::Ids;
 
 /// The maximum number of replicas that the client remembers. The client also adds the
@@ -38,6 +39,7 @@ pub(crate) struct Replicas {
     /// Set when the search for a replica that answers has ended. `None` if the client makes none.
     probed: Option<OnceCell<()>>,
     pub(crate) ids: Ids,
+    pub(crate) suspects: Suspects,
 }
 
 #[derive(Debug)]
@@ -88,6 +90,7 @@ impl Replicas {
             known,
             probed: None,
             ids,
+            suspects: Suspects::default(),
         })
     }
 

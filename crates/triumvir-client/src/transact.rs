@@ -11,7 +11,13 @@ use triumvir_wire::document::prepared;
 
 use crate::call::{min_time, pauses};
 use crate::commit::expired_unused;
-use crate::{Client, CommitError, Committed, Part};
+use crate::down::Down;
+use crate::{Client, Code, CommitError, Committed, Failure, Part};
+
+/// These fail. They take the place of the statement that prepares, while the database's adapter is down.
+const DOWN_POSTGRES: &str = "SELECT 'the adapter of this database is down'::int";
+const DOWN_MYSQL: &str =
+    "SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'the adapter of this database is down'";
 
 /// One attempt of [`Client::transact`]. It has the id of the transaction, and collects its
 /// participants.
@@ -19,6 +25,7 @@ use crate::{Client, CommitError, Committed, Part};
 pub struct Attempt {
     txn: TxnId,
     number: u32,
+    down: Arc<Down>,
     state: Arc<Mutex<AttemptState>>,
 }
 
@@ -41,10 +48,11 @@ pub enum TransactError<E> {
 }
 
 impl Attempt {
-    fn new(txn: TxnId, number: u32) -> Self {
+    fn new(txn: TxnId, number: u32, down: Arc<Down>) -> Self {
         Self {
             txn,
             number,
+            down,
             state: Arc::default(),
         }
     }
@@ -66,14 +74,22 @@ impl Attempt {
     #[must_use]
     pub fn postgres(&self, participant: &str) -> Branch {
         self.at(participant, Part::Prepared(Vec::new()));
-        Branch::postgres(participant, self.txn, "")
+        let mut branch = Branch::postgres(participant, self.txn, "");
+        if self.down.contains_key(participant) {
+            branch.last = vec![DOWN_POSTGRES.to_owned()];
+        }
+        branch
     }
 
     /// Like [`Attempt::postgres`], for MariaDB and MySQL.
     #[must_use]
     pub fn mysql(&self, participant: &str) -> Branch {
         self.at(participant, Part::Prepared(Vec::new()));
-        Branch::mysql(participant, self.txn)
+        let mut branch = Branch::mysql(participant, self.txn);
+        if self.down.contains_key(participant) {
+            branch.last = vec![DOWN_MYSQL.to_owned()];
+        }
+        branch
     }
 
     /// Like [`Attempt::postgres`], but returns only the statement that replaces COMMIT. Without the guard,
@@ -81,7 +97,7 @@ impl Attempt {
     #[must_use]
     pub fn prepare(&self, participant: &str) -> String {
         self.at(participant, Part::Prepared(Vec::new()));
-        prepared::statement(participant, self.txn, "")
+        self.statement(participant, "")
     }
 
     /// Like [`Attempt::prepare`], if the application prepares several pieces at one participant,
@@ -89,7 +105,14 @@ impl Attempt {
     #[must_use]
     pub fn prepare_piece(&self, participant: &str, piece: &str) -> String {
         self.at(participant, Part::Prepared(vec![piece.to_owned()]));
-        prepared::statement(participant, self.txn, piece)
+        self.statement(participant, piece)
+    }
+
+    fn statement(&self, participant: &str, piece: &str) -> String {
+        match self.down.contains_key(participant) {
+            true => DOWN_POSTGRES.to_owned(),
+            false => prepared::statement(participant, self.txn, piece),
+        }
     }
 
     /// Adds other work at a participant, such as key-value operations or SQL.
@@ -110,6 +133,21 @@ impl Attempt {
 
     fn parts(&self) -> Vec<(String, Part)> {
         self.state().parts.clone()
+    }
+
+    fn participants(&self) -> Vec<String> {
+        self.state()
+            .parts
+            .iter()
+            .map(|(name, _)| name.clone())
+            .collect()
+    }
+
+    /// The error for a participant of this attempt that was down when it began.
+    fn blocked(&self) -> Option<Failure> {
+        self.participants()
+            .iter()
+            .find_map(|name| self.down.get(name).cloned())
     }
 }
 
@@ -145,8 +183,10 @@ impl Client {
     /// If `work` returns an error, the participants undo at once what it has prepared, and this
     /// call fails, unless the work has called [`Attempt::retry`]. If this future is dropped, or the
     /// process dies, the participants undo the work after half a minute (their setting
-    /// `--orphan-after`). An adapter that is down undoes nothing: [`Client::check_participants`] tells that
-    /// beforehand.
+    /// `--orphan-after`).
+    ///
+    /// An adapter that is down rolls back nothing. Once a commit was refused for that, later attempts get a statement that
+    /// fails in place of the one that prepares, until the adapter is back. So locks do not pile up.
     ///
     /// # Errors
     ///
@@ -161,10 +201,15 @@ impl Client {
         let deadline = self.deadline();
         let mut pauses = pauses(Duration::from_millis(5), Duration::from_millis(500));
         let min_time = min_time(deadline);
+        let down = Arc::new(self.still_down().await);
         let first = self.replicas().ids.draw();
-        let mut attempt = Attempt::new(first, 1);
+        let mut attempt = Attempt::new(first, 1, down.clone());
         loop {
             let done = work(attempt.clone()).await;
+            if let Some(down) = attempt.blocked() {
+                self.undo(&attempt).await;
+                return Err(CommitError::Refused(down).into());
+            }
             let pause = pauses.next().unwrap_or_default();
             let in_time = Instant::now() + pause + min_time < deadline;
             match done {
@@ -178,6 +223,12 @@ impl Client {
                     }
                     Err(CommitError::Aborted { cause, .. }) if cause.is_retryable() && in_time => {}
                     Err(CommitError::Refused(refused)) => {
+                        if refused.code == Code::ParticipantAway {
+                            self.replicas()
+                                .suspects
+                                .lock()
+                                .extend(attempt.participants());
+                        }
                         self.undo(&attempt).await;
                         let (replicas, txn) = (self.replicas(), attempt.txn);
                         let again = expired_unused(replicas, txn, &refused, deadline).await;
@@ -195,7 +246,7 @@ impl Client {
                 }
             }
             sleep(pause).await;
-            attempt = Attempt::new(self.replicas().ids.draw(), attempt.number + 1);
+            attempt = Attempt::new(self.replicas().ids.draw(), attempt.number + 1, down.clone());
         }
     }
 
@@ -218,11 +269,7 @@ impl Client {
     /// Makes the participants undo the work that the attempt has prepared. If this call fails, the
     /// participants undo the work after the time of their setting `--orphan-after`.
     async fn undo(&self, attempt: &Attempt) {
-        let participants = attempt
-            .parts()
-            .into_iter()
-            .map(|(participant, _)| participant);
-        if let Err(failure) = self.abort_at(attempt.txn, participants).await {
+        if let Err(failure) = self.abort_at(attempt.txn, attempt.participants()).await {
             tracing::debug!(txn = %attempt.txn, %failure, "the abort was not confirmed");
         }
     }
