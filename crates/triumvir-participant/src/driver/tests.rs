@@ -216,7 +216,8 @@ async fn a_removed_peer_is_ignored_for_good_before_the_leader_gets_its_answer() 
     assert_eq!((report.number, report.in_doubt), (3, 1));
     assert!(report.answer.is_some());
 
-    let restarted = prepared(&writer).joined(Journal::load(&database).unwrap().joined);
+    let restarted =
+        prepared(&writer).with_marks(Journal::load(&database).unwrap().joined, Arc::default());
     for mut driver in [driver, restarted] {
         driver.on_input(Input::Peer {
             from: ParticipantId(2),
