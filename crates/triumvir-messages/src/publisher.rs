@@ -84,7 +84,7 @@ pub(crate) async fn run<B: Broker>(shared: Arc<Shared<B>>, writes: Writes) {
             Ended::Lost(why) if why == logged => {}
             Ended::Lost(why) => {
                 tracing::warn!(
-                    why,
+                    why = triumvir_participant::certificate::with_remedy(why.clone()),
                     "cannot use the message broker; committed messages wait"
                 );
                 logged = why;

@@ -30,6 +30,7 @@
 //! This crate decides nothing about transactions. It drives
 //! [`Participant`](triumvir_protocol::Participant), which makes all decisions.
 
+pub mod certificate;
 mod config;
 mod dial;
 mod directory;

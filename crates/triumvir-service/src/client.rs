@@ -159,6 +159,7 @@ impl Client {
             why = format!("{why}: {error}");
             cause = error.source();
         }
+        let why = triumvir_participant::certificate::with_remedy(why);
         Answer::Failed { why, arrived }
     }
 

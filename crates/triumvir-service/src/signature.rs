@@ -1,6 +1,7 @@
 //! Signs calls by the scheme of Standard Webhooks, version 1.
 
 use std::fmt;
+use std::path::PathBuf;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -14,7 +15,10 @@ const BYTES_MIN: usize = 24;
 
 /// The secret that this adapter shares with the service.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Secret(Vec<u8>);
+pub struct Secret {
+    key: Vec<u8>,
+    file: Option<PathBuf>,
+}
 
 /// The text is not a secret.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -35,13 +39,31 @@ impl Secret {
         let bytes = BASE64_STANDARD.decode(encoded).map_err(|_| SecretError)?;
         match bytes.len() {
             ..BYTES_MIN => Err(SecretError),
-            _ => Ok(Self(bytes)),
+            _ => Ok(Self {
+                key: bytes,
+                file: None,
+            }),
         }
+    }
+
+    /// Reads the secret from `file` for each call, so that it can be rotated. While the file has none, this one is used.
+    #[must_use]
+    pub fn renewed_in(self, file: PathBuf) -> Self {
+        Self {
+            file: Some(file),
+            ..self
+        }
+    }
+
+    fn renewed(&self) -> Option<Self> {
+        Self::parse(&std::fs::read_to_string(self.file.as_ref()?).ok()?).ok()
     }
 
     /// The value of the header `webhook-signature`.
     pub(crate) fn sign(&self, id: &str, timestamp: u64, body: &[u8]) -> String {
-        let mut mac = Hmac::<Sha256>::new_from_slice(&self.0).expect("a key may have any length");
+        let renewed = self.renewed();
+        let key = &renewed.as_ref().unwrap_or(self).key;
+        let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("a key may have any length");
         mac.update(format!("{id}.{timestamp}.").as_bytes());
         mac.update(body);
         format!("v1,{}", BASE64_STANDARD.encode(mac.finalize().into_bytes()))
@@ -65,6 +87,18 @@ mod tests {
         let id = "msg_p5jXN8AQM9LWM0D4loKWxJek";
         let signature = secret.sign(id, 1_614_265_330, br#"{"test": 2432232314}"#);
         assert_eq!(signature, "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=");
+    }
+
+    #[test]
+    fn a_rotated_secret_signs_the_next_call() {
+        let [old, new] = ["A", "B"].map(|letter| format!("whsec_{}", letter.repeat(32)));
+        let sign = |secret: &Secret| secret.sign("id", 1, b"");
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let first = Secret::parse(&old).unwrap();
+        let rotating = first.clone().renewed_in(file.path().to_owned());
+        assert_eq!(sign(&rotating), sign(&first));
+        std::fs::write(file.path(), &new).unwrap();
+        assert_eq!(sign(&rotating), sign(&Secret::parse(&new).unwrap()));
     }
 
     #[test]

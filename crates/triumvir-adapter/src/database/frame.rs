@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -18,6 +18,8 @@ use crate::{Cluster, End, Rounds, Unresolved};
 
 const RETRY_MIN: Duration = Duration::from_millis(5);
 const RETRY_MAX: Duration = Duration::from_secs(5);
+/// How often the connections that are kept open are checked.
+const KEEP_EVERY: Duration = Duration::from_secs(2);
 
 type State<S> = Health<<S as Server>::Facts, <S as Server>::Problem>;
 
@@ -48,10 +50,34 @@ pub struct Frame<S: Server, F> {
     health: watch::Receiver<State<S>>,
 }
 
-/// Starts the search for orphans. It ends when `database` is dropped.
+/// Starts the search for orphans, and keeps connections open. Both end when `database` is dropped.
 pub fn search<D: Database>(database: &Arc<D>) {
     let rounds = database.frame().rounds.clone();
     tokio::spawn(orphans::sweep(Arc::downgrade(database), rounds));
+    let health = database.frame().health();
+    tokio::spawn(keep_connections(Arc::downgrade(database), health));
+}
+
+/// See [`Database::keep_connections`].
+async fn keep_connections<D: Database>(
+    database: Weak<D>,
+    mut health: watch::Receiver<State<D::Server>>,
+) {
+    loop {
+        let Some(database) = database.upgrade() else {
+            return;
+        };
+        let frame = database.frame();
+        if let Ok(session) = frame.session() {
+            database.keep_connections(&session).await;
+            let open = D::Server::connect(&session.facts);
+            frame.questions.keep_one(session.number, open).await;
+        }
+        drop(database);
+        if let Ok(Err(_)) = timeout(KEEP_EVERY, health.changed()).await {
+            return; // The adapter has stopped.
+        }
+    }
 }
 
 /// The result of one attempt to carry out a decision.

@@ -7,6 +7,7 @@
 //!
 //! It also implements [`Resource`](triumvir_participant::Resource), with the help of [`Frame`].
 
+mod choice;
 mod command;
 mod error;
 mod frame;
@@ -25,6 +26,7 @@ use triumvir_participant::{Registered, TxnId};
 use triumvir_protocol::Decision;
 use triumvir_wire::v1;
 
+pub use choice::first_in_order;
 pub use command::{Command, Problem};
 pub use error::DatabaseError;
 pub use frame::{Frame, Step, Voting, search};
@@ -144,6 +146,13 @@ pub trait Database: Debug + Send + Sync + 'static {
         orphan: &Orphan<Self::Found>,
         decision: Decision,
     ) -> impl Future<Output = Result<Step, ErrorOf<Self>>> + Send;
+
+    /// Opens what a vote and the end of a transaction need, unless it is open. Called every few seconds. Sessions that
+    /// wait behind prepared work can use up the server's connections, and only the adapter can release them.
+    fn keep_connections(&self, session: &Session<Facts<Self>>) -> impl Future<Output = ()> + Send {
+        let _ = session;
+        async {}
+    }
 
     /// How long one statement may take.
     fn call_timeout(&self) -> Duration;

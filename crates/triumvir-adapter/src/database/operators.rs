@@ -7,7 +7,7 @@ use triumvir_participant::{JournalReader, JournalledBranch, TxnId};
 use triumvir_protocol::Decision;
 use triumvir_wire::{Code, Failure, ids, v1};
 
-use super::{Database, Server, Step, orphans};
+use super::{ConnectionOf, Database, Server, Step, orphans};
 use crate::{Adapter, Cluster, End, Orphan, Unresolved, Waits};
 
 fn millis(time: Duration) -> u64 {
@@ -38,9 +38,21 @@ impl<D: Database> Adapter for D {
         let frame = self.frame();
         let session = frame.session()?;
         let _one_at_a_time = frame.operators.lock().await;
-        let mut connection = D::Server::connect(&session.facts).await?;
-        let found = Database::prepared(self, &session, &mut connection).await?;
-        let mut locks = self.locks(&mut connection, &found).await?;
+        let read = async |connection: &mut ConnectionOf<D>| {
+            let found = Database::prepared(self, &session, connection).await?;
+            let locks = self.locks(connection, &found).await?;
+            Ok::<_, Failure>((found, locks))
+        };
+        let (found, mut locks) = match D::Server::connect(&session.facts).await.ok() {
+            Some(mut connection) => read(&mut connection).await?,
+            // The server may be full of sessions that wait behind what the operator wants to see.
+            None => {
+                let mut lent = frame.questioner(&session).await?;
+                let read = read(&mut lent.connection).await?;
+                lent.give_back();
+                read
+            }
+        };
         let known = frame.orphans();
         let unasked = Waits::For("a commit request".into());
         let prepared = found.into_iter().map(|(name, orphan)| {
@@ -79,8 +91,13 @@ impl<D: Database> Adapter for D {
         let frame = self.frame();
         let session = frame.session()?;
         let _one_at_a_time = frame.operators.lock().await;
-        let mut connection = D::Server::connect(&session.facts).await?;
-        Ok(Database::waiting(self, &mut connection).await?)
+        if let Ok(mut connection) = D::Server::connect(&session.facts).await {
+            return Ok(Database::waiting(self, &mut connection).await?);
+        }
+        let mut lent = frame.questioner(&session).await?;
+        let waiting = Database::waiting(self, &mut lent.connection).await?;
+        lent.give_back();
+        Ok(waiting)
     }
 
     async fn search(&self) {

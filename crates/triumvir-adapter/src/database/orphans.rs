@@ -61,7 +61,7 @@ pub enum Verdict {
 impl Verdict {
     /// For committed work that a restore of the database has made prepared again.
     pub const RESTORED: Self = Self::LeaveToOperator(
-        "the server was restored to an earlier point. If all databases were, roll back the transaction; if only this one was, commit it",
+        "the server was restored to an earlier point, or a failover has lost commits. If all databases were restored, roll back the transaction; otherwise commit it",
     );
 }
 

@@ -4,12 +4,21 @@ use std::fmt::Debug;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
+use tokio::time::timeout;
+
+/// How long to wait for a connection that is in use, if the server has refused another one.
+const RETURN_MAX: Duration = Duration::from_secs(1);
 
 /// A connection to a database. When it is dropped, it is closed.
 pub trait Connection: Debug + Send + 'static {
     /// Whether it can be used after it was idle for this time.
     fn is_usable(&self, idle: Duration) -> bool;
+
+    /// Keeps the server from closing it as idle. Returns false if it is lost.
+    fn refresh(&mut self) -> impl Future<Output = bool> + Send {
+        async { true }
+    }
 }
 
 impl<C: Connection + Sync> Connection for Arc<C> {
@@ -23,6 +32,7 @@ impl<C: Connection + Sync> Connection for Arc<C> {
 pub struct Pool<C> {
     free: Mutex<Vec<Free<C>>>,
     permits: Semaphore,
+    added: Notify,
     connections: usize,
 }
 
@@ -51,6 +61,7 @@ impl<C: Connection> Pool<C> {
         Self {
             free: Mutex::default(),
             permits: Semaphore::new(connections),
+            added: Notify::new(),
             connections,
         }
     }
@@ -70,7 +81,10 @@ impl<C: Connection> Pool<C> {
         let free = self.free(session);
         let connection = match free {
             Some(connection) => connection,
-            None => open.await?,
+            None => match open.await {
+                Ok(connection) => connection,
+                Err(error) => self.returned(session).await.ok_or(error)?,
+            },
         };
         Ok(Lent {
             connection,
@@ -78,6 +92,37 @@ impl<C: Connection> Pool<C> {
             pool: self,
             _permit: permit,
         })
+    }
+
+    /// Makes sure that the pool has a connection, as far as the server allows it.
+    pub async fn keep_one<E>(&self, session: u64, open: impl Future<Output = Result<C, E>>) {
+        if self.lent() > 0 {
+            return;
+        }
+        let Ok(mut lent) = self.take(session, open).await else {
+            return;
+        };
+        if lent.connection.refresh().await {
+            lent.give_back();
+        }
+    }
+
+    fn lent(&self) -> usize {
+        self.connections - self.permits.available_permits()
+    }
+
+    /// Waits for a connection that another task gives back. The caller has a permit.
+    async fn returned(&self, session: u64) -> Option<C> {
+        let returned = async {
+            loop {
+                let are_others = self.lent() > 1;
+                match self.free(session) {
+                    None if are_others => self.added.notified().await,
+                    free => return free,
+                }
+            }
+        };
+        timeout(RETURN_MAX, returned).await.ok().flatten()
     }
 
     /// Takes a free connection. Closes those of earlier sessions.
@@ -96,6 +141,7 @@ impl<C: Connection> Pool<C> {
                 session,
                 since: Instant::now(),
             });
+            self.added.notify_one();
         }
     }
 

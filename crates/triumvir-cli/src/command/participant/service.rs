@@ -86,7 +86,7 @@ const fn key(path: &'static str, kind: Kind, value: &'static str, help: &'static
 const KEYS: &[Key] = &[
     key("url", Kind::Text, "URL", "Where the service accepts the requests: http://HOST:PORT/PATH or https://… [required]"),
     key("secret", Kind::Text, "SECRET", "The secret that signs the requests: whsec_ and random bytes in base64. A service on another machine must have one [default: none, requests are not signed]"),
-    key("secret_file", Kind::Path, "FILE", "A file with the secret"),
+    key("secret_file", Kind::Path, "FILE", "A file with the secret. It is read for each request"),
     key("call_timeout", Kind::Time, "TIME", "How long the service may take to answer a request before it is retried"),
 ];
 
@@ -134,10 +134,11 @@ fn secret(extra: &ServiceExtra) -> anyhow::Result<Option<Secret>> {
             return Err(Failure::usage("set only one of secret and secret_file").into());
         }
     };
-    let secret = Secret::parse(&text);
-    Ok(Some(
-        secret.map_err(|error| Failure::usage(error.to_string()))?,
-    ))
+    let secret = Secret::parse(&text).map_err(|error| Failure::usage(error.to_string()))?;
+    Ok(Some(match &extra.secret_file {
+        Some(file) => secret.renewed_in(file.clone()),
+        None => secret,
+    }))
 }
 
 fn unusable(error: StartError) -> Failure {
