@@ -11,7 +11,12 @@ use triumvir_tests::{Setup, stock};
 use super::depot::{Depot, USER};
 
 /// Prepares the stock's part of an order as `user`, with the statements of `branch`. The connection stays open.
-async fn prepare(depot: &Depot, user: &str, txn: TxnId, branch: Branch) -> anyhow::Result<Console> {
+pub(crate) async fn prepare(
+    depot: &Depot,
+    user: &str,
+    txn: TxnId,
+    branch: Branch,
+) -> anyhow::Result<Console> {
     let url = depot.server.url_as(user, "stock");
     let connection = Console::connect(&url, Duration::from_secs(300)).await;
     let mut connection = connection.map_err(anyhow::Error::msg)?;
@@ -30,7 +35,7 @@ fn only_order(depot: &Depot, txn: TxnId) -> Transaction {
     transaction.at("orders", put(txn.to_string(), "one book"))
 }
 
-fn order(depot: &Depot, txn: TxnId) -> Transaction {
+pub(crate) fn order(depot: &Depot, txn: TxnId) -> Transaction {
     only_order(depot, txn).at("stock", prepared())
 }
 

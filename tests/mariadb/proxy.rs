@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::ensure;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 use triumvir_client::draw_txn;
+use triumvir_mariadb::{MariadbConfig, check};
 use triumvir_tests::Setup;
 
 use super::depot::{Depot, USER, server};
@@ -78,4 +79,36 @@ async fn a_reset_connection_loses_no_commit() -> anyhow::Result<()> {
     ensure!(resets.load(Ordering::Relaxed) > 0, "nothing was reset");
     depot.check(txn, true).await?;
     depot.wait_nothing_prepared().await
+}
+
+/// Passes on one connection. Like a pooler, it greets with a connection id of its own.
+async fn renumber(listener: TcpListener, target: SocketAddr) -> std::io::Result<()> {
+    let (mut near, _) = listener.accept().await?;
+    let mut far = TcpStream::connect(target).await?;
+    // A header, the version of the protocol, that of the server up to a zero, and the id.
+    let mut greeting = vec![0; 5];
+    far.read_exact(&mut greeting).await?;
+    while greeting.last() != Some(&0) {
+        greeting.push(far.read_u8().await?);
+    }
+    greeting.push(!far.read_u8().await?);
+    near.write_all(&greeting).await?;
+    copy_bidirectional(&mut near, &mut far).await.map(drop)
+}
+
+/// Proves: a proxy with connections of its own is refused by name.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pooler_is_refused_by_name() -> anyhow::Result<()> {
+    let (server, listener) = (server(&[]).await?, TcpListener::bind("127.0.0.1:0").await?);
+    let config = MariadbConfig {
+        url: format!("mysql://{USER}@{}/stock", listener.local_addr()?),
+        ..MariadbConfig::default()
+    };
+    tokio::spawn(renumber(listener, server.address()));
+    let refused = check(&config).await;
+    ensure!(
+        matches!(&refused, Err(why) if why.contains("pooler")),
+        "{refused:?}"
+    );
+    Ok(())
 }

@@ -69,6 +69,10 @@ impl database::Connection for Connection {
     fn is_usable(&self, idle: Duration) -> bool {
         idle < IDLE_MAX
     }
+
+    async fn refresh(&mut self) -> bool {
+        self.ping().await.is_ok()
+    }
 }
 
 impl Connection {

@@ -31,6 +31,12 @@ pub enum Problem {
         "the server is {0}. The adapter needs MariaDB 10.5.2, MySQL 8.0.30, or a later version"
     )]
     Version(String),
+    /// The URL leads to a proxy that has its own connections to the server.
+    #[error(
+        "the URL leads to a pooler or proxy such as ProxySQL or MaxScale: the server knows the connection under \
+         another id. The adapter needs sessions of its own: give it the address of the server itself"
+    )]
+    Pooler,
     /// The server cannot prepare transactions.
     #[error(
         "the server refuses XA transactions: {0}. A Galera cluster has none. Use a server with wsrep_on=OFF"
@@ -94,6 +100,9 @@ pub struct Facts {
     holder: u32,
     /// The identity of the database.
     pub(crate) store: String,
+    server_id: u32,
+    /// Whether the server was a replica of the one in the last session.
+    pub(crate) has_failed_over: bool,
 }
 
 /// The time in which the adapter holds the lock.
@@ -107,6 +116,17 @@ async fn holder(
     let query = format!("SELECT is_used_lock('triumvir/{participant}')");
     let holder = connection.rows::<Option<u32>>(&query).await?;
     Ok(holder.into_iter().next().flatten())
+}
+
+/// The id of the server, and the ids of those whose transactions it has replicated last. MySQL does not show them: its
+/// GTIDs look the same after a restore.
+async fn replication(connection: &mut Connection) -> Result<(u32, Vec<u32>), DatabaseError> {
+    let query = "SELECT @@server_id, concat('' /*M! , @@gtid_slave_pos */)";
+    let row = connection.rows::<(u32, String)>(query).await?.pop();
+    let (own, position) = row.unwrap_or_default();
+    // Each GTID is DOMAIN-SERVER-NUMBER.
+    let server = |gtid: &str| gtid.split('-').nth(1)?.parse().ok();
+    Ok((own, position.split(',').filter_map(server).collect()))
 }
 
 /// Checks whether a database can take part in transactions. Takes no lock and changes nothing.
@@ -144,7 +164,9 @@ impl database::Server for Guard {
         let mut connection = self.server.connect().await?;
         match inspect(&mut connection).await? {
             // Prepared transactions can be finished nevertheless.
-            Some(problem) if last.is_some() => tracing::error!(%problem, "the server has changed"),
+            Some(problem) if last.is_some() && problem != Problem::Pooler => {
+                tracing::error!(%problem, "the server has changed")
+            }
             Some(problem) => return Err(Missed::Problem(problem)),
             None => {}
         }
@@ -186,12 +208,17 @@ impl database::Server for Guard {
         if known.is_some_and(|known| *known != store) {
             return Err(Missed::Problem(Problem::OtherDatabase));
         }
-        tracing::info!("connected to the database");
+        let (server_id, sources) = replication(connection).await?;
+        let has_failed_over = last
+            .is_some_and(|last| last.server_id != server_id && sources.contains(&last.server_id));
+        tracing::info!(has_failed_over, "connected to the database");
         Ok(Facts {
             server: self.server.clone(),
             participant: self.participant.clone(),
             holder: connection.id(),
             store,
+            server_id,
+            has_failed_over,
         })
     }
 
@@ -247,6 +274,11 @@ pub(crate) async fn end(connection: &mut Connection, id: u64) -> Result<Kill, Da
 
 /// Looks for a reason why the server cannot take part in transactions.
 async fn inspect(connection: &mut Connection) -> Result<Option<Problem>, DatabaseError> {
+    // The greeting of the server has only 32 bits for it.
+    let id = connection.rows::<u32>("SELECT connection_id() & 4294967295");
+    if id.await? != [connection.id()] {
+        return Ok(Some(Problem::Pooler));
+    }
     let query = "SELECT version(), @@read_only NOT IN ('0', 'OFF'), @@innodb_flush_log_at_trx_commit, \
          if(@@log_bin, @@sync_binlog, 1)";
     let facts = connection.rows::<(String, bool, u64, u64)>(query).await?;

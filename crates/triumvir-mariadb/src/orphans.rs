@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use triumvir_adapter::database::{self, Database, Frame, Round, Step, Verdict};
+use triumvir_adapter::database::{self, Database, Frame, Round, Server as _, Step, Verdict};
 use triumvir_adapter::{Ending, Waits};
 use triumvir_participant::{JournalledBranch, Registered, TxnId};
 use triumvir_protocol::Decision;
@@ -109,7 +109,12 @@ impl Database for Shared {
         self.inherit(found).await?;
         let mut known = *lock(&self.known);
         if known.compared != Some(session.number) {
-            let prepared = found.values().map(|orphan| orphan.found.txn).collect();
+            let mut prepared: Vec<_> = found.values().map(|orphan| orphan.found.txn).collect();
+            if session.facts.has_failed_over {
+                // The other databases still have what this one lacks.
+                prepared
+                    .retain(|txn| restored::has_brought_back(&self.database, *txn).unwrap_or(true));
+            }
             match restored::report(self, registered, prepared).await {
                 Ok(()) => known.compared = Some(session.number),
                 Err(error) => {
@@ -168,6 +173,11 @@ impl Database for Shared {
             (false, Decision::Abort) => self.undo_unmarked(session, txn).await,
             _ => self.try_conclude(txn, decision).await,
         }
+    }
+
+    async fn keep_connections(&self, session: &Session) {
+        let open = Guard::connect(&session.facts);
+        self.finishers.keep_one(session.number, open).await;
     }
 
     fn call_timeout(&self) -> Duration {

@@ -1,9 +1,11 @@
 //! The server: its address, and the settings of every session.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
-use mysql_async::{Conn, Error, Opts, OptsBuilder};
+use mysql_async::{Conn, DriverError, Error, Opts, OptsBuilder};
 use tokio::time::timeout;
+use triumvir_participant::certificate::with_remedy;
 use url::Url;
 
 use crate::connection::{Connection, DatabaseError, explain};
@@ -24,6 +26,7 @@ const SESSION: &str = "SET SESSION TRANSACTION READ WRITE; \
 pub(crate) struct Server {
     options: Opts,
     encryption: Option<Encryption>,
+    password_file: Option<PathBuf>,
     call_timeout: Duration,
 }
 
@@ -36,9 +39,25 @@ impl Server {
             Some(rest) => format!("mysql://{rest}"),
             None => url.to_owned(),
         };
+        let (_, rest) = url.split_once("://").unwrap_or_default();
+        let authority = rest.split(['/', '?']).next().unwrap_or_default();
+        if authority
+            .rsplit('@')
+            .next()
+            .is_some_and(|hosts| hosts.contains(','))
+        {
+            return Err(
+                "it names several hosts. Use one name or address that moves to the new primary"
+                    .to_owned(),
+            );
+        }
         let mut url = Url::parse(&url).map_err(|error| error.to_string())?;
         let encryption = tls::take_settings(&mut url)?;
+        let password_file = take_password_file(&mut url);
         let options = Opts::from_url(url.as_str()).map_err(|error| error.to_string())?;
+        if password_file.is_some() && options.pass().is_some() {
+            return Err("it has both a password and password-file".to_owned());
+        }
         if options.ssl_opts().is_some() {
             return Err("write ssl-mode=REQUIRED in place of require_ssl=true".to_owned());
         }
@@ -59,6 +78,7 @@ impl Server {
         Ok(Self {
             options,
             encryption,
+            password_file,
             call_timeout,
         })
     }
@@ -69,12 +89,13 @@ impl Server {
     }
 
     pub(crate) async fn connect(&self) -> Result<Connection, DatabaseError> {
-        match timeout(self.call_timeout, self.open()).await {
+        let options = self.options().map_err(DatabaseError::Unreachable)?;
+        match timeout(self.call_timeout, self.open(options)).await {
             Ok(Ok(conn)) => Ok(Connection {
                 conn,
                 call_timeout: self.call_timeout,
             }),
-            Ok(Err(error)) => Err(DatabaseError::Unreachable(explain(&error))),
+            Ok(Err(error)) => Err(DatabaseError::Unreachable(with_remedy(explain(&error)))),
             Err(_) => {
                 let reason = format!("no connection within {:?}", self.call_timeout);
                 Err(DatabaseError::Unreachable(reason))
@@ -82,19 +103,44 @@ impl Server {
         }
     }
 
-    async fn open(&self) -> Result<Conn, Error> {
+    /// Reads the password file each time, so that the password can be rotated.
+    fn options(&self) -> Result<Opts, String> {
         let options = self.options.clone();
+        let Some(file) = &self.password_file else {
+            return Ok(options);
+        };
+        let text = std::fs::read_to_string(file);
+        let text = text.map_err(|error| format!("password-file={}: {error}", file.display()))?;
+        let password = text.trim_end_matches(['\r', '\n']);
+        Ok(OptsBuilder::from_opts(options).pass(Some(password)).into())
+    }
+
+    async fn open(&self, options: Opts) -> Result<Conn, Error> {
         let Some(encryption) = &self.encryption else {
             return Conn::new(options).await;
         };
         // New options read the files again: they may have been renewed.
         let encrypted = OptsBuilder::from_opts(options.clone()).ssl_opts(encryption.options());
         match Conn::new(encrypted).await {
-            // The server answers, but not in a way that both sides can encrypt.
-            Err(Error::Driver(_) | Error::Io(_)) if encryption.is_optional() => {
+            // As for the client `mysql`, a handshake that fails is no reason to go on in clear text.
+            Err(Error::Driver(DriverError::NoClientSslFlagFromServer))
+                if encryption.is_optional() =>
+            {
                 Conn::new(options).await
             }
             opened => opened,
         }
     }
+}
+
+fn take_password_file(url: &mut Url) -> Option<PathBuf> {
+    let pairs = url.query_pairs().into_owned();
+    let (mut files, others): (Vec<_>, Vec<_>) =
+        pairs.partition(|(name, _)| name.replace('_', "-") == "password-file");
+    let (_, file) = files.pop()?;
+    url.set_query(None);
+    if !others.is_empty() {
+        url.query_pairs_mut().extend_pairs(others);
+    }
+    Some(file.into())
 }

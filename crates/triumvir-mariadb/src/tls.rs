@@ -8,6 +8,7 @@ use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
+use triumvir_participant::certificate::with_remedy;
 use url::Url;
 
 /// What is encrypted and checked, from nothing to everything.
@@ -131,7 +132,8 @@ impl Settings {
         let chain = certificates("ssl-cert", certificate)?;
         let wrong = |error: &dyn std::fmt::Display| format!("ssl-key={}: {error}", key.display());
         let parsed = PrivateKeyDer::from_pem_file(key).map_err(|error| wrong(&error))?;
-        CertifiedKey::from_der(chain, parsed, &provider()).map_err(|error| wrong(&error))?;
+        let usable = CertifiedKey::from_der(chain, parsed, &provider());
+        usable.map_err(|error| with_remedy(wrong(&error)))?;
         let identity = ClientIdentity::new(certificate.clone().into(), key.clone().into());
         Ok(Some(identity))
     }

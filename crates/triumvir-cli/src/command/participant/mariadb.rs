@@ -28,7 +28,8 @@ Example:
 
 The server must be MariaDB 10.5.2, MySQL 8.0.30, or a later version, and all tables must use
 InnoDB. Connect directly to the server, not through a proxy. If the URL has a password, set it
-in the variable TRIUMVIR_URL, because other users of the machine can read a command line.
+in the variable TRIUMVIR_URL, because other users of the machine can read a command line. Or
+add ?password-file=FILE to the URL: that file is read for each connection.
 
 A flag overrides its environment variable, which overrides the configuration file.
 --dump-config prints all settings with their sources, in the format of the file.";
