@@ -4,6 +4,7 @@
 mod answers;
 mod by_hand;
 mod commit;
+mod connections;
 mod crashes;
 mod drain;
 pub(crate) mod dump;
@@ -11,8 +12,10 @@ mod encryption;
 mod example;
 mod failover;
 mod frameworks;
+mod migration;
 mod moves;
 mod orphans;
+mod patroni;
 mod recipe;
 mod restore;
 mod server;

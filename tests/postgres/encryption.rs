@@ -1,5 +1,7 @@
 //! Encrypted connections to a database: the same URL works in `psql` and in the adapter.
 
+use std::fs::{Permissions, read_to_string, set_permissions};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
@@ -8,9 +10,9 @@ use rcgen::{
     KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, SerialNumber, date_time_ymd,
 };
 use triumvir_client::draw_txn;
-use triumvir_postgres::{PostgresConfig, check};
+use triumvir_postgres::{Console, PostgresConfig, check};
 use triumvir_testkit::Postgres;
-use triumvir_tests::{PARTICIPANTS, Setup, Shop};
+use triumvir_tests::{DEADLINE, PARTICIPANTS, Setup, Shop, path};
 
 /// Everybody but the superuser needs encryption and a password.
 const HBA: &str =
@@ -93,9 +95,11 @@ pub(crate) fn encrypt(
     Ok(server.configure(&[("ssl", "on")])?)
 }
 
-fn write(folder: &Path, name: &str, text: &str) -> anyhow::Result<PathBuf> {
+/// Writes a file that only this user may read.
+pub(crate) fn write(folder: &Path, name: &str, text: &str) -> anyhow::Result<PathBuf> {
     let path = folder.join(name);
     std::fs::write(&path, text)?;
+    set_permissions(&path, Permissions::from_mode(0o600))?;
     Ok(path)
 }
 
@@ -289,4 +293,68 @@ async fn an_adapter_logs_in_with_a_certificate() -> anyhow::Result<()> {
     shop.commit(txn).await?;
     shop.wait_nothing_prepared().await?;
     shop.check(txn, true).await
+}
+
+/// Proves: certificates of X.509 version 1 work as in `psql`, for the server and for the client. A handshake that fails
+/// does not lead to clear text. The files are from `openssl ca`: `root` has signed `localhost`, and `impostor` only has
+/// the same name as `root`.
+#[tokio::test(flavor = "multi_thread")]
+async fn old_certificates_work_and_nothing_falls_back_to_clear_text() -> anyhow::Result<()> {
+    let file = |name: &str| path(&format!("tests/postgres/version-1/{name}"));
+    let [root, impostor, own] = ["root.crt", "impostor.crt", "localhost.crt"].map(file);
+    let served = (
+        read_to_string(&own)?,
+        read_to_string(file("localhost.key"))?,
+    );
+    let folder = tempfile::tempdir()?;
+    let key = write(folder.path(), "key", &served.1)?;
+    let mut server = Postgres::start(&[]).await?;
+    server
+        .psql("postgres", &["create role localhost login"])
+        .await?;
+    encrypt(&server, &served)?;
+    server.write("clients.crt", &read_to_string(&root)?)?;
+    server.write(
+        "pg_hba.conf",
+        "host all postgres all trust\nhostssl all all all cert\n",
+    )?;
+    let [root, impostor, own, key] = [&root, &impostor, &own, &key].map(|path| path.display());
+    let port = server.address().port();
+    let url = |host: &str, settings: &str| {
+        format!("postgres://postgres@{host}:{port}/postgres?{settings}")
+    };
+    for version in ["TLSv1.3", "TLSv1.2"] {
+        server.configure(&[
+            ("ssl_ca_file", "clients.crt"),
+            ("ssl_max_protocol_version", version),
+        ])?;
+        server.stop().await?;
+        server.restart().await?;
+        let console = Console::connect(&url("localhost", ""), DEADLINE).await;
+        let used = "select version from pg_stat_ssl where pid = pg_backend_pid()";
+        let used = console.map_err(anyhow::Error::msg)?.run(used).await;
+        ensure!(used.as_deref() == Ok(version), "{used:?}");
+        let verify = |mode, root| format!("sslmode=verify-{mode}&sslrootcert={root}");
+        let client = format!("user=localhost&sslcert={own}&sslkey={key}");
+        for (host, settings, accepts) in [
+            ("localhost", verify("full", &root), true),
+            ("127.0.0.1", verify("ca", &root), true),
+            ("127.0.0.1", verify("full", &root), false),
+            ("localhost", verify("ca", &impostor), false),
+            ("localhost", client, true),
+        ] {
+            let connects = connects(&server, url(host, &settings)).await?;
+            ensure!(connects == accepts, "{version}: {host}, {settings}");
+        }
+    }
+    // libpq has this cipher, and the adapter does not.
+    server.configure(&[("ssl_ciphers", "ECDHE-RSA-AES128-SHA256")])?;
+    server.stop().await?;
+    server.restart().await?;
+    let refused = Console::connect(&url("localhost", ""), DEADLINE).await;
+    ensure!(
+        matches!(&refused, Err(why) if why.contains("add sslmode=disable")),
+        "{refused:?}"
+    );
+    Ok(())
 }

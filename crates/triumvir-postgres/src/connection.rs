@@ -3,30 +3,36 @@
 
 use std::time::Duration;
 
-use futures::future::select_ok;
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
-use tokio_postgres::config::{ChannelBinding, Host, SslMode, TargetSessionAttrs};
+use tokio_postgres::config::{Host, SslMode};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::tls::{MakeTlsConnect, NoTls, TlsConnect};
-use tokio_postgres::{Client, Socket};
+use tokio_postgres::{Client, SimpleQueryMessage, Socket};
 use tokio_postgres_rustls::MakeRustlsConnect;
 use triumvir_adapter::database;
 
+use crate::conninfo::Place;
 use crate::encryption::{Attempt, Encryption};
-use crate::environment::{self, DEFAULT_PORT};
+use crate::environment;
 use crate::name::Names;
-use crate::{PostgresConfig, StartError};
 
-/// Settings of the adapter's sessions: no server timeout ends a commit, no default forbids it, and the server notices
-/// within half a minute that it cannot reach this machine any more.
-const SESSION: &str = "-c statement_timeout=0 -c lock_timeout=0 -c default_transaction_read_only=off \
+/// Settings of the adapter's sessions: no server timeout ends a commit, and the server notices within half a minute that
+/// it cannot reach this machine any more.
+const SESSION: &str = "-c statement_timeout=0 -c lock_timeout=0 \
     -c idle_in_transaction_session_timeout=0 -c tcp_keepalives_idle=5 -c tcp_keepalives_interval=5 \
     -c tcp_keepalives_count=3 -c tcp_user_timeout=20000";
 
-/// The first query of each session. Version 13 does not know the setting, which would end idle sessions.
-const FIRST: &str = "select pg_backend_pid(), case when current_setting('idle_session_timeout', true) is not null \
-    then set_config('idle_session_timeout', '0', false) end";
+/// No default forbids a commit.
+const WRITABLE: &str = "-c default_transaction_read_only=off";
+
+/// The first query of each session. A pooler has logged in before its client came, so it cannot pass on [`SESSION`]. Behind
+/// one, nothing is set: it would stay for other clients. Version 13 does not know the setting that would end idle sessions.
+const FIRST: &str = "select pg_backend_pid(), direct, pg_is_in_recovery(), current_setting('transaction_read_only')::bool, \
+    case when direct then set_config('default_transaction_read_only', 'off', false) end, \
+    case when direct and current_setting('idle_session_timeout', true) is not null \
+        then set_config('idle_session_timeout', '0', false) end \
+    from (select source = 'client' as direct from pg_settings where name = 'lock_timeout') as session";
 
 /// Why a statement has no result.
 pub type DatabaseError = database::DatabaseError<SqlState>;
@@ -45,16 +51,35 @@ pub(crate) fn refusal(code: SqlState, text: &str) -> DatabaseError {
     }
 }
 
-/// The servers that the URL names. One of them accepts writes.
-#[derive(Clone, Debug)]
-pub(crate) struct Servers(Vec<Server>);
-
 /// The connection settings of one server.
 #[derive(Clone, Debug)]
 pub(crate) struct Server {
-    config: tokio_postgres::Config,
-    encryption: Encryption,
-    call_timeout: Duration,
+    pub(crate) place: Place,
+    /// It names no server, and has a password only if the URL or a variable has one.
+    pub(crate) config: tokio_postgres::Config,
+    pub(crate) passfile: Option<String>,
+    pub(crate) encryption: Encryption,
+    pub(crate) call_timeout: Duration,
+    /// Whether the URL can lead to no other server.
+    pub(crate) is_only: bool,
+}
+
+/// What a connection is opened for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Login {
+    /// To choose a server. It shows whether the database is read-only by default.
+    Choosing,
+    /// To work on the chosen server. It can write also after `RESET ALL`.
+    Working,
+}
+
+/// What a new session shows.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Found {
+    /// Whether there is no pooler in between.
+    pub(crate) is_direct: bool,
+    pub(crate) is_standby: bool,
+    pub(crate) is_read_only: bool,
 }
 
 /// An open connection. When it is dropped, it is closed at once, even while a statement runs.
@@ -89,115 +114,41 @@ impl database::Connection for Connection {
     }
 }
 
-impl Servers {
-    /// # Errors
-    ///
-    /// The URL cannot be read, or a setting of encryption cannot be honoured.
-    pub(crate) fn new(config: &PostgresConfig, names: &Names) -> Result<Self, StartError> {
-        let (servers, encryption) = each(&config.url)?;
-        let server = |mut one: tokio_postgres::Config| {
-            let options = match one.get_options() {
-                Some(own) => format!("{own} {SESSION}"),
-                None => SESSION.to_owned(),
-            };
-            one.application_name(application_name(names))
-                .options(options)
-                .connect_timeout(config.call_timeout)
-                .keepalives_idle(Duration::from_secs(5))
-                .tcp_user_timeout(Duration::from_secs(20))
-                .target_session_attrs(TargetSessionAttrs::ReadWrite);
-            Server {
-                config: one,
-                encryption: encryption.clone(),
-                call_timeout: config.call_timeout,
-            }
-        };
-        Ok(Self(servers.into_iter().map(server).collect()))
-    }
-
-    /// Connects to the server that accepts writes. It tries all servers at once. So a server that
-    /// is down or hangs does not delay the connection to a new primary.
-    pub(crate) async fn connect(&self) -> Result<Connection, DatabaseError> {
-        let opening = self.0.iter().map(|server| Box::pin(server.connect(None)));
-        select_ok(opening).await.map(|(first, _)| first)
-    }
-}
-
-/// One configuration for each server that `url` names, and how to encrypt the connections.
-pub(crate) fn each(url: &str) -> Result<(Vec<tokio_postgres::Config>, Encryption), StartError> {
-    let (url, encryption) = Encryption::take(url).map_err(StartError::Encryption)?;
-    let config: tokio_postgres::Config = url.parse()?;
-    let (hosts, addresses) = (config.get_hosts(), config.get_hostaddrs());
-    // The parser adds the default port to a URL without one. Then PGPORT counts, as for `psql`.
-    let is_added = |port: &u16| *port == DEFAULT_PORT && !url.contains(&port.to_string());
-    let ports = match config.get_ports() {
-        ports if ports.iter().all(is_added) => &[],
-        ports => ports,
-    };
-    let channel_binding = match std::env::var("PGCHANNELBINDING").as_deref() {
-        _ if url.contains("channel_binding=") => config.get_channel_binding(),
-        Err(_) | Ok("" | "prefer") => ChannelBinding::Prefer,
-        Ok("disable") => ChannelBinding::Disable,
-        Ok("require") => ChannelBinding::Require,
-        Ok(other) => {
-            let why = format!("PGCHANNELBINDING cannot be {other:?}");
-            return Err(StartError::Encryption(why));
-        }
-    };
-    let one = |at: usize| {
-        let mut one = tokio_postgres::Config::new();
-        match hosts.get(at) {
-            Some(Host::Tcp(host)) => drop(one.host(host)),
-            Some(Host::Unix(folder)) => drop(one.host_path(folder)),
-            None => {}
-        }
-        if let Some(address) = addresses.get(at) {
-            one.hostaddr(*address);
-        }
-        if let Some(port) = ports.get(at).or(ports.first()) {
-            one.port(*port);
-        }
-        if let Some(user) = config.get_user() {
-            one.user(user);
-        }
-        if let Some(password) = config.get_password() {
-            one.password(password);
-        }
-        if let Some(database) = config.get_dbname() {
-            one.dbname(database);
-        }
-        if let Some(options) = config.get_options() {
-            one.options(options);
-        }
-        one.channel_binding(channel_binding);
-        one.ssl_negotiation(config.get_ssl_negotiation());
-        environment::complete(&mut one);
-        one
-    };
-    let count = hosts.len().max(addresses.len()).max(1);
-    Ok(((0..count).map(one).collect(), encryption))
-}
-
 impl Server {
-    /// Opens a connection. It acts as `role` if that is given.
-    pub(crate) async fn connect(&self, role: Option<&str>) -> Result<Connection, DatabaseError> {
+    /// The settings for the driver. Reads the password file each time, so that the password can be rotated.
+    pub(crate) fn config(&self) -> tokio_postgres::Config {
         let mut config = self.config.clone();
-        if let Some(role) = role {
-            let escaped = role.replace('\\', "\\\\").replace(' ', "\\ ");
-            let options = config.get_options().unwrap_or_default();
-            config.options(format!("{options} -c role={escaped}"));
+        config.host(&self.place.host).port(self.place.port);
+        if let Some(address) = self.place.address {
+            config.hostaddr(address);
         }
+        if config.get_password().is_none()
+            && let Some(password) = environment::stored(&config, self.passfile.as_deref())
+        {
+            config.password(password);
+        }
+        config
+    }
+
+    /// Opens a connection.
+    pub(crate) async fn open(&self, login: Login) -> Result<(Connection, Found), String> {
+        let mut config = self.config();
+        let own = config.get_options().unwrap_or_default();
+        config.options(match login {
+            Login::Choosing => format!("{own} {SESSION}"),
+            Login::Working => format!("{own} {SESSION} {WRITABLE}"),
+        });
         match timeout(self.call_timeout, self.attempt(config)).await {
-            Ok(opened) => opened.map_err(DatabaseError::Unreachable),
-            Err(_) => {
-                let reason = format!("no connection within {:?}", self.call_timeout);
-                Err(DatabaseError::Unreachable(reason))
-            }
+            Ok(opened) => opened,
+            Err(_) => Err(format!("no connection within {:?}", self.call_timeout)),
         }
     }
 
     /// Connects, with or without encryption as the settings say.
-    async fn attempt(&self, mut config: tokio_postgres::Config) -> Result<Connection, String> {
+    async fn attempt(
+        &self,
+        mut config: tokio_postgres::Config,
+    ) -> Result<(Connection, Found), String> {
         // As in libpq, a socket in a folder is never encrypted.
         let attempts = match config.get_hosts().first() {
             Some(Host::Unix(_)) => &[Attempt::Plain],
@@ -208,7 +159,7 @@ impl Server {
             let opened = match attempt {
                 Attempt::Plain => {
                     config.ssl_mode(SslMode::Disable);
-                    self.open(&config, NoTls, None).await
+                    self.log_in(&config, NoTls, None).await
                 }
                 Attempt::Encrypted => {
                     // If the server has no encryption, the same connection goes on without it.
@@ -217,41 +168,67 @@ impl Server {
                         _ => SslMode::Require,
                     });
                     let tls = MakeRustlsConnect::new(self.encryption.client()?);
-                    self.open(&config, tls.clone(), Some(tls)).await
+                    self.log_in(&config, tls.clone(), Some(tls)).await
                 }
             };
             let error = match opened {
-                Ok(connection) => return Ok(connection),
+                Ok(opened) => {
+                    if let (Attempt::Plain, Some(why)) = (attempt, reasons.first()) {
+                        tracing::warn!(
+                            why,
+                            "the connection to the database is not encrypted; sslmode=require forbids that"
+                        );
+                    }
+                    return Ok(opened);
+                }
                 Err(error) => error,
             };
-            let refused = error.as_db_error().map(|refusal| refusal.code());
-            let reason = match refused {
-                // It does not know a setting of SESSION.
-                Some(&SqlState::UNDEFINED_OBJECT) => {
-                    format!(
-                        "{}; the adapter needs PostgreSQL 13 or later",
-                        explain(&error)
-                    )
-                }
-                _ => explain(&error),
-            };
+            let (reason, tries_other) = self.after(&error, attempts);
             if !reasons.contains(&reason) {
                 reasons.push(reason);
             }
-            // The server may refuse only one kind of connection.
-            if refused.is_some_and(|code| *code != SqlState::INVALID_AUTHORIZATION_SPECIFICATION) {
+            if !tries_other {
                 break;
             }
         }
         Err(reasons.join("; "))
     }
 
-    async fn open<T>(
+    /// Why an attempt has failed, and whether the other kind of connection may be tried.
+    fn after(&self, error: &tokio_postgres::Error, attempts: &[Attempt]) -> (String, bool) {
+        let reason = explain(error);
+        match (error.code(), tls_error(error)) {
+            // It does not know a setting of SESSION.
+            (Some(&SqlState::UNDEFINED_OBJECT), _) => (
+                format!("{reason}; the adapter needs PostgreSQL 13 or later"),
+                false,
+            ),
+            // The server may refuse only one kind of connection.
+            (Some(code), _) => (
+                reason,
+                *code == SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
+            ),
+            // libpq does the same if it does not trust the server.
+            (None, Some(rustls::Error::InvalidCertificate(_)))
+                if self.encryption.checks_server() =>
+            {
+                (reason, true)
+            }
+            // libpq knows more algorithms, and might have encrypted this connection.
+            (None, Some(_)) if attempts == [Attempt::Encrypted, Attempt::Plain] => (
+                format!("{reason}; to connect without encryption, add sslmode=disable"),
+                false,
+            ),
+            (None, _) => (reason, false),
+        }
+    }
+
+    async fn log_in<T>(
         &self,
         config: &tokio_postgres::Config,
         tls: T,
         encryption: Option<MakeRustlsConnect>,
-    ) -> Result<Connection, tokio_postgres::Error>
+    ) -> Result<(Connection, Found), tokio_postgres::Error>
     where
         T: MakeTlsConnect<Socket>,
         T::Stream: Send + 'static,
@@ -264,16 +241,42 @@ impl Server {
                 tracing::debug!(%error, "a connection to the database ended");
             }
         });
-        let driver = driver.abort_handle();
-        let row = client.query_one(FIRST, &[]).await?;
-        Ok(Connection {
+        let mut connection = Connection {
             client,
-            pid: row.try_get(0)?,
+            pid: 0,
             server: Box::new(self.clone()),
             encryption,
-            driver,
-        })
+            driver: driver.abort_handle(),
+        };
+        // A prepared statement could fail behind a pooler, before that is noticed.
+        let answer = connection.client.simple_query(FIRST).await?;
+        let value = |at: usize| {
+            answer.iter().find_map(|message| match message {
+                SimpleQueryMessage::Row(row) => row.try_get(at).ok().flatten(),
+                _ => None,
+            })
+        };
+        connection.pid = value(0)
+            .and_then(|pid| pid.parse().ok())
+            .unwrap_or_default();
+        let [is_direct, is_standby, is_read_only] = [1, 2, 3].map(|at| value(at) == Some("t"));
+        Ok((
+            connection,
+            Found {
+                is_direct,
+                is_standby,
+                is_read_only,
+            },
+        ))
     }
+}
+
+fn tls_error(error: &tokio_postgres::Error) -> Option<&rustls::Error> {
+    let cause = std::error::Error::source(error)?;
+    cause
+        .downcast_ref::<std::io::Error>()?
+        .get_ref()?
+        .downcast_ref()
 }
 
 impl Connection {

@@ -4,16 +4,26 @@ use std::time::Duration;
 
 use tokio_postgres::SimpleQueryMessage;
 
-use crate::PostgresConfig;
-use crate::connection::{Connection, DatabaseError, Servers};
+use crate::connection::{Connection, DatabaseError};
+use crate::conninfo;
 use crate::name::Names;
+use crate::servers::{self, Servers};
 
 /// The adapter ends other sessions with its name. No participant has this one.
 const APPLICATION: &str = "a command";
 
 /// A connection to a database, for single statements.
 #[derive(Debug)]
-pub struct Console(Connection);
+pub struct Console(Connection, Url);
+
+/// It may have a password.
+struct Url(String);
+
+impl std::fmt::Debug for Url {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Url")
+    }
+}
 
 impl Console {
     /// Connects to the server that accepts writes. `time` is the limit for this and for each statement.
@@ -22,15 +32,20 @@ impl Console {
     ///
     /// The URL cannot be read, or the server cannot be reached.
     pub async fn connect(url: &str, time: Duration) -> Result<Self, String> {
-        let config = PostgresConfig {
-            url: url.to_owned(),
-            call_timeout: time,
-            ..PostgresConfig::default()
+        let servers = Servers::of(url, &Names::new(APPLICATION), time);
+        let servers = servers.map_err(|error| error.to_string())?.allow_pooler();
+        let connection = servers.connect().await.map_err(servers::explain)?;
+        let url = match connection.server.is_only {
+            true => url.to_owned(),
+            false => conninfo::only(url, &connection.server.place),
         };
-        let servers = Servers::new(&config, &Names::new(APPLICATION));
-        let servers = servers.map_err(|error| error.to_string())?;
-        let opened = servers.connect().await;
-        opened.map(Self).map_err(|error| error.to_string())
+        Ok(Self(connection, Url(url)))
+    }
+
+    /// A URL that leads libpq to the server of this connection, and to no other.
+    #[must_use]
+    pub fn url(&self) -> &str {
+        &self.1.0
     }
 
     /// Runs statements. Returns the first value of the last row, or an empty text.

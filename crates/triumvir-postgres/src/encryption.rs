@@ -2,28 +2,19 @@
 //! `sslcrl`, `sslcrldir`, `sslcert` and `sslkey` in the URL, the variables PGSSLMODE and so on, and the files in
 //! `~/.postgresql`.
 
-use std::collections::BTreeMap;
 use std::env::var;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use percent_encoding::percent_decode_str;
-use rustls::ClientConfig;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{ClientConfig, Error, InconsistentKeys};
 
+use crate::conninfo::Settings;
 use crate::verifier::{self, Trusted, Verifier};
 
-/// The settings that the driver does not know, or not with all their values.
-const KEYS: [&str; 6] = [
-    "sslmode",
-    "sslrootcert",
-    "sslcrl",
-    "sslcrldir",
-    "sslcert",
-    "sslkey",
-];
 /// The value of `sslrootcert` that stands for the authorities which the machine trusts.
 const SYSTEM: &str = "system";
 
@@ -58,25 +49,15 @@ pub(crate) struct Encryption {
 }
 
 impl Encryption {
-    /// Takes the settings out of `url`. Returns them with what is left for the driver.
+    /// Takes its settings out of those of a URL.
     ///
     /// # Errors
     ///
     /// A setting has no such value, or a file cannot be used.
-    pub(crate) fn take(url: &str) -> Result<(String, Self), String> {
-        let (rest, mut found) = split(url);
-        let mut setting = |key: &str, variable: &str| {
-            let set = found.remove(key).or_else(|| var(variable).ok());
-            set.filter(|value| !value.is_empty())
-        };
-        let (mode, authorities) = (
-            setting("sslmode", "PGSSLMODE"),
-            setting("sslrootcert", "PGSSLROOTCERT"),
-        );
-        let files = [("sslcert", "PGSSLCERT"), ("sslkey", "PGSSLKEY")];
-        let [certificate, key] = files.map(|(key, variable)| setting(key, variable));
-        let lists = [("sslcrl", "PGSSLCRL"), ("sslcrldir", "PGSSLCRLDIR")];
-        let lists = lists.map(|(key, variable)| setting(key, variable));
+    pub(crate) fn take(settings: &mut Settings) -> Result<Self, String> {
+        let keys = ["sslmode", "sslrootcert", "sslcert", "sslkey"];
+        let [mode, authorities, certificate, key] = keys.map(|key| settings.take(key));
+        let lists = ["sslcrl", "sslcrldir"].map(|key| settings.take(key));
         let is_system = authorities.as_deref() == Some(SYSTEM);
         let mode = match mode.as_deref() {
             None if is_system => Mode::VerifyFull,
@@ -114,7 +95,14 @@ impl Encryption {
             key: key.map(Into::into).or_else(|| existing("postgresql.key")),
         };
         encryption.client()?;
-        Ok((rest, encryption))
+        Ok(encryption)
+    }
+
+    /// Whether the certificate of the server is checked against CAs.
+    pub(crate) fn checks_server(&self) -> bool {
+        self.authorities
+            .as_deref()
+            .is_some_and(|file| file == SYSTEM || Path::new(file).exists())
     }
 
     /// What to try, in this order.
@@ -157,7 +145,7 @@ impl Encryption {
             trusted: trusted.transpose()?,
             checks_name: self.mode == Mode::VerifyFull,
         };
-        let builder = ClientConfig::builder_with_provider(provider)
+        let builder = ClientConfig::builder_with_provider(provider.clone())
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?
             .dangerous()
@@ -168,8 +156,9 @@ impl Encryption {
                 let chain = certificates(&certificate.display().to_string())?;
                 let key = PrivateKeyDer::from_pem_file(key)
                     .map_err(|error| format!("the key {name} cannot be read: {error}"))?;
-                let client = builder.with_client_auth_cert(chain, key);
-                client.map_err(|error| format!("the key {name} cannot be used: {error}"))
+                let identity = identity(chain, key, &provider)
+                    .map_err(|error| format!("the key {name} cannot be used: {error}"))?;
+                Ok(builder.with_client_cert_resolver(Arc::new(identity)))
             }
             (Some(certificate), None) if self.mode != Mode::Disable => Err(format!(
                 "the certificate {} has no key: add sslkey=FILE",
@@ -180,6 +169,22 @@ impl Encryption {
         // Servers need it for `sslnegotiation=direct`.
         client.alpn_protocols = vec![b"postgresql".to_vec()];
         Ok(client)
+    }
+}
+
+/// The client's certificate with its key. Only the server must understand the certificate, which may have version 1.
+fn identity(
+    chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
+    provider: &CryptoProvider,
+) -> Result<SingleCertAndKey, Error> {
+    let identity = CertifiedKey::new(chain, provider.key_provider.load_private_key(key)?);
+    match identity.keys_match() {
+        Err(
+            error @ (Error::InconsistentKeys(InconsistentKeys::KeyMismatch)
+            | Error::NoCertificatesPresented),
+        ) => Err(error),
+        _ => Ok(identity.into()),
     }
 }
 
@@ -195,99 +200,9 @@ fn provider() -> CryptoProvider {
     ring::default_provider()
 }
 
-/// Splits off the settings in [`KEYS`], from a URL or from a text such as `host=db1 sslmode=require`.
-fn split(url: &str) -> (String, BTreeMap<String, String>) {
-    let mut found = BTreeMap::new();
-    let mut rest = Vec::new();
-    let is_ours = |key: &str| KEYS.contains(&key);
-    if url.contains("://") {
-        let (server, query) = url.split_once('?').unwrap_or((url, ""));
-        for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-            match pair.split_once('=') {
-                // JDBC has this, and libpq reads it, too.
-                Some(("ssl", "true")) => {
-                    drop(found.insert("sslmode".to_owned(), "require".to_owned()))
-                }
-                Some((key, value)) if is_ours(key) => {
-                    let value = percent_decode_str(value).decode_utf8_lossy().into_owned();
-                    found.insert(key.to_owned(), value);
-                }
-                _ => rest.push(pair),
-            }
-        }
-        let query = if rest.is_empty() { "" } else { "?" };
-        return (format!("{server}{query}{}", rest.join("&")), found);
-    }
-    let mut left = url.trim_start();
-    while let Some((key, after)) = left.split_once('=') {
-        let after = after.trim_start();
-        let (end, value) = value(after);
-        let whole = &left[..left.len() - after.len() + end];
-        left = after[end..].trim_start();
-        match is_ours(key.trim()) {
-            true => drop(found.insert(key.trim().to_owned(), value)),
-            false => rest.push(whole),
-        }
-    }
-    rest.push(left);
-    (rest.join(" ").trim_end().to_owned(), found)
-}
-
-/// The value at the start of `text`, which may stand between quotes, and where it ends.
-fn value(text: &str) -> (usize, String) {
-    let quoted = text.starts_with('\'');
-    let (mut value, mut escaped) = (String::new(), false);
-    for (at, letter) in text.char_indices().skip(usize::from(quoted)) {
-        match letter {
-            '\\' if !escaped => {
-                escaped = true;
-                continue;
-            }
-            '\'' if quoted && !escaped => return (at + 1, value),
-            space if !quoted && !escaped && space.is_whitespace() => return (at, value),
-            other => value.push(other),
-        }
-        escaped = false;
-    }
-    (text.len(), value)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_driver_gets_what_is_left_of_a_url() {
-        for (url, left, mode, root) in [
-            (
-                "postgres://a@db/x?sslmode=verify-ca&connect_timeout=3&sslrootcert=%2Fa%20b",
-                "postgres://a@db/x?connect_timeout=3",
-                "verify-ca",
-                "/a b",
-            ),
-            (
-                "postgres://db/x?sslmode=require",
-                "postgres://db/x",
-                "require",
-                "",
-            ),
-            ("postgres://db/x", "postgres://db/x", "", ""),
-            (
-                r"host=db sslrootcert = '/a\'b c' password='x y' sslmode=require",
-                "host=db password='x y'",
-                "require",
-                "/a'b c",
-            ),
-            ("sslmode=require host=db", "host=db", "require", ""),
-        ] {
-            let (rest, found) = split(url);
-            let value = |key: &str| found.get(key).cloned().unwrap_or_default();
-            assert_eq!(
-                (&*rest, &*value("sslmode"), &*value("sslrootcert")),
-                (left, mode, root)
-            );
-        }
-    }
 
     #[test]
     fn what_cannot_be_honoured_is_refused_by_name() {
@@ -302,7 +217,7 @@ mod tests {
                 "verify-full",
             ),
         ] {
-            let refused = Encryption::take(url).unwrap_err();
+            let refused = Encryption::take(&mut Settings::read(url).unwrap()).unwrap_err();
             assert!(refused.contains(named), "{refused}");
         }
     }

@@ -35,32 +35,35 @@ pub fn complete(config: &mut Config) {
         config.dbname(database);
     }
     if config.get_password().is_none()
-        && let Some(password) = var("PGPASSWORD").ok().or_else(|| stored(config))
+        && let Some(password) = var("PGPASSWORD")
+            .ok()
+            .or_else(|| stored(config, var("PGPASSFILE").ok().as_deref()))
     {
         config.password(password);
     }
 }
 
-fn socket_folder(port: u16) -> String {
+pub(crate) fn socket_folder(port: u16) -> String {
     let socket = format!(".s.PGSQL.{port}");
     let has_socket = |folder: &&str| Path::new(folder).join(&socket).exists();
     let folder = SOCKET_FOLDERS.into_iter().find(has_socket);
     folder.unwrap_or("localhost").to_owned()
 }
 
-/// The password for this server in the password file.
-fn stored(config: &Config) -> Option<String> {
+/// The password for this server in the password file: `file`, or `~/.pgpass`.
+pub(crate) fn stored(config: &Config, file: Option<&str>) -> Option<String> {
     let home = || Some(PathBuf::from(var("HOME").ok()?).join(".pgpass"));
-    let path = var("PGPASSFILE").ok().map(PathBuf::from).or_else(home)?;
+    let path = file.map(PathBuf::from).or_else(home)?;
     let mode = std::fs::metadata(&path).ok()?.permissions().mode();
     if mode & 0o077 != 0 {
         let path = path.display();
         tracing::warn!(%path, "the password file is ignored: others may read it. Run chmod 0600");
         return None;
     }
-    let host = match config.get_hosts().first() {
-        Some(Host::Tcp(host)) => host.clone(),
-        Some(Host::Unix(_)) | None => "localhost".to_owned(),
+    let hosts = match config.get_hosts().first() {
+        Some(Host::Tcp(host)) => vec![host.clone()],
+        Some(Host::Unix(folder)) => vec![folder.display().to_string(), "localhost".to_owned()],
+        None => vec!["localhost".to_owned()],
     };
     let port = config
         .get_ports()
@@ -69,10 +72,10 @@ fn stored(config: &Config) -> Option<String> {
         .to_string();
     let user = config.get_user().unwrap_or_default();
     let database = config.get_dbname().unwrap_or(user);
-    find(
-        &std::fs::read_to_string(path).ok()?,
-        [&host, &port, database, user],
-    )
+    let text = std::fs::read_to_string(path).ok()?;
+    hosts
+        .iter()
+        .find_map(|host| find(&text, [host, &port, database, user]))
 }
 
 /// The password in the first matching line `host:port:database:user:password`. `*` matches

@@ -3,18 +3,16 @@
 //! Each of these statements forces the server's log. Statements that run on several connections at
 //! the same time share one force.
 
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 use tokio_postgres::error::SqlState;
-use triumvir_adapter::database::Pool;
+use triumvir_adapter::database::{self, Pool};
 use triumvir_protocol::Decision;
 
 use crate::connection::{Connection, DatabaseError, refusal};
 use crate::guard::{Health, Session};
-use crate::open::OpenTransactions;
+use crate::open::{self, OpenTransactions};
 
 /// For so long, a name is taken to belong to the transaction that was seen under it, and the server is not asked again.
 /// Meanwhile somebody else would have to finish this transaction, and an application to prepare another one.
@@ -35,14 +33,50 @@ impl Sighting {
     }
 }
 
-/// The connections that finish transactions, one pool for each role: only the role that prepared a
-/// transaction, or a superuser, may finish it.
+/// A connection that finishes transactions. Only the role that prepared one, or a superuser, may finish it.
+#[derive(Debug)]
+struct Finisher {
+    connection: Connection,
+    /// The role that it acts as. `None` if it is the login role.
+    role: Option<String>,
+}
+
+impl database::Connection for Finisher {
+    fn is_usable(&self, idle: Duration) -> bool {
+        self.connection.is_usable(idle)
+    }
+}
+
+impl Finisher {
+    async fn open(session: &Session) -> Result<Self, DatabaseError> {
+        // Rare steps are boxed, here and in the callers. Otherwise every commit would copy their large futures.
+        let connection = Box::pin(session.facts.connect()).await?;
+        Ok(Self {
+            connection,
+            role: None,
+        })
+    }
+
+    async fn act_as(&mut self, role: Option<&str>) -> Result<(), DatabaseError> {
+        if self.role.as_deref() != role {
+            let set = match role {
+                Some(role) => format!("SET ROLE \"{}\"", role.replace('"', "\"\"")),
+                None => "RESET ROLE".to_owned(),
+            };
+            let connection = &self.connection;
+            Box::pin(connection.run(connection.client.batch_execute(&set))).await?;
+            self.role = role.map(str::to_owned);
+        }
+        Ok(())
+    }
+}
+
+/// The connections that finish transactions.
 #[derive(Debug)]
 pub(crate) struct Finishers {
     health: watch::Receiver<Health>,
     open: OpenTransactions,
-    connections: usize,
-    by_role: Mutex<HashMap<Option<String>, Arc<Pool<Connection>>>>,
+    pool: Pool<Finisher>,
 }
 
 impl Finishers {
@@ -50,9 +84,15 @@ impl Finishers {
         Self {
             open: OpenTransactions::start(health.clone()),
             health,
-            connections,
-            by_role: Mutex::default(),
+            pool: Pool::new(connections),
         }
+    }
+
+    /// See [`Pool::keep_one`].
+    pub(crate) async fn keep_one(&self, session: &Session) {
+        self.pool
+            .keep_one(session.number, Finisher::open(session))
+            .await;
     }
 
     /// Finishes the transaction that `owner` has prepared under `name`, as it was seen in
@@ -73,11 +113,11 @@ impl Finishers {
             Decision::Abort => "ROLLBACK",
         };
         let statement = format!("{verb} PREPARED '{}'", name.replace('\'', "''"));
-        let role = session.facts.role_for(owner);
-        let pool = self.pool(role);
-        // Rare steps are boxed, here and in the callers. Otherwise every commit would copy their large futures.
-        let open = async { Box::pin(session.facts.connect(role)).await };
-        let lent = pool.take(session.number, open).await?;
+        let mut lent = self
+            .pool
+            .take(session.number, Finisher::open(session))
+            .await?;
+        let acting = lent.connection.act_as(session.facts.role_for(owner)).await;
         if !self.stands(session) {
             // The session was lost in the meantime. Another adapter may have been active, and the
             // name may now belong to another transaction.
@@ -85,15 +125,18 @@ impl Finishers {
             return Err(DatabaseError::Unreachable(reason));
         }
         let ran = async {
+            acting?;
+            let connection = &lent.connection.connection;
             if let Some(xid) = xid
                 && !sighting.is_some_and(|sighting| sighting.holds(session))
-                && !self.open.contain(session, xid).await?
+                && !self.is_open(session, connection, xid).await?
             {
                 let what = format!("the transaction {xid} is not prepared any more");
                 return Err(refusal(SqlState::UNDEFINED_OBJECT, &what));
             }
-            let run = lent.connection.client.batch_execute(&statement);
-            lent.connection.run(run).await
+            connection
+                .run(connection.client.batch_execute(&statement))
+                .await
         };
         let ran = ran.await;
         if !matches!(ran, Err(DatabaseError::Lost { .. })) {
@@ -102,14 +145,22 @@ impl Finishers {
         ran
     }
 
-    fn stands(&self, session: &Session) -> bool {
-        matches!(&*self.health.borrow(), Health::Up(now) if now.number == session.number)
+    /// Asks on `own` if the connection for these questions cannot be opened: the server may be full.
+    async fn is_open(
+        &self,
+        session: &Session,
+        own: &Connection,
+        xid: u64,
+    ) -> Result<bool, DatabaseError> {
+        match self.open.contain(session, xid).await {
+            Err(DatabaseError::Unreachable(_)) if self.stands(session) => {
+                Box::pin(open::is_open(own, xid)).await
+            }
+            answer => answer,
+        }
     }
 
-    fn pool(&self, role: Option<&str>) -> Arc<Pool<Connection>> {
-        let role = role.map(str::to_owned);
-        let mut by_role = self.by_role.lock().unwrap_or_else(PoisonError::into_inner);
-        let new = || Arc::new(Pool::new(self.connections));
-        by_role.entry(role).or_insert_with(new).clone()
+    fn stands(&self, session: &Session) -> bool {
+        matches!(&*self.health.borrow(), Health::Up(now) if now.number == session.number)
     }
 }

@@ -9,13 +9,16 @@ use triumvir_adapter::database::{self, Missed};
 use triumvir_wire::v1::PostgresBranch;
 
 use crate::PostgresConfig;
-use crate::connection::{Connection, DatabaseError, Server, Servers, application_name};
+use crate::connection::{Connection, DatabaseError, Login, Server, application_name};
 use crate::name::Names;
+use crate::servers::{self, Servers};
 use crate::timeline::{self, History};
 
 /// How long the sessions of a former adapter may take to end.
 const PREDECESSOR_MAX: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_millis(100);
+/// How often `--replication-url` is tried before it counts as wrong.
+const REPLICATION_TRIES: u32 = 3;
 /// How often the connection that holds the lock is checked.
 const PING: Duration = Duration::from_secs(5);
 
@@ -26,9 +29,22 @@ pub enum Problem {
     #[error(
         "the server does not allow prepared transactions: max_prepared_transactions is 0. Run \
          `ALTER SYSTEM SET max_prepared_transactions = 100` as a superuser and restart the server. \
-         If it has standbys, do this on them first"
+         If it has standbys, do this on them first. Under Patroni, that statement has no effect: run \
+         `patronictl edit-config --pg max_prepared_transactions=100`, and then `patronictl restart CLUSTER`"
     )]
     PreparedTransactionsOff,
+    /// The URL leads to a connection pooler, as this shows.
+    #[error(
+        "the URL leads to a connection pooler such as PgBouncer ({0}). The adapter needs sessions of its own: \
+         give it the address of the PostgreSQL server itself. Applications can keep using the pooler"
+    )]
+    Pooler(String),
+    /// The URL for replication does not work, for this reason.
+    #[error(
+        "--replication-url does not work: {0}. It must lead to the same servers as --url, with a role that has \
+         the attribute REPLICATION: `ALTER ROLE … REPLICATION`"
+    )]
+    Replication(String),
     /// The server lacks functions that the adapter needs.
     #[error("the server has version {0}; the adapter needs PostgreSQL 13 or later")]
     TooOld(String),
@@ -76,10 +92,11 @@ pub struct Facts {
 }
 
 impl Facts {
-    /// Opens another connection to the server. It acts as `role` if that is given. Fails if the lock is lost: another
+    /// Opens another connection to the server. Fails if the lock is lost: another
     /// adapter may have taken it since, or the address leads to another server.
-    pub(crate) async fn connect(&self, role: Option<&str>) -> Result<Connection, DatabaseError> {
-        let connection = self.server.connect(role).await?;
+    pub(crate) async fn connect(&self) -> Result<Connection, DatabaseError> {
+        let opened = self.server.open(Login::Working).await;
+        let (connection, _) = opened.map_err(DatabaseError::Unreachable)?;
         let query = format!("select count(*) from pg_locks l where {LOCK} and l.pid = $2");
         let prefix = self.names.prefix();
         let params: [&(dyn ToSql + Sync); 2] = [&prefix, &self.holder];
@@ -143,7 +160,7 @@ pub(crate) type Health = database::Health<Facts, Problem>;
 pub async fn check(participant: &str, config: &PostgresConfig) -> Result<(), String> {
     let servers = Servers::new(config, &Names::new(participant));
     let servers = servers.map_err(|error| error.to_string())?;
-    let connection = servers.connect().await.map_err(|error| error.to_string())?;
+    let connection = servers.connect().await.map_err(servers::explain)?;
     match problem(&connection).await {
         Ok(None) => Ok(()),
         Ok(Some(problem)) => Err(problem.to_string()),
@@ -170,8 +187,8 @@ async fn problem(connection: &Connection) -> Result<Option<Problem>, DatabaseErr
 pub struct Guard {
     pub(crate) servers: Servers,
     pub(crate) names: Names,
-    pub(crate) replication_url: Option<String>,
-    pub(crate) call_timeout: Duration,
+    /// The servers of `--replication-url`.
+    pub(crate) replication: Option<Servers>,
 }
 
 impl database::Server for Guard {
@@ -209,10 +226,10 @@ impl database::Server for Guard {
     async fn begin(
         &self,
         connection: &mut Connection,
-        _: Option<&Facts>,
+        last: Option<&Facts>,
     ) -> Result<Facts, Missed<Problem>> {
         end_predecessors(connection, &self.names).await?;
-        Ok(self.facts(connection).await?)
+        self.facts(connection, last).await
     }
 
     async fn ended(&self, connection: Connection) -> String {
@@ -235,23 +252,41 @@ impl database::Server for Guard {
     }
 
     async fn connect(facts: &Facts) -> Result<Connection, DatabaseError> {
-        facts.connect(None).await
+        facts.connect().await
     }
 }
 
 impl Guard {
-    async fn facts(&self, connection: &Connection) -> Result<Facts, DatabaseError> {
+    async fn facts(
+        &self,
+        connection: &Connection,
+        last: Option<&Facts>,
+    ) -> Result<Facts, Missed<Problem>> {
         let row = connection.run(connection.client.query_one(FACTS, &[]));
         let row = row.await?;
         let text = |at: usize| row.try_get::<_, String>(at).unwrap_or_default();
         let timeline = u32::from_str_radix(text(1).get(..8).unwrap_or_default(), 16);
         let timeline = timeline.unwrap_or_default();
         let number = |at: usize| row.try_get::<_, i64>(at).unwrap_or_default().unsigned_abs();
+        let system = text(0).parse().unwrap_or_default();
+        let history = match self.history(system, timeline, last).await {
+            Ok(history) => history,
+            Err(reason) => {
+                // The server may have gone down in the meantime.
+                connection.run(connection.client.check_connection()).await?;
+                let problem = Problem::Replication(reason);
+                if last.is_none() {
+                    return Err(Missed::Problem(problem));
+                }
+                tracing::error!(%problem, "going on without the history of the server's timelines");
+                History::new()
+            }
+        };
         let facts = Facts {
             server: connection.server.clone(),
             names: self.names.clone(),
             holder: connection.pid,
-            system: text(0).parse().unwrap_or_default(),
+            system,
             timeline,
             user: text(2),
             superuser: text(6) == "on",
@@ -260,7 +295,7 @@ impl Guard {
             database_id: row.try_get(11).unwrap_or_default(),
             position: number(8),
             checkpoint: (number(9) == u64::from(timeline)).then(|| number(10)),
-            history: self.history(timeline).await?,
+            history,
         };
         if text(4) == "off" {
             tracing::warn!("the server runs with fsync = off: a crash of its machine loses votes");
@@ -276,18 +311,26 @@ impl Guard {
         Ok(facts)
     }
 
-    /// The history of `timeline`. Empty if there is no URL for replication.
-    async fn history(&self, timeline: u32) -> Result<History, DatabaseError> {
-        match &self.replication_url {
-            _ if timeline <= 1 => Ok(History::new()),
-            Some(url) => {
-                let history = timeline::history(url, timeline, self.call_timeout).await;
-                history.map_err(|reason| {
-                    let reason = format!("the history of the server's timelines: {reason}");
-                    DatabaseError::Unreachable(reason)
-                })
+    /// The history of `timeline`. Empty if there is no URL for replication. The first session uses that URL also if there
+    /// was no failover yet, so that a mistake in it shows early.
+    async fn history(
+        &self,
+        system: u64,
+        timeline: u32,
+        last: Option<&Facts>,
+    ) -> Result<History, String> {
+        match &self.replication {
+            Some(servers) if timeline > 1 || last.is_none() => {
+                for _ in 1..REPLICATION_TRIES {
+                    if let Ok(history) = timeline::history(servers, system, timeline).await {
+                        return Ok(history);
+                    }
+                    sleep(5 * RETRY).await;
+                }
+                timeline::history(servers, system, timeline).await
             }
-            None => {
+            _ if timeline <= 1 => Ok(History::new()),
+            _ => {
                 tracing::warn!(
                     timeline,
                     "the server has failed over before. Without --replication-url it may be \
@@ -305,7 +348,7 @@ const FACTS: &str = "\
         pg_walfile_name(pg_current_wal_lsn()), session_user::text, current_database()::text, \
         current_setting('fsync'), \
         (current_setting('synchronous_standby_names') = '' \
-            and exists (select from pg_stat_replication))::text, \
+            and exists (select from pg_stat_replication where application_name not like 'triumvir/%'))::text, \
         current_setting('is_superuser'), \
         (select count(*) > 0 from pg_settings where setting <> '' and name in ('recovery_target', \
             'recovery_target_lsn', 'recovery_target_name', 'recovery_target_time', 'recovery_target_xid'))::text, \

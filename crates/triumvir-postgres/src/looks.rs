@@ -82,7 +82,7 @@ impl Ready {
         if let Some(ready) = former.filter(same) {
             return Ok(ready);
         }
-        let connection = session.facts.connect(None).await?;
+        let connection = session.facts.connect().await?;
         // Otherwise the server plans the query for each list of ids, which takes longer than to run it.
         let plan_once = "set plan_cache_mode = force_generic_plan";
         connection

@@ -6,7 +6,7 @@ use std::collections::HashSet;
 
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::connection::DatabaseError;
+use crate::connection::{Connection, DatabaseError};
 use crate::guard::{Health, Session};
 use crate::looks::Ready;
 
@@ -48,6 +48,13 @@ impl OpenTransactions {
         self.0.send(question).await.map_err(|_| ended())?;
         answered.await.unwrap_or_else(|_| Err(ended()))
     }
+}
+
+/// Asks one question on any connection.
+pub(crate) async fn is_open(connection: &Connection, xid: u64) -> Result<bool, DatabaseError> {
+    let ids = vec![xid.to_string()];
+    let query = async { connection.client.query_opt(QUERY, &[&ids]).await };
+    Ok(connection.run(query).await?.is_some())
 }
 
 async fn serve(health: watch::Receiver<Health>, mut questions: mpsc::Receiver<Question>) {

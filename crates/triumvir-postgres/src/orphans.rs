@@ -72,14 +72,15 @@ impl Database for Shared {
             .alone()
             .is_none_or(|alone| alone.session != session.number)
         {
-            let since = self.mark(session, registered).await.unwrap_or_else(|error| {
+            let marked = self.mark(session, registered).await.inspect_err(|error| {
                 tracing::warn!(%error, "cannot check whether another cluster uses this participant's name");
-                0
             });
+            let (mark, since) = marked.ok().unzip();
             restored::report(self, session, &registered.writes).await?;
             let alone = Alone {
                 session: session.number,
-                since,
+                since: since.unwrap_or(0),
+                mark,
             };
             *self.alone.lock().unwrap_or_else(PoisonError::into_inner) = Some(alone);
         }
@@ -134,6 +135,12 @@ impl Database for Shared {
         }
     }
 
+    async fn keep_connections(&self, session: &Session) {
+        self.finishers.keep_one(session).await;
+        // This opens the connection for votes. If it fails, the next look tries again.
+        let _ = self.look(TxnId::from_u128(0)).await;
+    }
+
     fn call_timeout(&self) -> Duration {
         self.config.call_timeout
     }
@@ -148,13 +155,24 @@ impl Shared {
         *self.alone.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// The id of the mark, if it was set in this session.
+    pub(crate) fn mark_in(&self, session: &Session) -> Option<u32> {
+        self.alone()
+            .filter(|alone| alone.session == session.number)?
+            .mark
+    }
+
     /// See [`mark::set`].
-    async fn mark(&self, session: &Session, registered: &Registered) -> Result<u64, DatabaseError> {
+    async fn mark(
+        &self,
+        session: &Session,
+        registered: &Registered,
+    ) -> Result<(u32, u64), DatabaseError> {
         let lent = self.frame.questioner(session).await?;
         let cluster = millis(registered.name_since);
-        let since = mark::set(&lent.connection, &self.names, cluster).await?;
+        let set = mark::set(&lent.connection, &self.names, cluster).await?;
         lent.give_back();
-        Ok(since)
+        Ok(set)
     }
 }
 

@@ -22,7 +22,7 @@ use triumvir_wire::v1::{PostgresBranch, PostgresPiece};
 
 use crate::PostgresConfig;
 use crate::branches::Branches;
-use crate::connection::{DatabaseError, Servers, explain};
+use crate::connection::{DatabaseError, explain};
 use crate::document::{self, Part};
 use crate::finish::{Finishers, Sighting};
 use crate::guard::{Guard, Problem};
@@ -30,6 +30,7 @@ use crate::looks::{self, Found, Seen};
 use crate::name::{FROM_REQUEST, Names};
 use crate::restored::{self, Noted};
 use crate::runners::Runners;
+use crate::servers::Servers;
 use crate::shared::Shared;
 
 /// Maximum number of requests that wait for the next query of the prepared transactions.
@@ -53,6 +54,9 @@ pub enum StartError {
     /// The URL of the database is invalid.
     #[error("the URL of the database cannot be read: {}", explain(.0))]
     Url(#[from] tokio_postgres::Error),
+    /// The URL of the database is malformed, or asks for something that the adapter cannot do.
+    #[error("the URL of the database cannot be read: {0}")]
+    Setting(String),
     /// A setting that concerns encryption cannot be honoured.
     #[error("connections to the database cannot be encrypted as demanded: {0}")]
     Encryption(String),
@@ -80,11 +84,14 @@ impl Postgres {
             return Err(StartError::Name(participant.name.clone()));
         }
         let names = Names::new(&participant.name);
+        let replication = config.replication_url.as_ref().map(|url| {
+            let servers = Servers::of(url, &names, config.call_timeout);
+            servers.map_err(|error| StartError::Setting(format!("--replication-url: {error}")))
+        });
         let guard = Guard {
             servers: Servers::new(&config, &names)?,
             names: names.clone(),
-            replication_url: config.replication_url.clone(),
-            call_timeout: config.call_timeout,
+            replication: replication.transpose()?,
         };
         let cluster = Cluster::of::<StartError>(participant)?;
         let frame = Frame::start(participant, folder, cluster, guard);
@@ -325,6 +332,9 @@ impl Resource for Postgres {
         // The operator may be about to dump a drained database.
         let frame = &self.shared.frame;
         if let (Ok(session), Some(registered)) = (frame.session(), frame.registered()) {
+            if self.shared.mark_in(&session).is_none() {
+                triumvir_adapter::Adapter::search(&*self.shared).await;
+            }
             restored::note(&self.shared, &session, &registered.writes).await;
         }
         unfinished

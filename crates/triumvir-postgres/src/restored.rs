@@ -76,7 +76,9 @@ fn behind(
     let facts = &session.facts;
     let is_behind = |branch: &PostgresBranch| {
         let before = branch.committed_millis < session.since_millis;
-        before && branch.timeline == facts.timeline && branch.position > facts.position
+        // Positions in the log of a former server say nothing about this one.
+        let here = (branch.system, branch.timeline) == (facts.system, facts.timeline);
+        before && here && branch.position > facts.position
     };
     let behind = |latest| shared.branches.among_committed(latest, is_behind);
     match behind(LATEST)?.is_empty() {
@@ -116,6 +118,10 @@ fn last(branches: &Branches) -> Result<Option<Note>, StorageError> {
 
 /// Notes in the database up to when it is complete, if something was committed since the last note.
 pub(crate) async fn note(shared: &Shared, session: &Session, writes: &Writes) {
+    // Until then, the former note has not been read.
+    let Some(mark) = shared.mark_in(session) else {
+        return;
+    };
     let mut last = shared.noted.0.lock().await;
     let latest = Some(shared.branches.last_commit.load(Relaxed));
     if *last == latest {
@@ -125,7 +131,7 @@ pub(crate) async fn note(shared: &Shared, session: &Session, writes: &Writes) {
     let until = millis(SystemTime::now());
     let noted = async {
         let lent = shared.frame.questioner(session).await?;
-        mark::note(&lent.connection, &shared.names, until).await?;
+        mark::note(&lent.connection, &shared.names, mark, until).await?;
         lent.give_back();
         let (system, database) = here(session);
         writes.force(remember((system, database, until))).await?;

@@ -34,7 +34,7 @@ impl Runners {
         name: &str,
         statements: &[Statement],
     ) -> Result<Vec<u8>, Refusal> {
-        let open = async { session.facts.connect(None).await.map(Arc::new) };
+        let open = async { session.facts.connect().await.map(Arc::new) };
         let lent = self.pool.take(session.number, open).await;
         let lent = lent.map_err(|error: DatabaseError| {
             Refusal::new("unavailable", error.to_string()).retryable()

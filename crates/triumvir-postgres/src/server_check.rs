@@ -116,7 +116,9 @@ async fn report_lost(shared: &Shared, session: &Session, timeline: u32) -> anyho
     // Without `replication_url`, nobody says where exactly the new timeline begins.
     let left = facts.left_at(timeline);
     let left = left.unwrap_or_else(|| facts.began_before());
-    let behind = |branch: &PostgresBranch| branch.timeline == timeline && branch.position > left;
+    let behind = |branch: &PostgresBranch| {
+        (branch.system, branch.timeline) == (facts.system, timeline) && branch.position > left
+    };
     let behind = shared.branches.among_committed(usize::MAX, behind)?;
     report(shared, behind, "has failed over").await
 }

@@ -6,18 +6,19 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
-use futures::future::select_ok;
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
-use tokio_postgres::config::{ChannelBinding, Host, SslMode};
-use tokio_postgres::{NoTls, SimpleQueryMessage};
+use tokio_postgres::config::{ChannelBinding, SslMode};
+use tokio_postgres::{Client, NoTls, SimpleQueryMessage};
 use tokio_rustls::TlsConnector;
 
-use crate::connection::{each, explain};
+use crate::connection::{Server, explain};
+use crate::conninfo::Place;
 use crate::encryption::{Attempt, Encryption};
+use crate::servers::Servers;
 
 /// Asks the server to encrypt the connection: a length of 8 bytes, and the code 80877103.
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
@@ -25,52 +26,69 @@ const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
 /// For each former timeline, the log position at which it ended.
 pub(crate) type History = BTreeMap<u32, u64>;
 
-/// Reads the history of `timeline` from the first server of `url` that answers. The history is the
-/// same on all servers. The role needs the `REPLICATION` attribute.
-pub(crate) async fn history(url: &str, timeline: u32, time: Duration) -> Result<History, String> {
-    let (servers, encryption) = each(url).map_err(|error| error.to_string())?;
-    let asked = servers
-        .into_iter()
-        .map(|server| Box::pin(ask(server, &encryption, timeline)));
-    match timeout(time, select_ok(asked)).await {
-        Ok(told) => told.map(|(history, _)| history),
-        Err(_) => Err(format!("no answer within {time:?}")),
-    }
-}
-
-async fn ask(
-    mut server: tokio_postgres::Config,
-    encryption: &Encryption,
+/// Reads the history of `timeline` from the first of the servers that answers. It is the same on all that have the
+/// identifier `system`. The role needs the `REPLICATION` attribute.
+pub(crate) async fn history(
+    servers: &Servers,
+    system: u64,
     timeline: u32,
 ) -> Result<History, String> {
-    if server.get_channel_binding() == ChannelBinding::Require {
-        return Err("channel_binding=require is not possible in --replication-url".to_owned());
+    let mut asked = FuturesUnordered::new();
+    for server in &servers.all {
+        asked.push(timeout(server.call_timeout, ask(server, system, timeline)));
     }
-    let stream = connect(&server, encryption).await?;
-    server.ssl_mode(SslMode::Disable);
+    let mut reasons = Vec::new();
+    while let Some(answer) = asked.next().await {
+        match answer.unwrap_or_else(|_| Err("no answer in time".to_owned())) {
+            Ok(history) => return Ok(history),
+            Err(reason) if reasons.contains(&reason) => {}
+            Err(reason) => reasons.push(reason),
+        }
+    }
+    Err(reasons.join("; "))
+}
+
+async fn ask(server: &Server, system: u64, timeline: u32) -> Result<History, String> {
+    let mut config = server.config();
+    if config.get_channel_binding() == ChannelBinding::Require {
+        return Err("channel_binding=require is not possible there".to_owned());
+    }
+    let stream = connect(&server.place, &server.encryption).await?;
+    config.ssl_mode(SslMode::Disable);
     let stream = Replication {
         stream,
         unsent: Vec::new(),
         begun: false,
     };
-    let (client, driver) = server
+    let (client, driver) = config
         .connect_raw(stream, NoTls)
         .await
         .map_err(|error| explain(&error))?;
     let asked = async {
-        let question = format!("TIMELINE_HISTORY {timeline}");
-        client.simple_query(&question).await
+        if value(&client, "IDENTIFY_SYSTEM", 0).await? != system.to_string() {
+            return Err("the server has another system identifier".to_owned());
+        }
+        match timeline {
+            ..=1 => Ok(History::new()),
+            _ => parse(&value(&client, &format!("TIMELINE_HISTORY {timeline}"), 1).await?),
+        }
     };
     // The connection ends with this call.
-    let answer = tokio::select! {
-        answer = asked => answer.map_err(|error| explain(&error))?,
-        _ = driver => return Err("the connection was lost".to_owned()),
-    };
-    let row = answer.into_iter().find_map(|message| match message {
-        SimpleQueryMessage::Row(row) => row.try_get(1).ok().flatten().map(str::to_owned),
+    tokio::select! {
+        answer = asked => answer,
+        _ = driver => Err("the connection was lost".to_owned()),
+    }
+}
+
+/// One column of the answer to a command.
+async fn value(client: &Client, command: &str, column: usize) -> Result<String, String> {
+    let answer = client.simple_query(command).await;
+    let mut answer = answer.map_err(|error| explain(&error))?.into_iter();
+    let value = answer.find_map(|message| match message {
+        SimpleQueryMessage::Row(row) => row.try_get(column).ok().flatten().map(str::to_owned),
         _ => None,
     });
-    parse(&row.ok_or("the server has no history of its timeline")?)
+    value.ok_or_else(|| format!("the server has no answer to {command}"))
 }
 
 /// Parses the history. Each line has a timeline, a log position such as `0/7000348`, and a reason.
@@ -97,23 +115,22 @@ trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
-async fn connect(
-    config: &tokio_postgres::Config,
-    encryption: &Encryption,
-) -> Result<Box<dyn Stream>, String> {
+async fn connect(place: &Place, encryption: &Encryption) -> Result<Box<dyn Stream>, String> {
     let failed = |error: io::Error| error.to_string();
-    let port = config.get_ports().first().copied().unwrap_or(5432);
-    match config.get_hosts().first() {
-        Some(Host::Tcp(host)) => {
-            let stream = TcpStream::connect((host.as_str(), port)).await;
-            encrypt(stream.map_err(failed)?, host, encryption).await
+    let Place {
+        host,
+        address,
+        port,
+    } = place;
+    let stream = match address {
+        Some(address) => TcpStream::connect((*address, *port)).await,
+        None if host.starts_with('/') => {
+            let stream = UnixStream::connect(format!("{host}/.s.PGSQL.{port}")).await;
+            return Ok(Box::new(stream.map_err(failed)?));
         }
-        Some(Host::Unix(folder)) => {
-            let socket = folder.join(format!(".s.PGSQL.{port}"));
-            Ok(Box::new(UnixStream::connect(socket).await.map_err(failed)?))
-        }
-        None => Err("the URL names no host".to_owned()),
-    }
+        None => TcpStream::connect((host.as_str(), *port)).await,
+    };
+    encrypt(stream.map_err(failed)?, host, encryption).await
 }
 
 /// Encrypts the connection if the settings demand it, or if they allow it and the server can. The driver cannot do

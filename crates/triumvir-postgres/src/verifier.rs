@@ -5,13 +5,19 @@ use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{
+    CryptoProvider, verify_tls12_signature, verify_tls13_signature,
+    verify_tls13_signature_with_raw_key,
+};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use triumvir_participant::certificate::NEEDS_VERSION_3;
 use x509_cert::Certificate;
-use x509_cert::der::Decode as _;
+use x509_cert::der::{Decode as _, Encode as _};
+
+use crate::version_1::{self, Algorithms};
 
 /// The lists of revoked certificates in these files and folders, of which some may not exist.
 ///
@@ -91,9 +97,23 @@ impl Trusted {
         intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
         now: UnixTime,
+        algorithms: Algorithms<'_>,
     ) -> Result<(), Error> {
         if !self.has_lists && self.certificates.iter().any(|own| own == certificate) {
             return is_valid_at(certificate, now);
+        }
+        if let Some(old) = version_1::read(certificate) {
+            let has_issued = |root: &&CertificateDer<'_>| {
+                parse(root).is_some_and(|root| version_1::is_issued_by(&old, &root, algorithms))
+            };
+            let mut issuers = self.certificates.iter().filter(has_issued);
+            return match !self.has_lists && issuers.any(|root| is_valid_at(root, now).is_ok()) {
+                true => is_valid_at(certificate, now),
+                false => Err(Error::General(format!(
+                    "no root CA in sslrootcert has signed the server's certificate itself, or there is a list of \
+                     revoked certificates. Chains and lists cannot be checked, because {NEEDS_VERSION_3}"
+                ))),
+            };
         }
         let Some(chains) = &self.chains else {
             return Err(CertificateError::UnknownIssuer.into());
@@ -145,8 +165,12 @@ impl ServerCertVerifier for Verifier {
         let Some(trusted) = &self.trusted else {
             return Ok(ServerCertVerified::assertion());
         };
-        trusted.check(certificate, intermediates, name, now)?;
+        let algorithms = self.provider.signature_verification_algorithms.all;
+        trusted.check(certificate, intermediates, name, now, algorithms)?;
         if self.checks_name && !common_name_fits(certificate, name) {
+            if version_1::read(certificate).is_some() {
+                return Err(CertificateError::NotValidForName.into());
+            }
             verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
         }
         Ok(ServerCertVerified::assertion())
@@ -159,7 +183,17 @@ impl ServerCertVerifier for Verifier {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls12_signature(message, certificate, signature, algorithms)
+        let Some(old) = version_1::read(certificate) else {
+            return verify_tls12_signature(message, certificate, signature, algorithms);
+        };
+        let is_signed = algorithms.mapping.iter().any(|(scheme, of_scheme)| {
+            *scheme == signature.scheme
+                && version_1::has_signed(&old, message, signature.signature(), of_scheme)
+        });
+        match is_signed {
+            true => Ok(HandshakeSignatureValid::assertion()),
+            false => Err(CertificateError::BadSignature.into()),
+        }
     }
 
     fn verify_tls13_signature(
@@ -169,7 +203,12 @@ impl ServerCertVerifier for Verifier {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls13_signature(message, certificate, signature, algorithms)
+        let Some(old) = version_1::read(certificate) else {
+            return verify_tls13_signature(message, certificate, signature, algorithms);
+        };
+        let key = old.tbs_certificate.subject_public_key_info.to_der();
+        let key = key.map_err(|_| CertificateError::BadEncoding)?;
+        verify_tls13_signature_with_raw_key(message, &key.into(), signature, algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -27,9 +27,9 @@ const PROGRAMS: [(&str, &str); 10] = [
     ("go", "golang-go"),
 ];
 
-/// Libraries for MariaDB, Java and Go, and a program that cannot be asked for its help, with the Debian packages that
-/// contain them.
-const FILES: [(&str, &str); 6] = [
+/// Libraries for MariaDB, Java and Go, and programs outside of the path, with the Debian packages that contain them.
+const FILES: [(&str, &str); 7] = [
+    ("/usr/sbin/pgbouncer", "pgbouncer"),
     ("/usr/lib/galera/libgalera_smm.so", "galera-4"),
     ("/usr/lib/rabbitmq/bin/rabbitmq-server", "rabbitmq-server"),
     ("java/postgresql.jar", "libpostgresql-jdbc-java"),

@@ -12,7 +12,8 @@ use crate::globals::Globals;
 
 pub(crate) const HELP: &str = "\
 COMMAND runs once for each database, all at the same time. In its arguments, {snapshot}
-stands for the id of the snapshot, {at} for the participant's name, and {url} for the URL.
+stands for the id of the snapshot, {at} for the participant's name, and {url} for the URL,
+which then leads to the server that has the snapshot.
 Each snapshot exists until all commands have ended.
 
 If the status is 6, nothing was started: try again. Put passwords into ~/.pgpass, because
@@ -72,6 +73,10 @@ pub(crate) async fn run(args: &Args, globals: &Globals) -> anyhow::Result<ExitCo
         .zip(&snapshots)
         .map(async |(database, snapshot)| {
             let At { name, url } = &database.at;
+            let url = match &database.server {
+                Server::Postgres(console) => console.url(),
+                Server::Mariadb(_) => url,
+            };
             let fill = |word: &String| {
                 let word = word.replace(SNAPSHOT, snapshot);
                 word.replace("{at}", name).replace("{url}", url)

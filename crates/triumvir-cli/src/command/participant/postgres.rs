@@ -120,7 +120,7 @@ const KEYS: &[Key] = &[
     key("url", Kind::Text, "URL", "The database: postgres://ROLE@HOST/DATABASE [required]"),
     key("replication_url", Kind::Text, "URL", "The URL of the same server with a role that has the REPLICATION attribute. After a failover, the adapter uses this role to find out which transactions were lost"),
     key("allow_sql", Kind::Switch, "BOOL", "Run the SQL statements that commit requests contain"),
-    key("connections", Kind::Number, "N", "The adapter commits and rolls back each prepared transaction as the database role that prepared it. This is the number of connections for each such role"),
+    key("connections", Kind::Number, "N", "How many connections commit and roll back prepared transactions. With --allow-sql, as many more run SQL"),
     key("call_timeout", Kind::Time, "TIME", "The timeout for the adapter's own statements"),
     key("orphan_after", Kind::Time, "TIME", "How long a prepared transaction waits for its commit request before it is rolled back"),
 ];
