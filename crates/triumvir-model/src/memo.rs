@@ -7,6 +7,7 @@ use std::sync::Arc;
 use dashmap::DashMap;
 use foldhash::quality::FixedState;
 use triumvir_protocol::invariants::{History, Violation};
+use triumvir_protocol::{Decisions, Record};
 
 use crate::leader::LeaderStep;
 use crate::participant::ParticipantStep;
@@ -21,6 +22,7 @@ type Observed = (Shared<History>, Vec<Violation>);
 pub(crate) struct Memo {
     participants: Table<Arc<ParticipantStep>>,
     leaders: Table<Arc<LeaderStep>>,
+    logs: Table<Shared<Decisions>>,
     observations: Table<Arc<Observed>>,
     /// Stores each history only once, because histories are large and many observations lead to the
     /// same one.
@@ -53,6 +55,20 @@ impl Memo {
         compute: impl FnOnce() -> LeaderStep,
     ) -> Arc<LeaderStep> {
         recall(&self.leaders, hash(key), || Arc::new(compute()))
+    }
+
+    /// The replicated state after `record`.
+    pub(crate) fn applied(
+        &self,
+        before: &Shared<Decisions>,
+        index: u64,
+        record: &Shared<Record>,
+    ) -> Shared<Decisions> {
+        recall(&self.logs, hash(&(before, index, record)), || {
+            let mut after = (**before).clone();
+            after.apply(index, (**record).clone());
+            Shared::new(after)
+        })
     }
 
     pub(crate) fn observe(&self, key: u64, compute: impl FnOnce() -> Observed) -> Arc<Observed> {

@@ -110,7 +110,7 @@ impl World {
         }
         let mut changes_nothing = false;
         for record in &state.proposed {
-            if state.changes(record) {
+            if state.changes(record, &self.memo) {
                 actions.push(Action::Append(record.hash()));
             } else {
                 changes_nothing |= !matches!(**record, Record::Horizon(_));
@@ -355,7 +355,8 @@ impl Model for World {
             let state = last.clone();
             return Some(State { broken, ..state });
         }
-        if step.discarded {
+        // Most steps repeat a message, and change nothing.
+        if step.discarded || step.state == *last {
             return None;
         }
         let mut state = step.state;

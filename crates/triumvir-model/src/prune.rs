@@ -63,7 +63,7 @@ impl World {
         let dead = state
             .proposed
             .iter()
-            .filter(|record| !state.changes(record));
+            .filter(|record| !state.changes(record, &self.memo));
         let dead: Vec<_> = dead.map(Shared::hash).collect();
         let rest = dead.get(1..).unwrap_or_default();
         state

@@ -7,6 +7,7 @@ use triumvir_protocol::invariants::History;
 use triumvir_protocol::{Branch, Decision, Decisions, Record};
 
 use crate::leader::Leader;
+use crate::memo::Memo;
 use crate::network::{Network, TXN};
 use crate::participant::ParticipantProcess;
 use crate::shared::Shared;
@@ -42,10 +43,11 @@ impl State {
 
     /// Whether `record` would change the replicated state, or cause a panic, if it were applied
     /// now.
-    pub(crate) fn changes(&self, record: &Record) -> bool {
-        let mut log_state = (*self.log_state).clone();
-        let applied = catch_unwind(AssertUnwindSafe(|| log_state.apply(0, record.clone())));
-        applied.is_err() || log_state != *self.log_state
+    pub(crate) fn changes(&self, record: &Shared<Record>, memo: &Memo) -> bool {
+        let applied = catch_unwind(AssertUnwindSafe(|| {
+            memo.applied(&self.log_state, 0, record)
+        }));
+        !applied.is_ok_and(|applied| applied == self.log_state)
     }
 
     pub(crate) fn branch(&self, participant: usize) -> Option<&Branch> {

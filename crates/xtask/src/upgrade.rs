@@ -10,7 +10,7 @@ const EARLIER: &str = "TRIUMVIR_EARLIER_BIN";
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// The earlier revision: a commit, a tag or a branch of this repository.
-    #[arg(long, value_name = "REVISION")]
+    #[arg(long, value_name = "REVISION", default_value = "3045b71")]
     from: String,
 }
 

@@ -70,9 +70,7 @@ impl Step<'_> {
                 leader.behind.push(record.clone());
             }
         }
-        let mut log_state = (*self.state.log_state).clone();
-        log_state.apply(index, (**record).clone());
-        self.state.log_state = Shared::new(log_state);
+        self.state.log_state = self.memo.applied(&self.state.log_state, index, record);
     }
 
     pub(super) fn append(&mut self, key: u64) {
