@@ -9,6 +9,7 @@ mod conformance;
 mod console;
 mod containers;
 mod coordinators;
+mod copies;
 mod costs;
 mod drain;
 mod faults;

@@ -164,6 +164,22 @@ impl Setup {
         self
     }
 
+    /// Puts the journal of a participant in a database: `place` is the value of `--journal`. No copy takes over from a
+    /// holder that is only slow.
+    #[must_use]
+    pub fn journal(self, name: &str, place: &str) -> Self {
+        self.journal_with(name, place, NEVER)
+    }
+
+    /// The same, for a test in which a holder hangs.
+    #[must_use]
+    pub fn journal_with(mut self, name: &str, place: &str, takeover_after: &str) -> Self {
+        let args = ["--journal", place, "--takeover-after", takeover_after];
+        let args = args.map(str::to_owned).into();
+        self.config.args_of.insert(name.to_owned(), args);
+        self
+    }
+
     /// Adds a key-value participant.
     #[must_use]
     pub fn participant(mut self, name: &str) -> Self {

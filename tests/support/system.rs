@@ -132,6 +132,15 @@ impl System {
         Ok(self.cluster.wait_ready().await?)
     }
 
+    /// Starts another copy of a participant with a [journal](Setup::journal), and waits until it stands by.
+    pub async fn start_standby(&mut self, name: &str, number: u32) -> anyhow::Result<ProcessName> {
+        let copy = ProcessName::copy(name, number);
+        self.cluster.add_slot(copy.clone())?;
+        self.cluster.restart(&copy)?;
+        self.wait_logged(&copy, "standing by").await?;
+        Ok(copy)
+    }
+
     /// Waits until every replica has applied the feature level.
     pub async fn wait_level(&mut self, level: u32) -> anyhow::Result<()> {
         let probe = async |cluster: &mut Cluster| {

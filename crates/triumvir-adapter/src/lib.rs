@@ -11,9 +11,11 @@
 //! | [`Unresolved`] | the branches for which the store does not show how they ended |
 //! | [`Rounds`] | when the adapter looks for prepared transactions without a branch |
 //! | [`Operators`] | the service behind `triumvir participant orphans` and `settle` |
+//! | [`copies`] | runs an adapter without a data directory, as one of several copies |
 //! | [`unfinished`] | what `triumvir participant drain` waits for |
 
 mod cluster;
+pub mod copies;
 pub mod database;
 mod rounds;
 mod service;

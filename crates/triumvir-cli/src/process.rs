@@ -32,13 +32,16 @@ pub(crate) fn runtime(workload: Workload, workers: Option<NonZero<usize>>) -> io
     let mut builder = Builder::new_multi_thread();
     builder.worker_threads(workers).enable_all();
     if workload == Workload::Server {
-        builder.on_thread_start(|| {
-            if let Err(error) = use_batch_scheduling() {
-                tracing::debug!(%error, "cannot change the scheduling class");
-            }
-        });
+        builder.on_thread_start(begin_worker);
     }
     builder.build()
+}
+
+/// Called on each worker thread of a server.
+pub(crate) fn begin_worker() {
+    if let Err(error) = use_batch_scheduling() {
+        tracing::debug!(%error, "cannot change the scheduling class");
+    }
 }
 
 fn default_workers() -> usize {

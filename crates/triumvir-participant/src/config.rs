@@ -207,7 +207,9 @@ pub struct ConfigError {
 }
 
 impl Network {
-    pub(crate) fn timeouts(&self) -> Timeouts {
+    /// The timeouts of connections.
+    #[must_use]
+    pub fn timeouts(&self) -> Timeouts {
         Timeouts {
             connect: self.connect_timeout,
             probe_every: self.keepalive,

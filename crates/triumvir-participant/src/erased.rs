@@ -22,6 +22,8 @@ pub(crate) trait AnyResource: Send + Sync {
     fn settle(&self, txn: TxnId, ended: Decision) -> BoxFuture<'_, bool>;
     fn unclaimed(&self, txn: TxnId) -> BoxFuture<'_, Vec<String>>;
     fn recover(&self, live: Vec<Recovered>) -> BoxFuture<'_, Result<Option<Write>, ResourceError>>;
+    fn holds_journal(&self) -> bool;
+    fn has_committed(&self, txn: TxnId) -> BoxFuture<'_, Result<Option<bool>, ResourceError>>;
     /// Prepares, commits, aborts, releases or cancels a branch.
     fn call(self: Arc<Self>, txn: TxnId, action: Action) -> BoxFuture<'static, (TxnId, Done)>;
 }
@@ -71,6 +73,14 @@ impl<R: Resource> AnyResource for R {
 
     fn recover(&self, live: Vec<Recovered>) -> BoxFuture<'_, Result<Option<Write>, ResourceError>> {
         Box::pin(Resource::recover(self, live))
+    }
+
+    fn holds_journal(&self) -> bool {
+        Resource::holds_journal(self)
+    }
+
+    fn has_committed(&self, txn: TxnId) -> BoxFuture<'_, Result<Option<bool>, ResourceError>> {
+        Box::pin(Resource::has_committed(self, txn))
     }
 
     fn call(self: Arc<Self>, txn: TxnId, action: Action) -> BoxFuture<'static, (TxnId, Done)> {

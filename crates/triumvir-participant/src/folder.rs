@@ -1,6 +1,8 @@
 //! Opens a participant's data folder, checks that it belongs to this participant, and reads its
 //! journal.
 
+use std::sync::Arc;
+
 use triumvir_protocol::{Branch, BranchState, DiskId, TxnId};
 use triumvir_storage::{Database, Identity, Options, Process, StorageError};
 
@@ -8,10 +10,11 @@ use crate::config::Config;
 use crate::error::StartError;
 use crate::journal::Journal;
 use crate::resource::{BranchId, Recovered, RecoveredState};
+use crate::tables::{Opened, Rows, Tables, TablesError};
 
 /// Reads single branches from the journal.
 #[derive(Clone, Debug)]
-pub struct JournalReader(Database);
+pub struct JournalReader(Database, Option<Arc<Rows>>);
 
 /// The state of a branch in the journal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,12 +31,20 @@ pub enum JournalledBranch {
 
 impl JournalReader {
     /// The durable state of the branch of `txn`. A vote that is still being written is not
-    /// included.
+    /// included. With tables, this blocks for a query if the branch is neither live nor recent.
     ///
     /// # Errors
     ///
     /// The journal cannot be read.
     pub fn branch(&self, txn: TxnId) -> Result<JournalledBranch, StorageError> {
+        if let Some(rows) = &self.1 {
+            return Ok(match rows.get(txn)? {
+                None => JournalledBranch::Unknown,
+                Some(row) if row.ended.is_none() => JournalledBranch::Live,
+                Some(row) if row.committed => JournalledBranch::Committed,
+                Some(_) => JournalledBranch::Refused,
+            });
+        }
         let branch = Journal::branch(&self.0, txn)?;
         Ok(match branch.map(|branch| branch.state) {
             None => JournalledBranch::Unknown,
@@ -46,6 +57,25 @@ impl JournalReader {
             ) => JournalledBranch::Live,
         })
     }
+
+    /// The durable [`Write::note`](crate::Write::note) of `txn`. Blocks like [`branch`](Self::branch).
+    ///
+    /// # Errors
+    ///
+    /// The journal cannot be read.
+    pub fn note(&self, txn: TxnId) -> Result<Option<Vec<u8>>, StorageError> {
+        let row = self.1.as_ref().map(|rows| rows.get(txn)).transpose()?;
+        Ok(row
+            .flatten()
+            .map(|row| row.note)
+            .filter(|note| !note.is_empty()))
+    }
+
+    /// Whether the journal is in tables of a database.
+    #[must_use]
+    pub fn has_tables(&self) -> bool {
+        self.1.is_some()
+    }
 }
 
 /// An open data folder that belongs to this participant. Only one process can have it open.
@@ -54,6 +84,8 @@ pub struct DataFolder {
     pub(crate) database: Database,
     pub(crate) disk: DiskId,
     pub(crate) journal: Journal,
+    /// Set if the journal is in tables. Then `database` is in memory.
+    pub(crate) rows: Option<Arc<Rows>>,
 }
 
 impl DataFolder {
@@ -88,6 +120,30 @@ impl DataFolder {
             database,
             disk: DiskId(identity.disk),
             journal,
+            rows: None,
+        })
+    }
+
+    /// Uses the tables of a database in place of a directory, for as long as this process holds the database's lock.
+    ///
+    /// A resource can keep its tables in [`database`](Self::database) as ever. But they are read whole at each
+    /// takeover, and a [`Write`](crate::Write) may only insert and remove single keys.
+    ///
+    /// # Errors
+    ///
+    /// See [`TablesError`].
+    pub fn on_tables(config: &Config, tables: Tables) -> Result<Self, TablesError> {
+        let Opened {
+            rows,
+            database,
+            disk,
+            journal,
+        } = Rows::open(tables, &config.cluster)?;
+        Ok(Self {
+            database,
+            disk: DiskId(disk),
+            journal,
+            rows: Some(rows),
         })
     }
 
@@ -107,7 +163,7 @@ impl DataFolder {
     /// A reader of the journal, for a resource that compares it with its own store.
     #[must_use]
     pub fn journal(&self) -> JournalReader {
-        JournalReader(self.database.clone())
+        JournalReader(self.database.clone(), self.rows.clone())
     }
 
     /// The branches that the resource must recover.

@@ -3,10 +3,14 @@
 //! A frame holds all messages that are in the queue when the transport can take more. No timer
 //! delays a message to fill a frame.
 
+use std::sync::Arc;
+
 use tokio::sync::{mpsc, watch};
 use triumvir_protocol::{Digest, Message, TxnId};
 use triumvir_wire::limits::{FRAME_BYTES_TARGET, FRAME_MESSAGES_MAX};
 use triumvir_wire::{WireError, v1};
+
+use crate::tables::Rows;
 
 /// A message to be sent, with the id and the digest of its transaction.
 pub(crate) type Envelope = (TxnId, Digest, Message);
@@ -92,6 +96,8 @@ pub(crate) struct Reports {
     pub(crate) trouble: watch::Receiver<String>,
     /// Answers to the replica's questions.
     pub(crate) answers: mpsc::Receiver<v1::ParticipantFrame>,
+    /// The journal's number is reported in each frame with messages.
+    pub(crate) rows: Option<Arc<Rows>>,
 }
 
 /// The frames of a session with a replica. The first frame contains the hello message.
@@ -107,6 +113,7 @@ pub(crate) fn participant_frames(
             drained,
             trouble,
             answers,
+            rows,
         } = &mut reports;
         let mut frame = v1::ParticipantFrame::default();
         if hello.is_some() {
@@ -115,7 +122,10 @@ pub(crate) fn participant_frames(
             frame.trouble = Some(trouble.borrow_and_update().clone());
         } else {
             tokio::select! {
-                messages = gather.next() => frame.messages = messages?,
+                messages = gather.next() => {
+                    frame.messages = messages?;
+                    frame.journal_number = rows.as_ref().map_or(0, |rows| rows.number());
+                }
                 Ok(()) = drained.changed() => {
                     frame.drained = Some(*drained.borrow_and_update());
                 }

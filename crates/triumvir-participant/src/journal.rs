@@ -11,15 +11,17 @@ use triumvir_storage::{Database, StorageError, WriteBatch, existing};
 use triumvir_wire::stored::decode_branch;
 use triumvir_wire::v1;
 
-const BRANCHES: TableDefinition<'_, u128, &[u8]> = TableDefinition::new("journal_branches");
-const MARKS: TableDefinition<'_, &str, u128> = TableDefinition::new("journal_marks");
-const DIRECTORY: TableDefinition<'_, u32, &[u8]> = TableDefinition::new("journal_directory");
+pub(crate) const BRANCHES: TableDefinition<'_, u128, &[u8]> =
+    TableDefinition::new("journal_branches");
+pub(crate) const MARKS: TableDefinition<'_, &str, u128> = TableDefinition::new("journal_marks");
+pub(crate) const DIRECTORY: TableDefinition<'_, u32, &[u8]> =
+    TableDefinition::new("journal_directory");
 const REPLICAS: TableDefinition<'_, (), &[u8]> = TableDefinition::new("journal_replicas");
-const SEEN: TableDefinition<'_, (), &[u8]> = TableDefinition::new("journal_seen");
+pub(crate) const SEEN: TableDefinition<'_, (), &[u8]> = TableDefinition::new("journal_seen");
 
-const HORIZON: &str = "horizon";
+pub(crate) const HORIZON: &str = "horizon";
 const PARTICIPANT: &str = "participant";
-const INCARNATION: &str = "incarnation";
+pub(crate) const INCARNATION: &str = "incarnation";
 const NAME_SINCE: &str = "name-since";
 const NONCE: &str = "nonce";
 const DRAINED: &str = "drained";
@@ -59,6 +61,8 @@ pub(crate) struct Journal {
     pub horizon: Horizon,
     /// Every stored branch.
     pub branches: BTreeMap<TxnId, Branch>,
+    /// The highest transaction whose branch is stored, if `branches` lacks the ended ones.
+    pub highest: TxnId,
     /// Participant id and incarnation from the answer to the last registration.
     pub registration: Option<(ParticipantId, Incarnation)>,
     /// Since when the cluster has had a participant of this name. Earlier versions did not store it.
@@ -148,7 +152,9 @@ impl Journal {
     /// The highest transaction that this folder knows, or has forgotten because it is over.
     pub(crate) fn newest(&self) -> TxnId {
         let last = self.branches.last_key_value().map(|(txn, _)| *txn);
-        last.unwrap_or_default().max(self.horizon.0)
+        last.unwrap_or_default()
+            .max(self.highest)
+            .max(self.horizon.0)
     }
 
     /// Reads one branch.

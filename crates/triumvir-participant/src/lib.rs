@@ -59,6 +59,7 @@ mod session;
 mod simulation;
 mod store;
 mod succession;
+pub mod tables;
 mod write;
 
 pub use config::{Config, ConfigError, Limits, Network, Timers};

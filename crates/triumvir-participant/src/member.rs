@@ -20,6 +20,7 @@ use crate::outbox::Outbox;
 use crate::replicas::Replicas;
 use crate::resource::{Refusal, Unfinished};
 use crate::seen::Seen;
+use crate::tables::Rows;
 
 /// The identity that the cluster assigned to this start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -104,6 +105,8 @@ pub(crate) struct Context {
     pub(crate) directory: Arc<Directory>,
     pub(crate) replicas: Replicas,
     pub(crate) seen: Arc<Seen>,
+    /// Set if the journal is in tables.
+    pub(crate) rows: Option<Arc<Rows>>,
     pub(crate) outbox: Arc<Outbox>,
     pub(crate) inbox: mpsc::Sender<Input>,
     /// Whether an operator has drained this participant.

@@ -5,7 +5,13 @@
 //! response is on disk. So the cluster recognises a start that crashed in between, and does not
 //! treat its folder as an old copy.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 use triumvir_protocol::{Incarnation, ParticipantId, TxnId};
 use triumvir_storage::{WriteError, Writer};
 use triumvir_transport::{Expected, Role};
@@ -19,6 +25,11 @@ use crate::error::RunError;
 use crate::journal::Journal;
 use crate::member::Context;
 pub(crate) use crate::member::Registration;
+
+/// After a takeover, a replica that has not answered is asked again after this time.
+const ASK_AGAIN: Duration = Duration::from_millis(300);
+/// If no leader is elected in this time, the pauses become long.
+const HURRY_FOR: Duration = Duration::from_secs(5);
 
 /// What the journal knows about earlier registrations.
 #[derive(Clone, Copy, Debug)]
@@ -47,6 +58,26 @@ impl Before {
 /// the refusal is final. The result is durable on return. Also returns the participants whose lost data folder
 /// this one replaces, if transactions still wait for them.
 pub(crate) async fn register(
+    context: &Context,
+    writer: &Writer,
+    before: Before,
+) -> Result<(Registration, Vec<ParticipantId>), RunError> {
+    let registered = register_once(context, writer, before).await?;
+    if before.nonce.is_none() || context.rows.is_none() {
+        return Ok(registered);
+    }
+    // The former holder may still send the registration that it has begun. After another one, the cluster refuses that.
+    let (first, replaced) = registered;
+    let before = Before {
+        registration: Some((first.id, first.incarnation)),
+        name_since_millis: Some(first.name_since_millis),
+        nonce: None,
+        ..before
+    };
+    Ok((register_once(context, writer, before).await?.0, replaced))
+}
+
+async fn register_once(
     context: &Context,
     writer: &Writer,
     before: Before,
@@ -129,6 +160,7 @@ fn request(
         newest: newest.map(ids::txn_bytes),
         participant: stored.map_or(0, |(id, _)| id.0),
         seen: context.seen.latest().map(Into::into),
+        journal_number: context.rows.as_ref().map(|rows| rows.number()),
     }
 }
 
@@ -140,6 +172,9 @@ async fn ask_all(
     context: &Context,
     request: &v1::RegisterRequest,
 ) -> Result<v1::RegisterResponse, RunError> {
+    if context.rows.is_some() {
+        return ask_all_at_once(context, request).await;
+    }
     let network = &context.config.network;
     let mut pauses = dial::pauses(network.reconnect_min, network.reconnect_max);
     loop {
@@ -161,6 +196,61 @@ async fn ask_all(
             None => {}
         }
         tokio::time::sleep(pauses.next().unwrap_or(network.reconnect_max)).await;
+    }
+}
+
+/// Like [`ask_all`], for a takeover. Commits wait for it, and a replica may have been lost together with the former
+/// holder. So nobody waits for a replica that hangs, or for one that has forwarded the call to such a leader.
+async fn ask_all_at_once(
+    context: &Context,
+    request: &v1::RegisterRequest,
+) -> Result<v1::RegisterResponse, RunError> {
+    let network = &context.config.network;
+    let began = Instant::now();
+    let mut calls = FuturesUnordered::new();
+    let mut due = BTreeMap::<String, Instant>::new();
+    let mut refusals = BTreeSet::new();
+    loop {
+        let (now, addresses) = (Instant::now(), context.replicas.addresses());
+        let is_late = now > began + HURRY_FOR;
+        let pause = |hurried| {
+            if is_late {
+                network.reconnect_max
+            } else {
+                hurried
+            }
+        };
+        for address in &addresses {
+            if due.get(address).is_none_or(|due| *due <= now) {
+                due.insert(address.clone(), now + pause(ASK_AGAIN));
+                let address = address.clone();
+                calls.push(async move { (ask(context, &address, request.clone()).await, address) });
+            }
+        }
+        let next = addresses
+            .iter()
+            .filter_map(|address| due.get(address))
+            .min();
+        let next = next.copied().unwrap_or(now + ASK_AGAIN);
+        let (failure, address) = tokio::select! {
+            Some((answer, address)) = calls.next() => match answer {
+                Ok(response) => return Ok(response),
+                Err(failure) => (failure, address),
+            },
+            () = tokio::time::sleep_until(next) => continue,
+        };
+        if is_final(failure.code) {
+            refusals.insert(address);
+            if refusals.len() * 2 >= addresses.len() {
+                return Err(RunError::Refused(failure));
+            }
+        } else {
+            if is_late {
+                tracing::warn!(replica = address, %failure, "not registered yet");
+            }
+            let soon = Instant::now() + pause(network.reconnect_min);
+            due.entry(address).and_modify(|due| *due = soon.min(*due));
+        }
     }
 }
 

@@ -139,6 +139,27 @@ pub trait Resource: Send + Sync + 'static {
         async { Vec::new() }
     }
 
+    /// Whether the journal is in [tables](crate::tables) of the database that also has the work. Then a commit there is
+    /// its own record, which saves a forced write, and the store must implement [`has_committed`](Self::has_committed).
+    fn holds_journal(&self) -> bool {
+        false
+    }
+
+    /// Whether any work of the prepared branch of `txn` is committed in the store. `None` if the store can never tell:
+    /// then this participant helps nobody to abort the transaction. Called after [`recover`](Self::recover), and only
+    /// if [`holds_journal`](Self::holds_journal).
+    ///
+    /// # Errors
+    ///
+    /// An error prevents the start.
+    fn has_committed(
+        &self,
+        txn: TxnId,
+    ) -> impl Future<Output = Result<Option<bool>, ResourceError>> + Send {
+        let _ = txn;
+        async { Ok(None) }
+    }
+
     /// Recovers the branches that have a vote and have not ended. See *Recovery* above.
     ///
     /// A returned [`Write`] becomes durable some time later. Use it only for cleaning up.

@@ -20,7 +20,7 @@ use triumvir_transport::{Listener, Protocol};
 use crate::Write;
 use crate::config::Config;
 use crate::directory::Directory;
-use crate::driver::Driver;
+use crate::driver::{Driver, Term};
 use crate::erased::AnyResource;
 use crate::error::{RunError, StartError};
 use crate::folder::DataFolder;
@@ -37,6 +37,8 @@ use crate::{server, session, store, succession};
 
 /// How long connections may take to close at shutdown.
 const CLOSE_MAX: Duration = Duration::from_secs(1);
+/// How long the row of an ended branch waits for the next vote, so that both share a transaction of the database.
+const ROW_DELAY: Duration = Duration::from_millis(10);
 
 /// Builds a [`Runtime`]. See [`Runtime::builder`].
 #[derive(Debug)]
@@ -62,6 +64,7 @@ pub(crate) struct Parts {
     pub(crate) context: Arc<Context>,
     resource: Arc<dyn AnyResource>,
     folder: DataFolder,
+    term: Option<Term>,
     writer: Writer,
     listener: Listener,
     local: SocketAddr,
@@ -178,18 +181,7 @@ impl Parts {
         routes: RoutesBuilder,
         names: Vec<&'static str>,
     ) -> Result<Self, StartError> {
-        let live = folder.live();
-        let count = live.len();
-        let tidy = resource
-            .recover(live)
-            .await
-            .map_err(|source| StartError::Recover {
-                live: count,
-                source,
-            })?;
-        if count > 0 {
-            tracing::info!(live = count, "the resource has recovered its live branches");
-        }
+        let (tidy, term) = recover(&folder, &*resource).await?;
         let credentials = config.credentials()?;
         let (listener, local) = bind(config.listen).await?;
         let advertise = config
@@ -197,7 +189,11 @@ impl Parts {
             .clone()
             .unwrap_or_else(|| local.to_string());
         let (sender, inbox) = mpsc::channel(config.limits.inbox_frames_max);
-        let writer = Writer::start(&folder.database, Limits::default());
+        let mut limits = Limits::default();
+        if term.is_some() {
+            limits.delay = ROW_DELAY;
+        }
+        let writer = Writer::start(&folder.database, limits);
         if let Some(write) = tidy {
             submit(&writer, write);
         }
@@ -216,6 +212,7 @@ impl Parts {
                 writer.clone(),
             ),
             seen: Arc::new(Seen::new(folder.journal.seen)),
+            rows: folder.rows.clone(),
             outbox: Arc::new(Outbox::new(hub.clone())),
             inbox: sender,
             drained: watch::Sender::new(folder.journal.drained),
@@ -231,6 +228,7 @@ impl Parts {
             context,
             resource,
             folder,
+            term,
             writer,
             listener,
             local,
@@ -270,7 +268,11 @@ impl Parts {
         let (context, writer) = (self.context.clone(), self.writer.clone());
         let health = self.services.health();
         let mut known = None;
-        let id = match before.registration {
+        let waits = context
+            .rows
+            .as_ref()
+            .is_some_and(|rows| rows.registers_first);
+        let id = match before.registration.filter(|_| !waits) {
             Some((id, _)) => id,
             None => match register(&context, &writer, before).await {
                 Ok(registered) => {
@@ -317,6 +319,7 @@ impl Parts {
             context,
             resource,
             folder,
+            term,
             writer,
             listener,
             local,
@@ -326,12 +329,15 @@ impl Parts {
             hub,
         } = self;
         let journal = folder.journal;
-        let participant = Participant::restore(
+        let mut participant = Participant::restore(
             Rules::of_this_process(),
             id,
             journal.horizon,
             journal.branches,
         );
+        if term.is_some() && resource.holds_journal() {
+            participant = participant.with_commit_as_acceptance();
+        }
         let outbox = context.outbox.clone();
         let driver = Driver::new(
             participant,
@@ -342,7 +348,8 @@ impl Parts {
             inbox,
             context.drained.clone(),
         )
-        .with_marks(journal.joined, context.seen.clone());
+        .with_marks(journal.joined, context.seen.clone())
+        .with_term(term);
         let Running {
             stop,
             tasks,
@@ -389,6 +396,29 @@ impl Running {
         self.server.close();
         self.server.wait().await;
     }
+}
+
+/// Has the resource recover its branches. Returns its write, and what else the driver needs for a journal in tables.
+async fn recover(
+    folder: &DataFolder,
+    resource: &dyn AnyResource,
+) -> Result<(Option<Write>, Option<Term>), StartError> {
+    let branches = folder.live();
+    let live = branches.len();
+    let failed = |source| StartError::Recover { live, source };
+    let tidy = resource.recover(branches).await.map_err(failed)?;
+    let term = match folder.rows.clone() {
+        Some(rows) => Some(
+            Term::begin(rows, &folder.journal, resource)
+                .await
+                .map_err(failed)?,
+        ),
+        None => None,
+    };
+    if live > 0 {
+        tracing::info!(live, "the resource has recovered its live branches");
+    }
+    Ok((tidy, term))
 }
 
 async fn bind(listen: SocketAddr) -> Result<(Listener, SocketAddr), StartError> {

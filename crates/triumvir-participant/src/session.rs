@@ -255,6 +255,7 @@ async fn open(
         drained: context.drained.subscribe(),
         trouble: context.trouble.subscribe(),
         answers,
+        rows: context.rows.clone(),
     };
     let frames = frames::participant_frames(hello, outgoing, reports);
     let session = timeout(network.connect_timeout, client.session(frames)).await??;

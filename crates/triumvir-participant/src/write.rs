@@ -4,7 +4,10 @@
 use std::fmt;
 
 use tokio::sync::oneshot;
+use triumvir_protocol::TxnId;
 use triumvir_storage::{StorageError, WriteBatch, WriteError, Writer};
+
+use crate::tables::NOTES;
 
 type Apply = Box<dyn FnOnce(&mut WriteBatch<'_>) -> Result<(), StorageError> + Send>;
 type Durable = Box<dyn FnOnce() + Send>;
@@ -15,6 +18,7 @@ pub struct Write {
     apply: Apply,
     durable: Option<Durable>,
     size_bytes: usize,
+    is_proven: bool,
 }
 
 impl Write {
@@ -32,7 +36,34 @@ impl Write {
             apply: Box::new(apply),
             durable: None,
             size_bytes,
+            is_proven: false,
         }
+    }
+
+    /// Stores `note` in the row of the branch of `txn`, which keeps it after the branch has ended. Only for a journal
+    /// in tables.
+    #[must_use]
+    pub fn note(txn: TxnId, note: Vec<u8>) -> Self {
+        Self::new(note.len(), move |write| {
+            write.insert(NOTES, txn.as_u128(), &*note)
+        })
+    }
+
+    /// The result of a commit that needs no record to be acknowledged. Only if [`Resource::holds_journal`], and the
+    /// resource's own statement has committed all work of the branch, without a warning. What it has only found
+    /// committed may be missing on a standby server.
+    ///
+    /// [`Resource::holds_journal`]: crate::Resource::holds_journal
+    #[must_use]
+    pub fn proven() -> Self {
+        Self {
+            is_proven: true,
+            ..Self::new(0, |_| Ok(()))
+        }
+    }
+
+    pub(crate) fn is_proven(&self) -> bool {
+        self.is_proven
     }
 
     /// Calls `durable` once the write is on stable storage. The calls come in order, on the

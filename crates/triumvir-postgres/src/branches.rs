@@ -1,5 +1,5 @@
 //! Stores which database transactions belong to each branch. A branch is stored in the same commit
-//! as its vote.
+//! as its vote: in tables of the data directory, or as the note in its row of the journal.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -8,7 +8,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use prost::Message as _;
 use redb::{ReadableTable as _, ReadableTableMetadata as _, TableDefinition, TableError};
-use triumvir_participant::{Database, ResourceError, StorageError, TxnId, Write, WriteBatch};
+use triumvir_participant::{
+    Database, JournalReader, JournalledBranch, ResourceError, StorageError, TxnId, Write,
+    WriteBatch,
+};
 use triumvir_wire::v1::PostgresBranch;
 
 use crate::finish::Sighting;
@@ -37,6 +40,8 @@ const REMOVED_AT_ONCE: usize = 512;
 #[derive(Debug)]
 pub(crate) struct Branches {
     pub(crate) database: Database,
+    /// Set if the journal is in the database. Then [`LIVE`] is not used, and [`KEPT`] only for inherited branches.
+    notes: Option<JournalReader>,
     /// When this process has committed a branch last, in milliseconds since the Unix epoch.
     pub(crate) last_commit: AtomicU64,
     /// How many branches this process has committed.
@@ -62,9 +67,10 @@ pub(crate) struct Complete {
 }
 
 impl Branches {
-    pub(crate) fn new(database: Database) -> Self {
+    pub(crate) fn new(database: Database, notes: Option<JournalReader>) -> Self {
         Self {
             database,
+            notes,
             last_commit: AtomicU64::new(0),
             commits: AtomicU64::new(0),
             live: Mutex::default(),
@@ -86,14 +92,21 @@ impl Branches {
         let bytes = branch.encode_to_vec();
         let (branch, sighting) = (Arc::new(branch), Some(sighting));
         self.lock().insert(txn, Live { branch, sighting });
+        if self.notes.is_some() {
+            return Write::note(txn, bytes);
+        }
         Write::new(bytes.len() + 32, move |write| {
             write.insert(LIVE, txn.as_u128(), &*bytes)
         })
     }
 
     /// Marks a branch as committed. It is kept for [`KEPT_TIME`].
-    pub(crate) fn committed(&self, txn: TxnId) -> Option<Write> {
+    /// `is_proven` says that the adapter's own statements have committed it.
+    pub(crate) fn committed(&self, txn: TxnId, is_proven: bool) -> Option<Write> {
         let branch = self.lock().remove(&txn)?.branch;
+        if self.notes.is_some() {
+            return is_proven.then(Write::proven);
+        }
         let committed_millis = millis(SystemTime::now());
         self.last_commit.store(committed_millis, Relaxed);
         let branch = PostgresBranch {
@@ -107,14 +120,27 @@ impl Branches {
     /// Removes an aborted branch.
     pub(crate) fn aborted(&self, txn: TxnId) -> Option<Write> {
         self.lock().remove(&txn)?;
-        Some(Write::new(32, move |write| {
-            write.remove(LIVE, txn.as_u128())
-        }))
+        let remove = Write::new(32, move |write| write.remove(LIVE, txn.as_u128()));
+        self.notes.is_none().then_some(remove)
+    }
+
+    /// Stores a branch that the cluster waits for and that this journal does not know.
+    pub(crate) fn inherit(&self, txn: TxnId, branch: &PostgresBranch) -> Write {
+        let (bytes, has_commits) = (branch.encode_to_vec(), self.notes.is_none());
+        Write::new(bytes.len() + 64, move |write| {
+            if has_commits && write.open_table(KEPT)?.get(txn.as_u128())?.is_some() {
+                return Ok(());
+            }
+            write.insert(KEPT, txn.as_u128(), &*bytes)
+        })
     }
 
     /// The stored data of a committed or inherited branch.
     pub(crate) fn kept(&self, txn: TxnId) -> Result<Option<PostgresBranch>, StorageError> {
-        self.stored(KEPT, txn)
+        match &self.notes {
+            Some(notes) if notes.branch(txn)? == JournalledBranch::Committed => noted(notes, txn),
+            _ => self.stored(KEPT, txn),
+        }
     }
 
     fn stored(
@@ -131,9 +157,7 @@ impl Branches {
         let Some(bytes) = table.get(txn.as_u128())? else {
             return Ok(None);
         };
-        let branch = PostgresBranch::decode(bytes.value())
-            .map_err(|error| StorageError::Corrupted(format!("the branch of {txn}: {error}")))?;
-        Ok(Some(branch))
+        decode(txn, bytes.value()).map(Some)
     }
 
     /// The stored [`Complete`].
@@ -179,7 +203,11 @@ impl Branches {
 
     /// Reads a live branch from disk into memory after a restart.
     pub(crate) fn recover(&self, txn: TxnId) -> Result<(), ResourceError> {
-        let stored = self.stored(LIVE, txn).map_err(ResourceError::new)?;
+        let stored = match &self.notes {
+            Some(notes) => noted(notes, txn),
+            None => self.stored(LIVE, txn),
+        };
+        let stored = stored.map_err(ResourceError::new)?;
         let missing = || {
             ResourceError::new(format!(
                 "{txn} has a vote, but its database transactions are not stored"
@@ -221,16 +249,13 @@ fn keep(txn: TxnId, branch: &PostgresBranch, removes_old: bool) -> Write {
     })
 }
 
-/// Stores a branch that the cluster waits for and that this folder does not know.
-pub(crate) fn inherit(txn: TxnId, branch: &PostgresBranch) -> Write {
-    let bytes = branch.encode_to_vec();
-    Write::new(bytes.len() + 64, move |write| {
-        let mut kept = write.open_table(KEPT)?;
-        if kept.get(txn.as_u128())?.is_none() {
-            kept.insert(txn.as_u128(), &*bytes)?;
-        }
-        Ok(())
-    })
+fn noted(notes: &JournalReader, txn: TxnId) -> Result<Option<PostgresBranch>, StorageError> {
+    notes.note(txn)?.map(|note| decode(txn, &note)).transpose()
+}
+
+fn decode(txn: TxnId, bytes: &[u8]) -> Result<PostgresBranch, StorageError> {
+    PostgresBranch::decode(bytes)
+        .map_err(|error| StorageError::Corrupted(format!("the branch of {txn}: {error}")))
 }
 
 fn remove_old(write: &mut WriteBatch<'_>) -> Result<(), StorageError> {
@@ -285,7 +310,7 @@ mod tests {
         }
         writer.submit_lazy(0, remove_old);
         writer.shutdown();
-        let branches = Branches::new(database);
+        let branches = Branches::new(database, None);
         let kept = [old, new].map(|txn| branches.kept(txn).unwrap().is_some());
         assert_eq!(kept, [false, true]);
     }

@@ -91,7 +91,8 @@ impl Shared {
         }
     }
 
-    /// Carries out a decision for one piece of a branch. Retries for as long as it takes.
+    /// Carries out a decision for one piece of a branch. Retries for as long as it takes. Also returns whether the first
+    /// statement has succeeded. Otherwise the piece may only have been found finished.
     pub(crate) async fn conclude(
         &self,
         txn: TxnId,
@@ -99,10 +100,10 @@ impl Shared {
         piece: &PostgresPiece,
         decision: Decision,
         sighting: Option<Sighting>,
-    ) -> End {
+    ) -> (End, bool) {
         let finished = self.finish_by_id(txn, branch, piece, decision, sighting);
         if finished.await {
-            return End::AsDecided;
+            return (End::AsDecided, true);
         }
         let attempt = || async {
             let step = self.try_conclude(txn, branch, piece, decision).await;
@@ -113,7 +114,10 @@ impl Shared {
             step
         };
         let frame = &self.frame;
-        Box::pin(frame.conclude(txn, &piece.name, decision, attempt)).await
+        (
+            Box::pin(frame.conclude(txn, &piece.name, decision, attempt)).await,
+            false,
+        )
     }
 
     /// The usual case: the transaction is still prepared as it was at the vote. To ask for the

@@ -1,6 +1,8 @@
 //! Connections to the database. Every statement has a deadline: a server that hangs must not hang
 //! the adapter.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::task::AbortHandle;
@@ -8,7 +10,7 @@ use tokio::time::timeout;
 use tokio_postgres::config::{Host, SslMode};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::tls::{MakeTlsConnect, NoTls, TlsConnect};
-use tokio_postgres::{Client, SimpleQueryMessage, Socket};
+use tokio_postgres::{AsyncMessage, Client, SimpleQueryMessage, Socket};
 use tokio_postgres_rustls::MakeRustlsConnect;
 use triumvir_adapter::database;
 
@@ -33,6 +35,12 @@ const FIRST: &str = "select pg_backend_pid(), direct, pg_is_in_recovery(), curre
     case when direct and current_setting('idle_session_timeout', true) is not null \
         then set_config('idle_session_timeout', '0', false) end \
     from (select source = 'client' as direct from pg_settings where name = 'lock_timeout') as session";
+
+/// For the sessions of a copy: no default keeps a commit from waiting for the disk and the standbys, or hides the warning
+/// that it has not waited.
+const DURABLE: &str = "select set_config('client_min_messages', 'warning', false), \
+    case when current_setting('synchronous_commit') in ('off', 'local') \
+        then set_config('synchronous_commit', 'on', false) end";
 
 /// Why a statement has no result.
 pub type DatabaseError = database::DatabaseError<SqlState>;
@@ -92,6 +100,8 @@ pub struct Connection {
     /// How to encrypt other connections to this server. `None` if this one is not encrypted.
     encryption: Option<MakeRustlsConnect>,
     driver: AbortHandle,
+    /// Whether the server has warned that it has stopped waiting for a synchronous standby.
+    is_unconfirmed: Arc<AtomicBool>,
 }
 
 impl std::fmt::Debug for Connection {
@@ -235,10 +245,21 @@ impl Server {
         T::TlsConnect: Send,
         <T::TlsConnect as TlsConnect<Socket>>::Future: Send,
     {
-        let (client, driver) = config.connect(tls).await?;
+        let (client, mut driver) = config.connect(tls).await?;
+        let is_unconfirmed = Arc::new(AtomicBool::new(false));
+        let warned = is_unconfirmed.clone();
         let driver = tokio::spawn(async move {
-            if let Err(error) = driver.await {
-                tracing::debug!(%error, "a connection to the database ended");
+            while let Some(message) = std::future::poll_fn(|cx| driver.poll_message(cx)).await {
+                match message {
+                    // The text depends on the server's language, and the code is that of all warnings.
+                    Ok(AsyncMessage::Notice(notice)) if notice.file() == Some("syncrep.c") => {
+                        warned.store(true, Ordering::Release);
+                    }
+                    Ok(_) => {}
+                    Err(error) => {
+                        return tracing::debug!(%error, "a connection to the database ended");
+                    }
+                }
             }
         });
         let mut connection = Connection {
@@ -247,6 +268,7 @@ impl Server {
             server: Box::new(self.clone()),
             encryption,
             driver: driver.abort_handle(),
+            is_unconfirmed,
         };
         // A prepared statement could fail behind a pooler, before that is noticed.
         let answer = connection.client.simple_query(FIRST).await?;
@@ -291,6 +313,27 @@ impl Connection {
         match &self.encryption {
             Some(tls) => token.cancel_query(tls.clone()).await,
             None => token.cancel_query(NoTls).await,
+        }
+    }
+
+    /// Applies [`DURABLE`].
+    pub(crate) async fn make_durable(&self) -> Result<(), DatabaseError> {
+        self.run(self.client.batch_execute(DURABLE)).await
+    }
+
+    /// Like [`run`](Self::run), for a statement that commits. Fails if the commit is done here, but may be missing on a
+    /// synchronous standby: the server reports that only with a warning.
+    pub(crate) async fn run_commit<T>(
+        &self,
+        statement: impl Future<Output = Result<T, tokio_postgres::Error>>,
+    ) -> Result<T, DatabaseError> {
+        let result = self.run(statement).await?;
+        match self.is_unconfirmed.swap(false, Ordering::AcqRel) {
+            true => Err(refusal(
+                SqlState::WARNING,
+                "the wait for a synchronous standby was cancelled",
+            )),
+            false => Ok(result),
         }
     }
 

@@ -51,6 +51,9 @@ impl Finisher {
     async fn open(session: &Session) -> Result<Self, DatabaseError> {
         // Rare steps are boxed, here and in the callers. Otherwise every commit would copy their large futures.
         let connection = Box::pin(session.facts.connect()).await?;
+        if session.facts.has_journal {
+            Box::pin(connection.make_durable()).await?;
+        }
         Ok(Self {
             connection,
             role: None,
@@ -135,7 +138,7 @@ impl Finishers {
                 return Err(refusal(SqlState::UNDEFINED_OBJECT, &what));
             }
             connection
-                .run(connection.client.batch_execute(&statement))
+                .run_commit(connection.client.batch_execute(&statement))
                 .await
         };
         let ran = ran.await;

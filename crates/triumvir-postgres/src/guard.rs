@@ -16,6 +16,8 @@ use crate::timeline::{self, History};
 
 /// How long the sessions of a former adapter may take to end.
 const PREDECESSOR_MAX: Duration = Duration::from_secs(5);
+/// The pause until sessions that are being ended are gone.
+const ENDING: Duration = Duration::from_millis(5);
 const RETRY: Duration = Duration::from_millis(100);
 /// How often `--replication-url` is tried before it counts as wrong.
 const REPLICATION_TRIES: u32 = 3;
@@ -69,6 +71,10 @@ pub struct Facts {
     names: Names,
     /// The server process that holds the lock.
     holder: i32,
+    /// When that process began. After a restart or a failover, another one can have its number.
+    holder_since: String,
+    /// Whether the participant's journal is in this database.
+    pub(crate) has_journal: bool,
     /// The server's system identifier. A server that was created again, for example to load a
     /// backup, has another one.
     pub(crate) system: u64,
@@ -97,9 +103,12 @@ impl Facts {
     pub(crate) async fn connect(&self) -> Result<Connection, DatabaseError> {
         let opened = self.server.open(Login::Working).await;
         let (connection, _) = opened.map_err(DatabaseError::Unreachable)?;
-        let query = format!("select count(*) from pg_locks l where {LOCK} and l.pid = $2");
+        let query = format!(
+            "select count(*) from pg_locks l, pg_stat_get_activity($2) a \
+             where {LOCK} and l.pid = $2 and extract(epoch from a.backend_start)::text = $3"
+        );
         let prefix = self.names.prefix();
-        let params: [&(dyn ToSql + Sync); 2] = [&prefix, &self.holder];
+        let params: [&(dyn ToSql + Sync); 3] = [&prefix, &self.holder, &self.holder_since];
         let held = connection.client.query_one_scalar(&query, &params);
         match connection.run::<i64>(held).await? {
             0 => Err(DatabaseError::Unreachable("the connection that holds the lock is lost, and the adapter is about to connect again".to_owned())),
@@ -117,7 +126,8 @@ impl Facts {
                 "the vote is from another server; this server is new or was restored from a backup",
             );
         }
-        if self.timeline == branch.timeline {
+        // A row of the journal that has survived a failover proves that the transactions before it have, too.
+        if self.timeline == branch.timeline || self.has_journal {
             return None;
         }
         match self.left_at(branch.timeline) {
@@ -169,7 +179,7 @@ pub async fn check(participant: &str, config: &PostgresConfig) -> Result<(), Str
 }
 
 /// Why this server cannot take part in transactions. `None` if it can.
-async fn problem(connection: &Connection) -> Result<Option<Problem>, DatabaseError> {
+pub(crate) async fn problem(connection: &Connection) -> Result<Option<Problem>, DatabaseError> {
     let query = "select current_setting('max_prepared_transactions') = '0', \
         current_setting('server_version_num')::int < 130000, current_setting('server_version')";
     let row = connection.run(connection.client.query_one(query, &[]));
@@ -229,7 +239,7 @@ impl database::Server for Guard {
         last: Option<&Facts>,
     ) -> Result<Facts, Missed<Problem>> {
         end_predecessors(connection, &self.names).await?;
-        self.facts(connection, last).await
+        self.facts(connection, last, false).await
     }
 
     async fn ended(&self, connection: Connection) -> String {
@@ -257,10 +267,11 @@ impl database::Server for Guard {
 }
 
 impl Guard {
-    async fn facts(
+    pub(crate) async fn facts(
         &self,
         connection: &Connection,
         last: Option<&Facts>,
+        has_journal: bool,
     ) -> Result<Facts, Missed<Problem>> {
         let row = connection.run(connection.client.query_one(FACTS, &[]));
         let row = row.await?;
@@ -269,7 +280,11 @@ impl Guard {
         let timeline = timeline.unwrap_or_default();
         let number = |at: usize| row.try_get::<_, i64>(at).unwrap_or_default().unsigned_abs();
         let system = text(0).parse().unwrap_or_default();
-        let history = match self.history(system, timeline, last).await {
+        let history = match has_journal {
+            true => Ok(History::new()),
+            false => self.history(system, timeline, last).await,
+        };
+        let history = match history {
             Ok(history) => history,
             Err(reason) => {
                 // The server may have gone down in the meantime.
@@ -286,6 +301,8 @@ impl Guard {
             server: connection.server.clone(),
             names: self.names.clone(),
             holder: connection.pid,
+            holder_since: text(12),
+            has_journal,
             system,
             timeline,
             user: text(2),
@@ -354,11 +371,12 @@ const FACTS: &str = "\
             'recovery_target_lsn', 'recovery_target_name', 'recovery_target_time', 'recovery_target_xid'))::text, \
         (pg_current_wal_lsn() - '0/0')::bigint, checkpoint.timeline_id::bigint, \
         (checkpoint.redo_lsn - '0/0')::bigint, \
-        (select oid from pg_database where datname = current_database()) \
+        (select oid from pg_database where datname = current_database()), \
+        (select extract(epoch from backend_start)::text from pg_stat_get_activity(pg_backend_pid())) \
     from pg_control_checkpoint() as checkpoint";
 
 /// The lock on the participant's name whose prefix is `$1`, in `pg_locks l`.
-const LOCK: &str = "l.locktype = 'advisory' and l.granted and l.objsubid = 1 \
+pub(crate) const LOCK: &str = "l.locktype = 'advisory' and l.granted and l.objsubid = 1 \
     and l.database = (select oid from pg_database where datname = current_database()) \
     and (l.classid::bigint << 32) | l.objid::bigint = hashtextextended($1, 0)";
 
@@ -390,7 +408,10 @@ pub(crate) async fn end_session(
 }
 
 /// Ends all sessions of a former adapter, so that none of its statements takes effect later.
-async fn end_predecessors(connection: &Connection, names: &Names) -> Result<(), DatabaseError> {
+pub(crate) async fn end_predecessors(
+    connection: &Connection,
+    names: &Names,
+) -> Result<(), DatabaseError> {
     let (client, name) = (&connection.client, application_name(names));
     let until = Instant::now() + PREDECESSOR_MAX;
     loop {
@@ -407,6 +428,6 @@ async fn end_predecessors(connection: &Connection, names: &Names) -> Result<(), 
             let reason = format!("{left} sessions of a former adapter do not end");
             return Err(DatabaseError::Unreachable(reason));
         }
-        sleep(RETRY).await;
+        sleep(ENDING).await;
     }
 }

@@ -1,37 +1,34 @@
-//! The adapter's [`Resource`]: votes on prepared transactions and finishes them.
+//! Starts the adapter, and makes it a [`Resource`].
 
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use futures::future::join_all;
 use tokio::sync::mpsc;
-use tokio::time::timeout;
-use tokio_postgres::types::ToSql;
 use triumvir_adapter::database::{self, Frame};
-use triumvir_adapter::{Cluster, End, Operators, Statement};
+use triumvir_adapter::{Cluster, Operators};
 use triumvir_client::BuildError;
 use triumvir_participant::{
-    BranchId, DataFolder, ParticipantKind, Payload, Prepared, Recovered, Refusal, Registered,
-    Resource, ResourceError, TxnId, Unfinished, Write,
+    BranchId, DataFolder, JournalReader, ParticipantKind, Payload, Prepared, Recovered, Refusal,
+    Registered, Resource, ResourceError, TxnId, Unfinished, Write,
 };
 use triumvir_protocol::Decision;
 use triumvir_transport::CredentialsError;
-use triumvir_wire::document::prepared::{self, NOT_PREPARED};
+use triumvir_wire::document::prepared;
 use triumvir_wire::v1::prepared_work_server::PreparedWorkServer;
-use triumvir_wire::v1::{PostgresBranch, PostgresPiece};
 
-use crate::PostgresConfig;
 use crate::branches::Branches;
-use crate::connection::{DatabaseError, explain};
+use crate::connection::explain;
 use crate::document::{self, Part};
-use crate::finish::{Finishers, Sighting};
-use crate::guard::{Guard, Problem};
-use crate::looks::{self, Found, Seen};
-use crate::name::{FROM_REQUEST, Names};
+use crate::finish::Finishers;
+use crate::guard::{Facts, Guard, Problem};
+use crate::listed::Listed;
+use crate::looks;
+use crate::name::Names;
 use crate::restored::{self, Noted};
 use crate::runners::Runners;
 use crate::servers::Servers;
 use crate::shared::Shared;
+use crate::{Journal, PostgresConfig};
 
 /// Maximum number of requests that wait for the next query of the prepared transactions.
 const LOOKS_MAX: usize = 4096;
@@ -80,10 +77,7 @@ impl Postgres {
         folder: &DataFolder,
         config: PostgresConfig,
     ) -> Result<Self, StartError> {
-        if !prepared::is_plain(&participant.name) {
-            return Err(StartError::Name(participant.name.clone()));
-        }
-        let names = Names::new(&participant.name);
+        let names = names(&participant.name)?;
         let replication = config.replication_url.as_ref().map(|url| {
             let servers = Servers::of(url, &names, config.call_timeout);
             servers.map_err(|error| StartError::Setting(format!("--replication-url: {error}")))
@@ -95,10 +89,46 @@ impl Postgres {
         };
         let cluster = Cluster::of::<StartError>(participant)?;
         let frame = Frame::start(participant, folder, cluster, guard);
+        Ok(Self::with(frame, names, folder, config))
+    }
+
+    /// The journal for the [copies](triumvir_adapter::copies) of this adapter.
+    ///
+    /// # Errors
+    ///
+    /// The name or the URL is invalid.
+    pub fn journal(participant: &str, config: &PostgresConfig) -> Result<Journal, StartError> {
+        names(participant)?;
+        Journal::new(participant, &config.url, config.call_timeout).map(Journal::with_work)
+    }
+
+    /// Starts the adapter for one term of a copy, with what its [journal](Self::journal) has found. Needs the term's tokio
+    /// runtime.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`].
+    pub fn in_term(
+        participant: &triumvir_participant::Config,
+        folder: &DataFolder,
+        facts: Facts,
+        config: PostgresConfig,
+    ) -> Result<Self, StartError> {
+        let frame = Frame::in_term(folder, Cluster::of::<StartError>(participant)?, facts);
+        Ok(Self::with(frame, names(&participant.name)?, folder, config))
+    }
+
+    fn with(
+        frame: Frame<Guard, Listed>,
+        names: Names,
+        folder: &DataFolder,
+        config: PostgresConfig,
+    ) -> Self {
         let (looks, questions) = mpsc::channel(LOOKS_MAX);
         tokio::spawn(looks::serve(names.clone(), frame.health(), questions));
+        let notes = Some(folder.journal()).filter(JournalReader::has_tables);
         let shared = Arc::new(Shared {
-            branches: Branches::new(folder.database().clone()),
+            branches: Branches::new(folder.database().clone(), notes),
             looks,
             finishers: Finishers::new(frame.health(), config.connections),
             runners: Runners::new(config.connections),
@@ -109,7 +139,7 @@ impl Postgres {
             config,
         });
         database::search(&shared);
-        Ok(Self { shared })
+        Self { shared }
     }
 
     /// Waits until the database can be used, but no longer than `time`. Returns false if it cannot
@@ -141,167 +171,6 @@ impl database::Command for Postgres {
 
     fn database(&self) -> &Arc<Shared> {
         &self.shared
-    }
-}
-
-impl Shared {
-    /// Runs statements, prepares them, and votes.
-    async fn run(&self, txn: TxnId, statements: &[Statement]) -> Result<Prepared, Refusal> {
-        // A crash may have interrupted an earlier vote. Run the statements again.
-        self.undo(txn).await.map_err(unavailable)?;
-        let session = self.frame.session().map_err(unavailable)?;
-        let name = self.names.name(txn, FROM_REQUEST);
-        let run = self.runners.run(&session, txn, &name, statements);
-        let results = run.await?;
-        match self.vote(txn, &[FROM_REQUEST.to_owned()]).await? {
-            Prepared::Yes { write, .. } => Ok(Prepared::Yes {
-                results: results.into(),
-                write,
-            }),
-            read @ Prepared::Read { .. } => Ok(read),
-        }
-    }
-
-    async fn vote(&self, txn: TxnId, pieces: &[String]) -> Result<Prepared, Refusal> {
-        let at = Instant::now();
-        let seen = self.look(txn).await.map_err(unavailable)?;
-        let read = pieces.iter().map(|piece| self.piece(txn, piece, &seen));
-        let read: Result<Vec<PostgresPiece>, _> = read.collect();
-        let pieces = match read {
-            Ok(pieces) => pieces,
-            Err(refusal) if refusal.code == NOT_PREPARED => {
-                return Err(Box::pin(self.with_similar(txn, &seen, refusal)).await);
-            }
-            Err(refusal) => return Err(refusal),
-        };
-        for found in &seen.found {
-            let listed = pieces.iter().any(|piece| piece.name == found.piece);
-            if found.here && found.may_finish && !listed {
-                Box::pin(self.undo_unlisted(txn, &seen, found)).await;
-            }
-        }
-        let branch = PostgresBranch {
-            pieces,
-            system: seen.session.facts.system,
-            timeline: seen.session.facts.timeline,
-            position: seen.position,
-            ..PostgresBranch::default()
-        };
-        let session = seen.session.number;
-        Ok(Prepared::Yes {
-            results: [].into(),
-            write: Some(self.branches.vote(txn, branch, Sighting { session, at })),
-        })
-    }
-
-    /// Adds to the text of a refusal which names are prepared for the same transaction, because one
-    /// of them may be misspelt.
-    async fn with_similar(&self, txn: TxnId, seen: &Seen, refusal: Refusal) -> Refusal {
-        let query = "select coalesce(string_agg(quote_literal(gid), ', '), '') from pg_prepared_xacts \
-             where starts_with(gid, 'triumvir/') and position($1 in gid) > 0";
-        let names = async {
-            let (lent, id) = (self.frame.questioner(&seen.session).await?, txn.to_string());
-            let params: [&(dyn ToSql + Sync); 1] = [&id];
-            let names = lent.connection.client.query_one_scalar(query, &params);
-            let names: String = lent.connection.run(names).await?;
-            lent.give_back();
-            Ok::<_, DatabaseError>(names)
-        };
-        match names.await {
-            Ok(names) if !names.is_empty() => {
-                let detail = format!("{}. Prepared for this transaction: {names}", refusal.detail);
-                Refusal::new(NOT_PREPARED, detail)
-            }
-            _ => refusal,
-        }
-    }
-
-    /// The transaction that is prepared as `piece`, if this adapter can finish it.
-    fn piece(&self, txn: TxnId, piece: &str, seen: &Seen) -> Result<PostgresPiece, Refusal> {
-        let name = self.names.name(txn, piece);
-        let Some(found) = seen.found.iter().find(|found| found.piece == piece) else {
-            let detail = format!(
-                "nothing is prepared as '{name}'. Look whether the rows are in the database: without BEGIN, \
-                 they are committed already. The application's transaction must begin with BEGIN, end with \
-                 PREPARE TRANSACTION, and must not have failed before"
-            );
-            // Not retryable: the application would make the same mistake again.
-            return Err(Refusal::new(NOT_PREPARED, detail));
-        };
-        if !found.here {
-            let detail = format!(
-                "'{name}' is prepared in the database {:?}, which is not the one of this participant",
-                found.database
-            );
-            return Err(Refusal::new("other-database", detail));
-        }
-        if !found.may_finish {
-            let owner = &found.owner;
-            let detail = format!(
-                "'{name}' was prepared by the role {owner}, and the adapter cannot finish \
-                 transactions of that role: GRANT {owner} to the adapter's role"
-            );
-            return Err(Refusal::new("other-role", detail));
-        }
-        Ok(PostgresPiece {
-            name: found.piece.clone(),
-            xid: found.xid,
-            owner: found.owner.clone(),
-        })
-    }
-
-    async fn wait_until_server_is_checked(&self) -> Result<(), Refusal> {
-        match timeout(self.config.call_timeout, self.frame.checked()).await {
-            Ok(()) => Ok(()),
-            Err(_) => {
-                let detail = "the adapter is still checking what is prepared in the database";
-                Err(Refusal::new("unavailable", detail).retryable())
-            }
-        }
-    }
-
-    /// Rolls back a piece that the commit request does not list.
-    async fn undo_unlisted(&self, txn: TxnId, seen: &Seen, found: &Found) {
-        let name = self.names.name(txn, &found.piece);
-        tracing::warn!(%txn, name, "rolling back a piece that the commit request does not list");
-        let undone = self.roll_back(&seen.session, txn, found).await;
-        if let Err(error) = undone {
-            tracing::warn!(%txn, name, %error, "cannot roll it back now; trying later");
-        }
-    }
-
-    /// Carries out a decision. Retries for as long as it takes.
-    async fn end(&self, txn: TxnId, decision: Decision) {
-        let Some(branch) = self.branches.live(txn) else {
-            return;
-        };
-        let sighting = self.branches.take_sighting(txn);
-        let ends = branch
-            .pieces
-            .iter()
-            .map(|piece| self.conclude(txn, &branch, piece, decision, sighting));
-        let otherwise = join_all(ends)
-            .await
-            .into_iter()
-            .filter_map(|end| match end {
-                End::AsDecided => None,
-                End::Otherwise(how) => Some(how),
-            });
-        let otherwise: Vec<_> = otherwise.collect();
-        if !otherwise.is_empty() {
-            let how = otherwise.join("; ");
-            Box::pin(self.frame.cluster.ended_otherwise(txn, &how)).await;
-        }
-    }
-
-    /// Rolls back everything that is prepared for `txn`, which must have no branch.
-    async fn undo(&self, txn: TxnId) -> Result<(), DatabaseError> {
-        let seen = self.look(txn).await?;
-        for found in seen.found.iter().filter(|found| found.here) {
-            let undone = self.roll_back(&seen.session, txn, found);
-            undone.await?;
-        }
-        Ok(())
     }
 }
 
@@ -360,6 +229,17 @@ impl Resource for Postgres {
         });
     }
 
+    fn holds_journal(&self) -> bool {
+        self.shared.frame.journal.has_tables()
+    }
+
+    async fn has_committed(&self, txn: TxnId) -> Result<Option<bool>, ResourceError> {
+        self.shared
+            .has_committed(txn)
+            .await
+            .map_err(ResourceError::new)
+    }
+
     /// The database itself has kept the prepared transactions. This function only reads the list of
     /// them from the data folder.
     async fn recover(&self, live: Vec<Recovered>) -> Result<Option<Write>, ResourceError> {
@@ -391,8 +271,8 @@ impl Resource for Postgres {
     }
 
     async fn commit(&self, txn: TxnId) -> Result<Option<Write>, ResourceError> {
-        self.shared.end(txn, Decision::Commit).await;
-        Ok(self.shared.branches.committed(txn))
+        let is_own = self.shared.end(txn, Decision::Commit).await;
+        Ok(self.shared.branches.committed(txn, is_own))
     }
 
     async fn abort(&self, txn: TxnId) -> Result<Option<Write>, ResourceError> {
@@ -401,7 +281,10 @@ impl Resource for Postgres {
     }
 }
 
-/// The refusal of a branch while the database cannot be reached.
-fn unavailable(error: DatabaseError) -> Refusal {
-    Refusal::new("unavailable", error.to_string()).retryable()
+/// The names of the prepared transactions of `participant`.
+fn names(participant: &str) -> Result<Names, StartError> {
+    match prepared::is_plain(participant) {
+        true => Ok(Names::new(participant)),
+        false => Err(StartError::Name(participant.to_owned())),
+    }
 }

@@ -1,7 +1,7 @@
 //! Notices a database that was restored from a copy or a dump, and names the committed transactions that it may lack.
 //!
 //! The database has a note up to when it is complete, which copies and dumps take along. The data folder remembers the
-//! last note, and in which database it was.
+//! last note, and in which database it was. A journal in the database goes back with the data, and the cluster notices that.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::SystemTime;
@@ -37,6 +37,9 @@ pub(crate) async fn report(
     session: &Session,
     writes: &Writes,
 ) -> anyhow::Result<()> {
+    if session.facts.has_journal {
+        return Ok(());
+    }
     *shared.noted.0.lock().await = None;
     let lent = shared.frame.questioner(session).await?;
     let complete = mark::noted(&lent.connection, &shared.names).await?;
@@ -90,6 +93,9 @@ fn behind(
 /// Whether a restore is why the committed `branch` is prepared again, and not a failover. The other databases may have been
 /// restored, too, so that nobody else has the transaction any more.
 pub(crate) fn has_brought_back(session: &Session, branch: &PostgresBranch) -> bool {
+    if session.facts.has_journal {
+        return false;
+    }
     if session.facts.timeline != branch.timeline {
         return session.facts.restored;
     }
@@ -119,7 +125,10 @@ fn last(branches: &Branches) -> Result<Option<Note>, StorageError> {
 /// Notes in the database up to when it is complete, if something was committed since the last note.
 pub(crate) async fn note(shared: &Shared, session: &Session, writes: &Writes) {
     // Until then, the former note has not been read.
-    let Some(mark) = shared.mark_in(session) else {
+    let Some(mark) = shared
+        .mark_in(session)
+        .filter(|_| !session.facts.has_journal)
+    else {
         return;
     };
     let mut last = shared.noted.0.lock().await;

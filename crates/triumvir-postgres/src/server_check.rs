@@ -20,7 +20,9 @@ use crate::shared::Shared;
 pub(crate) fn complete_since(shared: &Shared, session: &Session) -> Option<u64> {
     let complete = shared.branches.complete().ok()??;
     let facts = &session.facts;
-    let same = complete.system == facts.system && complete.timeline == facts.timeline;
+    // A journal in the database has the votes of all that a failover has kept.
+    let same = complete.system == facts.system
+        && (complete.timeline == facts.timeline || facts.has_journal);
     same.then_some(complete.since_millis)
 }
 
@@ -104,7 +106,7 @@ pub(crate) async fn inherit(
         ..PostgresBranch::default()
     };
     tracing::warn!(%txn, "found a transaction whose vote was in a lost data directory");
-    writes.force(branches::inherit(txn, &branch)).await?;
+    writes.force(shared.branches.inherit(txn, &branch)).await?;
     Ok(())
 }
 

@@ -167,6 +167,8 @@ rules! {
     hear_gone_back,
     /// 35: a leader that has just started aborts an unknown transaction before it has heard the participants.
     abort_unconfirmed,
+    /// 36: a participant whose commit is its acceptance answers DECIDED before that commit is durable.
+    loud_while_committing,
 }
 
 #[cfg(feature = "mutants")]

@@ -10,7 +10,7 @@ use redb::{
 use crate::changes::{Action, Changes};
 use crate::database::Database;
 use crate::error::StorageError;
-use crate::rows;
+use crate::{remote, rows};
 
 /// The changes of a batch. They become durable together.
 ///
@@ -44,6 +44,9 @@ impl<'t> WriteBatch<'t> {
         if let Some(failure) = self.failure {
             let why = format!("a write has ignored an error: {failure}");
             return Err(redb::StorageError::Io(io::Error::other(why)).into());
+        }
+        if let Some(forced) = self.database.force_remote(&self.changes) {
+            return forced;
         }
         if self.transaction.is_none() && self.database.force_record(&self.changes)? {
             return Ok(());
@@ -115,6 +118,9 @@ impl<'t> WriteBatch<'t> {
         &mut self,
         table: TableDefinition<'_, K, V>,
     ) -> Result<Table<'_, K, V>, StorageError> {
+        if self.database.is_remote() {
+            return Err(self.remember(remote::unsupported()));
+        }
         let transaction = self.take_transaction()?;
         Ok(self.transaction.insert(transaction).open_table(table)?)
     }
@@ -160,7 +166,7 @@ impl<'t> WriteBatch<'t> {
         };
         // A record for a table of other types could never be applied, and the folder would not open again.
         let mut tables = self.database.checked_tables();
-        if tables.get(table.name()) != Some(&kind) {
+        if tables.get(table.name()) != Some(&kind) && !self.database.is_remote() {
             self.open_table(table)?;
             tables.insert(table.name().to_owned(), kind);
         }

@@ -18,6 +18,7 @@ use self::background::Background;
 use self::forcing::Backlog;
 use crate::changes::ChangeLog;
 use crate::error::{OpenError, StorageError};
+use crate::remote::Remote;
 use crate::steps::Steps;
 use crate::write_ahead::{CheckpointMode, WalBackend};
 use crate::{blocking, folder};
@@ -95,6 +96,8 @@ struct Inner {
     tables: Mutex<BTreeMap<String, u8>>,
     /// Set if a simulation writes instead of a thread.
     steps: OnceLock<Steps>,
+    /// Set if the database is only in memory.
+    remote: OnceLock<Arc<dyn Remote>>,
     /// The lock on the data folder. This field must be dropped after `database`: as soon as the
     /// lock is free, another process may write to the files, so redb must have closed them before.
     _lock: Option<File>,
@@ -244,6 +247,7 @@ impl Database {
                 path: path.to_owned(),
                 cache_bytes: options.cache_bytes,
                 steps: OnceLock::new(),
+                remote: OnceLock::new(),
                 _lock: lock,
             }),
         };
@@ -448,5 +452,6 @@ fn io_error(path: &Path, source: io::Error) -> OpenError {
 
 mod background;
 mod forcing;
+mod in_memory;
 #[cfg(test)]
 mod tests;

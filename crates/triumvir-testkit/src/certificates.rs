@@ -7,6 +7,7 @@ use triumvir_certificates::{Authority, CERTIFICATE, CertificateError};
 use triumvir_transport::{Credentials, Expected, Identity, Role, Target, Timeouts};
 
 use crate::error::ClusterError;
+use crate::name::participant_of;
 use crate::{Cluster, Encryption, ProcessName};
 
 /// How long a certificate is valid: longer than any test.
@@ -107,7 +108,9 @@ impl Cluster {
     pub fn target(&self, process: &ProcessName) -> Result<Target, ClusterError> {
         let expected = match process {
             ProcessName::Replica(id) => Expected::named(Role::Replica, id),
-            ProcessName::Participant(name) => Expected::named(Role::Participant, name),
+            ProcessName::Participant(name) => {
+                Expected::named(Role::Participant, participant_of(name))
+            }
         };
         let address = self.slot(process)?.address().to_string();
         let timeouts = Timeouts {

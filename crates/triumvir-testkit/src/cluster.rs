@@ -352,6 +352,12 @@ impl Cluster {
         self.config.participant_args.extend(args);
     }
 
+    /// Sets [`ClusterConfig::args_of`] for the processes of `participant` that are started from now on.
+    pub fn set_args_of(&mut self, participant: &str, args: &[&str]) {
+        let args = args.iter().map(|arg| (*arg).to_owned()).collect();
+        self.config.args_of.insert(participant.to_owned(), args);
+    }
+
     /// Gives the address of a stopped process to a new one, which gets a folder and a command line of its own. Does
     /// not start it.
     ///

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use triumvir_transport::Role;
 
 use crate::error::ClusterError;
+use crate::name::participant_of;
 use crate::proxy::Proxy;
 use crate::{Cluster, Encryption, ProcessName, ProcessSlot};
 
@@ -43,7 +44,7 @@ impl Cluster {
                 let replicas = self.addresses();
                 let list: Vec<_> = replicas.iter().map(ToString::to_string).collect();
                 if slot.command().is_none() {
-                    add(&self.config.participant(name));
+                    add(&self.config.participant(participant_of(name)));
                     add(&["--replicas", &list.join(",")]);
                 }
                 &self.config.participant_args
@@ -71,7 +72,8 @@ impl Cluster {
                 }
                 ProcessName::Participant(name) => {
                     add(&["--http-listen", &http]);
-                    self.certificates.issue(Role::Participant, name)?
+                    self.certificates
+                        .issue(Role::Participant, participant_of(name))?
                 }
             };
             args.push("--tls".into());

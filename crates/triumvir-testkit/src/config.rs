@@ -48,6 +48,8 @@ pub struct ClusterConfig {
     pub replica_args: Vec<OsString>,
     /// Appended to the command line of every participant.
     pub participant_args: Vec<OsString>,
+    /// Added to the command line of one participant and all its copies, by name. For `--journal`.
+    pub args_of: BTreeMap<String, Vec<String>>,
     /// Environment variables for every process. `FAILPOINTS` and variables with the prefix
     /// `TRIUMVIR_` are not inherited from the caller, since they would configure the processes.
     pub environment: Vec<(OsString, OsString)>,
@@ -74,6 +76,7 @@ impl ClusterConfig {
             deadline: Duration::from_secs(90),
             replica_args: Vec::new(),
             participant_args: Vec::new(),
+            args_of: BTreeMap::new(),
             environment: Vec::new(),
             failpoints: BTreeMap::new(),
             limits: BTreeMap::new(),
@@ -104,6 +107,13 @@ impl ClusterConfig {
         if let Some(url) = url {
             arguments.extend(["--url", url.as_str()]);
         }
+        arguments.extend(
+            self.args_of
+                .get(name)
+                .into_iter()
+                .flatten()
+                .map(String::as_str),
+        );
         arguments
     }
 }

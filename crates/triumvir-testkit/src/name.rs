@@ -2,6 +2,14 @@
 
 use std::fmt;
 
+/// Comes before the number of a [copy](ProcessName::copy).
+const COPY: char = '@';
+
+/// The participant that the process with this name runs.
+pub(crate) fn participant_of(process: &str) -> &str {
+    process.split(COPY).next().unwrap_or(process)
+}
+
 /// Names one process of a cluster, running or not.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum ProcessName {
@@ -15,6 +23,12 @@ impl ProcessName {
     /// The participant `name`.
     pub fn participant(name: impl Into<String>) -> Self {
         Self::Participant(name.into())
+    }
+
+    /// A further copy of the participant `name`, whose journal is in a database.
+    #[must_use]
+    pub fn copy(name: &str, number: u32) -> Self {
+        Self::Participant(format!("{name}{COPY}{number}"))
     }
 
     pub(crate) fn is_replica(&self) -> bool {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::error::ClusterError;
+use crate::name::participant_of;
 use crate::{Cluster, ProcessName, ProcessSlot, http, log, process};
 
 /// The interval at which a condition is checked.
@@ -180,10 +181,9 @@ impl Cluster {
                 let ProcessName::Participant(name) = participant.name() else {
                     continue;
                 };
-                let live = status
-                    .participants
-                    .iter()
-                    .any(|known| &known.name == name && known.session && !known.replaced);
+                let live = status.participants.iter().any(|known| {
+                    known.name == participant_of(name) && known.session && !known.replaced
+                });
                 if !live {
                     return Err(format!(
                         "{} has no session to {process}",

@@ -41,6 +41,7 @@ const TABLE: &[(&str, &[Role])] = &[
     ("/triumvir.v1.Participants/Session", &[Participant]),
     ("/triumvir.v1.Participants/ReportEndedOtherwise", &[Participant]),
     ("/triumvir.v1.Participants/ReportAction", &[Participant]),
+    ("/triumvir.v1.Copies/Announce", &[Participant]),
     ("/triumvir.v1.Peers/Exchange", &[Participant]),
 
     ("/triumvir.v1.KeyValue/Get", &[Client, Operator]),

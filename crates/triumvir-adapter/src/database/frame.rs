@@ -112,6 +112,19 @@ impl<S: Server, F: Clone> Frame<S, F> {
         let (sender, health) = watch::channel(starting);
         let replaces = participant.replace_lost_folder && folder.is_new();
         tokio::spawn(session::keep(server, replaces, sender));
+        Self::new(folder, cluster, health)
+    }
+
+    /// The frame of a [copy](crate::copies) that holds the lock already. It has one session, and ends with the term.
+    pub fn in_term(folder: &DataFolder, cluster: Cluster, facts: S::Facts) -> Self {
+        crate::create_metrics();
+        metrics::gauge!("triumvir_adapter_up").set(1.0);
+        let (sender, health) = watch::channel(Health::Up(Arc::new(Session::of_term(facts))));
+        tokio::spawn(async move { sender.closed().await });
+        Self::new(folder, cluster, health)
+    }
+
+    fn new(folder: &DataFolder, cluster: Cluster, health: watch::Receiver<State<S>>) -> Self {
         Self {
             cluster,
             journal: folder.journal(),
@@ -186,6 +199,11 @@ impl<S: Server, F: Clone> Frame<S, F> {
         let mut checked = self.checked.subscribe();
         // The sender lives as long as `self`.
         let _ = checked.wait_for(|checked| *checked).await;
+    }
+
+    /// Whether [`checked`](Self::checked) resolves at once.
+    pub fn is_checked(&self) -> bool {
+        *self.checked.borrow()
     }
 
     pub(super) fn set_checked(&self) {

@@ -29,6 +29,17 @@ pub struct Session<F> {
     pub facts: F,
 }
 
+impl<F> Session<F> {
+    /// The only session of a term. It begins now.
+    pub(super) fn of_term(facts: F) -> Self {
+        Self {
+            number: 0,
+            since_millis: now_millis(),
+            facts,
+        }
+    }
+}
+
 /// Whether the database can be used.
 #[derive(Debug)]
 pub enum Health<F, P> {
@@ -138,13 +149,17 @@ async fn open<S: Server>(
         }
         sleep(RETRY_MIN).await;
     }
-    let since = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
+    let number = last.map_or(0, |last| last.number + 1);
+    let since_millis = now_millis();
     let session = Session {
-        number: last.map_or(0, |last| last.number + 1),
-        since_millis: u64::try_from(since.as_millis()).unwrap_or(u64::MAX),
+        number,
+        since_millis,
         facts: server.begin(&mut connection, facts).await?,
     };
     Ok((session, connection))
+}
+
+fn now_millis() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH);
+    u64::try_from(since.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
 }

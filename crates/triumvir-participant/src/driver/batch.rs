@@ -6,9 +6,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use tokio::sync::{Notify, mpsc};
-use triumvir_protocol::{BranchState, Force, Target, TxnId};
-use triumvir_storage::{Urgency, Writer};
+use tokio::sync::{Notify, mpsc, oneshot};
+use triumvir_protocol::{Answer, BranchState, Force, Message, Target, TxnId};
+use triumvir_storage::{StorageError, Urgency, Writer};
 use triumvir_wire::stored::encode_branch;
 
 use super::expired::Expired;
@@ -64,6 +64,20 @@ impl Batch {
         if !self.journal.is_empty() {
             self.journal
                 .extend(seen.take_unstored().map(JournalEntry::Seen));
+        }
+    }
+
+    /// Lets a batch wait that only repeats COMMITTED. Otherwise do-commit would force the row of each commit at once,
+    /// and the next vote would wait behind it.
+    pub(super) fn delay_confirmations(&mut self) {
+        let confirms = |(_, (.., message)): &(Target, Envelope)| {
+            matches!(
+                message,
+                Message::Answer(Answer::Committed { results: None })
+            )
+        };
+        if !self.send.is_empty() && self.send.iter().all(confirms) {
+            self.urgency = self.urgency.max(Urgency::Delayed);
         }
     }
 
@@ -142,6 +156,19 @@ impl Submitter {
         let _ = wait.recv();
     }
 
+    /// Waits until all submitted records are durable.
+    pub(super) async fn wait_until_durable(&self) -> Result<(), StorageError> {
+        let (done, durable) = oneshot::channel();
+        self.writer.barrier(move |result| drop(done.send(result)));
+        let durable = durable.await.is_ok_and(|result| result.is_ok());
+        durable.then_some(()).ok_or(StorageError::Closed)
+    }
+
+    /// Stops the participant like a failed write.
+    pub(super) fn fail(&self, error: StorageError) {
+        self.writer.submit(0, |_| Err(error), |_| {});
+    }
+
     /// Whether the limit of submissions that wait for the disk is reached.
     pub(super) fn is_full(&self) -> bool {
         self.in_flight.count.load(Ordering::Acquire) >= self.in_flight_max
@@ -210,10 +237,10 @@ impl Submitter {
             in_flight.landed.notify_one();
         };
         match urgency {
-            _ if !has_writes => self.writer.barrier(done),
             Urgency::Delayed if confirms_nothing => {
                 self.writer.submit_delayed(size_bytes, write, done)
             }
+            _ if !has_writes => self.writer.barrier(done),
             _ => self.writer.submit(size_bytes, write, done),
         }
     }

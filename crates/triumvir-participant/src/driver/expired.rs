@@ -20,6 +20,7 @@ impl Driver {
         match timer {
             ParticipantTimer::Work => self.participant.on_work_timeout(txn, &mut out),
             ParticipantTimer::Inquire => self.participant.on_inquire(txn, &mut out),
+            ParticipantTimer::Fence if self.is_unsure(txn) => {}
             ParticipantTimer::Fence => self.batch.confirm(self.fence(txn)),
             ParticipantTimer::Finish => self.batch.confirm(Expired::Finish(txn)),
         }

@@ -8,8 +8,10 @@
 mod batch;
 pub(crate) mod calls;
 mod expired;
+mod inputs;
 mod join;
 mod memory;
+mod term;
 #[cfg(test)]
 mod tests;
 mod timers;
@@ -25,8 +27,8 @@ use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 use triumvir_protocol::{
-    Action, Branch, BranchState, Force, Joined, Message, Participant, ParticipantId,
-    ParticipantOutputs, ParticipantTimer, PrepareResult, ReplicaId, Source, Target, TxnId,
+    Action, BranchState, Force, Joined, Message, Participant, ParticipantOutputs, ParticipantTimer,
+    PrepareResult, ReplicaId, Target, TxnId,
 };
 use triumvir_storage::Writer;
 use triumvir_wire::RandomState;
@@ -36,12 +38,12 @@ use self::batch::{Batch, Submitter};
 use self::calls::{Calls, Done};
 use self::expired::Expired;
 use self::memory::Memory;
+pub(crate) use self::term::Term;
 use self::timers::TimerQueue;
 use self::watch::Watch;
 use crate::Write;
 use crate::config::Config;
 use crate::erased::AnyResource;
-use crate::frames::Envelope;
 use crate::member::Input;
 use crate::outbox::Outbox;
 use crate::resource::{Prepared, Refusal};
@@ -52,9 +54,6 @@ use crate::seen::Seen;
 const GATHERED_MAX: usize = 4096;
 /// Maximum number of frames in one batch.
 const FRAMES_MAX: usize = 32;
-/// When a session comes up, every branch in doubt asks for its outcome within this time. The
-/// requests are spread evenly over it.
-const RECONNECTED_MAX: Duration = Duration::from_millis(200);
 const PUBLISH_EVERY: Duration = Duration::from_secs(1);
 
 /// Drives a [`Participant`].
@@ -84,6 +83,8 @@ pub(crate) struct Driver {
     drained: tokio::sync::watch::Sender<bool>,
     /// Transactions in the frame that is being handled whose client may not use this participant.
     forbidden: HashMap<TxnId, Refusal, RandomState>,
+    /// Set if the journal is in tables.
+    term: Option<Term>,
 }
 
 impl Driver {
@@ -119,6 +120,7 @@ impl Driver {
             awaited: HashMap::default(),
             drained,
             forbidden: HashMap::default(),
+            term: None,
         }
     }
 
@@ -131,10 +133,16 @@ impl Driver {
         }
     }
 
+    /// Says whether the journal is in tables.
+    pub(crate) fn with_term(self, term: Option<Term>) -> Self {
+        Self { term, ..self }
+    }
+
     /// Runs until `stop`. Submitted batches may still be in the writer then.
     pub(crate) async fn run(mut self, stop: CancellationToken) {
         let mut out = ParticipantOutputs::default();
         self.participant.start(&mut out);
+        self.begin_term(&mut out);
         if *self.drained.borrow() {
             tracing::warn!("this participant is drained: it refuses new transactions");
             self.calls.drained(true);
@@ -167,10 +175,12 @@ impl Driver {
                 }
             }
             for input in inputs.drain(..) {
+                self.load_for(&input).await;
                 self.on_input(input);
             }
             self.gather().await;
             self.submit();
+            self.trim();
         }
     }
 
@@ -182,7 +192,7 @@ impl Driver {
         if self.crowded {
             std::thread::yield_now();
         }
-        self.take_frames();
+        self.take_frames().await;
         for _ in 0..GATHERED_MAX {
             let next = std::future::poll_fn(|cx| Poll::Ready(self.calls.poll_done(cx))).await;
             match next {
@@ -207,104 +217,26 @@ impl Driver {
 
     /// Handles the frames that are ready. While too many batches wait for the disk, the frames stay
     /// in the inbox.
-    fn take_frames(&mut self) {
+    async fn take_frames(&mut self) {
         for _ in 0..FRAMES_MAX {
             if self.submitter.is_full() {
                 return;
             }
-            match self.inbox.try_recv() {
-                Ok(input) => self.on_input(input),
-                Err(_) => return,
-            }
+            let Ok(input) = self.inbox.try_recv() else {
+                return;
+            };
+            self.load_for(&input).await;
+            self.on_input(input);
         }
     }
 
     fn submit(&mut self) {
         self.crowded = self.batch.is_crowd();
         self.batch.mark(&self.seen);
+        if self.term.is_some() {
+            self.batch.delay_confirmations();
+        }
         self.submitter.submit(std::mem::take(&mut self.batch));
-    }
-
-    fn on_input(&mut self, input: Input) {
-        let mut out = ParticipantOutputs::default();
-        match input {
-            Input::Join { since, reply } => drop(reply.send(self.join(since))),
-            Input::Lost(question) => self.answer_lost(*question),
-            Input::Coordinator { since, .. }
-                if !self.participant.hears_replica(&self.joined, since) => {}
-            Input::Coordinator {
-                replica,
-                epoch,
-                horizon,
-                requests,
-                awaited,
-                forbidden,
-                since: _,
-            } => {
-                self.forbidden.extend(forbidden);
-                let branches = self.participant.branches();
-                let in_doubt = |txn: &TxnId| branches.get(txn).is_some_and(Branch::is_in_doubt);
-                let awaited = awaited.into_iter().filter(in_doubt);
-                self.awaited.extend(awaited.map(|txn| (txn, replica)));
-                if epoch < self.participant.epoch() {
-                    self.watch.late(replica, requests.len());
-                }
-                self.participant.on_epoch(epoch);
-                if let Some(notice) = horizon {
-                    self.participant.on_horizon(&notice, &mut out);
-                }
-                let source = Source::Replica(replica, epoch);
-                for (txn, digest, request) in requests {
-                    self.participant
-                        .handle_request(source, txn, digest, request, &mut out);
-                }
-            }
-            Input::Registered(registration) => {
-                self.registered = true;
-                let writes = self.submitter.writes();
-                self.calls.registered(registration, writes);
-            }
-            Input::SetDrained {
-                drained,
-                order,
-                reply,
-            } => self.set_drained(drained, order, reply),
-            Input::Undecided { reply } => {
-                self.report_undecided(Write::new(0, |_| Ok(())), reply);
-            }
-            Input::Connected => self
-                .timers
-                .expire_within(ParticipantTimer::Inquire, RECONNECTED_MAX),
-            Input::Disconnected => self.timers.restart_all(ParticipantTimer::Inquire),
-            Input::Peer { from, messages } => self.on_peer(from, messages, &mut out),
-        }
-        self.absorb(out, None);
-        self.forbidden.clear();
-    }
-
-    fn on_peer(
-        &mut self,
-        from: ParticipantId,
-        messages: Vec<Envelope>,
-        out: &mut ParticipantOutputs,
-    ) {
-        for (txn, digest, message) in messages {
-            if !self.may_answer(txn) || !self.participant.hears_peer(&self.joined, from, txn) {
-                continue;
-            }
-            let participant = &mut self.participant;
-            match message {
-                Message::Request(request) => {
-                    let source = Source::Peer(from);
-                    participant.handle_request(source, txn, digest, request, out);
-                }
-                Message::Answer(answer) => {
-                    participant.handle_answer(from, txn, digest, answer, out);
-                }
-                // Peers send neither of these: both are for replicas.
-                Message::Inquiry(_) | Message::Visible => {}
-            }
-        }
     }
 
     /// The refusal of a new branch with a payload of `bytes`, if there is a reason.
@@ -318,18 +250,6 @@ impl Driver {
             return Some(Refusal::new("drained", detail).retryable());
         }
         self.memory.take_up(txn, bytes).err()
-    }
-
-    /// Whether this participant may answer a peer's request about `txn`.
-    ///
-    /// Before this participant is registered, its data folder could be an old copy without the
-    /// latest branches. If a peer then asked about one of them, the participant would refuse it
-    /// permanently, although it may have voted YES. The branches in the folder and the horizon are
-    /// correct even in an old copy, so it may always answer about those.
-    fn may_answer(&self, txn: TxnId) -> bool {
-        self.registered
-            || self.participant.branches().contains_key(&txn)
-            || self.participant.horizon().covers(txn)
     }
 
     fn on_done(&mut self, txn: TxnId, done: Done) {
@@ -365,10 +285,13 @@ impl Driver {
                 write.filter(|_| voted)
             }
             Done::Applied(write) => {
+                self.participant.on_applied(txn, &mut out);
+                if write.as_ref().is_some_and(Write::is_proven) {
+                    self.acknowledge_now(&mut out);
+                }
                 if let Some(replica) = self.awaited.remove(&txn) {
                     self.report_visible(txn, replica);
                 }
-                self.participant.on_applied(txn, &mut out);
                 write
             }
             Done::Undone(write) => {
@@ -391,6 +314,9 @@ impl Driver {
             self.watch.forced(force);
             self.memory.forced(force);
             self.stop_timers(force);
+            if let Some(term) = &mut self.term {
+                term.forced(force);
+            }
             if let Force::Branch(txn, branch) = force
                 && let BranchState::Refused(_) = branch.state
             {
@@ -427,6 +353,10 @@ impl Driver {
             self.submitter.send_now(target, (txn, digest, message));
         }
         for (txn, action) in out.actions {
+            #[cfg(feature = "failpoints")]
+            if matches!(action, Action::Commit) {
+                crate::failpoint::reach("participant::before-commit");
+            }
             if matches!(action, Action::Cancel) {
                 self.timers.stop(txn, &[ParticipantTimer::Work]);
             }

@@ -1,6 +1,7 @@
 //! The participant's state machine. Each of its branches is a durable acceptor, as in Paxos.
 
 mod branch;
+mod copies;
 mod fence;
 mod joined;
 mod outputs;
@@ -49,6 +50,8 @@ pub struct Participant {
     /// The decisions that the resource is applying.
     acting: BTreeMap<TxnId, Acting>,
     doubts: BTreeMap<TxnId, Doubt>,
+    /// See [`Participant::with_commit_as_acceptance`].
+    commit_is_acceptance: bool,
 }
 
 /// A branch that the resource is preparing. Lost in a crash.
@@ -66,8 +69,8 @@ struct Acting {
     outcome: Decision,
     /// The parties that receive an answer when the result is durable.
     tell: BTreeSet<Target>,
-    /// Set if the branch accepted abort at a coordinator's ballot: the party that receives the
-    /// acknowledgement when the abort is durable.
+    /// Set if the branch accepts at a coordinator's ballot by applying the decision: the party that receives the
+    /// acknowledgement when that is durable.
     ack: Option<(Target, Ballot)>,
 }
 
@@ -120,6 +123,7 @@ impl Participant {
             working: BTreeMap::new(),
             acting: BTreeMap::new(),
             doubts: BTreeMap::new(),
+            commit_is_acceptance: false,
         }
     }
 

@@ -116,6 +116,12 @@ impl Participant {
             (Decision::Commit, Request::DoCommit) | (Decision::Abort, _) => {
                 acting.tell.insert(target);
             }
+            // The commit is the acceptance, so nothing is accepted yet.
+            (Decision::Commit, _)
+                if acting.ack.is_some() && !self.rules.loud_while_committing() =>
+            {
+                acting.tell.insert(target);
+            }
             (Decision::Commit, _) => out.answer(target, txn, digest, Answer::Decided),
         }
     }
@@ -261,6 +267,10 @@ impl Participant {
         accept: Accepted,
         out: &mut ParticipantOutputs,
     ) {
+        if accept.value == Decision::Commit && self.commit_is_acceptance {
+            self.doubts.remove(&txn);
+            return self.accept_by_applying(target, txn, accept, out);
+        }
         let branch = self.branches.get_mut(&txn).expect("checked by the caller");
         let digest = branch.digest;
         let BranchState::Prepared {
@@ -288,10 +298,21 @@ impl Participant {
         if ballot.is_peer() {
             out.answer(target, txn, digest, Answer::Ack { ballot });
         } else {
-            self.decide(txn, Decision::Abort, None, out);
-            let acting = self.acting.get_mut(&txn).expect("it was just decided");
-            acting.ack = Some((target, ballot));
+            self.accept_by_applying(target, txn, accept, out);
         }
+    }
+
+    /// Applies the decision in `accept`, and acknowledges it when that is done.
+    fn accept_by_applying(
+        &mut self,
+        target: Target,
+        txn: TxnId,
+        accept: Accepted,
+        out: &mut ParticipantOutputs,
+    ) {
+        self.decide(txn, accept.value, None, out);
+        let acting = self.acting.get_mut(&txn).expect("it was just decided");
+        acting.ack = Some((target, accept.ballot));
     }
 
     fn handle_pre_committed(

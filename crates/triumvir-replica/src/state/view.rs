@@ -60,6 +60,7 @@ impl Directory {
                 name: known.name.to_string(),
                 address: known.address.to_string(),
                 incarnation: known.incarnation.0,
+                copies: Vec::new(),
                 drain: decisions
                     .drains()
                     .get(&known.name)

@@ -71,6 +71,7 @@ pub(crate) fn registration(name: &str, disk: u128) -> v1::RegisterRequest {
         newest: None,
         participant: 0,
         seen: None,
+        journal_number: None,
     }
 }
 

@@ -14,6 +14,7 @@ use redb::WriteTransaction;
 
 pub(crate) use self::log::{ChangeLog, Start};
 use crate::error::StorageError;
+use crate::remote::{self, Row};
 use crate::rows::{self, Rows};
 
 /// The changes of one or more batches, in order.
@@ -61,6 +62,38 @@ impl Changes {
 
     pub(crate) fn apply(&self, transaction: &WriteTransaction) -> Result<(), StorageError> {
         apply(transaction, &self.bytes)
+    }
+
+    /// The changes, in order.
+    pub(crate) fn rows<'r>(&'r self) -> Result<Vec<Row<'r>>, StorageError> {
+        let mut rest = &self.bytes[..];
+        let row = |change: Change<'r>| {
+            let value = match change.action {
+                Action::Insert => Some(change.value),
+                Action::Remove => None,
+                Action::RemoveRange => return Err(remote::unsupported()),
+            };
+            Ok(Row {
+                table: change.table,
+                kind: change.kind,
+                key: change.key,
+                value,
+            })
+        };
+        std::iter::from_fn(|| take_change(&mut rest))
+            .map(row)
+            .collect()
+    }
+
+    /// The changes that lead to `rows`.
+    pub(crate) fn of<'r>(rows: impl IntoIterator<Item = Row<'r>>) -> Self {
+        let mut changes = Self::default();
+        for row in rows {
+            let action = row.value.map_or(Action::Remove, |_| Action::Insert);
+            let value = row.value.unwrap_or_default();
+            changes.push(action, row.kind, row.table, row.key, value);
+        }
+        changes
     }
 
     pub(crate) fn push(&mut self, action: Action, kind: u8, table: &str, key: &[u8], value: &[u8]) {

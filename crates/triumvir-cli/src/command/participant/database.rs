@@ -2,23 +2,73 @@
 
 use std::net::SocketAddr;
 use std::process::ExitCode;
+use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+use triumvir_adapter::copies::{self, JournalServer, Term};
 use triumvir_adapter::database::Command;
 use triumvir_participant::{Config, DataFolder, Runtime};
 
+use super::copy::{self, Surroundings};
 use super::{Running, derive, first_connection_max, start_failure};
 use crate::allow_chaos;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::logging::LogSettings;
 use crate::output::Output;
-use crate::settings::{Layers, Process, Settings};
+use crate::settings::{Key, Kind, Layers, Process, Settings};
 
 /// The settings that all databases have, in addition to those of the participant runtime.
 pub(super) trait Common {
     fn log(&self) -> LogSettings;
     fn http_listen(&self) -> Option<SocketAddr>;
     fn url(&self) -> &str;
+    fn journal(&self) -> Place;
+    fn takeover_after(&self) -> Duration;
+}
+
+/// Where the journal of a database's adapter is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Place {
+    #[default]
+    Directory,
+    Database,
+}
+
+/// The settings of [`Common::journal`] and [`Common::takeover_after`].
+pub(super) const JOURNAL_KEYS: &[Key] = &[
+    Key::new(
+        "journal",
+        Kind::Text,
+        "PLACE",
+        "Where the participant's journal is: directory or database. With database, it needs no data directory, and any \
+         number of copies can run: one works, and the others take over if it is lost",
+    ),
+    copy::TAKEOVER_AFTER,
+];
+
+/// Starts a copy of the adapter that `adapter` makes in each term.
+///
+/// # Errors
+///
+/// A setting is wrong, or the port is taken.
+pub(super) fn start_copy<S: JournalServer, A: Command, E: std::error::Error>(
+    around: Surroundings,
+    journal: Result<S, E>,
+    adapter: impl Fn(&Config, &DataFolder, S::Facts) -> Result<A, E> + Send + Sync + 'static,
+) -> anyhow::Result<copies::Running> {
+    let journal = journal.map_err(|error| Failure::usage(error.to_string()))?;
+    let build = move |Term {
+                          config,
+                          folder,
+                          facts,
+                      }| {
+        let adapter = adapter(&config, &folder, facts).map_err(|error| error.to_string())?;
+        let builder = Runtime::builder(config, folder, adapter.clone());
+        Ok(around.services.add_to(builder.serve(adapter.service())))
+    };
+    copies::Running::start(around.settings, journal, around.host, build).map_err(start_failure)
 }
 
 /// Runs the participant until a signal.
@@ -30,6 +80,7 @@ pub(super) async fn run<P, A, E>(
     settings: &Settings<P>,
     output: &Output,
     start: impl FnOnce(&Config, &DataFolder, P::Extra) -> Result<A, E>,
+    start_copy: impl FnOnce(Surroundings, P::Extra) -> anyhow::Result<copies::Running>,
 ) -> anyhow::Result<ExitCode>
 where
     P: Process<Config = Config>,
@@ -51,6 +102,12 @@ where
     let Some((config, extra, mut running)) = begun.await? else {
         return Ok(ExitCode::SUCCESS);
     };
+    if extra.journal() == Place::Database {
+        let takeover_after = extra.takeover_after();
+        return running
+            .run_copy(config, takeover_after, |around| start_copy(around, extra))
+            .await;
+    }
     let folder = DataFolder::open(&config).map_err(start_failure)?;
     let patience = first_connection_max(&config, &folder);
     let adapter = start(&config, &folder, extra);

@@ -5,12 +5,14 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use triumvir_adapter::copies;
 pub(crate) use triumvir_mariadb::Console;
 use triumvir_mariadb::{Mariadb, MariadbConfig};
 use triumvir_participant::Config;
 
 use super::RUNTIME_KEYS;
-use super::database::{self, Common};
+use super::copy::Surroundings;
+use super::database::{self, Common, JOURNAL_KEYS, Place};
 use crate::logging::{LogFormat, LogSettings};
 use crate::output::Output;
 use crate::settings::{Key, Kind, Process, Settings};
@@ -49,6 +51,9 @@ pub(crate) struct MariadbExtra {
     log_format: LogFormat,
     http_listen: Option<SocketAddr>,
     url: String,
+    journal: Place,
+    #[serde(with = "humantime_serde")]
+    takeover_after: Duration,
     connections: usize,
     #[serde(with = "humantime_serde")]
     call_timeout: Duration,
@@ -68,6 +73,8 @@ impl Default for MariadbExtra {
             log,
             log_format,
             http_listen: None,
+            journal: Place::default(),
+            takeover_after: copies::TAKEOVER_AFTER,
             url,
             connections,
             call_timeout,
@@ -91,12 +98,20 @@ impl Common for MariadbExtra {
     fn url(&self) -> &str {
         &self.url
     }
+
+    fn journal(&self) -> Place {
+        self.journal
+    }
+
+    fn takeover_after(&self) -> Duration {
+        self.takeover_after
+    }
 }
 
 impl Process for MariadbAdapter {
     type Config = Config;
     type Extra = MariadbExtra;
-    const KEYS: &'static [&'static [Key]] = &[KEYS, RUNTIME_KEYS];
+    const KEYS: &'static [&'static [Key]] = &[KEYS, JOURNAL_KEYS, RUNTIME_KEYS];
 }
 
 const fn key(path: &'static str, kind: Kind, value: &'static str, help: &'static str) -> Key {
@@ -117,14 +132,19 @@ const KEYS: &[Key] = &[
 ///
 /// The settings are wrong, or the participant cannot start or continue.
 pub(crate) async fn run(settings: &Args, output: &Output) -> anyhow::Result<ExitCode> {
-    database::run(settings, output, |config, folder, extra| {
-        let database = MariadbConfig {
-            url: extra.url,
-            connections: extra.connections,
-            call_timeout: extra.call_timeout,
-        };
-        Mariadb::start_with(config, folder, &database, extra.orphan_after)
-    })
+    database::run(
+        settings,
+        output,
+        |config, folder, extra| {
+            let database = MariadbConfig {
+                url: extra.url,
+                connections: extra.connections,
+                call_timeout: extra.call_timeout,
+            };
+            Mariadb::start_with(config, folder, &database, extra.orphan_after)
+        },
+        |_: Surroundings, _| anyhow::bail!("only PostgreSQL can hold a journal"),
+    )
     .await
 }
 

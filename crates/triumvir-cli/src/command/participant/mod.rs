@@ -3,6 +3,7 @@
 
 #[cfg(any(feature = "nats", feature = "rabbitmq"))]
 mod broker;
+mod copy;
 mod database;
 pub(crate) mod kv;
 #[cfg(feature = "mariadb")]

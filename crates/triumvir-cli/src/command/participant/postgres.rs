@@ -6,11 +6,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use triumvir_adapter::copies;
 use triumvir_participant::Config;
 use triumvir_postgres::{Postgres, PostgresConfig};
 
 use super::RUNTIME_KEYS;
-use super::database::{self, Common};
+use super::copy::Surroundings;
+use super::database::{self, Common, JOURNAL_KEYS, Place};
 use crate::logging::{LogFormat, LogSettings};
 use crate::output::Output;
 use crate::settings::{Key, Kind, Process, Settings};
@@ -54,6 +56,9 @@ pub(crate) struct PostgresExtra {
     log_format: LogFormat,
     http_listen: Option<SocketAddr>,
     url: String,
+    journal: Place,
+    #[serde(with = "humantime_serde")]
+    takeover_after: Duration,
     replication_url: Option<String>,
     allow_sql: bool,
     connections: usize,
@@ -78,6 +83,8 @@ impl Default for PostgresExtra {
             log,
             log_format,
             http_listen: None,
+            journal: Place::default(),
+            takeover_after: copies::TAKEOVER_AFTER,
             url,
             replication_url,
             allow_sql,
@@ -103,12 +110,20 @@ impl Common for PostgresExtra {
     fn url(&self) -> &str {
         &self.url
     }
+
+    fn journal(&self) -> Place {
+        self.journal
+    }
+
+    fn takeover_after(&self) -> Duration {
+        self.takeover_after
+    }
 }
 
 impl Process for PostgresAdapter {
     type Config = Config;
     type Extra = PostgresExtra;
-    const KEYS: &'static [&'static [Key]] = &[KEYS, RUNTIME_KEYS];
+    const KEYS: &'static [&'static [Key]] = &[KEYS, JOURNAL_KEYS, RUNTIME_KEYS];
 }
 
 const fn key(path: &'static str, kind: Kind, value: &'static str, help: &'static str) -> Key {
@@ -134,18 +149,41 @@ pub(crate) async fn run(
     settings: &Settings<PostgresAdapter>,
     output: &Output,
 ) -> anyhow::Result<ExitCode> {
-    database::run(settings, output, |config, folder, extra| {
-        let database = PostgresConfig {
+    let start = |config: &_, folder: &_, extra: PostgresExtra| {
+        Postgres::start(config, folder, extra.into())
+    };
+    database::run(settings, output, start, |around, extra| {
+        start_copy(around, extra.into())
+    })
+    .await
+}
+
+/// Starts a copy of the adapter.
+///
+/// # Errors
+///
+/// A setting is wrong, or the port is taken.
+pub(crate) fn start_copy(
+    around: Surroundings,
+    database: PostgresConfig,
+) -> anyhow::Result<copies::Running> {
+    let journal = Postgres::journal(&around.settings.participant.name, &database);
+    database::start_copy(around, journal, move |config, folder, facts| {
+        Postgres::in_term(config, folder, facts, database.clone())
+    })
+}
+
+impl From<PostgresExtra> for PostgresConfig {
+    fn from(extra: PostgresExtra) -> Self {
+        Self {
             url: extra.url,
             replication_url: extra.replication_url,
             allow_sql: extra.allow_sql,
             connections: extra.connections,
             call_timeout: extra.call_timeout,
             orphan_after: extra.orphan_after,
-        };
-        Postgres::start(config, folder, database)
-    })
-    .await
+        }
+    }
 }
 
 #[cfg(test)]

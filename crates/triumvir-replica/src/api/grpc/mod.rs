@@ -6,6 +6,7 @@ mod backup;
 mod cluster;
 mod commit;
 mod commit_many;
+mod copies;
 mod deadline;
 mod deferred;
 mod drain;

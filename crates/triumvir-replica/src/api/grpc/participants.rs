@@ -114,7 +114,7 @@ impl ParticipantsService {
         request: v1::ReportEndedOtherwiseRequest,
     ) -> Result<v1::ReportEndedOtherwiseResponse, Failure> {
         let shared = &*self.shared;
-        self.check_cluster(&request.cluster)?;
+        check_cluster(&self.shared, &request.cluster)?;
         check_name(&call.origin, &request.participant)?;
         let txn = ids::txn("txn", &request.txn)?;
         let how: Arc<str> = request.how.as_str().into();
@@ -160,7 +160,7 @@ impl ParticipantsService {
         request: v1::ReportActionRequest,
     ) -> Result<v1::ReportActionResponse, Failure> {
         let shared = &*self.shared;
-        self.check_cluster(&request.cluster)?;
+        check_cluster(&self.shared, &request.cluster)?;
         check_name(&call.origin, &request.participant)?;
         let request = &request;
         let local = || async move {
@@ -180,16 +180,7 @@ impl ParticipantsService {
 
     fn check(&self, versions: Option<v1::VersionRange>, cluster: &str) -> Result<(), Failure> {
         Versions::supported().agree(versions)?;
-        self.check_cluster(cluster)
-    }
-
-    fn check_cluster(&self, cluster: &str) -> Result<(), Failure> {
-        let own = &self.shared.config.cluster;
-        if cluster != own {
-            let detail = format!("the participant belongs to {cluster:?}, this replica to {own:?}");
-            return Err(Failure::new(Code::WrongCluster, detail));
-        }
-        Ok(())
+        check_cluster(&self.shared, cluster)
     }
 
     fn hello(&self, frame: &v1::ParticipantFrame) -> Result<Hello, Failure> {
@@ -344,6 +335,16 @@ pub(super) fn check_name(origin: &Origin, name: &str) -> Result<(), Failure> {
         }
         _ => Ok(()),
     }
+}
+
+/// Refuses a participant of another cluster.
+pub(super) fn check_cluster(shared: &Shared, cluster: &str) -> Result<(), Failure> {
+    let own = &shared.config.cluster;
+    if cluster != own {
+        let detail = format!("the participant belongs to {cluster:?}, this replica to {own:?}");
+        return Err(Failure::new(Code::WrongCluster, detail));
+    }
+    Ok(())
 }
 
 fn refused(error: RegistrationError) -> Failure {

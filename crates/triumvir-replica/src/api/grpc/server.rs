@@ -12,12 +12,14 @@ use triumvir_replication::ReplicationService;
 use triumvir_transport::{Listener, Permissions, Protocol};
 use triumvir_wire::status::add_oversize_code;
 use triumvir_wire::v1::cluster_server::ClusterServer;
+use triumvir_wire::v1::copies_server::CopiesServer;
 use triumvir_wire::v1::participants_server::ParticipantsServer;
 use triumvir_wire::v1::replication_server::ReplicationServer;
 use triumvir_wire::v1::transactions_server::TransactionsServer;
 use triumvir_wire::{DESCRIPTORS, limits};
 
 use super::cluster::ClusterService;
+use super::copies::CopiesService;
 use super::deferred::DeferredService;
 use super::participants::ParticipantsService;
 use super::transactions::TransactionsService;
@@ -53,6 +55,7 @@ pub(crate) fn serve(
     let participants = ParticipantsServer::new(ParticipantsService::new(shared.clone()))
         .max_decoding_message_size(limits::FRAME_BYTES_MAX)
         .max_encoding_message_size(limits::FRAME_BYTES_MAX);
+    let copies = CopiesServer::new(CopiesService::new(shared.clone()));
     let cluster = ClusterServer::new(ClusterService::new(shared.clone()));
     let incoming = shared.credentials.accept(listener, Protocol::Http2);
     let ending = ending.clone();
@@ -75,6 +78,7 @@ pub(crate) fn serve(
             .add_service(reflection)
             .add_service(transactions)
             .add_service(participants)
+            .add_service(copies)
             .add_service(cluster)
             .add_service(replication)
             .serve_with_incoming_shutdown(incoming, async move { ending.cancelled().await })

@@ -1,0 +1,188 @@
+//! What the driver does differently if the journal is in tables. Most ended branches are not in memory, and a former
+//! holder may have committed without a record.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use futures::future::try_join_all;
+use triumvir_protocol::{
+    Answer, BranchState, Decision, Force, HorizonNotice, Message, ParticipantOutputs, Request,
+    TxnId,
+};
+use triumvir_storage::StorageError;
+use triumvir_wire::ids;
+
+use super::Driver;
+use crate::erased::AnyResource;
+use crate::journal::Journal;
+use crate::member::Input;
+use crate::resource::ResourceError;
+use crate::tables::{self, RECENT_MAX, Rows, Wanted};
+
+/// The time in which this process holds the database's lock.
+#[derive(Debug)]
+pub(crate) struct Term {
+    rows: Arc<Rows>,
+    /// A transaction at or below this may have a row although its branch is not in memory.
+    floor: TxnId,
+    /// The ended branches in memory, in the order in which they came there.
+    ended: VecDeque<TxnId>,
+    /// What [`Resource::has_committed`](crate::Resource::has_committed) has said, unless that was *no*.
+    fates: BTreeMap<TxnId, Option<bool>>,
+    /// The last notice in the present batch.
+    notice: Option<HorizonNotice>,
+}
+
+impl Term {
+    /// Asks the resource about every branch that the journal has as prepared.
+    pub(crate) async fn begin(
+        rows: Arc<Rows>,
+        journal: &Journal,
+        resource: &dyn AnyResource,
+    ) -> Result<Self, ResourceError> {
+        let prepared = journal.branches.iter().filter(|(_, branch)| {
+            resource.holds_journal() && matches!(branch.state, BranchState::Prepared { .. })
+        });
+        let ask = async |txn: TxnId| Ok((txn, resource.has_committed(txn).await?));
+        let mut fates = try_join_all(prepared.map(|(txn, _)| ask(*txn))).await?;
+        fates.retain(|(_, fate)| *fate != Some(false));
+        Ok(Self {
+            rows,
+            floor: journal.highest,
+            ended: VecDeque::new(),
+            fates: fates.into_iter().collect(),
+            notice: None,
+        })
+    }
+
+    /// Notes a change that goes into the journal.
+    pub(super) fn forced(&mut self, force: &Force) {
+        if let Force::Branch(txn, branch) = force
+            && !branch.is_live()
+        {
+            self.fates.remove(txn);
+            self.ended.push_back(*txn);
+        }
+    }
+
+    /// Notes what is over.
+    pub(super) fn notified(&mut self, notice: HorizonNotice) {
+        self.notice = Some(notice);
+    }
+}
+
+impl Driver {
+    /// Goes on with the commits that a former holder has begun.
+    pub(super) fn begin_term(&mut self, out: &mut ParticipantOutputs) {
+        for (&txn, fate) in self.term.iter().flat_map(|term| &term.fates) {
+            match fate {
+                Some(_) => self.participant.on_found_committed(txn, out),
+                None => {
+                    tracing::error!(%txn, "the database does not show whether this transaction was committed")
+                }
+            }
+        }
+    }
+
+    /// Whether the branch of `txn` may have accepted commit, although its record does not say so.
+    pub(super) fn is_unsure(&self, txn: TxnId) -> bool {
+        let fate = self.term.as_ref().and_then(|term| term.fates.get(&txn));
+        fate == Some(&None)
+    }
+
+    /// Whether to ignore `request`, because an answer could help to abort what is committed.
+    pub(super) fn must_not_answer(&self, txn: TxnId, request: &Request) -> bool {
+        let aborts = matches!(
+            request,
+            Request::Fence { .. }
+                | Request::Accept {
+                    value: Decision::Abort,
+                    ..
+                }
+        );
+        aborts && self.is_unsure(txn)
+    }
+
+    /// Sends the acknowledgement in `out` at once. The commit itself is the record that it needs.
+    pub(super) fn acknowledge_now(&self, out: &mut ParticipantOutputs) {
+        let acks = out.send.extract_if(.., |(.., message)| {
+            matches!(message, Message::Answer(Answer::Ack { .. }))
+        });
+        for (target, txn, digest, ack) in acks {
+            self.submitter.send_now(target, (txn, digest, ack));
+        }
+    }
+
+    /// Reads the rows that `input` is about, if they are not in memory. Nothing else happens meanwhile.
+    pub(super) async fn load_for(&mut self, input: &Input) {
+        let Some(wanted) = self.wanted_by(input) else {
+            return;
+        };
+        if let Err(error) = Box::pin(self.load(wanted)).await {
+            // Without the rows, any answer could be wrong.
+            self.submitter.fail(error);
+            std::future::pending().await
+        }
+    }
+
+    fn wanted_by(&self, input: &Input) -> Option<Wanted> {
+        let floor = self.term.as_ref()?.floor;
+        let lacks = |txn: &TxnId| *txn <= floor && !self.participant.branches().contains_key(txn);
+        let txns: BTreeSet<_> = match input {
+            Input::Join { since, .. } if *since > self.joined.bound && since.0 < floor => {
+                return Some(Wanted::Above(since.0));
+            }
+            Input::Coordinator { requests, .. } => requests
+                .iter()
+                .map(|(txn, ..)| *txn)
+                .filter(lacks)
+                .collect(),
+            Input::Peer { messages, .. } => messages
+                .iter()
+                .map(|(txn, ..)| *txn)
+                .filter(lacks)
+                .collect(),
+            Input::Lost(asked) => {
+                let polled = asked.question.poll.iter();
+                let polled = polled.filter_map(|poll| ids::txn("txn", &poll.txn).ok());
+                polled.filter(lacks).collect()
+            }
+            _ => return None,
+        };
+        (!txns.is_empty()).then(|| Wanted::These(txns.into_iter().collect()))
+    }
+
+    async fn load(&mut self, wanted: Wanted) -> Result<(), StorageError> {
+        // A branch may have left memory before its row was written.
+        self.submit();
+        self.submitter.wait_until_durable().await?;
+        let Some(term) = &mut self.term else {
+            return Ok(());
+        };
+        let rows = term.rows.read(wanted).await?;
+        for row in rows.iter().filter(|row| row.ended.is_some()) {
+            self.participant.load(row.txn, tables::decode(row)?);
+            term.ended.push_back(row.txn);
+        }
+        Ok(())
+    }
+
+    /// Called after a batch was submitted, and never between [`load_for`](Self::load_for) and its input. Drops the
+    /// oldest ended branches from memory.
+    pub(super) fn trim(&mut self) {
+        let Some(term) = &mut self.term else {
+            return;
+        };
+        if let Some(notice) = term.notice.take() {
+            term.rows.set_over(notice);
+        }
+        for txn in term
+            .ended
+            .drain(..term.ended.len().saturating_sub(RECENT_MAX))
+        {
+            self.participant.unload(txn);
+            self.memory.release(txn);
+            term.floor = term.floor.max(txn);
+        }
+    }
+}

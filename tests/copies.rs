@@ -1,0 +1,3 @@
+//! Adapters without a data directory: their journal is in a database, and a standby takes over.
+
+mod postgres;
