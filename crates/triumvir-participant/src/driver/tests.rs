@@ -8,6 +8,8 @@ use triumvir_protocol::{
 use triumvir_storage::{Database, Limits, Options};
 use triumvir_wire::v1;
 
+use triumvir_protocol::{Branch, ParticipantId};
+
 use super::*;
 use crate::Resource;
 use crate::journal::Journal;

@@ -11,3 +11,4 @@ mod resources;
 mod restart;
 mod sessions;
 mod support;
+mod tables;
