@@ -53,20 +53,18 @@ impl<S: JournalServer> Copy<S> {
     ) -> Result<Self, StartError> {
         let config = &mut settings.participant;
         config.data = "unused".into();
-        config.check()?;
-        let credentials = config.credentials()?;
         let listen = config.listen;
         let (port, local) =
             reserve(listen).map_err(|source| StartError::Listen { listen, source })?;
         config.listen = local;
         // Port 0 stands for the port that was chosen.
-        config.advertise = Some(match config.advertise.take() {
-            Some(given) => match given.strip_suffix(":0") {
-                Some(host) => format!("{host}:{}", local.port()),
-                None => given,
-            },
-            None => local.to_string(),
-        });
+        let given = config.advertise.as_deref();
+        if let Some(host) = given.and_then(|given| given.strip_suffix(":0")) {
+            config.advertise = Some(format!("{host}:{}", local.port()));
+        }
+        config.check()?;
+        let credentials = config.credentials()?;
+        config.advertise.get_or_insert_with(|| local.to_string());
         Ok(Self {
             settings,
             server,
@@ -176,6 +174,10 @@ impl<S: JournalServer> Copy<S> {
 
     /// Publishes and logs a change.
     pub(super) fn set(&self, state: State) {
+        // Also if the state stays the same: a refused term has set them, too.
+        let holds = matches!(state, State::Holder { .. });
+        metrics::gauge!("triumvir_adapter_holder").set(u8::from(holds));
+        metrics::gauge!("triumvir_adapter_up").set(u8::from(holds || state == State::Standby));
         if *self.state.borrow() == state {
             return;
         }
@@ -192,9 +194,6 @@ impl<S: JournalServer> Copy<S> {
             ),
             State::Starting => {}
         }
-        let holds = matches!(state, State::Holder { .. });
-        metrics::gauge!("triumvir_adapter_holder").set(u8::from(holds));
-        metrics::gauge!("triumvir_adapter_up").set(u8::from(holds || state == State::Standby));
         self.state.send_replace(state);
     }
 }
