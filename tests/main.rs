@@ -15,6 +15,7 @@ mod drain;
 mod faults;
 mod health;
 mod holds;
+mod hosted;
 mod http;
 mod identity;
 mod leader;

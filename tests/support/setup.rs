@@ -180,6 +180,20 @@ impl Setup {
         self
     }
 
+    /// Lets the replicas host the adapters of these databases. No copy takes over from a holder that is only slow.
+    #[must_use]
+    pub fn hosted(self, names: &[&str]) -> Self {
+        self.hosted_with(names, NEVER)
+    }
+
+    /// The same, for a test in which a holder hangs.
+    #[must_use]
+    pub fn hosted_with(mut self, names: &[&str], takeover_after: &str) -> Self {
+        let names = names.iter().map(|name| (*name).to_owned());
+        self.config.hosted.extend(names);
+        self.replicas_with(&["--adapters-takeover-after", takeover_after])
+    }
+
     /// Adds a key-value participant.
     #[must_use]
     pub fn participant(mut self, name: &str) -> Self {

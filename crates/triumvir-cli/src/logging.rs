@@ -1,5 +1,6 @@
 //! The log of a process, on stderr. The latest lines are also kept in memory, for `triumvir support-bundle`.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io::{self, IsTerminal, Write};
 use std::sync::{Mutex, PoisonError};
@@ -17,6 +18,38 @@ use crate::failure::Failure;
 const RECENT_MAX: usize = 2000;
 
 static RECENT: Mutex<VecDeque<String>> = Mutex::new(VecDeque::new());
+
+thread_local! {
+    /// The participant for which this thread works, if it belongs to a copy. A span would not reach the tasks that a
+    /// copy spawns.
+    pub(crate) static PARTICIPANT: Cell<Option<&'static str>> = const { Cell::new(None) };
+}
+
+/// Adds the thread's [`PARTICIPANT`] to each line, as its last field.
+struct Named<W>(W, LogFormat);
+
+impl<W: Write> Write for Named<W> {
+    /// Each call has one whole line.
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        let named = PARTICIPANT.get().and_then(|name| {
+            let (end, field) = match self.1 {
+                LogFormat::Text => ("\n", format!(" participant={name}")),
+                LogFormat::Json => (
+                    "}\n",
+                    format!(",\"participant\":{}", serde_json::json!(name)),
+                ),
+            };
+            let start = line.strip_suffix(end.as_bytes())?;
+            Some([start, field.as_bytes(), end.as_bytes()].concat())
+        });
+        self.0.write_all(named.as_deref().unwrap_or(line))?;
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
 
 /// Keeps the latest log lines.
 struct Recent;
@@ -90,7 +123,8 @@ impl LogSettings {
             ))
             .next("use a filter such as info, or warn,triumvir_replica=debug")
         })?;
-        let log = fmt::layer().with_writer(io::stderr);
+        let format = self.log_format;
+        let log = fmt::layer().with_writer(move || Named(io::stderr(), format));
         let log = match self.log_format {
             LogFormat::Text => log.with_ansi(io::stderr().is_terminal()).boxed(),
             LogFormat::Json => log.json().flatten_event(true).boxed(),
@@ -101,7 +135,9 @@ impl LogSettings {
             "cause" => Ok(()),
             name => write!(writer, "{name}={value:?}"),
         });
-        let recent = fmt::layer().with_ansi(false).with_writer(|| Recent);
+        let recent = fmt::layer()
+            .with_ansi(false)
+            .with_writer(|| Named(Recent, LogFormat::Text));
         let recent = recent.fmt_fields(fields.delimited(" "));
         let layers = tracing_subscriber::registry()
             .with(filter)

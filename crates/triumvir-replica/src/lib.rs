@@ -33,7 +33,7 @@ pub use config::{Config, InitialCluster, InitialClusterError, RaftSettings};
 pub use error::ReplicaError;
 pub use listeners::Listeners;
 pub use members::auto_id::find_id;
-pub use observe::metrics::{install as install_recorder, metrics_text};
+pub use observe::metrics::{install as install_recorder, metrics_text, recorder};
 #[doc(hidden)]
 pub use owner::Observer;
 pub use run::{run, run_on};

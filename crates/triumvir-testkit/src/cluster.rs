@@ -105,6 +105,7 @@ impl Cluster {
             })?;
         let replicas = (1..=config.replicas).map(ProcessName::Replica);
         let databases = config.databases.keys();
+        let databases = databases.filter(|name| !config.hosted.contains(*name));
         let participants = config.participants.iter().chain(databases).cloned();
         let participants = participants.map(ProcessName::Participant);
         let slots = replicas

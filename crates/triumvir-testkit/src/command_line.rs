@@ -87,6 +87,9 @@ impl Cluster {
         args.push("--data".into());
         args.push(slot.folder().into());
         args.extend(extra.iter().cloned());
+        if slot.name().is_replica() {
+            args.extend(self.hosting_args()?);
+        }
         Ok(args)
     }
 }

@@ -1,6 +1,6 @@
 //! The configuration of a test cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -37,6 +37,9 @@ pub struct ClusterConfig {
     /// Databases, message brokers and services that take part: URLs by participant name. `mysql:` stands for MariaDB,
     /// `nats:` for NATS, `amqp:` for RabbitMQ, and `http:` for a service.
     pub databases: BTreeMap<String, String>,
+    /// Those of the `databases` that have no process of their own: each replica runs a copy of the adapter. The copies
+    /// get the timers and the adapter's settings among the `participant_args`.
+    pub hosted: BTreeSet<String>,
     /// The parent of the cluster's folder. Default: the system's temporary folder.
     pub parent: Option<PathBuf>,
     /// Keeps the folder when the cluster is dropped. It is always kept after a failed start, after
@@ -71,6 +74,7 @@ impl ClusterConfig {
             proxies: false,
             participants: Vec::new(),
             databases: BTreeMap::new(),
+            hosted: BTreeSet::new(),
             parent: None,
             keep: false,
             deadline: Duration::from_secs(90),

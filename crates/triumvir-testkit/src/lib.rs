@@ -15,6 +15,7 @@ mod config;
 mod database_server;
 mod error;
 mod histogram;
+mod hosted;
 mod http;
 mod limits;
 mod links;

@@ -18,7 +18,7 @@ const PORT_TAKEN_MAX: u32 = 100;
 
 impl Cluster {
     /// Waits until every started replica reports that it is ready, all of them agree on a leader,
-    /// and every started participant has a session with each of them.
+    /// and every started or hosted participant has a session with each of them.
     ///
     /// # Errors
     ///
@@ -177,18 +177,17 @@ impl Cluster {
         for slot in self.replicas().filter(|slot| slot.is_started()) {
             let process = slot.name();
             let status = self.status(process).await.map_err(|error| chain(&error))?;
-            for participant in self.participants().filter(|slot| slot.is_started()) {
-                let ProcessName::Participant(name) = participant.name() else {
-                    continue;
-                };
+            let started = self.participants().filter(|slot| slot.is_started());
+            let started = started.filter_map(|slot| match slot.name() {
+                ProcessName::Participant(name) => Some(name),
+                ProcessName::Replica(_) => None,
+            });
+            for name in started.chain(&self.config.hosted) {
                 let live = status.participants.iter().any(|known| {
                     known.name == participant_of(name) && known.session && !known.replaced
                 });
                 if !live {
-                    return Err(format!(
-                        "{} has no session to {process}",
-                        participant.name()
-                    ));
+                    return Err(format!("participant {name} has no session to {process}"));
                 }
             }
         }

@@ -5,6 +5,7 @@
 //! crash. Time decides only who works, never an outcome.
 
 mod announce;
+pub mod dev;
 mod standby;
 mod term;
 
@@ -105,6 +106,8 @@ pub struct Settings {
     pub takeover_after: Duration,
     /// Whether a table of the resource is kept when the journal is given up.
     pub survives: fn(&str) -> bool,
+    /// The id of the [development cluster](dev), if the copy belongs to one.
+    pub dev: Option<String>,
 }
 
 /// The process in which a copy runs.

@@ -183,6 +183,10 @@ impl<S: JournalServer> Copy<S> {
             let changes = stored.abandon(self.settings.survives);
             self.server.write(connection, &changes).await?;
         }
+        if let Some(id) = &self.settings.dev {
+            stored = super::dev::claim(&self.server, connection, stored, id).await?;
+            memory.may_replace = true;
+        }
         if let Some(journal) = &mut memory.refused {
             *journal = None;
         }
@@ -227,7 +231,7 @@ impl<S: JournalServer> Copy<S> {
                 }
                 Ok(Some(Job::Prune(prune))) => server.prune(connection, &prune).await,
                 Ok(Some(Job::Registered)) => {
-                    (memory.refused, memory.may_replace) = (None, false);
+                    (memory.refused, memory.may_replace) = (None, self.settings.dev.is_some());
                     metrics::counter!("triumvir_adapter_terms_total").increment(1);
                     self.set(State::Holder { registered: true });
                     continue;

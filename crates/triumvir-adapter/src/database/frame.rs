@@ -208,6 +208,7 @@ impl<S: Server, F: Clone> Frame<S, F> {
 
     pub(super) fn set_checked(&self) {
         if !self.checked.send_replace(true) {
+            metrics::gauge!("triumvir_adapter_checked").set(1.0);
             tracing::info!("checked the prepared transactions in the database");
         }
     }

@@ -22,6 +22,9 @@ The directory gets one directory for each process and user: replica-1, participa
 client-web, operator-alice. Copy each to where it is used, and name it there with --tls.
 Each has the files ca.crt, tls.crt and tls.key, like a Kubernetes secret for TLS.
 
+A replica with --database NAME=… also needs participant-NAME: copy it into the replica's
+directory, or beside it.
+
 If root runs the command, the files get the owner of the directory.
 
 ca.key can make a certificate for everybody. It is needed only for `triumvir cert issue` and

@@ -1,17 +1,20 @@
 //! `triumvir server`: runs a coordinator replica.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process::ExitCode;
 
+use serde::{Deserialize, Serialize};
 use tonic::service::Routes;
 use triumvir_replica::{Config, InitialCluster, ReplicaError, Shutdown};
 use triumvir_transport::Exposed;
 use triumvir_wire::Address;
 
+use super::participant::hosted::{self, Adapters, Copies, Database};
 use crate::allow_chaos;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::logging::LogSettings;
+use crate::logging::{LogFormat, LogSettings};
 use crate::output::Output;
 use crate::process::Signals;
 use crate::settings::{Key, Kind, Layers, Process, Settings};
@@ -26,6 +29,15 @@ To run three replicas on one machine, start each in its own terminal:
   triumvir server --replica 2 --initial-cluster (the same list)
   triumvir server --replica 3 --initial-cluster (the same list)
 
+Add your databases to each of the three commands:
+  --database orders=postgres://app@db1/orders --database stock=mysql://app@db2/stock
+
+Each replica then runs a copy of each database's adapter. One copy works, and another one
+takes over if it is lost. Their journal is in two tables of the database. Other users of the
+machine can read a command line, so put a URL with a password in the variable
+TRIUMVIR_DATABASE_ORDERS, or in a file: --database orders=file:PATH. In the configuration
+file, [database.orders] has url or url_file, port, and its own values for keys of [adapters].
+
 After a stop or a crash, start the replica with the same command. To add a replica to a
 running cluster, use `triumvir cluster add`.
 
@@ -35,8 +47,8 @@ port plus 100, and accepts connections only from this machine.
 
 If other machines connect, use --tls. See docs/run/security.md.
 
-After SIGTERM or SIGINT the replica finishes running transactions and stops. A second
-signal stops it at once.";
+After SIGTERM or SIGINT the replica hands its databases over, finishes running transactions
+and stops. A second signal stops it at once.";
 
 /// The settings of a replica.
 #[derive(Clone, Debug)]
@@ -44,8 +56,30 @@ pub(crate) struct Server;
 
 impl Process for Server {
     type Config = Config;
-    type Extra = LogSettings;
-    const KEYS: &'static [&'static [Key]] = &[KEYS];
+    type Extra = ServerExtra;
+    const KEYS: &'static [&'static [Key]] = &[KEYS, hosted::KEYS];
+}
+
+/// The settings in addition to those of the replica itself.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ServerExtra {
+    log: String,
+    log_format: LogFormat,
+    database: BTreeMap<String, Database>,
+    adapters: Adapters,
+}
+
+impl Default for ServerExtra {
+    fn default() -> Self {
+        let LogSettings { log, log_format } = LogSettings::default();
+        Self {
+            log,
+            log_format,
+            database: BTreeMap::new(),
+            adapters: Adapters::default(),
+        }
+    }
 }
 
 const fn key(path: &'static str, kind: Kind, value: &'static str, help: &'static str) -> Key {
@@ -133,22 +167,19 @@ pub(crate) async fn run(settings: &Settings<Server>, output: &Output) -> anyhow:
     if let Err(ReplicaError::Config { reason }) = effective.config.check() {
         return Err(effective.refusal(&reason).into());
     }
-    effective.extra.install()?;
+    let extra = &effective.extra;
+    let (log, log_format) = (extra.log.clone(), extra.log_format);
+    LogSettings { log, log_format }.install()?;
+    let (signals, support) = (Signals::new()?, effective.support()?);
+    let copies = Copies::start(
+        &effective.config,
+        &extra.adapters,
+        &extra.database,
+        &support,
+    )?;
     let shutdown = Shutdown::new();
-    let mut signals = Signals::new()?;
-    let asked = shutdown.clone();
-    tokio::spawn(async move {
-        let signal = signals.next().await;
-        tracing::info!(
-            signal,
-            "stopping after running transactions are finished; a second signal stops at once"
-        );
-        asked.drain();
-        let signal = signals.next().await;
-        tracing::warn!(signal, "stopping at once");
-        asked.stop();
-    });
-    let services = Routes::new(effective.support()?).add_service(allow_chaos::service());
+    tokio::spawn(stop_at_signals(signals, copies, shutdown.clone()));
+    let services = Routes::new(support).add_service(allow_chaos::service());
     let mut config = effective.config;
     if config.replica == Config::AUTO {
         config = tokio::select! {
@@ -160,6 +191,20 @@ pub(crate) async fn run(settings: &Settings<Server>, output: &Output) -> anyhow:
         .await
         .map_err(failure)?;
     Ok(Exit::Ok.into())
+}
+
+async fn stop_at_signals(mut signals: Signals, copies: Copies, shutdown: Shutdown) {
+    let signal = signals.next().await;
+    tracing::info!(
+        signal,
+        "stopping after running transactions are finished; a second signal stops at once"
+    );
+    // The standbys take over while this replica still answers them.
+    copies.stop().await;
+    shutdown.drain();
+    let signal = signals.next().await;
+    tracing::warn!(signal, "stopping at once");
+    shutdown.stop();
 }
 
 /// The failure of a process that would open its ports to everybody.
@@ -249,7 +294,7 @@ mod tests {
 
     #[test]
     fn every_setting_has_a_flag() {
-        let flags: std::collections::BTreeSet<_> = KEYS.iter().map(|key| key.path).collect();
+        let flags: std::collections::BTreeSet<_> = Server::keys().map(|key| key.path).collect();
         assert_eq!(keys_of::<Server>(), flags);
     }
 

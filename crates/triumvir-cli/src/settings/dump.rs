@@ -1,5 +1,5 @@
 //! `--dump-config`: prints all settings as a TOML file. A process with this file has the same
-//! settings.
+//! settings, except for the URLs of the databases of a replica.
 
 use std::fmt::Write as _;
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 use triumvir_wire::SupportService;
 use triumvir_wire::v1::support_server::SupportServer;
 
-use super::{Effective, Process};
+use super::{Effective, Kind, Process};
 use crate::logging;
 
 /// The column where comments begin, unless the setting is longer.
@@ -50,7 +50,7 @@ impl<P: Process> Effective<P> {
         }
         let (mut plain, mut sections) = (String::new(), String::new());
         let mut section = "";
-        for key in P::keys() {
+        for key in P::keys().filter(|key| key.kind != Kind::Databases) {
             let (part, name) = key.path.rsplit_once('.').unwrap_or(("", key.path));
             let text = if part.is_empty() {
                 &mut plain
@@ -71,6 +71,32 @@ impl<P: Process> Effective<P> {
                 }
             }
         }
+        for key in P::keys().filter(|key| key.kind == Kind::Databases) {
+            for (name, table) in tree[key.path].as_object().into_iter().flatten() {
+                self.dump_database(&mut sections, (key.path, name), table)?;
+            }
+        }
         Ok(plain + &sections)
+    }
+
+    /// The table of one database, with the keys that are set.
+    fn dump_database(
+        &self,
+        text: &mut String,
+        (key, database): (&str, &str),
+        table: &Value,
+    ) -> anyhow::Result<()> {
+        writeln!(text, "\n[{key}.{database}]")?;
+        for (name, value) in table.as_object().into_iter().flatten() {
+            let setting = match value {
+                Value::Null => continue,
+                Value::Object(inner) if inner.is_empty() => continue,
+                _ if SECRET.contains(&name.as_str()) => format!("# {name} is not shown"),
+                value => format!("{name} = {}", toml::Value::try_from(value)?),
+            };
+            let source = self.source(&format!("{key}.{database}.{name}"));
+            writeln!(text, "{setting:<COMMENT_COLUMN$} # {source}")?;
+        }
+        Ok(())
     }
 }

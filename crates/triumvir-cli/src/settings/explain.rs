@@ -1,7 +1,7 @@
 //! Converts an error of the merge to a message with the key and the source of its value.
 
 use figment::Metadata;
-use figment::error::Kind;
+use figment::error::{Actual, Kind};
 
 use super::Process;
 use super::flags::place;
@@ -41,13 +41,20 @@ pub(super) fn explain<P: Process>(error: figment::Error) -> Failure {
         .map(|origin| format!("{origin}: "))
         .unwrap_or_default();
     match &first.kind {
-        Kind::UnknownField(name, _) => {
+        Kind::InvalidType(Actual::Str(text), _) if text.contains("://") => {
+            Failure::usage(format!("{place}`{path}` cannot be a URL"))
+                .next("write the URL of a database as url = \"…\" below [database.NAME]")
+        }
+        Kind::UnknownField(name, fields) => {
             let section = path.rsplit_once('.').map_or("", |(section, _)| section);
             let known = P::keys().map(|key| key.path).filter(|known| {
                 let part = known.rsplit_once('.').map_or("", |(section, _)| section);
                 part == section
             });
-            let known = known.collect::<Vec<_>>().join(", ");
+            let known = match known.collect::<Vec<_>>() {
+                known if known.is_empty() => fields.join(", "),
+                known => known.join(", "),
+            };
             let path = if path.is_empty() { name } else { &path };
             Failure::usage(format!("{place}unknown key `{path}`"))
                 .next(format!("known keys: {known}"))

@@ -9,7 +9,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 
 use super::source::{Layer, Source};
-use super::{Key, Kind, Process};
+use super::{Key, Kind, Process, databases};
 use crate::failure::Failure;
 
 /// The settings of a process that the command line and the environment set.
@@ -46,7 +46,27 @@ impl<P: Process> Settings<P> {
     pub(crate) fn layers(&self) -> Result<[Layer; 2], Failure> {
         let mut environment = Layer::new(Source::Environment);
         let mut flags = Layer::new(Source::Flag);
+        for key in P::keys().filter(|key| key.kind == Kind::Databases) {
+            let sources = [
+                (
+                    &mut environment,
+                    Source::Environment,
+                    "variables TRIUMVIR_DATABASE_NAME",
+                ),
+                (&mut flags, Source::Flag, "flag --database"),
+            ];
+            for (layer, source, place) in sources {
+                let given = self.given.iter();
+                let given =
+                    given.filter(|given| (given.key.path, given.source) == (key.path, source));
+                databases::set(layer, key, given.map(|given| given.text.as_str()))
+                    .map_err(|why| Failure::usage(format!("{place}: {why}")))?;
+            }
+        }
         for Given { key, source, text } in &self.given {
+            if key.kind == Kind::Databases {
+                continue;
+            }
             let value = key.read(text).map_err(|expected| {
                 let place = place(key, *source);
                 Failure::usage(format!("{place}: `{text}` is not {expected}"))
@@ -138,6 +158,9 @@ fn argument(key: &'static Key, default: Option<&serde_json::Value>) -> Arg {
             .require_equals(true)
             .default_missing_value("true");
     }
+    if key.kind == Kind::Databases {
+        argument = argument.env(None::<&str>).action(ArgAction::Append);
+    }
     if let Some((section, _)) = key.path.split_once('.') {
         argument = argument.help_heading(format!("Options of [{section}]"));
     }
@@ -162,15 +185,23 @@ fn help(key: &Key, default: Option<&serde_json::Value>) -> String {
 
 impl<P: Process> FromArgMatches for Settings<P> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let given = P::keys().filter_map(|key| {
-            let source = match matches.value_source(key.path)? {
-                ValueSource::CommandLine => Source::Flag,
-                ValueSource::EnvVariable => Source::Environment,
-                _ => return None,
+        let mut given = Vec::new();
+        for key in P::keys() {
+            if key.kind == Kind::Databases {
+                let variables = std::env::vars_os().filter_map(|(name, value)| {
+                    Some((name.into_string().ok()?, value.into_string().ok()?))
+                });
+                let (texts, source) = (databases::among(variables), Source::Environment);
+                given.extend(texts.into_iter().map(|text| Given { key, source, text }));
+            }
+            let source = match matches.value_source(key.path) {
+                Some(ValueSource::CommandLine) => Source::Flag,
+                Some(ValueSource::EnvVariable) => Source::Environment,
+                _ => continue,
             };
-            let text = matches.get_one::<String>(key.path)?.clone();
-            Some(Given { key, source, text })
-        });
+            let texts = matches.get_many::<String>(key.path).into_iter().flatten();
+            given.extend(texts.cloned().map(|text| Given { key, source, text }));
+        }
         Ok(Self {
             file: matches.get_one::<PathBuf>("config").cloned(),
             dump: matches.get_flag("dump_config"),
@@ -179,7 +210,7 @@ impl<P: Process> FromArgMatches for Settings<P> {
                 .copied()
                 .flatten(),
             allow_chaos: matches.get_flag("allow_chaos"),
-            given: given.collect(),
+            given,
             process: PhantomData,
         })
     }

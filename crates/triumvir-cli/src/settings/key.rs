@@ -31,6 +31,8 @@ pub(crate) enum Kind {
     List,
     /// Pairs NAME=TEXT, separated by commas.
     Map,
+    /// NAME=URL, once for each table. The flag can be repeated, and each name has a variable of its own.
+    Databases,
 }
 
 /// A setting: `--raft-heartbeat`, `TRIUMVIR_RAFT_HEARTBEAT`, and `heartbeat` under `[raft]`.
@@ -94,7 +96,7 @@ impl Key {
     /// The text is not valid. The error says what was expected.
     pub(crate) fn read(&self, text: &str) -> Result<Value, String> {
         match self.kind {
-            Kind::Text | Kind::Path => Ok(Value::from(text)),
+            Kind::Text | Kind::Path | Kind::Databases => Ok(Value::from(text)),
             Kind::Number => parse::<u64>(text, "a number").map(Value::from),
             Kind::ReplicaId if text.trim() == "auto" => Ok(Value::from("auto")),
             Kind::ReplicaId => parse::<u64>(text, "a number or auto").map(Value::from),

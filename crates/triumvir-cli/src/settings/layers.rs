@@ -172,10 +172,20 @@ impl<P: Process> Effective<P> {
     }
 }
 
-/// Refuses a file that is not valid TOML. The error names the line and the column.
+/// Refuses a file that is not valid TOML. The error names the line, and does not quote it: it may have a password.
 fn check_toml(path: &Path, text: &str) -> Result<(), Failure> {
     match toml::from_str::<toml::Table>(text) {
         Ok(_) => Ok(()),
-        Err(error) => Err(Failure::usage(format!("file {}: {error}", path.display()))),
+        Err(error) => {
+            let start = error.span().map_or(0, |span| span.start);
+            let line = text
+                .bytes()
+                .take(start)
+                .filter(|byte| *byte == b'\n')
+                .count()
+                + 1;
+            let (path, why) = (path.display(), error.message());
+            Err(Failure::usage(format!("file {path}, line {line}: {why}")))
+        }
     }
 }

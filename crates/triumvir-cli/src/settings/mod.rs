@@ -3,6 +3,7 @@
 //! Each process lists its settings in a table of [`Key`]s. The flags, the environment variables and
 //! the help are made from this table. Types and defaults come from the process's own `Config`.
 
+mod databases;
 mod dump;
 mod explain;
 mod flags;
@@ -11,6 +12,7 @@ mod layers;
 mod source;
 mod unknown_variables;
 
+pub(crate) use databases::{DATABASE_NAME, database_variable};
 pub(crate) use flags::Settings;
 pub(crate) use key::{Key, Kind, Process};
 pub(crate) use layers::{Effective, Layers};

@@ -19,6 +19,7 @@ pub(crate) fn refuse_unknown_variables(
     collect(command, &mut known);
     let unknown = names
         .into_iter()
+        .filter(|name| !name.starts_with(super::databases::PREFIX))
         .find(|name| name.starts_with(PREFIX) && !is_service_link(name) && !known.contains(name));
     match unknown {
         None => Ok(()),
@@ -60,7 +61,7 @@ fn collect(command: &Command, known: &mut Vec<String>) {
 
 /// Whether Kubernetes has set the variable. If the name of a service begins with `triumvir`,
 /// Kubernetes sets such variables in every container of the namespace.
-fn is_service_link(name: &str) -> bool {
+pub(super) fn is_service_link(name: &str) -> bool {
     ["_SERVICE_HOST", "_SERVICE_PORT"]
         .iter()
         .any(|word| name.contains(word))

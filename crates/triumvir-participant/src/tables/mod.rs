@@ -156,6 +156,12 @@ impl Stored {
         bytes.try_into().ok().map(u128::from_be_bytes)
     }
 
+    /// The id of the development cluster that has begun the journal, if it was one.
+    #[must_use]
+    pub fn dev(&self) -> Option<&[u8]> {
+        self.own(rows::DEV)
+    }
+
     /// Gives up the journal's identity, its live branches, and those parts of the state that do not `survive`. Ended
     /// branches stay: what they say is still true. Returns the changes that do the same in the tables.
     pub fn abandon(&mut self, survives: impl Fn(&str) -> bool) -> Changes {
@@ -176,6 +182,20 @@ impl Stored {
 }
 
 impl Changes {
+    /// Deletes all that is `stored`, and marks the journal as that of the development cluster `id`.
+    #[must_use]
+    pub fn of_new_dev(id: &str, stored: Stored) -> Self {
+        let mark = rows::own(rows::DEV, id.to_owned());
+        let keys = stored.state.into_iter().map(|row| (row.part, row.key));
+        let others = keys.filter(|(part, key)| (part, key) != (&mark.part, &mark.key));
+        Self {
+            delete_state: others.collect(),
+            delete_branches: stored.branches.iter().map(|row| row.txn).collect(),
+            put_state: vec![mark],
+            ..Self::default()
+        }
+    }
+
     /// The first write of a holder. It differs from all earlier ones, so the database must force it.
     #[must_use]
     pub fn of_new_holder(address: &str) -> Self {

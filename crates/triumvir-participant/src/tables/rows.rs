@@ -28,6 +28,7 @@ pub(crate) const RECENT_MAX: usize = 10_000;
 pub(super) const OWN: &str = "journal";
 pub(super) const DISK: &str = "id";
 pub(super) const HOLDER: &str = "holder";
+pub(super) const DEV: &str = "dev";
 const CLUSTER: &str = "cluster";
 const FORMAT: &str = "format";
 const NUMBER: &str = "number";

@@ -7,7 +7,9 @@ use metrics::{
     Counter, Histogram, counter, describe_counter, describe_gauge, describe_histogram, gauge,
     histogram,
 };
-use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
+use metrics_exporter_prometheus::{
+    Matcher, PrometheusBuilder, PrometheusHandle, PrometheusRecorder,
+};
 use tracing::Span;
 use tracing::level_filters::LevelFilter;
 use triumvir_protocol::{AbortCause, AbortReason, Decision, Milestone, TxnId};
@@ -33,6 +35,7 @@ const BYTES: &[f64] = &[
 ];
 
 static PROMETHEUS: OnceLock<Option<PrometheusHandle>> = OnceLock::new();
+static RECORDER: OnceLock<PrometheusRecorder> = OnceLock::new();
 
 /// Installs the process's Prometheus recorder, once. `None` if another recorder is installed already.
 pub fn install() -> Option<PrometheusHandle> {
@@ -46,17 +49,24 @@ pub fn metrics_text() -> String {
     handle.map(PrometheusHandle::render).unwrap_or_default()
 }
 
+/// The recorder that [`install`] has made.
+#[must_use]
+pub fn recorder() -> Option<&'static (dyn metrics::Recorder + Sync)> {
+    Some(RECORDER.get()?)
+}
+
 fn try_install() -> Option<PrometheusHandle> {
     let builder = PrometheusBuilder::new()
         .set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), SECONDS)
         .and_then(|b| b.set_buckets_for_metric(Matcher::Suffix("_bytes".to_owned()), BYTES))
         .and_then(|b| b.set_buckets_for_metric(Matcher::Suffix("_records".to_owned()), COUNTS))
         .and_then(|b| b.set_buckets_for_metric(Matcher::Suffix("_writes".to_owned()), COUNTS));
-    match builder.and_then(PrometheusBuilder::install_recorder) {
-        Ok(handle) => {
+    let recorder = RECORDER.get_or_init(|| builder.expect("no list is empty").build_recorder());
+    match metrics::set_global_recorder(recorder) {
+        Ok(()) => {
             describe();
             super::concerns::describe_metrics();
-            Some(handle)
+            Some(recorder.handle())
         }
         Err(error) => {
             tracing::warn!(%error, "another metrics recorder is installed already");

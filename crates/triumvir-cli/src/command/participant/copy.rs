@@ -9,11 +9,10 @@ use triumvir_participant::{Builder, Config, Resource};
 use triumvir_wire::SupportService;
 use triumvir_wire::v1::support_server::SupportServer;
 
-use super::Running;
+use super::{Running, labels};
 use crate::allow_chaos;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::process;
 use crate::settings::{Key, Kind};
 
 /// The setting that all copies have.
@@ -25,7 +24,7 @@ pub(super) const TAKEOVER_AFTER: Key = Key::new(
 );
 
 /// The shortest `takeover_after`. Below it, copies would end each other's sessions before they can work.
-const TAKEOVER_AFTER_MIN: Duration = Duration::from_millis(100);
+pub(super) const TAKEOVER_AFTER_MIN: Duration = Duration::from_millis(100);
 
 /// What every copy needs from the process that runs it.
 #[derive(Clone)]
@@ -45,15 +44,6 @@ impl Services {
     }
 }
 
-/// A process that runs nothing but one copy.
-struct Apart;
-
-impl Host for Apart {
-    fn begin_worker(&self) {
-        process::begin_worker();
-    }
-}
-
 impl Running {
     /// Runs the copy that `start` starts, until a signal. A problem that it has from the beginning ends the process.
     pub(super) async fn run_copy(
@@ -67,12 +57,13 @@ impl Running {
             return Err(Failure::usage(why).into());
         }
         let copy = start(Surroundings {
+            host: labels::host(&participant.name),
             settings: copies::Settings {
                 participant,
                 takeover_after,
                 survives: |_| false,
+                dev: None,
             },
-            host: Arc::new(Apart),
             services: Services(self.support.clone()),
         })?;
         let mut state = copy.state();

@@ -5,7 +5,9 @@
 mod broker;
 mod copy;
 mod database;
+pub(crate) mod hosted;
 pub(crate) mod kv;
+mod labels;
 #[cfg(feature = "mariadb")]
 pub(crate) mod mariadb;
 #[cfg(not(feature = "mariadb"))]
