@@ -17,7 +17,7 @@ use triumvir_tests::{binary, python, remove_variables, wait};
 const VICTIMS: [&str; 10] = [
     "server --replica 1",
     "server --replica 2",
-    "participant postgres",
+    "server --replica 3",
     "participant service",
     "participant nats",
     "payments.py",

@@ -1,6 +1,7 @@
 //! `triumvir dev`: runs a whole cluster on a developer's machine. It keeps its data between runs.
 
 mod guide;
+mod hosted;
 mod last_folder;
 mod process;
 
@@ -22,6 +23,7 @@ use triumvir_postgres::PostgresConfig;
 use triumvir_testkit::ProcessGroup;
 use triumvir_wire::items;
 
+use self::hosted::Hosted;
 use self::process::{DevProcess, Role};
 use crate::command::participant::{mariadb, nats, rabbitmq, service};
 use crate::exit::Exit;
@@ -32,7 +34,8 @@ use crate::process::Signals;
 pub(crate) const HELP: &str = "\
 Starts three replicas and the participants, and prints commands to try. Stop it with
 Ctrl-C. The next start uses the same data. If you kill one of the processes, it is
-started again after 3 seconds.
+started again after 3 seconds. The replicas host the adapters of databases, which create
+the tables triumvir_participant and triumvir_journal there.
 
 Examples:
   triumvir dev --participant orders=postgres://localhost/orders \\
@@ -50,6 +53,8 @@ const REPLICAS: u16 = 3;
 /// The ports of message brokers whose URL names none.
 const NATS_PORT: u16 = 4222;
 const AMQP_PORT: u16 = 5672;
+/// How long a database or a broker may take to answer at the start.
+const CHECK_MAX: Duration = Duration::from_secs(5);
 const READY_MAX: Duration = Duration::from_secs(60);
 /// How long an action in the browser may take.
 const CONSOLE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -161,11 +166,16 @@ pub(crate) async fn run(args: &Args, output: &Output) -> anyhow::Result<ExitCode
             data.display()
         ));
     }
+    let hosted = Hosted::choose(&args.participants, &data, output).await?;
     last_folder::remember(&args.participants, &data);
     let group = ProcessGroup::new()?;
     let mut signals = Signals::new()?;
-    let replicas = (1..=REPLICAS).map(Role::Replica);
-    let participants = args.participants.iter().cloned().map(Role::Participant);
+    let replicas = (1..=REPLICAS).map(|id| Role::Replica(id, hosted.clone()));
+    let apart = args
+        .participants
+        .iter()
+        .filter(|one| !hosted.has(&one.name));
+    let participants = apart.cloned().map(Role::Participant);
     let mut processes = Vec::new();
     for role in replicas.chain(participants) {
         processes.push(DevProcess::start(role, ports, &args.data, &group)?);
@@ -184,10 +194,20 @@ pub(crate) async fn run(args: &Args, output: &Output) -> anyhow::Result<ExitCode
     ));
     let _console = AbortOnDropHandle::new(tokio::spawn(console.serve()));
     tokio::select! {
-        ready = ready(&mut processes, ports, &args.participants) => ready?,
+        ready = ready(&mut processes, ports, &args.participants, &hosted) => ready?,
         _ = signals.next() => return stop(processes).await,
     }
     output.raw(&guide::guide(&args.participants, ports, &args.data, &url))?;
+    supervise(processes, &group, signals, output).await
+}
+
+/// Restarts processes that exit, until a signal.
+async fn supervise(
+    mut processes: Vec<DevProcess>,
+    group: &ProcessGroup,
+    mut signals: Signals,
+    output: &Output,
+) -> anyhow::Result<ExitCode> {
     loop {
         let exited = tokio::select! {
             exited = first_exit(&mut processes) => Some(exited),
@@ -204,7 +224,7 @@ pub(crate) async fn run(args: &Args, output: &Output) -> anyhow::Result<ExitCode
             () = sleep(RESTART_DELAY) => {}
             _ = signals.next() => return stop(processes).await,
         }
-        output.note(match processes[at].restart(&group) {
+        output.note(match processes[at].restart(group) {
             Ok(()) => format!("{name} runs again"),
             Err(error) => format!("{name} cannot be started: {error}"),
         });
@@ -223,7 +243,7 @@ async fn first_exit(processes: &mut [DevProcess]) -> (String, usize) {
 /// Each participant needs a folder of its own.
 fn check_names(participants: &[Participant]) -> Result<(), Failure> {
     let mut folders: HashSet<_> = (1..=REPLICAS)
-        .map(|id| Role::Replica(id).folder())
+        .map(|id| Role::Replica(id, Hosted::default()).folder())
         .collect();
     let mut names = participants.iter().map(|one| &one.name);
     match names.find(|name| !folders.insert((*name).clone())) {
@@ -251,7 +271,6 @@ fn check_ports(ports: Ports) -> Result<(), Failure> {
 
 /// Checks that a database can take part and that a message broker listens, so that a mistake is reported at once.
 async fn check(participant: &Participant) -> Result<(), Failure> {
-    const TIME: Duration = Duration::from_secs(5);
     let name = &participant.name;
     let checked = match &participant.store {
         Store::Nats(_) if !cfg!(feature = "nats") => Err(nats::HELP.to_owned()),
@@ -259,17 +278,17 @@ async fn check(participant: &Participant) -> Result<(), Failure> {
         Store::Service(_) if !cfg!(feature = "service") => Err(service::HELP.to_owned()),
         // A service is often started after the cluster.
         Store::KeyValue | Store::Service(_) => Ok(()),
-        Store::Nats(urls) => check_listens(urls, NATS_PORT, TIME).await,
-        Store::RabbitMq(url) => check_listens(url, AMQP_PORT, TIME).await,
+        Store::Nats(urls) => check_listens(urls, NATS_PORT, CHECK_MAX).await,
+        Store::RabbitMq(url) => check_listens(url, AMQP_PORT, CHECK_MAX).await,
         Store::Postgres(url) => {
             let config = PostgresConfig {
                 url: url.clone(),
-                call_timeout: TIME,
+                call_timeout: CHECK_MAX,
                 ..PostgresConfig::default()
             };
             triumvir_postgres::check(name, &config).await
         }
-        Store::Mariadb(url) => mariadb::check(url, TIME).await,
+        Store::Mariadb(url) => mariadb::check(url, CHECK_MAX).await,
     };
     checked.map_err(|reason| Failure::new(Exit::Usage, format!("{name}: {reason}")))
 }
@@ -291,11 +310,12 @@ async fn check_listens(urls: &str, default_port: u16, time: Duration) -> Result<
     Err(problems.join("; "))
 }
 
-/// Waits until every participant has a session with the leader.
+/// Waits until every participant has a session with the leader, and the hosted databases are checked.
 async fn ready(
     processes: &mut [DevProcess],
     ports: Ports,
     participants: &[Participant],
+    hosted: &Hosted,
 ) -> Result<(), Failure> {
     let client = Client::builder().replicas(ports.grpc());
     let client = client.timeout(Duration::from_secs(1)).build()?;
@@ -318,7 +338,10 @@ async fn ready(
             };
             leading.clone().any(known)
         };
-        if participants.iter().all(|one| connected(&one.name)) && leading.next().is_some() {
+        if participants.iter().all(|one| connected(&one.name))
+            && leading.next().is_some()
+            && hosted.are_checked(ports).await
+        {
             return Ok(());
         }
         if Instant::now() > until {

@@ -9,9 +9,10 @@ use tokio::process::Command;
 use tokio::time::timeout;
 use triumvir_testkit::{Process, ProcessGroup, remove_settings};
 
-use super::{Participant, Ports, Store};
+use super::{Hosted, Participant, Ports, Store};
 use crate::exit::Exit;
 use crate::failure::Failure;
+use crate::settings::database_variable;
 
 /// How long a process may take to stop after SIGTERM.
 const STOP_MAX: Duration = Duration::from_secs(10);
@@ -19,6 +20,9 @@ const STOP_MAX: Duration = Duration::from_secs(10);
 /// The value of `--orphan-after`. It is longer than the default, because a person types the
 /// commands.
 const ORPHAN_AFTER: &str = "10m";
+
+/// The value of `--takeover-after`. A developer's machine stalls more often than a holder hangs.
+const TAKEOVER_AFTER: &str = "10s";
 
 /// The settings of `triumvir dev` that its processes get, too: secrets of brokers and services, the log filter,
 /// and how long a slow participant is waited for.
@@ -37,7 +41,7 @@ const INHERITED: [&str; 8] = [
 #[derive(Clone, Debug)]
 pub(super) enum Role {
     /// With its id.
-    Replica(u16),
+    Replica(u16, Hosted),
     Participant(Participant),
 }
 
@@ -114,7 +118,7 @@ impl DevProcess {
 impl Role {
     fn name(&self) -> String {
         match self {
-            Self::Replica(id) => format!("replica {id}"),
+            Self::Replica(id, _) => format!("replica {id}"),
             Self::Participant(participant) => participant.name.clone(),
         }
     }
@@ -143,15 +147,21 @@ fn spawn(
     let program = program.map_err(|error| anyhow::anyhow!("cannot find this program: {error}"))?;
     let mut command = Command::new(program);
     remove_settings(&mut command, &INHERITED);
+    // No URL is on the command line, because other users of the machine could read it.
     match role {
-        Role::Replica(id) => {
+        Role::Replica(id, hosted) => {
             let members = ports.grpc().into_iter().zip(1..);
             let members = members.map(|(address, replica)| format!("{replica}={address}"));
             let members: Vec<_> = members.collect();
             command.args(["server", "--replica", &id.to_string()]);
             command.args(["--initial-cluster", &members.join(",")]);
+            command.args(["--adapters-dev", &hosted.id, "--adapters-allow-sql"]);
+            command.args(["--adapters-orphan-after", ORPHAN_AFTER]);
+            command.args(["--adapters-takeover-after", TAKEOVER_AFTER]);
+            for (name, url) in &hosted.databases {
+                command.env(database_variable(name), url);
+            }
         }
-        // The URL is not on the command line, because other users of the machine could read it.
         Role::Participant(Participant { name, store }) => {
             let (kind, url) = match store {
                 Store::KeyValue => ("kv", None),
@@ -168,6 +178,8 @@ fn spawn(
             }
             if matches!(kind, "postgres" | "mariadb") {
                 command.args(["--orphan-after", ORPHAN_AFTER]);
+                // The replicas may have hosted it before.
+                command.args((!folder.exists()).then_some("--replace-lost-folder"));
             }
             command.envs(url.map(|url| ("TRIUMVIR_URL", url)));
         }
