@@ -24,6 +24,10 @@ const CREATE: &str = r#"
         primary key (name, txn)) with (autovacuum_vacuum_scale_factor = 0.02);
     create index if not exists triumvir_journal_ended on triumvir_journal (name, ended)"#;
 
+/// A page of the state ends with the row that reaches one of these limits.
+const PAGE_ROWS: usize = 2000;
+const PAGE_BYTES: usize = 2 << 20;
+
 const COLUMNS: &str = "txn, ended, committed, at, branch, note, seen";
 
 const PUT_BRANCHES: &str = "\
@@ -112,6 +116,7 @@ impl Statements {
 }
 
 pub(super) async fn load(connection: &Connection, name: &str) -> Result<Stored, DatabaseError> {
+    let state = load_state(connection, name).await?;
     let (client, name) = (
         &connection.client,
         [(&name as &(dyn ToSql + Sync), Type::TEXT)],
@@ -120,27 +125,59 @@ pub(super) async fn load(connection: &Connection, name: &str) -> Result<Stored, 
     let branches = format!(
         "{of_name} and ended is null union all ({of_name} and ended is not null order by ended desc limit 1)"
     );
-    let state = "select part, key, value from triumvir_participant where name = $1";
     let highest = "select txn from triumvir_journal where name = $1 order by txn desc limit 1";
     let load = async {
-        let [state, branches, highest] =
-            [state, &branches, highest].map(|query| client.query_typed(query, &name));
-        let (state, branches, highest) = tokio::try_join!(state, branches, highest)?;
-        let key = |row: &Row| {
+        let [branches, highest] =
+            [&*branches, highest].map(|query| client.query_typed(query, &name));
+        let (branches, highest) = tokio::try_join!(branches, highest)?;
+        let highest = highest.first().map(|row| row.try_get(0)).transpose()?;
+        Ok(Stored {
+            state,
+            branches: branches.iter().map(branch).collect::<Result<_, _>>()?,
+            highest: highest.map(|Id(txn)| txn),
+        })
+    };
+    connection.run(load).await
+}
+
+/// Reads in pages, because an outbox can be large: no statement may time out, and the holder must not look silent.
+async fn load_state(connection: &Connection, name: &str) -> Result<Vec<StateRow>, DatabaseError> {
+    let query = format!(
+        "select part, key, value from ( \
+            select *, sum(length(value)) over (order by part, key) - length(value) as before from ( \
+                select part, key, value from triumvir_participant where name = $1 and (part, key) > ($2, $3) \
+                order by part, key limit {PAGE_ROWS}) page) sized \
+         where before < {PAGE_BYTES} order by part, key"
+    );
+    let mut state = Vec::<StateRow>::new();
+    loop {
+        let (part, key) = state
+            .last()
+            .map_or(("", &[][..]), |row| (&row.part, &row.key));
+        let params: [(&(dyn ToSql + Sync), _); 3] = [
+            (&name, Type::TEXT),
+            (&part, Type::TEXT),
+            (&key, Type::BYTEA),
+        ];
+        let read = |row: &Row| {
             Ok(StateRow {
                 part: row.try_get(0)?,
                 key: row.try_get(1)?,
                 value: row.try_get(2)?,
             })
         };
-        let highest = highest.first().map(|row| row.try_get(0)).transpose()?;
-        Ok(Stored {
-            state: state.iter().map(key).collect::<Result<_, _>>()?,
-            branches: branches.iter().map(branch).collect::<Result<_, _>>()?,
-            highest: highest.map(|Id(txn)| txn),
-        })
-    };
-    connection.run(load).await
+        let page = async {
+            let rows = connection.client.query_typed(&query, &params).await?;
+            rows.iter().map(read).collect()
+        };
+        let page: Vec<_> = connection.run(page).await?;
+        let bytes: usize = page.iter().map(|row| row.value.len()).sum();
+        let is_last = page.len() < PAGE_ROWS && bytes < PAGE_BYTES;
+        state.extend(page);
+        if is_last {
+            return Ok(state);
+        }
+    }
 }
 
 pub(super) async fn read(
