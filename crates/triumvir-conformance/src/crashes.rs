@@ -59,11 +59,11 @@ pub(crate) async fn anywhere(trial: &mut Trial) -> Kept {
 
 /// The process crashes after its store has prepared the work, and before its journal has the vote.
 pub(crate) async fn voting(trial: &mut Trial) -> Kept {
-    let image = trial.copy_folder().await?;
+    trial.save_journal().await?;
     let (redone, undone) = (trial.number(), trial.number());
     let first = trial.prepare(&redone).await?;
     let second = trial.prepare(&undone).await?;
-    trial.crash_back_to(&image).await?;
+    trial.crash_back().await?;
     // The first one gets its work again, the second one only the abort.
     trial.relay.hold(second.txn, Some(Step::CanCommit));
     trial.start_participant().await?;
@@ -81,11 +81,11 @@ pub(crate) async fn committed(trial: &mut Trial) -> Kept {
     let asked = trial.prepare(&number).await?;
     trial.relay.hold(asked.txn, Some(Step::DoCommit));
     trial.reach(&asked, Step::DoCommit).await?;
-    let image = trial.copy_folder().await?;
+    trial.save_journal().await?;
     trial.relay.hold(asked.txn, Some(Step::End));
     trial.reach(&asked, Step::End).await?;
     trial.note(format!("{number}: the participant committed"));
-    trial.crash_back_to(&image).await?;
+    trial.crash_back().await?;
     trial.start_participant().await?;
     trial.commit(asked).await?;
     trial.check(&number, 1).await
@@ -95,9 +95,9 @@ pub(crate) async fn committed(trial: &mut Trial) -> Kept {
 pub(crate) async fn aborted(trial: &mut Trial) -> Kept {
     let number = trial.number();
     let asked = trial.prepare(&number).await?;
-    let image = trial.copy_folder().await?;
+    trial.save_journal().await?;
     trial.abort(&asked).await?;
-    trial.crash_back_to(&image).await?;
+    trial.crash_back().await?;
     trial.relay.follow(asked.txn, None);
     trial.start_participant().await?;
     trial.abort(&asked).await?;

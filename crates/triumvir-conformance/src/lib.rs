@@ -68,7 +68,7 @@ pub struct Args {
 pub fn run<'a>(args: &'a Args, output: &'a Output) -> BoxFuture<'a, anyhow::Result<ExitCode>> {
     Box::pin(async move {
         if let Some(example) = args.example {
-            output.raw(example.text())?;
+            output.raw(&example.text())?;
             return Ok(Exit::Ok.into());
         }
         let file = args.file.clone().unwrap_or_default();
@@ -102,7 +102,7 @@ async fn test_all(
     let mut summary = Summary::default();
     let mut is_usable = true;
     for promise in promises {
-        let key = promise.missing_key(&trial.subject);
+        let key = promise.missing_key(&trial.subject, trial.relay.is_copy());
         let tested = match key {
             Some(_) => Ok(()),
             None => test(&mut trial, *promise, &mut is_usable).await,

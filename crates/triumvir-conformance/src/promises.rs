@@ -104,12 +104,18 @@ impl Promise {
     }
 
     /// The key of the file that the test needs, if the file does not have it.
-    pub(crate) fn missing_key(self, subject: &Subject) -> Option<&'static str> {
+    pub(crate) fn missing_key(self, subject: &Subject, is_copy: bool) -> Option<&'static str> {
         let (key, value) = match self {
             Self::Reads => ("read", &subject.read),
             Self::StorePrepared | Self::StoreCommitting => ("crash_store", &subject.crash_store),
             Self::ByHand => ("undo_by_hand", &subject.undo_by_hand),
             Self::Abandoned => ("abandon", &subject.abandon),
+            Self::CrashVoting | Self::CrashCommitted | Self::CrashAborted if is_copy => {
+                match subject.save_journal {
+                    Some(_) => ("restore_journal", &subject.restore_journal),
+                    None => ("save_journal", &subject.save_journal),
+                }
+            }
             _ => return None,
         };
         value.is_none().then_some(key)

@@ -22,6 +22,8 @@ use tonic::{Request, Response, Status, Streaming};
 use triumvir_client::{Credentials, TxnId};
 use triumvir_transport::{Expected, Protocol, Timeouts};
 use triumvir_wire::limits::FRAME_BYTES_MAX;
+use triumvir_wire::v1::copies_client::CopiesClient;
+use triumvir_wire::v1::copies_server::{Copies, CopiesServer};
 use triumvir_wire::v1::participants_client::ParticipantsClient;
 use triumvir_wire::v1::participants_server::{Participants, ParticipantsServer};
 use triumvir_wire::{ids, v1};
@@ -41,6 +43,8 @@ struct State {
     session: Option<Session>,
     /// The number of sessions so far.
     sessions: u64,
+    /// Whether the participant has registered with a journal in a database.
+    is_copy: bool,
 }
 
 /// The participant's session with the replica, in both directions.
@@ -73,7 +77,8 @@ impl Relay {
         let service = ParticipantsServer::new(service)
             .max_decoding_message_size(FRAME_BYTES_MAX)
             .max_encoding_message_size(FRAME_BYTES_MAX);
-        let routes = others_to(channel).add_service(service);
+        let copies = CopiesServer::new(CopiesRelay(CopiesClient::new(channel.clone())));
+        let routes = others_to(channel).add_service(service).add_service(copies);
         let incoming = credentials.accept(listener, Protocol::Http2);
         let serve = triumvir_transport::server()
             .add_routes(routes)
@@ -128,6 +133,11 @@ impl Relay {
     /// The number of sessions that the participant has opened so far.
     pub(crate) fn sessions(&self) -> u64 {
         self.state.borrow().sessions
+    }
+
+    /// Whether the participant's journal is in a database.
+    pub(crate) fn is_copy(&self) -> bool {
+        self.state.borrow().is_copy
     }
 
     /// Waits for a session after the first `before` ones.
@@ -191,8 +201,10 @@ impl State {
         let _ = session.answers.send(frame);
     }
 
-    /// Removes the messages that are withheld.
+    /// Removes the messages that are withheld. Also removes the journal's number: some tests take writes back, as if a crash
+    /// had come before them, and then the cluster would never have heard of them.
     fn filter_answers(&mut self, frame: &mut v1::ParticipantFrame) {
+        frame.journal_number = 0;
         frame.messages.retain(|message| {
             let branch = self.branch(&message.txn);
             branch.is_none_or(|branch| branch.answer(message))
@@ -230,6 +242,21 @@ impl State {
     }
 }
 
+/// Passes on what a copy announces, and keeps the addresses of the replicas from it.
+struct CopiesRelay(CopiesClient<Channel>);
+
+#[tonic::async_trait]
+impl Copies for CopiesRelay {
+    async fn announce(
+        &self,
+        request: Request<v1::AnnounceRequest>,
+    ) -> Result<Response<v1::AnnounceResponse>, Status> {
+        let mut response = self.0.clone().announce(request).await?;
+        response.get_mut().replicas = None;
+        Ok(response)
+    }
+}
+
 struct RelayService {
     state: Arc<watch::Sender<State>>,
     replica: ParticipantsClient<Channel>,
@@ -241,6 +268,8 @@ impl Participants for RelayService {
         &self,
         request: Request<v1::RegisterRequest>,
     ) -> Result<Response<v1::RegisterResponse>, Status> {
+        let is_copy = request.get_ref().journal_number.is_some();
+        self.state.send_modify(|state| state.is_copy = is_copy);
         let mut response = self.replica.clone().register(request).await?;
         if let Some(directory) = &mut response.get_mut().directory {
             directory.replicas = None;

@@ -31,6 +31,10 @@ pub(crate) struct Subject {
     pub(crate) undo_by_hand: Option<String>,
     /// Adds 1 and prepares that as an application does, for a transaction that nobody will commit.
     pub(crate) abandon: Option<String>,
+    /// Saves the participant's rows of a journal in a database, in one snapshot.
+    pub(crate) save_journal: Option<String>,
+    /// Puts the saved rows in place of the present ones.
+    pub(crate) restore_journal: Option<String>,
 }
 
 impl Subject {
@@ -67,14 +71,15 @@ pub(crate) enum Example {
 }
 
 impl Example {
-    pub(crate) fn text(self) -> &'static str {
+    pub(crate) fn text(self) -> String {
+        let with_journal = |text| [text, include_str!("../examples/journal.toml")].join("\n");
         match self {
-            Self::Kv => include_str!("../examples/kv.toml"),
-            Self::Postgres => include_str!("../examples/postgres.toml"),
-            Self::Mariadb => include_str!("../examples/mariadb.toml"),
-            Self::Nats => include_str!("../examples/nats.toml"),
-            Self::Rabbitmq => include_str!("../examples/rabbitmq.toml"),
-            Self::Service => include_str!("../examples/service.toml"),
+            Self::Kv => include_str!("../examples/kv.toml").to_owned(),
+            Self::Postgres => include_str!("../examples/postgres.toml").to_owned(),
+            Self::Mariadb => include_str!("../examples/mariadb.toml").to_owned(),
+            Self::Nats => with_journal(include_str!("../examples/nats.toml")),
+            Self::Rabbitmq => with_journal(include_str!("../examples/rabbitmq.toml")),
+            Self::Service => with_journal(include_str!("../examples/service.toml")),
         }
     }
 }
@@ -88,7 +93,7 @@ mod tests {
     #[test]
     fn every_example_is_a_valid_file() {
         for example in Example::value_variants() {
-            toml::from_str::<Subject>(example.text()).unwrap();
+            toml::from_str::<Subject>(&example.text()).unwrap();
         }
     }
 }

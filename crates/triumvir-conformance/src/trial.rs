@@ -1,6 +1,6 @@
 //! What the tests do: transactions that stop at a chosen step, crashes, and looks at the data.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -324,21 +324,29 @@ impl Trial {
         self.participant.expect(expected, session).await
     }
 
-    /// Copies the data folder as it is now.
-    pub(crate) async fn copy_folder(&mut self) -> anyhow::Result<PathBuf> {
-        let image = self.cluster.folder().join("image");
-        self.participant.copy_folder(&image).await?;
-        Ok(image)
+    /// Saves the data directory, or the journal in a database, as it is now.
+    pub(crate) async fn save_journal(&mut self) -> anyhow::Result<()> {
+        match &self.subject.save_journal {
+            Some(line) if self.relay.is_copy() => self.participant.run(line).await.map(drop),
+            _ => self.participant.copy_folder(&self.image()).await,
+        }
     }
 
-    /// Crashes the process as if nothing had reached its data folder since `image` was copied. The
-    /// process does not run afterwards.
-    pub(crate) async fn crash_back_to(&mut self, image: &Path) -> anyhow::Result<()> {
+    /// Crashes the process as if nothing had reached its journal since that was saved. The process does not run
+    /// afterwards.
+    pub(crate) async fn crash_back(&mut self) -> anyhow::Result<()> {
         self.kill().await?;
         self.note(
-            "put its data directory back to the state before, as if it had crashed earlier; a store \
+            "put its data directory or journal back to the state before, as if it had crashed earlier; a store \
              elsewhere keeps the changes",
         );
-        self.participant.restore_folder(image).await
+        match &self.subject.restore_journal {
+            Some(line) if self.relay.is_copy() => self.participant.run(line).await.map(drop),
+            _ => self.participant.restore_folder(&self.image()).await,
+        }
+    }
+
+    fn image(&self) -> PathBuf {
+        self.cluster.folder().join("image")
     }
 }
