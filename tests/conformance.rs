@@ -97,8 +97,82 @@ async fn a_postgres_database_keeps_its_promises() -> anyhow::Result<()> {
     example("postgres", &[("TRIUMVIR_URL", &url)], &["reads"]).await
 }
 
+/// The promises for which the suite puts a journal back.
+const JOURNAL: [&str; 3] = [
+    "--only=crash-voting",
+    "--only=crash-committed",
+    "--only=crash-aborted",
+];
+
+#[tokio::test]
+async fn a_copy_for_postgres_keeps_its_promises_when_writes_are_taken_back() -> anyhow::Result<()> {
+    postgres_copy(&JOURNAL, &[]).await
+}
+
+#[tokio::test]
+async fn soak_a_copy_for_postgres_keeps_its_promises() -> anyhow::Result<()> {
+    postgres_copy(&[], &["reads"]).await
+}
+
+async fn postgres_copy(options: &[&str], untested: &[&str]) -> anyhow::Result<()> {
+    let server = Postgres::start(&[]).await?;
+    let url = server.url("postgres");
+    let variables = [("TRIUMVIR_URL", &*url), ("TRIUMVIR_JOURNAL", "database")];
+    some_of_example("postgres", options, &variables, untested).await?;
+    check_saved(&server).await
+}
+
+/// Checks that the suite has tested a copy.
+async fn check_saved(server: &Postgres) -> anyhow::Result<()> {
+    let saved = server
+        .psql("postgres", &["select count(*) > 0 from saved_journal"])
+        .await?;
+    ensure!(saved.trim() == "t", "{saved}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn soak_a_copy_for_nats_keeps_its_promises() -> anyhow::Result<()> {
+    let (broker, server) = (Nats::start().await?, Postgres::start(&[]).await?);
+    let path = with_path(&path("target/python/bin").canonicalize()?)?;
+    let (url, journal) = (broker.url(), server.url("postgres"));
+    let variables = [
+        ("NATS_URL", &*url),
+        ("TRIUMVIR_JOURNAL", &journal),
+        ("PATH", &path),
+    ];
+    let untested = [
+        "reads",
+        "store-prepared",
+        "store-committing",
+        "by-hand",
+        "abandoned",
+    ];
+    example("nats", &variables, &untested).await?;
+    check_saved(&server).await
+}
+
+#[tokio::test]
+async fn soak_a_copy_for_a_service_keeps_its_promises() -> anyhow::Result<()> {
+    let server = Postgres::start(&[]).await?;
+    let other = payments(str::to_owned, &[], &server.url("postgres")).await?;
+    let untested =
+        ["reads", "by-hand", "abandoned"].map(|promise| format!("{promise}: not-tested"));
+    ensure!(other == untested, "{other:?}");
+    check_saved(&server).await
+}
+
 #[tokio::test]
 async fn a_mariadb_or_mysql_database_keeps_its_promises() -> anyhow::Result<()> {
+    mariadb("directory").await
+}
+
+#[tokio::test]
+async fn soak_a_copy_for_mariadb_or_mysql_keeps_its_promises() -> anyhow::Result<()> {
+    mariadb("database").await
+}
+
+async fn mariadb(journal: &str) -> anyhow::Result<()> {
     let mut server = Mariadb::start(&[]).await?;
     server.sql("create database conformance").await?;
     let url = server.url_as("root", "conformance");
@@ -108,6 +182,7 @@ async fn a_mariadb_or_mysql_database_keeps_its_promises() -> anyhow::Result<()> 
     let path = with_path(client.parent().context("a folder")?)?;
     let variables = [
         ("TRIUMVIR_URL", &*url),
+        ("TRIUMVIR_JOURNAL", journal),
         ("MARIADB", &*options),
         ("PATH", &path),
     ];
@@ -159,6 +234,7 @@ async fn rabbitmq_keeps_its_promises() -> anyhow::Result<()> {
 async fn payments(
     change: impl Fn(&str) -> String,
     options: &[&str],
+    journal: &str,
 ) -> anyhow::Result<Vec<String>> {
     let folder = tempfile::tempdir()?;
     let service = include_str!("../docs/examples/python/payments.py");
@@ -173,7 +249,8 @@ async fn payments(
     let program = binary();
     let program = program.parent().context("a folder")?.display();
     let path = format!("{program}:{path}");
-    let (results, _) = suite_in(&folder, &file, options, &[("PATH", &path)]).await?;
+    let variables = [("PATH", &*path), ("TRIUMVIR_JOURNAL", journal)];
+    let (results, _) = suite_in(&folder, &file, options, &variables).await?;
     let mut other = Vec::new();
     for result in results.iter().filter(|result| result["result"] != "kept") {
         other.push(format!("{}: {}", result["promise"], result["result"]).replace('"', ""));
@@ -183,7 +260,7 @@ async fn payments(
 
 #[tokio::test]
 async fn the_service_in_the_documentation_keeps_its_promises() -> anyhow::Result<()> {
-    let other = payments(str::to_owned, &[]).await?;
+    let other = payments(str::to_owned, &[], "directory").await?;
     let untested =
         ["reads", "by-hand", "abandoned"].map(|promise| format!("{promise}: not-tested"));
     ensure!(other == untested, "{other:?}");
@@ -205,7 +282,7 @@ async fn a_service_that_forgets_its_reservations_is_named() -> anyhow::Result<()
         service.replace(lost, "")
     };
     let promises = ["--only", "hidden", "--only", "store-prepared"];
-    let broken = payments(change, &promises).await?;
+    let broken = payments(change, &promises, "directory").await?;
     ensure!(broken == ["store-prepared: broken"], "{broken:?}");
     Ok(())
 }

@@ -1,5 +1,8 @@
 //! Adapters without a data directory: their journal is in a database, and a standby takes over.
 
+mod messages;
 mod moves;
 mod postgres;
+mod service;
+mod steps;
 mod tables;

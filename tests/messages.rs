@@ -2,8 +2,8 @@
 
 mod example;
 mod limits;
-mod nats;
-mod rabbitmq;
+pub(crate) mod nats;
+pub(crate) mod rabbitmq;
 mod shipping;
 mod shop;
 

@@ -3,4 +3,4 @@
 
 mod calls;
 mod crashes;
-mod till;
+pub(crate) mod till;

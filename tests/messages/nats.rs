@@ -14,28 +14,31 @@ use triumvir_tests::{DEADLINE, Setup, System, path};
 use super::{DUPLICATE_WINDOW, SHORT_WINDOW, commit, order_for, refused, start};
 use crate::drain::begin_drain;
 
-const EVENTS: &str = "events";
+pub(crate) const EVENTS: &str = "events";
 /// Kills the adapter when the broker has confirmed a message, before that is on disk.
 const BEFORE_CONFIRMED: &str = "messages::before-confirmed-forced=return(kill)";
 
 /// A server with a stream for the subjects `orders.>`, and a cluster with this server as a participant.
-struct Shop {
+pub(crate) struct Shop {
     /// Declared before the server, so that it ends first.
-    system: System,
-    server: Nats,
+    pub(crate) system: System,
+    pub(crate) server: Nats,
 }
 
 /// A message in the stream: its id and its content.
-type Stored = (String, String);
+pub(crate) type Stored = (String, String);
 
 impl Shop {
-    async fn open(setup: Setup) -> anyhow::Result<Self> {
+    pub(crate) async fn open(setup: Setup) -> anyhow::Result<Self> {
         // So short that the server recognises no repetition.
         Self::open_with(setup, Duration::from_millis(100)).await
     }
 
     /// The server recognises a message that arrives again within `duplicate_window`.
-    async fn open_with(setup: Setup, duplicate_window: Duration) -> anyhow::Result<Self> {
+    pub(crate) async fn open_with(
+        setup: Setup,
+        duplicate_window: Duration,
+    ) -> anyhow::Result<Self> {
         let server = Nats::start().await?;
         let context = jetstream::new(async_nats::connect(server.url()).await?);
         let config = stream::Config {
@@ -50,7 +53,7 @@ impl Shop {
     }
 
     /// An order with one message, whose content is `data`.
-    fn transaction(&self, txn: TxnId, data: &str) -> Transaction {
+    pub(crate) fn transaction(&self, txn: TxnId, data: &str) -> Transaction {
         let transaction = self.system.client.transaction().id(txn);
         transaction
             .at("orders", put(txn.to_string(), "one book"))
@@ -58,7 +61,7 @@ impl Shop {
     }
 
     /// Commits an order.
-    async fn order(&self, data: &str) -> Result<TxnId, CommitError> {
+    pub(crate) async fn order(&self, data: &str) -> Result<TxnId, CommitError> {
         commit(|txn| self.transaction(txn, data)).await
     }
 
@@ -77,7 +80,7 @@ impl Shop {
     }
 
     /// Waits until the stream has exactly these messages, in this order.
-    async fn wait_stored(&mut self, wanted: &[Stored]) -> anyhow::Result<()> {
+    pub(crate) async fn wait_stored(&mut self, wanted: &[Stored]) -> anyhow::Result<()> {
         let url = self.server.url();
         let probe = async |_: &mut Cluster| match Self::stored(&url).await {
             Ok(stored) if stored == wanted => Ok(()),
@@ -88,11 +91,11 @@ impl Shop {
     }
 }
 
-fn first_of(txn: TxnId, data: &str) -> Stored {
+pub(crate) fn first_of(txn: TxnId, data: &str) -> Stored {
     (format!("{txn}/{EVENTS}/1"), data.to_owned())
 }
 
-fn events() -> ProcessName {
+pub(crate) fn events() -> ProcessName {
     ProcessName::participant(EVENTS)
 }
 

@@ -16,17 +16,17 @@ use triumvir_tests::{Setup, System, wait};
 use super::{DUPLICATE_WINDOW, SHORT_WINDOW, commit, order_for, refused, start};
 
 const EVENTS: &str = "events";
-const QUEUE: &str = "new-orders";
+pub(crate) const QUEUE: &str = "new-orders";
 
 /// A server with the queue `new-orders`, and a cluster with this server as a participant.
-struct Shop {
+pub(crate) struct Shop {
     /// Declared before the server, so that it ends first.
-    system: System,
-    server: RabbitMq,
+    pub(crate) system: System,
+    pub(crate) server: RabbitMq,
 }
 
 /// A message in the queue: its id and its content.
-type Stored = (String, String);
+pub(crate) type Stored = (String, String);
 
 /// Connects to the server and opens a channel.
 async fn channel(url: &str) -> anyhow::Result<(Connection, Channel)> {
@@ -45,7 +45,7 @@ async fn bind(url: &str, keys: &str) -> anyhow::Result<()> {
 }
 
 impl Shop {
-    async fn open(setup: Setup) -> anyhow::Result<Self> {
+    pub(crate) async fn open(setup: Setup) -> anyhow::Result<Self> {
         Self::open_as("guest:guest", setup).await
     }
 
@@ -62,7 +62,7 @@ impl Shop {
     }
 
     /// Commits an order with one message, whose content is `data`.
-    async fn order(&self, to: &str, data: &str) -> Result<TxnId, CommitError> {
+    pub(crate) async fn order(&self, to: &str, data: &str) -> Result<TxnId, CommitError> {
         commit(|txn| {
             let transaction = self.system.client.transaction().id(txn);
             transaction
@@ -87,7 +87,7 @@ impl Shop {
     }
 
     /// Takes messages out of the queue until it has returned `count` different ones. Returns all of them.
-    async fn receive(&mut self, count: usize) -> anyhow::Result<Vec<Stored>> {
+    pub(crate) async fn receive(&mut self, count: usize) -> anyhow::Result<Vec<Stored>> {
         let url = self.server.url();
         let mut received = Vec::new();
         let probe = async |_: &mut Cluster| {

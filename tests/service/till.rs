@@ -73,7 +73,7 @@ impl Service {
         Ok(self.process.as_ref().context("it runs")?.signal(signal)?)
     }
 
-    async fn get(&self, path: &str) -> anyhow::Result<serde_json::Value> {
+    pub(crate) async fn get(&self, path: &str) -> anyhow::Result<serde_json::Value> {
         let answer = get(self.port.address(), path).await?;
         Ok(serde_json::from_str(&answer.body)?)
     }

@@ -1,11 +1,11 @@
 //! The tables in the data folder's database. Messages are written together with the vote. The decision
 //! gives them numbers, and they are published in the order of these numbers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use redb::{ReadableTable, TableDefinition};
+use redb::{ReadableTable, TableDefinition, TableHandle as _};
 use triumvir_participant::{Database, StorageError, TxnId, Write};
 use triumvir_storage::existing;
 
@@ -21,6 +21,12 @@ const OUTBOX: TableDefinition<'_, u64, (u128, u32)> = TableDefinition::new("mess
 const MARKS: TableDefinition<'_, &str, u64> = TableDefinition::new("messages_marks");
 /// The known routes: the pattern of each, and the broker's store to which it leads.
 const ROUTES: TableDefinition<'_, &str, &str> = TableDefinition::new("messages_routes");
+
+/// Whether `table` stays when a journal in a database is given up. Those of the messages do: nobody else has them.
+#[must_use]
+pub fn survives(table: &str) -> bool {
+    [CONTENT.name(), OUTBOX.name(), MARKS.name(), ROUTES.name()].contains(&table)
+}
 
 /// Maximum size of the messages that are on their way at the same time.
 const BATCH_BYTES_MAX: u64 = 4 << 20;
@@ -90,6 +96,20 @@ impl Journal {
         Ok(size)
     }
 
+    /// The transactions whose messages are stored, but not in the outbox.
+    pub(crate) fn undecided(&self) -> Result<BTreeSet<TxnId>, StorageError> {
+        let (committed, mut undecided) = (self.count(usize::MAX)?, BTreeSet::new());
+        if let Some(content) = existing(&self.database.read()?, CONTENT)? {
+            for entry in content.iter()? {
+                let txn = TxnId::from_u128(entry?.0.value().0);
+                if !committed.contains_key(&txn) {
+                    undecided.insert(txn);
+                }
+            }
+        }
+        Ok(undecided)
+    }
+
     /// Stores the messages of a transaction, together with the vote.
     pub(crate) fn prepare(&self, txn: TxnId, texts: Vec<String>, size: Size) -> Write {
         Write::new(bytes(size), move |write| {
@@ -143,9 +163,12 @@ impl Journal {
         Write::new(route.pattern.len() + 64, move |write| {
             write.insert(ROUTES, route.pattern.as_str(), route.store())?;
             if let Some(Mark { store, position }) = &route.last {
-                let mut marks = write.open_table(MARKS)?;
-                if marks.get(store.as_str())?.is_none() {
-                    marks.insert(store.as_str(), *position)?;
+                let is_known = match existing(&write.read_earlier()?, MARKS)? {
+                    Some(marks) => marks.get(store.as_str())?.is_some(),
+                    None => false,
+                };
+                if !is_known {
+                    write.insert(MARKS, store.as_str(), *position)?;
                 }
             }
             Ok(())

@@ -14,11 +14,14 @@
 //! A crash between the broker's confirmation and the journal leaves a message in the outbox that is
 //! already published. Each message therefore has an id that never changes: `<txn>/<participant>/<n>`.
 //!
+//! If the journal is in a database, the outbox is there too, and a standby goes on with it.
+//!
 //! To add a broker, implement [`Broker`] and [`Connection`], and pass the broker to [`Messages`]. It is
 //! the [`Resource`](triumvir_participant::Resource) for the participant's runtime. docs/internals/adapters.md
 //! shows all steps.
 
 mod broker;
+mod inherited;
 mod journal;
 mod part;
 mod publisher;
@@ -30,6 +33,7 @@ mod silence;
 mod usage;
 
 pub use broker::{Broker, BrokerError, Connection, Mark, Message, Route, read_user};
+pub use journal::survives;
 pub use resource::{Messages, StartError};
 pub use shared::MessagesConfig;
 pub use triumvir_wire::items;

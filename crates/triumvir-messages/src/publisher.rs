@@ -105,7 +105,7 @@ async fn connect_and_publish<B: Broker>(
     metrics::gauge!("triumvir_messages_broker_up").set(1.0);
     tracing::info!("connected to the message broker");
     let mut progress = Progress::default();
-    if shared.journal.oldest()?.is_some() {
+    if !shared.inherited.is_empty() || shared.journal.oldest()?.is_some() {
         // The broker may have stored messages whose confirmations were lost.
         let marks = shared.journal.marks()?;
         progress.stored = connection.stored_after(marks).await?;
@@ -178,8 +178,7 @@ impl Progress {
         let messages: Vec<Message> = batch.iter().map(|one| one.message.clone()).collect();
         let mut answers = Vec::new();
         for message in &messages {
-            let send = async { Ok(connection.send(message).await) };
-            match shared.patiently(connection, send).await {
+            match shared.send(connection, message).await {
                 Ok(answer) => answers.push(answer),
                 Err(error) => {
                     published.lost = Some(error.to_string());
@@ -275,6 +274,22 @@ impl<B: Broker> Shared<B> {
             return false;
         };
         self.remove(writes, waiting, BTreeMap::new()).await.is_ok()
+    }
+
+    /// Sends a message, unless another copy has taken over. Returns the future confirmation.
+    async fn send(
+        &self,
+        connection: &B::Connection,
+        message: &Message,
+    ) -> Result<impl Future<Output = Result<Option<Mark>, BrokerError>>, BrokerError> {
+        #[cfg(feature = "failpoints")]
+        triumvir_participant::failpoint::reach("messages::before-lease-checked");
+        let held = self.lease.check().await;
+        held.map_err(|_| BrokerError::Lost("this copy is no longer the holder".to_owned()))?;
+        #[cfg(feature = "failpoints")]
+        triumvir_participant::failpoint::reach("messages::before-sent");
+        let send = async { Ok(connection.send(message).await) };
+        self.patiently(connection, send).await
     }
 
     /// Removes confirmed messages from the outbox.

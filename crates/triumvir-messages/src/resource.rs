@@ -6,12 +6,14 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use tokio::sync::{self, Notify, watch};
 use tokio::task::JoinSet;
+use triumvir_adapter::Cluster;
 use triumvir_participant::{
-    BranchId, Config, DataFolder, Decision, ParticipantKind, Payload, Prepared, Recovered, Refusal,
-    Registered, Resource, ResourceError, StorageError, TxnId, Unfinished, Write,
+    BranchId, Config, DataFolder, Decision, Lease, ParticipantKind, Payload, Prepared, Recovered,
+    Refusal, Registered, Resource, ResourceError, StorageError, TxnId, Unfinished, Write,
 };
 use triumvir_wire::document::prepared::is_plain;
 
+use crate::inherited::{self, Inherited};
 use crate::journal::Journal;
 use crate::refused::Refused;
 use crate::routes::Routes;
@@ -22,12 +24,18 @@ use crate::{Broker, MessagesConfig, part, publisher};
 /// Of so many messages in the outbox an operator sees what they wait for.
 const LISTED_MAX: usize = 1000;
 
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
 /// A message broker that takes part in transactions.
 #[derive(Debug)]
 pub struct Messages<B: Broker> {
     shared: Arc<Shared<B>>,
     /// They end together with this value.
     tasks: Mutex<JoinSet<()>>,
+    /// Set if the journal is in a database.
+    copy: Option<Config>,
+    /// Set if there are [inherited] messages.
+    cluster: OnceLock<Cluster>,
 }
 
 /// Why the adapter cannot start. It has not connected yet.
@@ -75,6 +83,8 @@ impl<B: Broker> Messages<B> {
             participant: name.clone(),
             routes: Routes::restore(journal.routes()?),
             journal,
+            lease: Lease::new(folder),
+            inherited: Inherited::default(),
             outbox: sync::Mutex::default(),
             refused: Refused::default(),
             connection: watch::Sender::new(None),
@@ -84,13 +94,36 @@ impl<B: Broker> Messages<B> {
         Ok(Self {
             shared: Arc::new(shared),
             tasks: Mutex::default(),
+            copy: folder.journal().has_tables().then(|| participant.clone()),
+            cluster: OnceLock::new(),
         })
+    }
+
+    /// Finds the undecided messages that belong to none of the `live` branches.
+    fn find_inherited(&self, config: &Config, live: &[Recovered]) -> Result<(), BoxError> {
+        let shared = &self.shared;
+        let mut txns = shared.journal.undecided()?;
+        for Recovered { branch, .. } in live {
+            txns.remove(&branch.txn);
+        }
+        if !txns.is_empty() {
+            let _ = self.cluster.set(Cluster::of::<BoxError>(config)?);
+        }
+        for txn in txns {
+            shared.usage.recover(txn, shared.journal.size(txn)?);
+            shared.inherited.add(txn);
+        }
+        Ok(())
     }
 }
 
 impl<B: Broker> Shared<B> {
     /// Checks the messages of a part. Returns their JSON documents and their size.
     async fn check(&self, txn: TxnId, payload: &[u8]) -> Result<(Vec<String>, Size), Refusal> {
+        if self.inherited.contains(txn) {
+            let detail = "a former journal has voted on this transaction";
+            return Err(Refusal::new("interrupted", detail).retryable());
+        }
         let texts = part::split(payload)?;
         let (mut messages, mut size) = (Vec::new(), Size::default());
         for (number, text) in (1..).zip(&texts) {
@@ -130,6 +163,9 @@ impl<B: Broker> Resource for Messages<B> {
             let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
             tasks.spawn(publisher::run(self.shared.clone(), writes));
             tasks.spawn(publisher::measure(self.shared.clone()));
+            if let Some(cluster) = self.cluster.get() {
+                tasks.spawn(inherited::end_all(self.shared.clone(), cluster.clone()));
+            }
         }
     }
 
@@ -156,14 +192,22 @@ impl<B: Broker> Resource for Messages<B> {
             waits_for,
             for_a_person: true,
         });
-        waiting.chain(refused).collect()
+        let inherited = self.shared.inherited.unfinished();
+        waiting.chain(refused).chain(inherited).collect()
     }
 
-    async fn settle(&self, txn: TxnId, _: Decision) -> bool {
-        self.shared.settle(txn).await
+    async fn settle(&self, txn: TxnId, ended: Decision) -> bool {
+        match self.shared.inherited.contains(txn) {
+            true => self.shared.end_inherited(txn, ended).await,
+            false => self.shared.settle(txn).await,
+        }
     }
 
     async fn recover(&self, live: Vec<Recovered>) -> Result<Option<Write>, ResourceError> {
+        if let Some(config) = &self.copy {
+            self.find_inherited(config, &live)
+                .map_err(ResourceError::new)?;
+        }
         for Recovered { branch, .. } in live {
             let size = self.shared.journal.size(branch.txn);
             let size = size.map_err(ResourceError::new)?;

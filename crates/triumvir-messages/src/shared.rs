@@ -4,9 +4,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::{Mutex, Notify, watch};
-use triumvir_participant::Writes;
+use triumvir_participant::{Lease, Writes};
 
 use crate::Broker;
+use crate::inherited::Inherited;
 use crate::journal::Journal;
 use crate::refused::Refused;
 use crate::routes::Routes;
@@ -40,7 +41,9 @@ pub(crate) struct Shared<B: Broker> {
     pub(crate) config: MessagesConfig,
     pub(crate) participant: String,
     pub(crate) journal: Journal,
+    pub(crate) lease: Lease,
     pub(crate) usage: Usage,
+    pub(crate) inherited: Inherited,
     /// Held by whoever takes messages out of the outbox.
     pub(crate) outbox: Mutex<()>,
     pub(crate) refused: Refused,

@@ -44,6 +44,7 @@ mod folder;
 mod frames;
 mod journal;
 mod kv;
+mod lease;
 mod maintenance;
 mod member;
 mod outbox;
@@ -66,6 +67,7 @@ pub use config::{Config, ConfigError, Limits, Network, Timers};
 pub use error::{RunError, StartError};
 pub use folder::{DataFolder, JournalReader, JournalledBranch};
 pub use kv::{KvConfig, KvFolder, KvFolderError, KvResource};
+pub use lease::Lease;
 pub use resource::{
     BranchId, Prepared, Recovered, RecoveredState, Refusal, Registered, Resource, ResourceError,
     Unfinished,

@@ -12,6 +12,8 @@ use lapin::{
     BasicProperties, Channel, Confirmation, ConnectionProperties, Error, ErrorKind,
     PublisherConfirm,
 };
+use tokio::runtime::Handle;
+use tokio::task::JoinSet;
 use triumvir_messages::{BrokerError, Connection, Mark, Message, Route};
 
 use crate::address::Address;
@@ -49,11 +51,17 @@ impl RabbitMqConnection {
         uri: AMQPUri,
         participant: &str,
         unanswered: Unanswered,
+        runtime: &Handle,
     ) -> Result<Self, BrokerError> {
         let name = format!("triumvir/{participant}");
         let properties = ConnectionProperties::default().with_connection_name(name.into());
-        let connection = lapin::Connection::connect_uri(uri, properties);
-        let connection = connection.await.map_err(|error| lost(&error))?;
+        // The library keeps the runtime in which it connects. The task ends if this call is dropped.
+        let mut task = JoinSet::new();
+        task.spawn_on(lapin::Connection::connect_uri(uri, properties), runtime);
+        let Some(Ok(connection)) = task.join_next().await else {
+            return Err(BrokerError::Lost("the process stops".to_owned()));
+        };
+        let connection = connection.map_err(|error| lost(&error))?;
         let channel = connection.create_channel().await;
         let channel = channel.map_err(|error| lost(&error))?;
         let confirm = channel.confirm_select(ConfirmSelectOptions::default());

@@ -21,6 +21,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use lapin::uri::AMQPUri;
+use tokio::runtime::Handle;
 use triumvir_messages::{Broker, BrokerError, Message, read_user};
 
 use crate::address::Address;
@@ -45,11 +46,16 @@ pub struct RabbitMq {
     /// The largest frame that the server accepts.
     frame_bytes_max: Arc<AtomicU32>,
     unanswered: Unanswered,
+    /// Where the client library runs its tasks.
+    runtime: Option<Handle>,
 }
 
 impl RabbitMq {
     /// The server in `url`: `amqp://user:password@host:5672/vhost`. The user may also be in `user_file`, as
     /// `user:password`.
+    ///
+    /// If this is called in a tokio runtime, that must outlive all connections: the client library has a thread for each,
+    /// and needs the runtime to end it. So do not call it in the runtime of a copy's term.
     ///
     /// # Errors
     ///
@@ -61,6 +67,7 @@ impl RabbitMq {
             participant: participant.to_owned(),
             frame_bytes_max: Arc::new(AtomicU32::new(FRAME_BYTES_MAX)),
             unanswered: Unanswered::default(),
+            runtime: Handle::try_current().ok(),
         })
     }
 }
@@ -81,7 +88,9 @@ impl Broker for RabbitMq {
             (found.username, found.password) = (user.to_owned(), password.to_owned());
         }
         let unanswered = self.unanswered.clone();
-        let connection = RabbitMqConnection::open(uri, &self.participant, unanswered).await?;
+        let runtime = self.runtime.clone().unwrap_or_else(Handle::current);
+        let connection = RabbitMqConnection::open(uri, &self.participant, unanswered, &runtime);
+        let connection = connection.await?;
         let limit = connection.frame_bytes_max();
         self.frame_bytes_max.store(limit, Ordering::Relaxed);
         Ok(connection)

@@ -5,6 +5,7 @@ use std::time::Duration;
 use triumvir_participant::StorageError;
 
 use crate::Secret;
+use crate::client::Client;
 
 /// How the adapter reaches its service.
 #[derive(Clone, Debug)]
@@ -15,6 +16,17 @@ pub struct ServiceConfig {
     pub secret: Option<Secret>,
     /// How long the service may take to answer one call. The call is then repeated.
     pub call_timeout: Duration,
+}
+
+impl ServiceConfig {
+    /// Checks the settings, without a call. For a standby, which should not find a mistake only at its takeover.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`].
+    pub fn check(&self) -> Result<(), StartError> {
+        Client::new("", self).map(drop)
+    }
 }
 
 impl Default for ServiceConfig {

@@ -42,15 +42,36 @@ impl Ledger {
     /// Records that `abort` is about to be called, so that `prepare` never follows.
     pub(crate) async fn abort(&self, txn: TxnId) -> Result<(), WriteError> {
         // After a crash, the journal names a branch with a vote again, and only `abort` follows for it.
-        match self.journal.branch(txn) {
-            Ok(JournalledBranch::Live) => Ok(()),
+        match self.branch(txn).await {
+            JournalledBranch::Live => Ok(()),
             _ => self.force(txn, None, false).await,
         }
     }
 
     /// Records that the service has answered `abort`.
     pub(crate) async fn aborted(&self, txn: TxnId) -> Result<(), WriteError> {
+        // A takeover reads the whole ledger, so it keeps nothing that the journal's row says, too.
+        if self.has_copies() && self.branch(txn).await == JournalledBranch::Refused {
+            return self.write(remove(vec![txn])).await;
+        }
         self.force(txn, None, true).await
+    }
+
+    /// Whether the journal is in a database.
+    pub(crate) fn has_copies(&self) -> bool {
+        self.journal.has_tables()
+    }
+
+    /// What the journal has about `txn`, if it can be read.
+    async fn branch(&self, txn: TxnId) -> JournalledBranch {
+        let journal = self.journal.clone();
+        let read = move || journal.branch(txn).ok();
+        let branch = match self.has_copies() {
+            // It may wait for a query.
+            true => tokio::task::spawn_blocking(read).await.ok().flatten(),
+            false => read(),
+        };
+        branch.unwrap_or(JournalledBranch::Unknown)
     }
 
     async fn force(

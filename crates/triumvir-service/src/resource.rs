@@ -13,8 +13,8 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 use triumvir_adapter::malformed;
 use triumvir_participant::{
-    BranchId, Config, DataFolder, Decision, Payload, Prepared, Recovered, Refusal, Registered,
-    Resource, ResourceError, TxnId, Unfinished, Write, WriteError,
+    BranchId, Config, DataFolder, Decision, Lease, Payload, Prepared, Recovered, Refusal,
+    Registered, Resource, ResourceError, TxnId, Unfinished, Write, WriteError,
 };
 use triumvir_wire::v1::ServiceBranch;
 
@@ -41,6 +41,7 @@ pub struct Service(Arc<Shared>);
 struct Shared {
     client: Client,
     ledger: Ledger,
+    lease: Lease,
     stages: Stages,
     open: OpenCalls,
     is_drained: AtomicBool,
@@ -75,6 +76,7 @@ impl Service {
         Ok(Self(Arc::new(Shared {
             client: Client::new(&participant.name, config)?,
             ledger: Ledger::new(folder),
+            lease: Lease::new(folder),
             stages: Stages::default(),
             open: OpenCalls::default(),
             is_drained: AtomicBool::new(false),
@@ -94,6 +96,18 @@ enum Next {
 }
 
 impl Shared {
+    /// Makes a call once. Never returns if another copy has taken over.
+    async fn call(&self, txn: TxnId, call: Call, request: Option<&RawValue>) -> Answer {
+        #[cfg(feature = "failpoints")]
+        triumvir_participant::failpoint::reach("service::before-lease-checked");
+        if self.lease.check().await.is_err() {
+            return std::future::pending().await;
+        }
+        #[cfg(feature = "failpoints")]
+        triumvir_participant::failpoint::reach("service::before-call");
+        self.client.call(txn, call, request).await
+    }
+
     /// Lets the service prepare, and tells it to abort if the vote is not YES.
     async fn reserve(
         self: Arc<Self>,
@@ -107,7 +121,7 @@ impl Shared {
             Some(Next::Release) => self.release(txn).await,
             Some(Next::Nothing) => {
                 self.stages.set(txn, Stage::Over);
-                durable(self.ledger.refused(txn).await);
+                durable(self.ledger.refused(txn).await).await;
             }
             None => self.released(txn).await,
         }
@@ -123,9 +137,11 @@ impl Shared {
     ) -> Next {
         // Without a caller, this continues calls from before a restart.
         let (mut may_have_arrived, mut vote) = (vote.is_none(), vote);
+        // The call of a former holder may still come. `abort` tells the service to refuse it.
+        let may_come_late = vote.is_none() && self.ledger.has_copies();
         let (until, mut pauses) = (Instant::now() + PREPARE_MAX, pauses());
         loop {
-            let has_answered = match self.client.call(txn, Call::Prepare, Some(request)).await {
+            let has_answered = match self.call(txn, Call::Prepare, Some(request)).await {
                 Answer::Done(body) => {
                     let results = results(body);
                     let is_yes = results.is_ok();
@@ -135,6 +151,7 @@ impl Shared {
                         false => Next::Release,
                     };
                 }
+                Answer::No(_) if may_come_late => return Next::Release,
                 Answer::No(refusal) => {
                     vote.take().map(|vote| vote.send(Err(refusal)));
                     return Next::Nothing;
@@ -176,14 +193,14 @@ impl Shared {
     /// Tells the service to abort. This participant has voted NO, or not at all.
     async fn release(&self, txn: TxnId) {
         self.stages.set(txn, Stage::Releasing);
-        durable(self.ledger.abort(txn).await);
+        durable(self.ledger.abort(txn).await).await;
         self.insist(txn, Call::Abort).await;
         self.released(txn).await;
     }
 
     /// The service has no reservation any more.
     async fn released(&self, txn: TxnId) {
-        durable(self.ledger.aborted(txn).await);
+        durable(self.ledger.aborted(txn).await).await;
         self.stages.set(txn, Stage::Over);
     }
 
@@ -195,7 +212,7 @@ impl Shared {
     async fn repeat(&self, txn: TxnId, call: Call) {
         let mut pauses = pauses();
         loop {
-            let failure = match self.client.call(txn, call, None).await {
+            let failure = match self.call(txn, call, None).await {
                 Answer::Done(_) => return,
                 Answer::Busy => None,
                 Answer::Failed { why, arrived } => Some((why, arrived)),
@@ -225,10 +242,11 @@ fn pauses() -> ExponentialBackoff {
         .build()
 }
 
-/// A write fails only when the process is about to stop. The next start finds what is left.
-fn durable(written: Result<(), WriteError>) {
+/// Never returns after a write that has failed: the process or its term is about to end. The next one finds what is left.
+async fn durable(written: Result<(), WriteError>) {
     if let Err(error) = written {
-        tracing::warn!(%error, "cannot record what the service was told");
+        tracing::warn!(%error, "cannot record what the service is told");
+        std::future::pending().await
     }
 }
 

@@ -23,7 +23,10 @@ def prepare(database, txn, request):
     account, amount = request.get("account"), request.get("amount")
     if not account or not isinstance(amount, int):
         return 409, {"word": "malformed", "text": "account and amount are needed", "retryable": False}
-    if database.execute("select 1 from payments where txn = ?", [txn]).fetchone():
+    known = database.execute("select state from payments where txn = ?", [txn]).fetchone()
+    if known == ("released",):
+        return 409, {"word": "late", "text": "the transaction is aborted", "retryable": False}
+    if known:
         return 200, {}  # The call was repeated.
     spent = "select coalesce(sum(amount), 0) from payments where account = ? and state != 'released'"
     left = LIMIT - database.execute(spent, [account]).fetchone()[0]
@@ -40,7 +43,8 @@ def commit(database, txn, _):
 
 
 def abort(database, txn, _):
-    """Releases the reservation, if there is one."""
+    """Releases the reservation, if there is one. The row stays, so that a late `prepare` is refused."""
+    database.execute("insert into payments values (?, '', 0, 'released') on conflict do nothing", [txn])
     database.execute("update payments set state = 'released' where txn = ?", [txn])
     return 200, {}
 

@@ -64,6 +64,16 @@ impl<P: Process> Effective<P> {
             let pointer = format!("/{}", key.path.replace('.', "/"));
             match tree.pointer(&pointer) {
                 None | Some(Value::Null) => writeln!(text, "# {name} is not set")?,
+                // A URL can have a password in several places. A process refuses this text.
+                Some(place)
+                    if key.path == "journal" && place != "directory" && place != "database" =>
+                {
+                    writeln!(
+                        text,
+                        "journal = \"(not shown)\" # {}",
+                        self.source(key.path)
+                    )?;
+                }
                 Some(value) => {
                     let setting = format!("{name} = {}", toml::Value::try_from(value)?);
                     let source = self.source(key.path);

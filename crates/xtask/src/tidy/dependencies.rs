@@ -61,7 +61,10 @@ const TABLE: &[(&str, &[&str])] = &[
             "adapter",
         ],
     ),
-    ("triumvir-messages", &["wire", "storage", "participant"]),
+    (
+        "triumvir-messages",
+        &["wire", "storage", "participant", "adapter"],
+    ),
     ("triumvir-nats", &["messages"]),
     ("triumvir-rabbitmq", &["messages"]),
     ("triumvir-service", &["wire", "participant", "adapter"]),

@@ -6,15 +6,21 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use tokio::runtime::Handle;
+use triumvir_adapter::copies;
 use triumvir_messages::{Broker, Messages, MessagesConfig, read_user};
 use triumvir_participant::{Config, DataFolder, Runtime};
 
-use super::{Running, derive, start_failure};
+use super::copy::Surroundings;
+use super::{Running, derive, journal, start_failure};
 use crate::allow_chaos;
 use crate::failure::Failure;
 use crate::logging::{LogFormat, LogSettings};
 use crate::output::Output;
 use crate::settings::{Key, Kind, Layers, Process, Settings};
+
+/// The default of `outbox_bytes_max` for a copy. The holder has the outbox in memory, and each takeover reads it.
+const COPY_OUTBOX_BYTES_MAX: u64 = 64 << 20;
 
 /// The settings in addition to those of the participant runtime.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -24,6 +30,9 @@ pub(crate) struct BrokerExtra {
     log_format: LogFormat,
     http_listen: Option<SocketAddr>,
     url: String,
+    journal: String,
+    #[serde(with = "humantime_serde")]
+    takeover_after: Duration,
     user_file: Option<PathBuf>,
     outbox_bytes_max: u64,
     in_flight_max: usize,
@@ -43,6 +52,8 @@ impl Default for BrokerExtra {
             log,
             log_format,
             http_listen: None,
+            journal: journal::DIRECTORY.to_owned(),
+            takeover_after: copies::TAKEOVER_AFTER,
             url: String::new(),
             user_file: None,
             outbox_bytes_max,
@@ -60,7 +71,7 @@ const fn key(path: &'static str, kind: Kind, value: &'static str, help: &'static
 #[rustfmt::skip]
 pub(super) const KEYS: &[Key] = &[
     key("user_file", Kind::Path, "FILE", "A file with the user, in place of the URL: USER:PASSWORD, or a credentials file of NATS. It is read again for each connection"),
-    key("outbox_bytes_max", Kind::Number, "BYTES", "How many bytes the messages may use that the broker has not confirmed. If they use more, new transactions with messages are refused"),
+    key("outbox_bytes_max", Kind::Number, "BYTES", "How many bytes the messages may use that the broker has not confirmed. If they use more, new transactions with messages are refused. With a journal in a database, the default is 64 MiB"),
     key("in_flight_max", Kind::Number, "N", "How many messages may be on their way to the broker at the same time. With 1, they keep their order even if a cluster of brokers changes its leader"),
     key("call_timeout", Kind::Time, "TIME", "How long the broker may take to answer before the adapter connects again"),
 ];
@@ -74,13 +85,18 @@ pub(super) const KEYS: &[Key] = &[
 pub(super) async fn run<P, B>(
     settings: &Settings<P>,
     output: &Output,
-    open: impl FnOnce(&str, Option<PathBuf>, &str) -> Result<B, String>,
+    open: fn(&str, Option<PathBuf>, &str) -> Result<B, String>,
 ) -> anyhow::Result<ExitCode>
 where
     P: Process<Config = Config, Extra = BrokerExtra>,
     B: Broker,
 {
-    let effective = derive(Layers::merge(settings)?).extract()?;
+    let mut layers = derive(Layers::merge(settings)?);
+    let place = layers.value::<String>("journal");
+    if place.is_some_and(|place| place != journal::DIRECTORY) {
+        layers = layers.derive("outbox_bytes_max", COPY_OUTBOX_BYTES_MAX);
+    }
+    let effective = layers.extract()?;
     if effective.extra.url.is_empty() && !settings.dump {
         return Err(effective.refusal("url must be set").into());
     }
@@ -99,15 +115,30 @@ where
     if let Some(file) = &extra.user_file {
         read_user(file).map_err(|error| Failure::usage(error.to_string()))?;
     }
-    let broker = open(&extra.url, extra.user_file, &config.name);
+    let broker = open(&extra.url, extra.user_file.clone(), &config.name);
     let broker = broker
         .map_err(|why| Failure::usage(format!("the URL of the broker cannot be read: {why}")))?;
-    let folder = DataFolder::open(&config).map_err(start_failure)?;
     let limits = MessagesConfig {
         outbox_bytes_max: extra.outbox_bytes_max,
         in_flight_max: extra.in_flight_max,
         call_timeout: extra.call_timeout,
     };
+    if extra.journal != journal::DIRECTORY {
+        let (url, process) = (extra.url, Handle::current());
+        let adapter = move |config: &mut Config, folder: &DataFolder| {
+            // A client library with threads of its own needs a runtime that outlives the term.
+            let _entered = process.enter();
+            let broker = open(&url, extra.user_file.clone(), &config.name)?;
+            let messages = Messages::open(config, folder, limits.clone(), broker);
+            messages.map_err(|error| error.to_string())
+        };
+        let start = |mut around: Surroundings| {
+            around.settings.survives = triumvir_messages::survives;
+            journal::start_copy(around, &extra.journal, extra.call_timeout, adapter)
+        };
+        return running.run_copy(config, extra.takeover_after, start).await;
+    }
+    let folder = DataFolder::open(&config).map_err(start_failure)?;
     let messages = Messages::open(&config, &folder, limits, broker);
     let messages = messages.map_err(|error| Failure::usage(error.to_string()))?;
     let runtime = Runtime::builder(config, folder, messages)

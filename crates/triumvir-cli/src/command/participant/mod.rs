@@ -6,6 +6,8 @@ mod broker;
 mod copy;
 mod database;
 pub(crate) mod hosted;
+#[cfg(any(feature = "nats", feature = "rabbitmq", feature = "service"))]
+mod journal;
 pub(crate) mod kv;
 mod labels;
 #[cfg(feature = "mariadb")]

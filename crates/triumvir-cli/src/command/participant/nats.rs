@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use triumvir_nats::Nats;
 use triumvir_participant::Config;
 
-use super::RUNTIME_KEYS;
 use super::broker::{self, BrokerExtra};
+use super::{RUNTIME_KEYS, journal};
 use crate::output::Output;
 use crate::settings::{Key, Kind, Process, Settings};
 
@@ -23,6 +23,9 @@ A stream of JetStream must store the subject. Each message has an id in the head
 Nats-Msg-Id, and the stream gets it exactly once. If the URL has a password, set it in the
 variable TRIUMVIR_URL, because other users of the machine can read a command line.
 
+With --journal postgres://…, the adapter keeps everything in that database. Run it on several
+machines: one works, and the others take over if it is lost.
+
 A flag overrides its environment variable, which overrides the configuration file.
 --dump-config prints all settings with their sources, in the format of the file.";
 
@@ -36,7 +39,7 @@ pub(crate) struct NatsAdapter;
 impl Process for NatsAdapter {
     type Config = Config;
     type Extra = BrokerExtra;
-    const KEYS: &'static [&'static [Key]] = &[URL, broker::KEYS, RUNTIME_KEYS];
+    const KEYS: &'static [&'static [Key]] = &[URL, journal::KEYS, broker::KEYS, RUNTIME_KEYS];
 }
 
 #[rustfmt::skip]

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use triumvir_participant::Config;
 use triumvir_rabbitmq::RabbitMq;
 
-use super::RUNTIME_KEYS;
 use super::broker::{self, BrokerExtra};
+use super::{RUNTIME_KEYS, journal};
 use crate::output::Output;
 use crate::settings::{Key, Kind, Process, Settings};
 
@@ -24,6 +24,9 @@ failure, a queue can get a message twice. Then both have the same property messa
 URL has a password, set it in the variable TRIUMVIR_URL, because other users of the machine can
 read a command line.
 
+With --journal postgres://…, the adapter keeps everything in that database. Run it on several
+machines: one works, and the others take over if it is lost.
+
 A flag overrides its environment variable, which overrides the configuration file.
 --dump-config prints all settings with their sources, in the format of the file.";
 
@@ -37,7 +40,7 @@ pub(crate) struct RabbitMqAdapter;
 impl Process for RabbitMqAdapter {
     type Config = Config;
     type Extra = BrokerExtra;
-    const KEYS: &'static [&'static [Key]] = &[URL, broker::KEYS, RUNTIME_KEYS];
+    const KEYS: &'static [&'static [Key]] = &[URL, journal::KEYS, broker::KEYS, RUNTIME_KEYS];
 }
 
 #[rustfmt::skip]

@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
+use triumvir_adapter::copies;
 use triumvir_participant::{Config, DataFolder, Runtime};
 use triumvir_service::{Secret, Service, ServiceConfig, StartError};
 
-use super::{RUNTIME_KEYS, Running, derive, start_failure};
+use super::copy::Surroundings;
+use super::{RUNTIME_KEYS, Running, derive, journal, start_failure};
 use crate::allow_chaos;
 use crate::failure::Failure;
 use crate::logging::{LogFormat, LogSettings};
@@ -30,6 +32,9 @@ Example:
 The service must know the secret, too, and check the signature of every request. Do not use
 --secret: other users of the machine can read a command line.
 
+With --journal postgres://…, the adapter keeps everything in that database. Run it on several
+machines: one works, and the others take over if it is lost.
+
 A flag overrides its environment variable, which overrides the configuration file.
 --dump-config prints all settings with their sources, in the format of the file.";
 
@@ -48,6 +53,9 @@ pub(crate) struct ServiceExtra {
     log_format: LogFormat,
     http_listen: Option<SocketAddr>,
     url: String,
+    journal: String,
+    #[serde(with = "humantime_serde")]
+    takeover_after: Duration,
     secret: Option<String>,
     secret_file: Option<PathBuf>,
     #[serde(with = "humantime_serde")]
@@ -64,6 +72,8 @@ impl Default for ServiceExtra {
             log,
             log_format,
             http_listen: None,
+            journal: journal::DIRECTORY.to_owned(),
+            takeover_after: copies::TAKEOVER_AFTER,
             url,
             secret: None,
             secret_file: None,
@@ -75,7 +85,7 @@ impl Default for ServiceExtra {
 impl Process for ServiceAdapter {
     type Config = Config;
     type Extra = ServiceExtra;
-    const KEYS: &'static [&'static [Key]] = &[KEYS, RUNTIME_KEYS];
+    const KEYS: &'static [&'static [Key]] = &[KEYS, journal::KEYS, RUNTIME_KEYS];
 }
 
 const fn key(path: &'static str, kind: Kind, value: &'static str, help: &'static str) -> Key {
@@ -115,6 +125,15 @@ pub(crate) async fn run(settings: &Args, output: &Output) -> anyhow::Result<Exit
         url: extra.url,
         call_timeout: extra.call_timeout,
     };
+    if extra.journal != journal::DIRECTORY {
+        service.check().map_err(unusable)?;
+        let adapter =
+            move |config: &mut Config, folder: &DataFolder| in_term(config, folder, &service);
+        let start = |around: Surroundings| {
+            journal::start_copy(around, &extra.journal, extra.call_timeout, adapter)
+        };
+        return running.run_copy(config, extra.takeover_after, start).await;
+    }
     let folder = DataFolder::open(&config).map_err(start_failure)?;
     let adapter = Service::new(&config, &folder, &service).map_err(unusable)?;
     let runtime = Runtime::builder(config, folder, adapter)
@@ -122,6 +141,22 @@ pub(crate) async fn run(settings: &Args, output: &Output) -> anyhow::Result<Exit
         .serve(allow_chaos::service());
     let runtime = runtime.build().await.map_err(start_failure)?;
     running.until_signal(runtime, std::future::pending()).await
+}
+
+/// The adapter of one term. A new journal never takes the place of the former one by itself: the cluster would stop waiting
+/// for reservations that nobody confirms.
+fn in_term(
+    config: &mut Config,
+    folder: &DataFolder,
+    service: &ServiceConfig,
+) -> Result<Service, String> {
+    if std::mem::take(&mut config.replace_lost_folder) && folder.is_new() {
+        tracing::warn!(
+            "the cluster accepts a new journal only after an operator has finished the open reservations, and has removed \
+             the participant: see \"If the data directory is lost\" in docs/use/services.md"
+        );
+    }
+    Service::new(config, folder, service).map_err(|error| error.to_string())
 }
 
 fn secret(extra: &ServiceExtra) -> anyhow::Result<Option<Secret>> {

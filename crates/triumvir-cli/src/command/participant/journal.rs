@@ -1,0 +1,72 @@
+//! `--journal URL`: brokers and services keep their journal in a database that the user names.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use triumvir_adapter::copies::{self, JournalServer, Term};
+use triumvir_participant::{Config, DataFolder, Resource, Runtime};
+use triumvir_postgres::PostgresConfig;
+
+use super::copy::{self, Surroundings};
+use super::start_failure;
+use crate::failure::Failure;
+use crate::settings::{Key, Kind};
+
+/// The default of `journal`.
+pub(super) const DIRECTORY: &str = "directory";
+
+/// The settings `journal` and `takeover_after`.
+pub(super) const KEYS: &[Key] = &[
+    Key::new(
+        "journal",
+        Kind::Text,
+        "PLACE",
+        "Where the participant's journal is: directory, or a database, postgres://… or mysql://… With a database, it \
+         needs no data directory, and any number of copies can run: one works, and the others take over if it is lost. \
+         If the URL has a password, set the variable",
+    ),
+    copy::TAKEOVER_AFTER,
+];
+
+/// Starts a copy whose journal is in the database at `url`. In each term, `adapter` makes its resource.
+///
+/// # Errors
+///
+/// A setting is wrong, or the port is taken.
+pub(super) fn start_copy<R: Resource>(
+    around: Surroundings,
+    url: &str,
+    call_timeout: Duration,
+    adapter: impl Fn(&mut Config, &DataFolder) -> Result<R, String> + Send + Sync + 'static,
+) -> anyhow::Result<copies::Running> {
+    let name = &around.settings.participant.name;
+    // A short timeout for a broker or a service must not end terms.
+    let call_timeout = call_timeout.max(PostgresConfig::default().call_timeout);
+    match url.split_once("://") {
+        Some(("postgres" | "postgresql", _)) => {
+            let journal = triumvir_postgres::Journal::new(name, url, call_timeout);
+            start_on(around, journal, adapter)
+        }
+        // The text may have a password.
+        _ => Err(Failure::usage(
+            "journal must be directory, or the URL of a database: postgres://… or mysql://…",
+        )
+        .into()),
+    }
+}
+
+fn start_on<S: JournalServer, R: Resource>(
+    around: Surroundings,
+    journal: Result<S, impl Display>,
+    adapter: impl Fn(&mut Config, &DataFolder) -> Result<R, String> + Send + Sync + 'static,
+) -> anyhow::Result<copies::Running> {
+    let journal = journal.map_err(|error| Failure::usage(format!("journal: {error}")))?;
+    let build = move |term: Term<S::Facts>| {
+        let (mut config, folder) = (term.config, term.folder);
+        let resource = adapter(&mut config, &folder)?;
+        Ok(around
+            .services
+            .add_to(Runtime::builder(config, folder, resource)))
+    };
+    copies::Running::start(around.settings, journal, around.host, build).map_err(start_failure)
+}
