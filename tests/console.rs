@@ -2,6 +2,7 @@
 
 mod commits;
 mod concerns;
+mod copies;
 mod desktop;
 
 use anyhow::{Context as _, ensure};

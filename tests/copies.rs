@@ -1,5 +1,6 @@
 //! Adapters without a data directory: their journal is in a database, and a standby takes over.
 
+mod cluster;
 mod messages;
 mod moves;
 mod postgres;

@@ -64,6 +64,14 @@ groups:
         annotations:
           summary: "The participant {{ $labels.participant }} is not connected to any replica; what is prepared there stays locked"
           runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirparticipantdown
+      - alert: TriumvirNoStandby
+        # The gauge is NaN for a participant with a data directory.
+        expr: max by (participant) (triumvir_participant_standbys) == 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "No copy of {{ $labels.participant }} can take over; if its holder is lost, transactions that need it fail"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirnostandby
       - alert: TriumvirReplicaDown
         expr: up{job="triumvir-replica"} == 0
         for: 5m
@@ -157,10 +165,12 @@ groups:
           summary: "The metrics of {{ $labels.instance }} cannot be scraped, so its alerts cannot fire"
           runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirtargetdown
       - alert: TriumvirTargetMissing
+        # Participants with standbys do not count: the replicas may run their copies.
         expr: >-
           absent(up{job="triumvir-replica"})
           or max(triumvir_raft_voters) > count(up{job="triumvir-replica"})
-          or count(max by (participant) (triumvir_participant_session_up) == 1) > (count(up{job="triumvir-participant"}) or vector(0))
+          or count(max by (participant) (triumvir_participant_session_up) == 1 unless on (participant) triumvir_participant_standbys >= 0)
+          > (count(up{job="triumvir-participant"}) or vector(0))
         for: 15m
         labels: { severity: ticket }
         annotations:

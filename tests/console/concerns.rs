@@ -16,7 +16,10 @@ async fn json(system: &System, line: &[&str]) -> anyhow::Result<Value> {
     Ok(serde_json::from_str(&system.run_ok(line).await?.stdout)?)
 }
 
-async fn wait_status(system: &System, holds: impl Fn(&Value) -> bool) -> anyhow::Result<Value> {
+pub(super) async fn wait_status(
+    system: &System,
+    holds: impl Fn(&Value) -> bool,
+) -> anyhow::Result<Value> {
     let probe = async || {
         let output = system.run(&["cluster", "status"]).await?;
         let status: Value = serde_json::from_str(&output.stdout)?;
@@ -30,7 +33,7 @@ async fn wait_status(system: &System, holds: impl Fn(&Value) -> bool) -> anyhow:
 }
 
 /// Waits until the metric of the first replica has such a value.
-async fn wait_metric(
+pub(super) async fn wait_metric(
     system: &System,
     name: &str,
     labels: &[(&str, &str)],

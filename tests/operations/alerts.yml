@@ -26,6 +26,8 @@ tests:
       # Connected to one replica.
       - { series: 'triumvir_participant_session_up{instance="tv1", participant="orders"}', values: '0x84' }
       - { series: 'triumvir_participant_session_up{instance="tv2", participant="orders"}', values: '1x84' }
+      - { series: 'triumvir_participant_standbys{instance="tv1", participant="orders"}', values: '0x84' }
+      - { series: 'triumvir_participant_standbys{instance="tv1", participant="stock"}', values: 'NaN+0x84' }
       - { series: 'up{job="triumvir-replica", instance="tv3"}', values: '0x84' }
       - { series: 'triumvir_raft_term{instance="tv1"}', values: '1x64 2x4 3x4 4x4 5x4' }
       - { series: 'triumvir_storage_fsync_seconds_bucket{instance="tv1", le="0.1"}', values: '0+10x84' }
@@ -42,6 +44,13 @@ tests:
       - { series: 'triumvir_raft_voters{instance="tv1"}', values: '3x84' }
       - { series: 'up{job="triumvir-participant", instance="stock"}', values: '0x84' }
     alert_rule_test:
+      - eval_time: 20m
+        alertname: TriumvirNoStandby
+        exp_alerts:
+          - exp_labels: { severity: ticket, participant: orders }
+            exp_annotations:
+              summary: 'No copy of orders can take over; if its holder is lost, transactions that need it fail'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirnostandby
       - eval_time: 20m
         alertname: TriumvirCallerCertificateEnds
         exp_alerts:
@@ -241,6 +250,11 @@ tests:
       - { series: 'triumvir_participant_session_up{instance="tv1", participant="stock"}', values: '1x84' }
       - { series: 'up{job="triumvir-replica", instance="tv1"}', values: '1x84' }
       - { series: 'up{job="triumvir-replica", instance="tv2"}', values: '1x80 0x4' }
+      # An adapter with a directory; and copies that the replicas run, of which one replica hears no standby.
+      - { series: 'triumvir_participant_standbys{instance="tv1", participant="stock"}', values: 'NaN+0x84' }
+      - { series: 'triumvir_participant_session_up{instance="tv1", participant="orders"}', values: '1x84' }
+      - { series: 'triumvir_participant_standbys{instance="tv1", participant="orders"}', values: '2x84' }
+      - { series: 'triumvir_participant_standbys{instance="tv2", participant="orders"}', values: '0x84' }
       - { series: 'triumvir_raft_term{instance="tv1"}', values: '1x60 2x24' }
       - { series: 'triumvir_storage_fsync_seconds_bucket{instance="tv1", le="0.1"}', values: '0+10x84' }
       - { series: 'triumvir_storage_fsync_seconds_bucket{instance="tv1", le="+Inf"}', values: '0+10x84' }
@@ -270,6 +284,7 @@ tests:
     input_series:
       - { series: 'up{job="triumvir-replica", instance="tv1"}', values: '1x84' }
       - { series: 'triumvir_participant_session_up{instance="tv1", participant="stock"}', values: '1x84' }
+      - { series: 'triumvir_participant_standbys{instance="tv1", participant="stock"}', values: 'NaN+0x84' }
     alert_rule_test:
       - eval_time: 20m
         alertname: TriumvirTargetMissing

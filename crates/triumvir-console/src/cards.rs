@@ -1,6 +1,7 @@
 //! Says in sentences what is wrong, and what to do. Each page begins with a card: a fact, what it means, and one thing to do.
 
 mod concerns;
+pub(crate) mod copies;
 mod work;
 
 use std::time::Duration;
@@ -130,6 +131,7 @@ pub(crate) fn all(look: &Look) -> Vec<Card> {
         cards.extend(look.replicas.iter().filter_map(replica_problem));
         cards.extend(few_voters(look));
     }
+    cards.extend(copies::all(look));
     cards.extend(work::unasked(look));
     cards.extend(work::slow(look));
     cards.extend(work::incomplete(look));
@@ -221,6 +223,10 @@ pub(crate) fn participant_away(look: &Look, participant: &Participant) -> Card {
         "{locks}Nothing is lost: what fails is applied nowhere, and can be retried. What waits ends without help once {name} \
          runs again."
     );
+    if let Some(copies) = look.copies_of(name) {
+        let card = Card::new(Tone::Bad, heading).says(first, rest);
+        return card.asks(copies::todo(participant.kind.as_str(), copies));
+    }
     let service = service(participant);
     let todo = Todo {
         heading: format!("Start {name}"),
@@ -253,6 +259,9 @@ fn service(participant: &Participant) -> String {
 /// Where to read the log of a participant, as the subject of a sentence.
 fn log(look: &Look, participant: &Participant) -> String {
     match look.supervised {
+        _ if look.copies_of(&participant.name).is_some() => {
+            format!("the log of the holder on {}", participant.host())
+        }
         true => format!("the log of {} {SUPERVISED_LOGS}", participant.name),
         false => format!("`journalctl -u {} -n 20`", service(participant)),
     }

@@ -8,6 +8,7 @@ use std::time::SystemTime;
 
 use triumvir_client::{Failure, ListResponse, StatusResponse};
 use triumvir_terminal::{concerns, last_hour, view};
+use triumvir_wire::copies::CopiesView;
 use triumvir_wire::v1::{Latency, Loss, Minute, RefusedCertificate};
 
 pub(crate) use self::members::{Participant, Replica, ReplicaState};
@@ -23,6 +24,8 @@ pub(crate) struct Look {
     pub(crate) cluster: String,
     pub(crate) replicas: Vec<Replica>,
     pub(crate) participants: Vec<Participant>,
+    /// The holders and standbys, also of names that have never registered.
+    pub(crate) copies: Vec<CopiesView>,
     /// Whether a leader can get decisions stored by a majority.
     pub(crate) commits: bool,
     /// Why not, in the words of a replica.
@@ -64,6 +67,7 @@ impl Look {
             cluster: best.map_or(String::new(), |best| best.cluster.clone()),
             replicas: members::replicas(&answers, best),
             participants: members::participants(&statuses, best),
+            copies: concerns::copies(best),
             commits: leader.is_some(),
             unready: best.map_or(String::new(), |best| best.unready.clone()),
             waiting: Vec::new(),
@@ -99,6 +103,12 @@ impl Look {
         let open = open.unwrap_or_default();
         self.more_wait = open.more;
         self.waiting = waiting::combine(open.transactions, prepared, &self.participants);
+    }
+
+    /// The copies of `name`, unless it is the name of an adapter with a data directory.
+    pub(crate) fn copies_of(&self, name: &str) -> Option<&CopiesView> {
+        let found = self.copies.iter().find(|one| one.name == name);
+        found.filter(|one| one.waiting.is_empty())
     }
 
     /// How many database sessions wait behind transactions.

@@ -236,6 +236,9 @@ impl<'a> Members<'a> {
         card.todo = away
             .first()
             .and_then(|away| cards::participant_away(look, away).todo);
+        if tone == Tone::Good {
+            card = cards::copies::all(look).next().unwrap_or(card);
+        }
         Self {
             frame: frame.titled(&card.heading),
             card,

@@ -13,6 +13,9 @@ use triumvir_wire::v1;
 
 use crate::journal::Journal;
 
+/// How many addresses of copies are kept for one participant.
+const COPIES_MAX: usize = 32;
+
 /// The names and addresses of all known participants.
 #[derive(Debug)]
 pub(crate) struct Directory {
@@ -42,9 +45,11 @@ impl Directory {
         let mut news = Vec::new();
         for peer in directory.entries {
             let id = ParticipantId(peer.participant);
-            let newer =
-                |have: &v1::DirectoryEntry| peer.incarnation >= have.incarnation && peer != *have;
-            if known.get(&id).is_none_or(newer) {
+            let peer = match known.get(&id) {
+                Some(have) => merge(have, peer),
+                None => peer,
+            };
+            if known.get(&id) != Some(&peer) {
                 known.insert(id, peer.clone());
                 news.push(peer);
             }
@@ -64,12 +69,15 @@ impl Directory {
         known.values().cloned().collect()
     }
 
-    /// The address at which to reach `peer`.
-    pub(crate) fn address(&self, peer: ParticipantId) -> Option<String> {
+    /// The addresses at which `peer` may answer: the registered one, and then those of its other copies.
+    pub(crate) fn addresses(&self, peer: ParticipantId) -> Vec<String> {
         let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        let peer = known.get(&peer)?;
-        let address = self.overrides.get(&peer.name).unwrap_or(&peer.address);
-        Some(address.clone())
+        let Some(peer) = known.get(&peer) else {
+            return Vec::new();
+        };
+        let first = self.overrides.get(&peer.name).unwrap_or(&peer.address);
+        let others = peer.copies.iter().filter(|copy| *copy != first);
+        std::iter::once(first).chain(others).cloned().collect()
     }
 
     /// The name of `peer` for logs; its id if the name is unknown.
@@ -78,6 +86,23 @@ impl Directory {
         let known = known.get(&peer);
         known.map_or_else(|| peer.to_string(), |known| known.name.clone())
     }
+}
+
+/// The entry that follows `have` when a replica has sent `told`. A replica knows only the copies that it has heard since
+/// its start, so one that it does not name stays.
+fn merge(have: &v1::DirectoryEntry, mut told: v1::DirectoryEntry) -> v1::DirectoryEntry {
+    let mut copies = std::mem::take(&mut told.copies);
+    if copies.iter().all(|copy| have.copies.contains(copy)) {
+        copies.clear();
+    }
+    let kept = have.copies.iter().filter(|copy| !copies.contains(copy));
+    let copies = copies.iter().chain(kept).take(COPIES_MAX).cloned();
+    let copies = copies.collect();
+    let newest = match told.incarnation >= have.incarnation {
+        true => told,
+        false => have.clone(),
+    };
+    v1::DirectoryEntry { copies, ..newest }
 }
 
 #[cfg(test)]
@@ -104,10 +129,28 @@ mod tests {
                 entries: vec![entry],
                 replicas: None,
             });
-            assert_eq!(directory.address(peer).as_deref(), Some(expected));
+            assert_eq!(directory.addresses(peer), [expected]);
         }
         writer.shutdown();
         let stored = Journal::load(&database).unwrap().directory;
         assert_eq!(stored[&peer].incarnation, 5);
+    }
+
+    #[test]
+    fn copies_stay_until_newer_ones_need_their_place() {
+        let entry = |incarnation, copies: &[&str]| v1::DirectoryEntry {
+            incarnation,
+            copies: copies.iter().map(ToString::to_string).collect(),
+            ..v1::DirectoryEntry::default()
+        };
+        let mut have = entry(2, &["a", "b"]);
+        assert_eq!(merge(&have, entry(2, &[])), have);
+        assert_eq!(merge(&have, entry(2, &["b"])), have);
+        assert_eq!(merge(&have, entry(1, &["c"])), entry(2, &["c", "a", "b"]));
+        for number in 0..COPIES_MAX {
+            have = merge(&have, entry(2, &["b", &number.to_string()]));
+        }
+        assert_eq!(have.copies.len(), COPIES_MAX);
+        assert!(have.copies[0] == "b" && !have.copies.contains(&"a".to_owned()));
     }
 }

@@ -96,7 +96,7 @@ pub(crate) struct Reports {
     pub(crate) trouble: watch::Receiver<String>,
     /// Answers to the replica's questions.
     pub(crate) answers: mpsc::Receiver<v1::ParticipantFrame>,
-    /// The journal's number is reported in each frame with messages.
+    /// The journal's number is reported in each frame.
     pub(crate) rows: Option<Arc<Rows>>,
 }
 
@@ -122,10 +122,7 @@ pub(crate) fn participant_frames(
             frame.trouble = Some(trouble.borrow_and_update().clone());
         } else {
             tokio::select! {
-                messages = gather.next() => {
-                    frame.messages = messages?;
-                    frame.journal_number = rows.as_ref().map_or(0, |rows| rows.number());
-                }
+                messages = gather.next() => frame.messages = messages?,
                 Ok(()) = drained.changed() => {
                     frame.drained = Some(*drained.borrow_and_update());
                 }
@@ -135,6 +132,7 @@ pub(crate) fn participant_frames(
                 Some(answer) = answers.recv() => frame = answer,
             }
         }
+        frame.journal_number = rows.as_ref().map_or(0, |rows| rows.number());
         Some((frame, (None, gather, reports)))
     })
 }

@@ -3,6 +3,7 @@
 
 mod commits;
 mod effect;
+mod journals;
 mod lineage;
 mod losses;
 mod lost;
@@ -42,6 +43,7 @@ pub struct Decisions {
     leader: Option<ReplicaId>,
     registry: BTreeMap<ParticipantId, Registration>,
     names: BTreeMap<Arc<str>, ParticipantId>,
+    journals: BTreeMap<ParticipantId, u64>,
     ended_otherwise: EndedOtherwise,
     feature_level: u32,
     audit: VecDeque<AuditEntry>,
@@ -196,6 +198,7 @@ impl Decisions {
             Record::Close => self.apply_close(),
             Record::Found(cluster) => self.apply_found(index, cluster),
             Record::Compare { name, mark } => self.apply_compare(name, mark),
+            Record::Confirmed(numbers) => self.apply_confirmed(&numbers),
         }
     }
 
@@ -419,8 +422,8 @@ impl Decisions {
 
     /// Rebuilds the state from a snapshot. The arguments are the values that the methods above
     /// returned when the snapshot was made. The feature level, the actions of operators, the failed
-    /// transactions and the drained participants are not restored: the caller then applies their records. See also
-    /// [`with_past`](Self::with_past).
+    /// transactions, the drained participants and the numbers of journals are not restored: the caller then applies
+    /// their records. See also [`with_past`](Self::with_past).
     pub fn restore(
         rules: Rules,
         open: BTreeMap<TxnId, Open>,

@@ -122,6 +122,9 @@ pub enum Record {
         /// What it has seen.
         mark: LogMark,
     },
+    /// The journals of these participants, which are in databases, have reached these numbers. A journal with a lower
+    /// one is an old copy.
+    Confirmed(Arc<[(ParticipantId, u64)]>),
 }
 
 /// A transaction that has failed, and why.

@@ -169,6 +169,8 @@ rules! {
     abort_unconfirmed,
     /// 36: a participant whose commit is its acceptance answers DECIDED before that commit is durable.
     loud_while_committing,
+    /// 37: a journal is accepted although its number is below the one that the cluster knows.
+    ignore_journal_number,
 }
 
 #[cfg(feature = "mutants")]

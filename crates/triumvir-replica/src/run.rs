@@ -201,6 +201,7 @@ impl Replica {
             clock,
             health: watch::Sender::default(),
             foreign: watch::Sender::default(),
+            level_wanted: tokio::sync::Notify::new(),
             disk,
             starts,
             named: Named::default(),

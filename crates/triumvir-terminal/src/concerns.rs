@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use triumvir_client::StatusResponse;
+use triumvir_wire::copies::CopiesView;
 use triumvir_wire::v1::{Loss, RefusedCertificate};
 
 use crate::view::{grouped, millis};
@@ -58,4 +59,26 @@ pub fn acknowledge_command(loss: &Loss) -> String {
 #[must_use]
 pub fn is_database(kind: &str) -> bool {
     matches!(kind, "postgres" | "mariadb")
+}
+
+/// The holders and standbys that a replica knows.
+#[must_use]
+pub fn copies(answer: Option<&StatusResponse>) -> Vec<CopiesView> {
+    let copies = answer.into_iter().flat_map(|answer| &answer.copies);
+    copies.cloned().map(Into::into).collect()
+}
+
+/// Each reason why copies cannot take over, after a text such as `the copies at a:7402, b:7402`.
+#[must_use]
+pub fn copy_troubles(copies: &CopiesView) -> Vec<(String, &str)> {
+    let mut reasons: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for copy in &copies.troubles {
+        reasons.entry(&copy.why).or_default().push(&copy.address);
+    }
+    let who = |addresses: &[&str]| match addresses {
+        [one] => format!("the copy at {one}"),
+        some => format!("the copies at {}", some.join(", ")),
+    };
+    let reasons = reasons.into_iter();
+    reasons.map(|(why, some)| (who(&some), why)).collect()
 }

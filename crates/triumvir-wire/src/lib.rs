@@ -8,6 +8,7 @@
 
 mod address;
 mod bounded;
+pub mod copies;
 pub mod document;
 mod error;
 pub mod ids;

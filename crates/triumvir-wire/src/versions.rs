@@ -58,7 +58,7 @@ impl From<Versions> for v1::VersionRange {
 /// level is raised, each replica can go back to the version before.
 #[must_use]
 pub fn feature_level_max() -> u32 {
-    LINEAGE_LEVEL + u32::from(is_successor())
+    JOURNAL_LEVEL + u32::from(is_successor())
 }
 
 /// The feature level since which the log has records of failed transactions.
@@ -75,6 +75,9 @@ pub const LINEAGE_LEVEL: u32 = 4;
 
 /// The feature level since which the log has records of commits that a store may have lost.
 pub const LOSS_LEVEL: u32 = 4;
+
+/// The feature level since which the log has the numbers of journals in databases. Below it, they cannot register.
+pub const JOURNAL_LEVEL: u32 = 5;
 
 /// Whether this process plays the next version of itself: one protocol version and one feature level more.
 /// Process tests upgrade a cluster to it.

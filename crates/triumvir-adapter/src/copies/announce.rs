@@ -89,6 +89,7 @@ fn request(config: &Config, address: &str, state: &State) -> v1::AnnounceRequest
         name: config.name.clone(),
         address: address.to_owned(),
         holds: matches!(state, State::Holder { .. }),
+        waits: state.waits_for_directory(),
         trouble: match state {
             State::Starting => "the first connection is being opened".to_owned(),
             State::Trouble(why) | State::Problem(why) | State::Refused(why) => why.clone(),

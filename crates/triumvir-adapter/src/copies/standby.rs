@@ -31,6 +31,13 @@ const PROBLEM: Duration = Duration::from_secs(2);
 const DIRECTORY: &str =
     "an adapter with a data directory has the lock; this copy waits until that adapter is removed";
 
+impl State {
+    /// Whether only an adapter with a data directory is in the way. That is no fault.
+    pub(super) fn waits_for_directory(&self) -> bool {
+        matches!(self, Self::Trouble(why) if why == DIRECTORY)
+    }
+}
+
 /// One copy.
 pub(super) struct Copy<S: JournalServer> {
     pub(super) settings: Settings,
@@ -177,7 +184,8 @@ impl<S: JournalServer> Copy<S> {
         // Also if the state stays the same: a refused term has set them, too.
         let holds = matches!(state, State::Holder { .. });
         metrics::gauge!("triumvir_adapter_holder").set(u8::from(holds));
-        metrics::gauge!("triumvir_adapter_up").set(u8::from(holds || state == State::Standby));
+        let is_up = holds || state == State::Standby || state.waits_for_directory();
+        metrics::gauge!("triumvir_adapter_up").set(u8::from(is_up));
         if *self.state.borrow() == state {
             return;
         }

@@ -20,6 +20,8 @@ If one of the replicas in --replicas answers, the command finds the others.
   LAG        the number of log entries that the replica has not confirmed yet
   SESSION    whether the participant is connected to the leader, and to how many of the
              replicas that answered
+  HOLDER     of a participant with its journal in a database: the copy that works
+  STANDBYS   the copies that take over if the holder is lost
 
 Exit status: 0 if a majority of the replicas answered and decisions can be stored, else 6.
 

@@ -3,10 +3,12 @@
 
 use serde::Serialize;
 use triumvir_client::{Failure, StatusResponse};
-use triumvir_terminal::last_hour;
+use triumvir_terminal::{concerns, last_hour};
+use triumvir_wire::copies::CopiesView;
 use triumvir_wire::v1::Minute;
 
 use super::cluster_concerns::Concerns;
+use super::cluster_copies as copies;
 use super::cluster_participants::{self as participants, ParticipantView};
 use super::cluster_replicas::{self as replicas, ReplicaView};
 use crate::output::Output;
@@ -42,6 +44,8 @@ pub(super) struct ClusterReport {
     /// What is wrong with the replicas that they know of.
     problems: Vec<ProblemView>,
     participants: Vec<ParticipantView>,
+    /// The holders and standbys of participants whose journal is in a database.
+    copies: Vec<CopiesView>,
     /// Transactions of which a participant has not followed the decision.
     ended_otherwise: Vec<String>,
     #[serde(flatten)]
@@ -132,6 +136,7 @@ impl ClusterReport {
             feature_level: best.map(|best| best.feature_level),
             leading_millis: leader.and_then(|leader| leader.leading_millis),
             participants: participants::combine(&statuses, best),
+            copies: concerns::copies(best),
             problems: problems(&statuses),
             ended_otherwise: best.map_or_else(Vec::new, |best| {
                 best.ended_otherwise
@@ -198,6 +203,9 @@ impl ClusterReport {
             let table = participants::table(&self.participants, self.reachable, output);
             lines.extend([String::new(), table]);
         }
+        if !self.copies.is_empty() {
+            lines.extend([String::new(), copies::table(&self.copies, output)]);
+        }
         let errors = self.replicas.iter().filter_map(|replica| {
             let error = replica.error.as_ref()?;
             let seen = replica
@@ -219,6 +227,7 @@ impl ClusterReport {
             format!("a participant did not follow the decision: `triumvir describe {txn}`")
         });
         let errors = errors.chain(problems).chain(stores).chain(otherwise);
+        let errors = errors.chain(copies::troubles(&self.copies));
         let errors: Vec<_> = errors.chain(self.concerns.lines.clone()).collect();
         if !errors.is_empty() {
             lines.push(String::new());

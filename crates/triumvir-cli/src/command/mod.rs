@@ -6,6 +6,7 @@ pub(crate) mod backup;
 pub(crate) mod cert;
 pub(crate) mod cluster;
 mod cluster_concerns;
+mod cluster_copies;
 mod cluster_participants;
 mod cluster_replicas;
 mod cluster_report;

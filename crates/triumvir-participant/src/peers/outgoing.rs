@@ -1,5 +1,7 @@
 //! An exchange that this process opens, from connecting until it is idle.
 
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tonic::Streaming;
@@ -74,17 +76,39 @@ pub(super) async fn exchange(
     }
 }
 
-/// Connects and exchanges hellos.
+/// Both directions of an exchange.
+type Opened = (mpsc::Sender<Envelope>, Streaming<v1::PeerFrame>);
+
+/// Tries all addresses of `peer` at once, so that one that hangs delays nothing. Of its copies, only the holder listens.
+/// The error is that of the registered address.
 async fn open(
     context: &Context,
     own: ParticipantId,
     peer: ParticipantId,
-) -> Result<(mpsc::Sender<Envelope>, Streaming<v1::PeerFrame>), ExchangeError> {
+) -> Result<Opened, ExchangeError> {
+    let addresses = context.directory.addresses(peer).into_iter().enumerate();
+    let mut attempts: FuturesUnordered<_> = addresses
+        .map(|(place, address)| async move { (place, open_at(context, own, peer, address).await) })
+        .collect();
+    let mut error = ExchangeError::NoAddress;
+    while let Some(attempt) = attempts.next().await {
+        match attempt {
+            (_, Ok(opened)) => return Ok(opened),
+            (0, Err(first)) => error = first,
+            (_, Err(_)) => {}
+        }
+    }
+    Err(error)
+}
+
+/// Connects and exchanges hellos.
+async fn open_at(
+    context: &Context,
+    own: ParticipantId,
+    peer: ParticipantId,
+    address: String,
+) -> Result<Opened, ExchangeError> {
     let network = &context.config.network;
-    let address = context
-        .directory
-        .address(peer)
-        .ok_or(ExchangeError::NoAddress)?;
     let expected = Expected::named(Role::Participant, context.directory.name(peer));
     let channel = dial::connect(context, &address, expected)
         .await

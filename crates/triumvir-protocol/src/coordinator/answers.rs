@@ -55,6 +55,18 @@ impl Coordinator {
         {
             return self.expire(decisions, txn, out);
         }
+        let answer = match answer {
+            // With a journal in its database, a participant adopts a commit that somebody has made by hand. It has voted
+            // YES before. Without this vote, the others would be told to abort.
+            Answer::Committed {
+                results: Some(results),
+            } if transaction.state == InFlightState::Voting
+                && decisions.journals().contains_key(&from) =>
+            {
+                Answer::Yes { results }
+            }
+            answer => answer,
+        };
         transaction.handle_answer(self.rules, txn, from, answer, out);
         if self.waiting_by_id.contains_key(&txn) {
             transaction.close(txn, out);

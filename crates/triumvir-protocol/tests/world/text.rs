@@ -160,6 +160,7 @@ impl World {
             Record::Acknowledge(name) => format!("ACKNOWLEDGE {name}"),
             Record::Close => "CLOSE".into(),
             Record::Found(_) => "FOUND".into(),
+            Record::Confirmed(_) => "CONFIRMED".into(),
             Record::Compare { name, .. } => format!("COMPARE {name}"),
             Record::EndedOtherwise { participant, .. } => {
                 format!("ENDED-OTHERWISE {participant}")

@@ -35,7 +35,11 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     let mut ticks = interval(ASK_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        ticks.tick().await;
+        tokio::select! {
+            biased;
+            _ = ticks.tick() => {}
+            () = shared.level_wanted.notified() => {}
+        }
         let (leads, level) = {
             let view = shared.view.borrow();
             (view.leading.is_some(), view.feature_level)

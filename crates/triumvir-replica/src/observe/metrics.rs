@@ -118,6 +118,7 @@ fn describe() {
         "triumvir_participant_last_seen_seconds",
         "Time since the participant's last session here ended; 0 while it is connected"
     );
+    describe_gauge!("triumvir_participant_standbys", "Copies that can take over");
     describe_gauge!("triumvir_raft_voters", "Replicas that vote");
     describe_gauge!("triumvir_raft_term", "This replica's Raft term");
     describe_gauge!(
@@ -342,8 +343,15 @@ pub(crate) fn participant(name: &str, up: bool, in_doubt: usize, last_seen: Opti
     }
 }
 
+/// Sets the gauge of a participant's standbys. `None` if it has a data directory, and so can have none.
+pub(crate) fn standbys(name: &str, count: Option<usize>) {
+    gauge!("triumvir_participant_standbys", "participant" => name.to_owned())
+        .set(count.map_or(f64::NAN, |count| count as f64));
+}
+
 /// Sets the gauges of a removed participant to NaN, so that no alert fires for it.
 pub(crate) fn participant_gone(name: &str) {
+    standbys(name, None);
     for gauge in [
         "triumvir_participant_session_up",
         "triumvir_participant_branches_in_doubt",

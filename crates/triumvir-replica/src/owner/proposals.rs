@@ -165,8 +165,14 @@ impl Proposals {
         }
     }
 
-    /// Proposes the waiting records as one batch, unless the maximum number of batches is in flight.
-    pub(super) async fn propose(&mut self, log: &ReplicatedLog, generation: u64) {
+    /// Proposes the waiting records as one batch, unless the maximum number of batches is in flight. The batch begins
+    /// with what `first` returns.
+    pub(super) async fn propose(
+        &mut self,
+        log: &ReplicatedLog,
+        generation: u64,
+        first: impl FnOnce() -> Option<Record>,
+    ) {
         if !self.refused.is_empty() {
             return self.propose_refused(log, generation).await;
         }
@@ -182,7 +188,7 @@ impl Proposals {
             .waiting
             .drain(..count)
             .chain(self.deferred_ends.drain(..room));
-        let records: Vec<_> = records.collect();
+        let records: Vec<_> = first().into_iter().chain(records).collect();
         self.deferred_ends_due = false;
         let data = encode_records(&records);
         metrics::proposed(records.len(), data.len());

@@ -1,7 +1,9 @@
 //! The participants' sessions: which participants are connected, and the messages that wait for them.
 //! Each round sends at most one frame to a participant, unless its messages exceed the frame's limits.
 
+mod copies;
 mod frames;
+mod journals;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,11 +13,13 @@ use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio_util::sync::CancellationToken;
 use triumvir_protocol::{
-    Coordinator, Decisions, Digest, DiskId, Horizon, Incarnation, LogMark, ParticipantId,
-    Registration, Request, TxnId,
+    Coordinator, Decisions, Digest, Horizon, Incarnation, LogMark, ParticipantId, Registration,
+    Request, TxnId,
 };
 use triumvir_wire::{Code, Failure, MemoryBudget, limits, v1};
 
+use self::copies::Copies;
+use self::journals::Journals;
 use crate::state::input::{Hello, Opened, QueuedFrame, SessionRefused};
 use crate::state::view::Directory;
 
@@ -93,6 +97,8 @@ pub(crate) struct Sessions {
     started: Instant,
     /// The highest transaction of which each participant has said that something about it is on its disk.
     stored: BTreeMap<ParticipantId, TxnId>,
+    pub(super) journals: Journals,
+    pub(super) copies: Copies,
 }
 
 /// The state of this replica that the frames of one round report to the participants.
@@ -115,6 +121,8 @@ impl Sessions {
             ended: BTreeMap::new(),
             started: Instant::now(),
             stored: BTreeMap::new(),
+            journals: Journals::default(),
+            copies: Copies::default(),
         }
     }
 
@@ -124,21 +132,26 @@ impl Sessions {
         *highest = txn.max(*highest);
     }
 
-    /// A transaction that the participant with the data folder `disk` had on its disk, and that is not in its folder any
+    /// Notes the number of the journal of `participant`, from a frame of its current session.
+    pub(super) fn note_journal(&mut self, participant: ParticipantId, number: u64) {
+        if let Some(session) = self.sessions.get(&participant).filter(|_| number > 0) {
+            self.journals.hear(participant, session.incarnation, number);
+        }
+    }
+
+    /// A transaction that `participant` had on its disk, and that is not in its folder any
     /// more, of which `newest` is the highest transaction: the folder is an old copy.
     pub(super) fn lacking(
         &self,
         decisions: &Decisions,
-        disk: DiskId,
+        participant: ParticipantId,
         newest: Option<TxnId>,
     ) -> Option<TxnId> {
-        let mut known = decisions.participants().iter();
-        let (participant, _) = known.find(|(_, known)| known.disk == disk)?;
         // Without the leader that has its answers, the records that wait for it still tell.
         let mut open = decisions.open().iter().rev();
-        let open = open.find(|(_, open)| open.voters.contains(participant));
+        let open = open.find(|(_, open)| open.voters.contains(&participant));
         let open = open.map(|(txn, _)| *txn);
-        let stored = self.stored.get(participant).copied().max(open);
+        let stored = self.stored.get(&participant).copied().max(open);
         stored.filter(|stored| newest.is_some_and(|newest| newest < *stored))
     }
 

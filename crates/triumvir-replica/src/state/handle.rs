@@ -4,7 +4,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use tokio::sync::{broadcast, mpsc, oneshot, watch};
+use tokio::sync::{Notify, broadcast, mpsc, oneshot, watch};
 use tokio_util::task::TaskTracker;
 use triumvir_protocol::DiskId;
 use triumvir_replication::ReplicatedLog;
@@ -29,6 +29,8 @@ pub(crate) struct Shared {
     pub(crate) health: watch::Sender<Health>,
     /// The last participant that was refused because it belongs to another cluster, and when.
     pub(crate) foreign: watch::Sender<Option<(Arc<str>, Instant)>>,
+    /// A copy of a participant waits for a higher feature level.
+    pub(crate) level_wanted: Notify,
     pub(crate) disk: DiskId,
     pub(crate) starts: Starts,
     pub(crate) named: Named,

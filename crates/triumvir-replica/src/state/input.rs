@@ -91,6 +91,8 @@ pub(crate) enum RegistrationError {
     UnknownFolder,
     /// The folder is an old copy: it lacks this transaction, on which the participant has voted.
     Lacks(TxnId),
+    /// The journal is an old copy: it has `number`, and has had `known`.
+    OldJournal { number: u64, known: u64 },
 }
 
 /// A participant's call to register.
@@ -99,6 +101,8 @@ pub(crate) struct RegisterCall {
     pub(crate) register: Register,
     /// The highest transaction that the data folder knows or has forgotten.
     pub(crate) newest: Option<TxnId>,
+    /// The number of its journal, if that is in a database and must be compared.
+    pub(crate) journal_number: Option<u64>,
     /// How far it has seen the log of its cluster.
     pub(crate) seen: Option<LogMark>,
     /// The URI in the participant's certificate, or an empty text.
@@ -276,6 +280,7 @@ pub(crate) struct ReplicaStatus {
     pub(crate) ended: usize,
     pub(crate) oldest_in_doubt_millis: Option<u64>,
     pub(crate) participants: Vec<v1::ParticipantStatus>,
+    pub(crate) copies: Vec<v1::ParticipantCopies>,
     pub(crate) feature_level: u32,
     pub(crate) minutes: Vec<v1::Minute>,
     pub(crate) losses: Vec<v1::Loss>,
@@ -422,7 +427,15 @@ pub(crate) enum Input {
     Frame {
         participant: ParticipantId,
         serial: u64,
+        /// Zero unless its journal is in a database.
+        journal_number: u64,
         messages: Vec<(TxnId, Digest, Message)>,
+    },
+    /// A copy of a participant says what it does.
+    Announce(Box<v1::AnnounceRequest>),
+    /// List the copies of all participants.
+    Copies {
+        reply: oneshot::Sender<Vec<v1::ParticipantCopies>>,
     },
     /// A participant reports about itself, beside the messages of the protocol.
     Report {

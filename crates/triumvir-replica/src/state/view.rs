@@ -52,6 +52,7 @@ impl Directory {
         decisions: &Decisions,
         version: u64,
         replicas: Option<v1::ReplicaDirectory>,
+        copies_of: impl Fn(&str) -> Vec<String>,
     ) -> Self {
         let participants = decisions.participants();
         let entry =
@@ -60,7 +61,7 @@ impl Directory {
                 name: known.name.to_string(),
                 address: known.address.to_string(),
                 incarnation: known.incarnation.0,
-                copies: Vec::new(),
+                copies: copies_of(&known.name),
                 drain: decisions
                     .drains()
                     .get(&known.name)

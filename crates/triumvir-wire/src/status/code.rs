@@ -159,17 +159,18 @@ table! {
     /// The participant's name belongs to another data folder.
     OtherDisk = "TV0019", FailedPrecondition, NotApplied, stop,
         "the participant's name belongs to another data directory",
-        "start the participant on its own directory, or with another name. Only if the directory is lost \
+        "start the participant on its own directory or database, or with another name. Only if that is lost \
         for good, start the participant once with `--replace-lost-folder`";
     /// The cluster has seen a newer state of the data folder.
     OldCopy = "TV0020", FailedPrecondition, NotApplied, stop,
-        "the data directory is an old copy",
-        "start the process on the newest copy. Only if that is lost for good: start a participant once \
-        on an empty directory with `--replace-lost-folder`, or replace the replica (docs/run/disasters.md)";
+        "the data directory or journal is an old copy",
+        "use the newest state of the directory or database. Only if that is lost for good: start a participant once \
+        with `--replace-lost-folder`, and with an empty directory if it has one, or replace the replica \
+        (docs/errors/TV0020.md)";
     /// An operator has declared the data folder lost.
     DiskReplaced = "TV0021", FailedPrecondition, NotApplied, stop,
         "the data directory was declared lost, and another one has its name now",
-        "do not use this directory any more";
+        "do not use this directory any more. If the journal is in a database, check that the URL names the right one";
     /// The participant has not registered, or has registered with another disk id.
     NotRegistered = "TV0022", FailedPrecondition, NotApplied, stop,
         "the participant is not registered", "register before opening a session";
@@ -266,8 +267,8 @@ table! {
     /// An operator has removed the participant from the cluster for good.
     ParticipantRemoved = "TV0046", FailedPrecondition, NotApplied, stop,
         "the participant was removed from the cluster for good",
-        "do not use this directory any more. Start the participant on an empty directory, and compare the old \
-        data with the data of the other participants";
+        "do not use this directory any more: start the participant on an empty one. If its journal is in a database, \
+        start it once with `--replace-lost-folder`. Compare the old data with the data of the other participants";
     /// A participant did not follow the decision.
     EndedOtherwise = "TV0047", DataLoss, Unknown, stop,
         "a participant ended its part contrary to the decision",

@@ -9,6 +9,7 @@ use triumvir_protocol::{
     ParticipantId, Past, Record, Registration, ReplicaId, Rules, Stretch, TxnId,
 };
 
+use super::records::{journals, journals_wire};
 use super::{StoredError, decode, losses, numbers, set};
 use crate::message::{accepted, decision, decision_wire};
 use crate::v1::coordinator_state as state;
@@ -75,6 +76,7 @@ pub fn encode_decisions(decisions: &Decisions) -> Vec<u8> {
             restored: ids::horizon_bytes(decisions.past().restored),
         }),
         lineage: decisions.lineage().map(lineage_wire),
+        journals: journals_wire(decisions.journals().clone().into_iter()),
     };
     stored.encode_to_vec()
 }
@@ -134,6 +136,7 @@ pub fn decode_decisions(bytes: impl Buf, rules: Rules) -> Result<Decisions, Stor
         ended_otherwise,
     );
     decisions.apply(0, Record::FeatureLevel(stored.feature_level));
+    decisions.apply(0, journals(&stored.journals));
     for entry in stored.audit {
         decisions.apply(0, Record::Audit(entry.into()));
     }

@@ -101,6 +101,7 @@ impl From<&Record> for v1::Record {
             Record::Close => (None, Kind::Close(record::Close {})),
             Record::Found(cluster) => (None, Kind::Found(ids::number_bytes(cluster.0))),
             Record::Compare { name, mark } => (None, compare(name, *mark)),
+            Record::Confirmed(numbers) => (None, confirmed(numbers)),
         };
         Self {
             txn: txn.map(ids::txn_bytes).unwrap_or_default(),
@@ -127,6 +128,27 @@ fn compare(name: &str, mark: LogMark) -> Kind {
         name: name.to_owned(),
         mark: Some(mark.into()),
     })
+}
+
+fn confirmed(numbers: &[(ParticipantId, u64)]) -> Kind {
+    let journals = journals_wire(numbers.iter().copied());
+    Kind::Confirmed(record::Confirmed { journals })
+}
+
+pub(super) fn journals_wire(
+    numbers: impl Iterator<Item = (ParticipantId, u64)>,
+) -> Vec<v1::JournalNumber> {
+    let wire = |(ParticipantId(participant), number)| v1::JournalNumber {
+        participant,
+        number,
+    };
+    numbers.map(wire).collect()
+}
+
+/// The record that confirms these numbers.
+pub(super) fn journals(stored: &[v1::JournalNumber]) -> Record {
+    let number = |one: &v1::JournalNumber| (ParticipantId(one.participant), one.number);
+    Record::Confirmed(stored.iter().map(number).collect())
 }
 
 fn decide(digest: Digest, outcome: Decision) -> Kind {
@@ -200,6 +222,7 @@ impl TryFrom<v1::Record> for Record {
                 name: name.into(),
                 mark: (&set("compare.mark", mark)?).try_into()?,
             },
+            Kind::Confirmed(confirmed) => journals(&confirmed.journals),
         })
     }
 }

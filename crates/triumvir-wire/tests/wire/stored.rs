@@ -148,6 +148,14 @@ fn founded() -> ([Record; 2], Decisions) {
     ([found, compare], state)
 }
 
+/// The record that feature level 5 has brought, and the state after it.
+fn confirmed() -> (Record, Decisions) {
+    let record = Record::Confirmed([(ParticipantId(2), 300)].into());
+    let mut state = state();
+    state.apply(105, record.clone());
+    (record, state)
+}
+
 /// A branch in every state.
 fn branches() -> Vec<Branch> {
     let age = TxnId::at_millis(5);
@@ -201,7 +209,7 @@ fn state() -> Decisions {
 
 #[test]
 fn records_are_read_back() {
-    let records = [records(), founded().0.into()].concat();
+    let records = [records(), founded().0.into(), vec![confirmed().0]].concat();
     let bytes = encode_records(&records);
     assert_eq!(decode_records(&*bytes).unwrap(), records);
 }
@@ -214,7 +222,7 @@ fn the_replicated_state_is_read_back() {
     assert!(matches!(state.apply(31, drain()), Effect::Drain(_)));
     let bytes = encode_decisions(&state);
     assert_eq!(decode_decisions(&*bytes, Rules::default()).unwrap(), state);
-    for state in [restored().1, founded().1] {
+    for state in [restored().1, founded().1, confirmed().1] {
         let bytes = encode_decisions(&state);
         assert_eq!(decode_decisions(&*bytes, Rules::default()).unwrap(), state);
     }
@@ -282,6 +290,8 @@ fn the_formats_are_fixed() {
         format!("level-3-state {}", hex(encode_decisions(&restored().1))),
         format!("level-4 {}", hex(encode_records(&founded().0))),
         format!("level-4-state {}", hex(encode_decisions(&founded().1))),
+        format!("level-5 {}", hex(encode_records(&[confirmed().0]))),
+        format!("level-5-state {}", hex(encode_decisions(&confirmed().1))),
     ];
     lines.extend(
         branches()

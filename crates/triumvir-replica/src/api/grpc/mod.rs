@@ -17,6 +17,7 @@ mod lost;
 mod members;
 mod participant_removal;
 mod participants;
+mod registration;
 mod server;
 mod transactions;
 mod watch;

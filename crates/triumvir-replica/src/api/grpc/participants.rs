@@ -9,21 +9,17 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
-use triumvir_protocol::{
-    Incarnation, LogMark, ParticipantId, Record, Register, RegistrationRefused,
-};
+use triumvir_protocol::{Incarnation, LogMark, ParticipantId, Record};
 use triumvir_transport::{Origin, Role};
 use triumvir_wire::v1::participants_client::ParticipantsClient;
 use triumvir_wire::v1::participants_server::Participants;
 use triumvir_wire::versions::Versions;
-use triumvir_wire::{Code, Failure, WireError, ids, limits, v1};
+use triumvir_wire::{Code, Failure, WireError, ids, v1};
 
 use super::forward::{Call, Leader, status};
+use super::registration;
 use crate::state::handle::Shared;
-use crate::state::input::{
-    Hello, Input, Opened, QueuedFrame, RegisterCall, Registered, RegistrationError, Report,
-    SessionRefused,
-};
+use crate::state::input::{Hello, Input, Opened, QueuedFrame, Report, SessionRefused};
 
 /// How long a participant may take to send its hello.
 const HELLO_TIME: Duration = Duration::from_secs(5);
@@ -43,69 +39,6 @@ pub(crate) struct ParticipantsService {
 impl ParticipantsService {
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
         Self { shared }
-    }
-
-    async fn register(
-        &self,
-        call: Call,
-        request: v1::RegisterRequest,
-    ) -> Result<v1::RegisterResponse, Failure> {
-        let shared = &*self.shared;
-        self.check(request.versions, &request.cluster)?;
-        check_name(&call.origin, &request.name)?;
-        let register = Register {
-            name: request.name.as_str().into(),
-            disk: ids::disk("disk", &request.disk)?,
-            previous: Incarnation(request.previous),
-            nonce: ids::number("nonce", &request.nonce)?,
-            address: request.address.as_str().into(),
-            replace: request.replace,
-            kind: request.kind.clone().unwrap_or_default().into(),
-            // The leader sets this field.
-            at_millis: 0,
-            id: (request.participant > 0).then_some(ParticipantId(request.participant)),
-        };
-        Record::Register(register.clone())
-            .check()
-            .map_err(|error| Failure::new(Code::Malformed, error.to_string()))?;
-        let newest = request.newest.as_deref();
-        let newest = newest.map(|txn| ids::txn("newest", txn)).transpose()?;
-        let seen = request.seen.as_ref().map(LogMark::try_from).transpose()?;
-        let by: Arc<str> = call.origin.uri().into();
-        let (request, register, by) = (&request, &register, &by);
-        let local = || async move {
-            let (register, by) = (register.clone(), by.clone());
-            let registered = shared
-                .ask(|reply| {
-                    Input::Register(RegisterCall {
-                        register,
-                        newest,
-                        seen,
-                        by,
-                        reply,
-                    })
-                })
-                .await?;
-            if let Err(RegistrationError::UnknownFolder) = registered {
-                let foreign = (request.name.as_str().into(), std::time::Instant::now());
-                shared.foreign.send_replace(Some(foreign));
-            }
-            let response = |registered: Registered| v1::RegisterResponse {
-                participant: registered.participant.0,
-                incarnation: registered.incarnation.0,
-                directory: Some(shared.view().directory.wire.clone()),
-                name_since_millis: registered.name_since_millis,
-                replaced: registered.replaced.iter().map(|id| id.0).collect(),
-            };
-            Some(registered.map(response).map_err(refused))
-        };
-        let remote = |leader: Leader| async move {
-            let forwarded = leader.request(request.clone());
-            let mut client = ParticipantsClient::new(leader.channel.clone())
-                .max_decoding_message_size(limits::FRAME_BYTES_MAX);
-            client.register(forwarded).await.map(Response::into_inner)
-        };
-        call.at_leader(shared, local, remote).await
     }
 
     async fn report(
@@ -178,17 +111,13 @@ impl ParticipantsService {
         call.at_leader(shared, local, remote).await
     }
 
-    fn check(&self, versions: Option<v1::VersionRange>, cluster: &str) -> Result<(), Failure> {
-        Versions::supported().agree(versions)?;
-        check_cluster(&self.shared, cluster)
-    }
-
     fn hello(&self, frame: &v1::ParticipantFrame) -> Result<Hello, Failure> {
         let hello = frame
             .hello
             .as_ref()
             .ok_or(WireError::Missing { field: "hello" })?;
-        self.check(hello.versions, &hello.cluster)?;
+        Versions::supported().agree(hello.versions)?;
+        check_cluster(&self.shared, &hello.cluster)?;
         let peers = hello.peers.iter();
         let peers = peers.map(|peer| (ParticipantId(peer.participant), peer.name.clone()));
         Ok(Hello {
@@ -289,6 +218,24 @@ impl ParticipantsService {
         serial: u64,
         frame: v1::ParticipantFrame,
     ) -> bool {
+        let messages = frame.messages.into_iter().map(TryInto::try_into);
+        let messages = match messages.collect::<Result<Vec<_>, WireError>>() {
+            Ok(messages) => messages,
+            Err(error) => {
+                tracing::warn!(%participant, %error, "closing a session because of an invalid message");
+                return false;
+            }
+        };
+        // It goes first, because the number also covers the reports.
+        let input = Input::Frame {
+            participant,
+            serial,
+            journal_number: frame.journal_number,
+            messages,
+        };
+        if self.shared.inbox.send(input).await.is_err() {
+            return false;
+        }
         let unclaimed = frame.unclaimed.into_iter().filter_map(|found| {
             let txn = ids::txn("unclaimed.txn", &found.txn).ok()?;
             Some(Report::Unclaimed(txn, found.names))
@@ -307,22 +254,7 @@ impl ParticipantsService {
                 return false;
             }
         }
-        let messages = frame.messages.into_iter().map(TryInto::try_into);
-        let read: Result<Vec<_>, WireError> = messages.collect();
-        match read {
-            Ok(messages) => {
-                let input = Input::Frame {
-                    participant,
-                    serial,
-                    messages,
-                };
-                self.shared.inbox.send(input).await.is_ok()
-            }
-            Err(error) => {
-                tracing::warn!(%participant, %error, "closing a session because of an invalid message");
-                false
-            }
-        }
+        true
     }
 }
 
@@ -347,31 +279,6 @@ pub(super) fn check_cluster(shared: &Shared, cluster: &str) -> Result<(), Failur
     Ok(())
 }
 
-fn refused(error: RegistrationError) -> Failure {
-    let refusal = match error {
-        RegistrationError::Refused(refusal) => refusal,
-        RegistrationError::UnknownFolder => {
-            let detail = "the data directory was registered before, but never in this cluster: it belongs to \
-                          another cluster of the same name, or this cluster has lost its state. Then stop it, and \
-                          use `triumvir backup restore`";
-            return Failure::new(Code::WrongCluster, detail);
-        }
-        RegistrationError::Lacks(txn) => {
-            let detail =
-                format!("it lacks the transaction {txn}, on which the participant has voted");
-            return Failure::new(Code::OldCopy, detail);
-        }
-    };
-    let code = match refusal {
-        RegistrationRefused::OtherName { .. } => Code::OtherName,
-        RegistrationRefused::OtherDisk { .. } => Code::OtherDisk,
-        RegistrationRefused::OldCopy { .. } => Code::OldCopy,
-        RegistrationRefused::Replaced { .. } => Code::DiskReplaced,
-        RegistrationRefused::Removed { .. } => Code::ParticipantRemoved,
-    };
-    Failure::new(code, refusal.to_string())
-}
-
 fn session_refused(refusal: SessionRefused) -> Failure {
     match refusal {
         SessionRefused::Unknown => Failure::from(Code::NotRegistered),
@@ -391,7 +298,7 @@ impl Participants for ParticipantsService {
     ) -> Result<Response<v1::RegisterResponse>, Status> {
         let default = self.shared.config.call_timeout;
         let call = Call::new(request.metadata(), default, Code::OutcomeUnknown);
-        let registered = Self::register(self, call, request.into_inner()).await;
+        let registered = registration::register(&self.shared, call, request.into_inner()).await;
         registered
             .map(Response::new)
             .map_err(|failure| status(&self.shared, failure))

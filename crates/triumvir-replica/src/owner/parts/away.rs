@@ -2,6 +2,7 @@
 //! at once, so that they lock nothing elsewhere. A restart within `away_after` costs nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 use triumvir_protocol::{Decisions, ParticipantId, Phase, Registration, Terms, TxnId};
 
@@ -54,12 +55,29 @@ pub(crate) fn is_away(
         && trouble.is_some_and(|(since, _)| since >= config.away_after)
 }
 
+/// For how long `participant` cannot take part in transactions, and why. Without a session, its copies may know why.
+pub(crate) fn trouble(
+    decisions: &Decisions,
+    sessions: &Sessions,
+    participant: ParticipantId,
+) -> Option<(Duration, String)> {
+    let (since, why) = sessions.trouble(participant)?;
+    let known = decisions.participants().get(&participant);
+    let absent = known.filter(|_| !sessions.is_up(participant));
+    let copies = absent.map(|known| sessions.copies.of(&known.name, Instant::now()));
+    let why = match copies.and_then(|copies| copies.troubles.into_iter().next()) {
+        Some(copy) => format!("{why}, and its copy at {} says: {}", copy.address, copy.why),
+        None => why.to_owned(),
+    };
+    Some((since, why))
+}
+
 /// The names of the participants that are away, each with a text such as "down for 4 s: it is not connected".
 pub(crate) fn those_away(cx: &Context<'_>) -> BTreeMap<String, String> {
     let known = cx.decisions.participants().iter();
     let away = known.filter(|(id, _)| is_away(cx.config, cx.decisions, cx.sessions, **id));
     away.filter_map(|(id, known)| {
-        let (since, why) = cx.sessions.trouble(*id)?;
+        let (since, why) = trouble(cx.decisions, cx.sessions, *id)?;
         let text = format!("down for {} s: {why}", since.as_secs());
         Some((known.name.to_string(), text))
     })
@@ -75,10 +93,10 @@ pub(crate) fn refuse_if_away(
 ) -> Option<Answered> {
     let mut listed = terms.participants.iter().copied();
     let participant = listed.find(|id| is_away(config, decisions, sessions, *id))?;
-    let (since, why) = sessions.trouble(participant)?;
+    let (since, why) = trouble(decisions, sessions, participant)?;
     Some(Answered::Away {
         participant,
         since,
-        why: why.to_owned(),
+        why,
     })
 }

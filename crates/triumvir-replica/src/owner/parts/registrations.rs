@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 use triumvir_protocol::{
-    Decisions, Horizon, Incarnation, ParticipantId, Record, Register, RegistrationRefused,
+    Decisions, DiskId, Horizon, Incarnation, ParticipantId, Record, Register, RegistrationRefused,
+    TxnId,
 };
 
 use super::audit;
@@ -31,6 +32,7 @@ impl Registrations {
         let RegisterCall {
             mut register,
             newest,
+            journal_number,
             seen,
             by,
             reply,
@@ -66,8 +68,8 @@ impl Registrations {
             let _ = reply.send(Err(RegistrationError::UnknownFolder));
             return;
         }
-        if let Some(lacking) = cx.sessions.lacking(cx.decisions, register.disk, newest) {
-            let _ = reply.send(Err(RegistrationError::Lacks(lacking)));
+        if let Some(error) = old_copy(cx, register.disk, newest, journal_number) {
+            let _ = reply.send(Err(error));
             return;
         }
         register.at_millis = cx.clock.millis();
@@ -124,6 +126,30 @@ impl Registrations {
     pub(crate) fn drop_calls(&mut self) {
         self.pending.clear();
     }
+}
+
+/// Why the directory or journal `disk` is an old copy, although no start may lie in between. A late duplicate of an
+/// accepted registration can be refused here, too. Nobody waits for its answer.
+fn old_copy(
+    cx: &Context<'_>,
+    disk: DiskId,
+    newest: Option<TxnId>,
+    journal_number: Option<u64>,
+) -> Option<RegistrationError> {
+    let mut known = cx.decisions.participants().iter();
+    let (&id, known) = known.find(|(_, known)| known.disk == disk)?;
+    if let Some(number) = journal_number {
+        // That it was removed or replaced is the better reason, and the record gives it.
+        if !known.is_current() {
+            return None;
+        }
+        let heard = cx.sessions.journals.heard(cx.decisions, id);
+        if let Some(known) = cx.decisions.journal_lacks(id, number, heard) {
+            return Some(RegistrationError::OldJournal { number, known });
+        }
+    }
+    let lacking = cx.sessions.lacking(cx.decisions, id, newest);
+    lacking.map(RegistrationError::Lacks)
 }
 
 fn registered(

@@ -164,11 +164,13 @@ impl Owner {
         &mut self,
         from: ParticipantId,
         serial: u64,
+        journal_number: u64,
         messages: Vec<(TxnId, Digest, Message)>,
     ) {
         if !self.sessions.is_current(from, serial) {
             return;
         }
+        self.sessions.note_journal(from, journal_number);
         for (txn, digest, message) in messages {
             #[cfg(feature = "failpoints")]
             if !crate::failpoint::accepts(&self.directory.name(from), &message) {
@@ -181,6 +183,7 @@ impl Owner {
                     parts.lineage.hold(Input::Frame {
                         participant: from,
                         serial,
+                        journal_number,
                         messages: vec![(txn, digest, message)],
                     });
                     continue;

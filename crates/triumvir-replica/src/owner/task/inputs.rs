@@ -22,6 +22,8 @@ use crate::time::horizon;
 /// How many callers may wait at once, as a multiple of `inflight_max`.
 const CALLERS_PER_TRANSACTION: usize = 4;
 
+const STOPPING: &str = "the replica is stopping";
+
 impl Owner {
     pub(super) fn on_input(&mut self, input: Input) {
         let (parts, cx) = &mut self.parts();
@@ -75,8 +77,11 @@ impl Owner {
             Input::Frame {
                 participant,
                 serial,
+                journal_number,
                 messages,
-            } => self.on_frame(participant, serial, messages),
+            } => self.on_frame(participant, serial, journal_number, messages),
+            Input::Announce(copy) => self.on_announce(*copy),
+            Input::Copies { reply } => drop(reply.send(self.copies())),
             Input::Report {
                 participant,
                 serial,
@@ -91,9 +96,7 @@ impl Owner {
             // This message only wakes the task, which checks for the shutdown signal at the end of each
             // round.
             Input::Drain => {}
-            Input::EndSessions => cx
-                .sessions
-                .close_all(Code::Draining, "the replica is stopping"),
+            Input::EndSessions => cx.sessions.close_all(Code::Draining, STOPPING),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::time::Instant;
 
 use triumvir_protocol::{
     AbortCause, Decision, ParticipantId, Phase, RecordState, Registration, TxnId,
@@ -238,7 +239,8 @@ impl Owner {
     pub(super) fn replica_status(&self) -> ReplicaStatus {
         let participants = self.decisions.participants().iter().map(|(id, known)| {
             let seen = self.sessions.last_seen(*id);
-            let trouble = self.sessions.trouble(*id).filter(|_| known.is_current());
+            let trouble = away::trouble(&self.decisions, &self.sessions, *id);
+            let trouble = trouble.filter(|_| known.is_current());
             v1::ParticipantStatus {
                 participant: id.0,
                 name: known.name.to_string(),
@@ -252,7 +254,7 @@ impl Owner {
                 version: self.sessions.program(*id).to_owned(),
                 drained: known.is_current()
                     && drains::is_drained(&self.decisions, &self.sessions, *id, &known.name),
-                trouble: trouble.map(|(_, why)| why.to_owned()).unwrap_or_default(),
+                trouble: trouble.map(|(_, why)| why).unwrap_or_default(),
                 away: away::is_away(&self.config, &self.decisions, &self.sessions, *id),
                 kind: known.kind.name.to_string(),
             }
@@ -273,12 +275,17 @@ impl Owner {
             ended: self.decisions.ended().len(),
             oldest_in_doubt_millis: self.oldest_in_doubt_millis(),
             participants: participants.collect(),
+            copies: self.copies(),
             feature_level: self.decisions.feature_level(),
             losses: concerns::losses(&self.decisions),
             restore_unfinished: concerns::is_restore_unfinished(&self.decisions),
             minutes: self.activity.minutes(),
             ended_otherwise: otherwise.map(|txn| ids::txn_bytes(*txn)).collect(),
         }
+    }
+
+    pub(super) fn copies(&self) -> Vec<v1::ParticipantCopies> {
+        self.sessions.copies.all(&self.decisions, Instant::now())
     }
 
     /// Removes old transactions from the history. It keeps those that are open, for as long as they wait.
@@ -346,6 +353,9 @@ impl Owner {
                 let seen = self.sessions.last_seen(*id);
                 let in_doubt = self.in_doubt(*id, known);
                 metrics::participant(&known.name, self.sessions.is_up(*id), in_doubt, seen);
+                let copies = || self.sessions.copies.of(&known.name, Instant::now());
+                let copies = self.decisions.journals().contains_key(id).then(copies);
+                metrics::standbys(&known.name, copies.map(|copies| copies.standbys.len()));
             }
         }
         if let Some(log) = &self.log {

@@ -228,8 +228,12 @@ impl Owner {
         self.advance_lineage();
         self.advance_holds();
         if let Some(log) = &self.log {
+            let (journals, decisions) = (&self.sessions.journals, &self.decisions);
+            // An activation stays the first record of its entry: a stretch of the log begins there.
+            let leads = self.role.epoch().is_some();
+            let numbers = || leads.then(|| journals.record(decisions)).flatten();
             self.proposals
-                .propose(log, self.election.generation())
+                .propose(log, self.election.generation(), numbers)
                 .await;
         }
         self.sessions.flush(FrameHeader {
@@ -292,6 +296,13 @@ impl Owner {
             self.parts.lineage.on_leader();
         }
         self.publish_membership();
+        let journals = &self.sessions.journals;
+        if self.role.epoch().is_some()
+            && self.proposals.is_idle()
+            && journals.has_first(&self.decisions)
+        {
+            self.proposals.extend(journals.record(&self.decisions));
+        }
         for (caller, txn) in self.callers.take_cancelled() {
             self.role.leave(caller, txn);
         }

@@ -2,6 +2,7 @@
 //! does the same here. In addition, the leader tells its coordinator what an entry has changed.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
@@ -203,7 +204,17 @@ impl Owner {
             &self.decisions,
             version,
             self.replicas.clone(),
+            |name| self.sessions.copies.addresses(name),
         ));
+    }
+
+    /// If a registered participant has a new copy, sends its address to all participants.
+    pub(super) fn on_announce(&mut self, copy: v1::AnnounceRequest) {
+        let is_registered = self.decisions.participant(&copy.name).is_some();
+        if self.sessions.copies.hear(copy, Instant::now()) && is_registered {
+            self.renew_directory();
+            self.sessions.send_to_all();
+        }
     }
 
     /// If the members of the cluster have changed, sends the new list to all participants.

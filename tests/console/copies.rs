@@ -1,0 +1,78 @@
+//! Status, console, metrics and refusals show the holder and the standbys, and why a copy cannot take over.
+
+use anyhow::ensure;
+use serde_json::{Value, json};
+use triumvir_client::draw_txn;
+use triumvir_testkit::{ProcessName, get};
+use triumvir_tests::{FIRST, Setup, Shop, System, stock, wait};
+
+use super::Browser;
+use super::concerns::{wait_metric, wait_status};
+
+const STANDBYS: &str = "triumvir_participant_standbys";
+
+fn address(system: &System, copy: &ProcessName) -> anyhow::Result<String> {
+    Ok(system.cluster.slot(copy)?.address().to_string())
+}
+
+/// What `triumvir cluster status` says about the copies of `name`.
+fn copies<'a>(status: &'a Value, name: &str) -> &'a Value {
+    let mut all = status["copies"].as_array().into_iter().flatten();
+    all.find(|one| one["name"] == name).unwrap_or(&Value::Null)
+}
+
+/// Proves: all show who holds and who stands by, before and after a takeover, and commands reach the new holder. A copy
+/// beside an adapter with a directory is no fault. While the database is down, they say so, and so does a refusal.
+#[tokio::test(flavor = "multi_thread")]
+async fn holder_and_standbys_are_shown() -> anyhow::Result<()> {
+    let mut shop = Shop::open_with(Setup::clear_text().journal("stock", "database")).await?;
+    let system = &mut shop.system;
+    let standby = system.start_standby("stock", 2).await?;
+    let beside = ProcessName::copy("orders", 2);
+    let journal = ["--journal", "database"];
+    system.cluster.set_args_of("orders", &journal);
+    system.cluster.add_slot(beside.clone())?;
+    system.cluster.restart(&beside)?;
+    let (first, second) = (address(system, &stock())?, address(system, &standby)?);
+    let expected = json!([
+        {"name": "orders", "holder": null, "standbys": [], "waiting": [address(system, &beside)?], "troubles": []},
+        {"name": "stock", "holder": first, "standbys": [second], "waiting": [], "troubles": []},
+    ]);
+    wait_status(system, |status| status["copies"] == expected).await?;
+    let http = system.cluster.slot(&FIRST)?.http_address();
+    let probe = async || {
+        let shown: Value = serde_json::from_str(&get(http, "/v1/cluster").await?.body)?;
+        Ok((shown["copies"] == expected).then_some(()).ok_or(shown))
+    };
+    wait("the copies over HTTP", probe).await?;
+    let of = |name| [("participant", name)];
+    wait_metric(system, STANDBYS, &of("stock"), |count| count == 1.0).await?;
+    wait_metric(system, STANDBYS, &of("orders"), f64::is_nan).await?;
+    let browser = Browser::open(system).await?;
+    let words = ["All members answer", &second, "waiting until"];
+    browser.wait(&mut system.cluster, "members", &words).await?;
+
+    system.cluster.kill(&stock()).await?;
+    let is_alone = |one: &Value| one["holder"] == second && one["standbys"] == json!([]);
+    wait_status(system, |status| is_alone(copies(status, "stock"))).await?;
+    wait_metric(system, STANDBYS, &of("stock"), |count| count == 0.0).await?;
+    let words = ["stock has no standby"];
+    browser.wait(&mut system.cluster, "", &words).await?;
+    let txn = draw_txn();
+    shop.prepare("stock", txn, 1).await?;
+    shop.wait_listed("stock", &txn.to_string()).await?;
+
+    shop.server.kill().await?;
+    let (system, why) = (&mut shop.system, "the database cannot be used");
+    let words = ["stock has been down", &second, why];
+    browser.wait(&mut system.cluster, "", &words).await?;
+    let status = wait_status(system, |status| {
+        copies(status, "stock")["troubles"][0]["address"] == second
+    })
+    .await?;
+    ensure!(copies(&status, "stock")["holder"].is_null(), "{status}");
+    // Refusals have the same text.
+    let says_why = |one: &Value| one["trouble"].as_str().is_some_and(|own| own.contains(why));
+    wait_status(system, |status| says_why(&status["participants"][1])).await?;
+    Ok(())
+}

@@ -1,0 +1,122 @@
+//! What the cluster does for copies: it refuses a journal that has gone back, and tells peers where the standbys are.
+
+use anyhow::ensure;
+use triumvir_client::draw_txn;
+use triumvir_testkit::{Cluster, ProcessName};
+use triumvir_tests::{FIRST, Setup, Shop, System, replicas, stock};
+use triumvir_wire::v1::{ParticipantCopies, State};
+
+/// Waits until the copies of `stock` at `replica` are as wanted.
+async fn wait_copies(
+    system: &mut System,
+    replica: &ProcessName,
+    wanted: impl Fn(&ParticipantCopies) -> bool,
+) -> anyhow::Result<()> {
+    let probe = async |cluster: &mut Cluster| {
+        let status = cluster.status(replica).await;
+        let copies = status.map_err(|error| error.to_string())?.copies;
+        match copies.iter().any(|one| one.name == "stock" && wanted(one)) {
+            true => Ok(()),
+            false => Err(format!("{copies:?}")),
+        }
+    };
+    Ok(system.cluster.wait_until("the copies", probe).await?)
+}
+
+/// Proves: the database goes back to a moment of the same term at which the branch was prepared. So the journal has the
+/// right incarnation and the newest transaction, and only its number tells. All replicas were restarted, so they have that
+/// from their log. One command gives the journal up, and can be stopped afterwards.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_journal_that_has_gone_back_is_refused() -> anyhow::Result<()> {
+    let setup = Setup::no_timeouts()
+        .journal("stock", "database")
+        .failpoints(stock(), "participant::before-vote-sent=1*return(stop)");
+    let mut shop = Shop::open_with(setup).await?;
+    let txn = draw_txn();
+    shop.prepare_both(txn).await?;
+    let asked = shop.begin_commit(txn);
+    shop.system.cluster.wait_stopped(&stock()).await?;
+    let save = [
+        "create table saved_state as table triumvir_participant",
+        "create table saved_journal as table triumvir_journal",
+    ];
+    shop.server.psql("stock", &save).await?;
+    shop.system.cluster.resume(&stock())?;
+    asked.await??;
+    shop.system.wait_state(txn, State::Ended).await?;
+
+    let all = [&replicas()[..], &[stock()]].concat();
+    shop.system.cluster.kill_all(&all).await?;
+    let restore = [
+        "truncate triumvir_participant, triumvir_journal",
+        "insert into triumvir_participant table saved_state",
+        "insert into triumvir_journal table saved_journal",
+    ];
+    shop.server.psql("stock", &restore).await?;
+    let system = &mut shop.system;
+    for process in &all {
+        system.cluster.restart(process)?;
+    }
+    let words = ["TV0020", "was restored", "the journal has the number"];
+    let is_refusal = |why: &str| words.iter().all(|words| why.contains(words));
+    wait_copies(system, &FIRST, |copies| {
+        copies.troubles.iter().any(|copy| is_refusal(&copy.why))
+    })
+    .await?;
+    let known = system.wait_status(&FIRST).await?.participants;
+    ensure!(known.iter().all(|one| one.incarnation == 1), "{known:?}");
+
+    system
+        .cluster
+        .add_participant_args(["--replace-lost-folder"]);
+    let once = ProcessName::copy("stock", 2);
+    system.cluster.add_slot(once.clone())?;
+    system.cluster.restart(&once)?;
+    system.wait_logged(&once, "this copy is the holder").await?;
+    system.cluster.kill(&once).await?;
+    system.cluster.remove_slot(&once)?;
+    let holder = system.cluster.slot(&stock())?.address().to_string();
+    let has_taken_over = async |cluster: &mut Cluster| {
+        for replica in replicas() {
+            let status = cluster.status(&replica).await;
+            let known = status.map_err(|error| error.to_string())?.participants;
+            if !known.iter().any(|one| one.address == holder && one.session) {
+                return Err(format!("{known:?}"));
+            }
+        }
+        Ok(())
+    };
+    let waited_for = "the first copy to take over the new journal";
+    system
+        .cluster
+        .wait_until(waited_for, has_taken_over)
+        .await?;
+    let next = draw_txn();
+    shop.prepare_both(next).await?;
+    shop.commit(next).await?;
+    shop.wait_nothing_prepared().await?;
+    shop.check(next, true).await
+}
+
+/// Proves: all replicas and the holder are lost, and only the holder knew that the transaction is committed. Its standby
+/// never asks anybody, so the peer learns the outcome only because it has stored the standby's address.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_peer_finds_the_standby_without_any_replica() -> anyhow::Result<()> {
+    let setup = Setup::new()
+        .journal("stock", "database")
+        .failpoints(FIRST, "leader::before-pre-commit=return(drop orders)")
+        .failpoints(stock(), "participant::before-ack-sent=return(stop)");
+    let mut shop = Shop::open_with(setup).await?;
+    let system = &mut shop.system;
+    system.start_standby("stock", 2).await?;
+    wait_copies(system, &FIRST, |copies| copies.standbys.len() == 1).await?;
+    let txn = draw_txn();
+    shop.prepare_both(txn).await?;
+    let asked = shop.begin_commit(txn);
+    shop.system.cluster.wait_stopped(&stock()).await?;
+    asked.abort();
+    shop.system.cluster.kill_all(&replicas()).await?;
+    shop.system.cluster.kill(&stock()).await?;
+    shop.wait_nothing_prepared().await?;
+    shop.check(txn, true).await
+}
