@@ -1,12 +1,12 @@
 //! A MariaDB database as a participant, on a real server. The other participant is a key-value store.
 
-mod application;
+pub(crate) mod application;
 mod by_hand;
 mod commit;
 mod conflicts;
 mod connections;
 mod crashes;
-mod depot;
+pub(crate) mod depot;
 mod encryption;
 mod failover;
 mod point;

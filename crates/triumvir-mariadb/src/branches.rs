@@ -9,10 +9,19 @@ use triumvir_participant::{Database, StorageError, TxnId, Write};
 /// The identity of the database that holds the branches of this data folder.
 const STORE: TableDefinition<'_, (), &str> = TableDefinition::new("mariadb_store");
 
-#[derive(Debug, Default)]
-pub(crate) struct Branches(Mutex<HashSet<TxnId>>);
+#[derive(Debug)]
+pub(crate) struct Branches {
+    live: Mutex<HashSet<TxnId>>,
+    /// Whether the journal is in the database. Then each branch has the identity as its note.
+    has_notes: bool,
+}
 
 impl Branches {
+    pub(crate) fn new(has_notes: bool) -> Self {
+        let live = Mutex::default();
+        Self { live, has_notes }
+    }
+
     /// Whether the branch of `txn` has voted YES and has not ended.
     pub(crate) fn is_live(&self, txn: TxnId) -> bool {
         self.lock().contains(&txn)
@@ -22,6 +31,9 @@ impl Branches {
     /// commit as the vote.
     pub(crate) fn vote(&self, txn: TxnId, store: &str) -> Write {
         self.recover(txn);
+        if self.has_notes {
+            return Write::note(txn, store.into());
+        }
         let store = store.to_owned();
         Write::new(store.len() + 32, move |write| {
             write.insert(STORE, (), store.as_str())
@@ -39,7 +51,7 @@ impl Branches {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashSet<TxnId>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.live.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

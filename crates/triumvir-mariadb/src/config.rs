@@ -1,9 +1,10 @@
 //! The settings of the adapter.
 
+use std::fmt;
 use std::time::Duration;
 
 /// How the adapter reaches its database.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct MariadbConfig {
     /// The database: `mysql://user@host/database`.
     pub url: String,
@@ -12,6 +13,16 @@ pub struct MariadbConfig {
     pub connections: usize,
     /// How long one statement may take before its connection counts as lost.
     pub call_timeout: Duration,
+}
+
+/// Without the URL, which may have a password.
+impl fmt::Debug for MariadbConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("MariadbConfig")
+            .field("connections", &self.connections)
+            .field("call_timeout", &self.call_timeout)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Default for MariadbConfig {

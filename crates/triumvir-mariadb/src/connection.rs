@@ -1,6 +1,7 @@
 //! Connections to the database. Every statement has a deadline: a server that hangs must not hang
 //! the adapter.
 
+use std::fmt;
 use std::time::Duration;
 
 use mysql_async::prelude::{FromRow, Protocol, Queryable as _};
@@ -50,10 +51,18 @@ fn cannot_send(why: String) -> DatabaseError {
 const IDLE_MAX: Duration = Duration::from_secs(10);
 
 /// An open connection. When it is dropped, it is closed.
-#[derive(Debug)]
 pub struct Connection {
     pub(crate) conn: Conn,
     pub(crate) call_timeout: Duration,
+    /// The named lock by which a later holder finds this connection, if it works for a copy.
+    pub(crate) slot: Option<String>,
+}
+
+/// Without the driver's options, which may have a password.
+impl fmt::Debug for Connection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Connection").field(&self.id()).finish()
+    }
 }
 
 /// The result of a statement.
@@ -117,6 +126,11 @@ impl Connection {
         limited(limits, running).await
     }
 
+    /// The rows of a query that is asked often. The server parses it only once.
+    pub(crate) async fn repeated(&mut self, query: &str) -> Result<Vec<Row>, DatabaseError> {
+        limited(self.limits(), self.conn.exec(query, ())).await
+    }
+
     /// Runs a statement of a commit request.
     pub(crate) async fn run(&mut self, statement: &Statement) -> Result<Ran, DatabaseError> {
         let (limits, conn) = (self.limits(), &mut self.conn);
@@ -145,10 +159,14 @@ impl Connection {
     }
 
     /// Whether somebody else, such as a proxy, has reset this connection. `XA COMMIT` would then answer
-    /// OK and commit nothing.
+    /// OK and commit nothing. Also true if a statement of a request has released the slot.
     pub(crate) async fn was_reset(&mut self) -> Result<bool, DatabaseError> {
-        // A reset also deletes this variable, which SESSION has set.
-        let set = self.rows::<Option<u8>>("SELECT @triumvir").await?;
+        // A reset releases all named locks, and deletes the variable that SESSION has set.
+        let query = match &self.slot {
+            Some(slot) => format!("SELECT is_used_lock('{slot}') = connection_id()"),
+            None => "SELECT @triumvir".to_owned(),
+        };
+        let set = self.rows::<Option<u8>>(&query).await?;
         Ok(set != [Some(1)])
     }
 

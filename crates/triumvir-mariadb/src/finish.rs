@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use triumvir_adapter::End;
 use triumvir_adapter::database::Step;
@@ -18,30 +19,32 @@ use crate::shared::Shared;
 pub(crate) const UNKNOWN_XID: u16 = 1397;
 
 impl Shared {
-    /// Carries out a decision. Retries for as long as it takes.
-    pub(crate) async fn conclude(self: &Arc<Self>, txn: TxnId, decision: Decision) -> End {
-        if self.finish_by_owner(txn, decision).await {
-            return End::AsDecided;
+    /// Carries out a decision. Retries for as long as it takes. Also returns whether the adapter's own statement has done
+    /// it, without a warning. What was only found finished may be missing on a replica.
+    pub(crate) async fn conclude(self: &Arc<Self>, txn: TxnId, decision: Decision) -> (End, bool) {
+        if let Some(is_own) = self.finish_by_owner(txn, decision).await {
+            return (End::AsDecided, is_own);
         }
-        let attempt = || self.try_conclude(txn, decision);
-        self.frame.conclude(txn, "", decision, attempt).await
+        let is_own = AtomicBool::new(false);
+        let attempt = || async {
+            let (step, own) = self.attempt(txn, decision).await?;
+            is_own.store(own, Relaxed);
+            Ok(step)
+        };
+        let end = self.frame.conclude(txn, "", decision, attempt).await;
+        (end, is_own.into_inner())
     }
 
-    /// The usual case: the connection that has prepared the transaction is still open.
-    async fn finish_by_owner(self: &Arc<Self>, txn: TxnId, decision: Decision) -> bool {
-        let Ok(session) = self.frame.session() else {
-            return false;
-        };
-        let Some(mut connection) = self.runners.take_owner(txn, &session) else {
-            return false;
-        };
-        if !matches!(connection.was_reset().await, Ok(false)) {
-            return false;
+    /// The usual case: the connection that has prepared the transaction is still open. `None` if it has not ended.
+    async fn finish_by_owner(self: &Arc<Self>, txn: TxnId, decision: Decision) -> Option<bool> {
+        let session = self.frame.session().ok()?;
+        let mut connection = self.runners.take_owner(txn, &session)?;
+        if connection.was_reset().await.ok()? {
+            return None;
         }
-        let finished = async {
-            finish(&mut connection, &self.xids.sql(txn), decision).await?;
-            marker::state(&mut connection, &self.xids.participant, txn).await
-        };
+        let xid = self.xids.sql(txn);
+        let is_own = finish(&mut connection, &xid, decision).await.ok()?;
+        let finished = marker::state(&mut connection, &self.xids.participant, txn);
         let is_done = matches!(
             (finished.await, decision),
             (Ok(State::Committed), Decision::Commit) | (Ok(State::Absent), Decision::Abort)
@@ -50,7 +53,7 @@ impl Shared {
             let shared = self.clone();
             tokio::spawn(async move { shared.runners.recycle(&session, connection).await });
         }
-        is_done
+        is_done.then_some(is_own)
     }
 
     /// Tries once to carry out a decision, with a connection of its own.
@@ -59,6 +62,11 @@ impl Shared {
         txn: TxnId,
         decision: Decision,
     ) -> Result<Step, DatabaseError> {
+        Ok(self.attempt(txn, decision).await?.0)
+    }
+
+    /// The same. Also returns what [`finish`] has returned.
+    async fn attempt(&self, txn: TxnId, decision: Decision) -> Result<(Step, bool), DatabaseError> {
         let session = self.frame.session()?;
         let mut lent = self.finisher(&session).await?;
         let step = self.step(&mut lent.connection, txn, decision).await;
@@ -75,8 +83,9 @@ impl Shared {
         connection: &mut Connection,
         txn: TxnId,
         decision: Decision,
-    ) -> Result<Step, DatabaseError> {
+    ) -> Result<(Step, bool), DatabaseError> {
         let (participant, xid) = (&self.xids.participant, self.xids.sql(txn));
+        let mut is_own = false;
         if let State::Prepared(Prepared {
             owner,
             from_request,
@@ -91,12 +100,12 @@ impl Shared {
                     // The number belongs to somebody else after a failover: the owner was a connection
                     // of the adapter, or the vote has seen it end.
                     Kill::Denied if from_request || decision == Decision::Commit => {}
-                    Kill::Ending | Kill::Denied => return Ok(Step::Again),
+                    Kill::Ending | Kill::Denied => return Ok((Step::Again, false)),
                 }
             }
             match finish(connection, &xid, decision).await {
                 Err(error) if error.is(&UNKNOWN_XID) => {}
-                finished => finished?,
+                finished => is_own = finished?,
             }
         }
         let end = match (marker::state(connection, participant, txn).await?, decision) {
@@ -111,16 +120,27 @@ impl Shared {
                 "somebody else has committed {xid} in the database, although the transaction is aborted"
             )),
             (State::Prepared(_), _) => {
-                return Ok(match self.recover(connection).await?.contains(&txn) {
+                let step = match self.recover(connection).await?.contains(&txn) {
                     true => Step::Again,
                     false => Step::Stuck(Cow::Borrowed(
                         "the server cannot finish it before it is restarted: somebody ran XA COMMIT or \
                          XA ROLLBACK after a proxy had reset the connection that prepared it",
                     )),
-                });
+                };
+                return Ok((step, false));
             }
         };
-        Ok(Step::End(end))
+        Ok((Step::End(end), is_own))
+    }
+
+    /// Whether the marker of `txn` is committed.
+    pub(crate) async fn is_committed(&self, txn: TxnId) -> Result<bool, DatabaseError> {
+        let session = self.frame.session()?;
+        let mut lent = self.frame.questioner(&session).await?;
+        let is_committed =
+            marker::is_committed(&mut lent.connection, &self.xids.participant, txn).await?;
+        lent.give_back();
+        Ok(is_committed)
     }
 
     /// The transactions of this participant that the server has prepared.
@@ -138,15 +158,16 @@ impl Shared {
     }
 }
 
-/// Asks the server to finish a prepared transaction. Its answer is no proof.
+/// Asks the server to finish a prepared transaction. Its answer is no proof. Returns whether that has no warning.
 pub(crate) async fn finish(
     connection: &mut Connection,
     xid: &str,
     decision: Decision,
-) -> Result<(), DatabaseError> {
+) -> Result<bool, DatabaseError> {
     let verb = match decision {
         Decision::Commit => "COMMIT",
         Decision::Abort => "ROLLBACK",
     };
-    connection.execute(&format!("XA {verb} {xid}")).await
+    connection.execute(&format!("XA {verb} {xid}")).await?;
+    Ok(connection.conn.get_warnings() == 0)
 }

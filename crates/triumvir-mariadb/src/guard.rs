@@ -7,6 +7,7 @@ use triumvir_adapter::database::{self, Missed};
 
 use crate::MariadbConfig;
 use crate::connection::{Connection, DatabaseError, ErrorCode};
+use crate::journal::Term;
 use crate::marker;
 use crate::server::Server;
 
@@ -96,13 +97,44 @@ pub enum Problem {
 pub struct Facts {
     server: Server,
     participant: String,
-    /// The connection that holds the lock.
-    holder: u32,
+    holder: Holder,
     /// The identity of the database.
     pub(crate) store: String,
     server_id: u32,
     /// Whether the server was a replica of the one in the last session.
     pub(crate) has_failed_over: bool,
+}
+
+/// Who holds the lock.
+#[derive(Debug)]
+enum Holder {
+    /// An adapter with a data directory, on this connection.
+    Directory(u32),
+    /// A copy.
+    Copy(Term),
+}
+
+impl Facts {
+    /// The facts of a copy. Its journal goes back with the database, so a failover changes nothing.
+    pub(crate) fn of_term(server: Server, participant: String, store: String, term: Term) -> Self {
+        Self {
+            server,
+            participant,
+            holder: Holder::Copy(term),
+            store,
+            server_id: 0,
+            has_failed_over: false,
+        }
+    }
+
+    /// Resets a connection, so that it can run another transaction.
+    pub(crate) async fn reset(&self, connection: &mut Connection) -> Result<(), DatabaseError> {
+        connection.reset().await?;
+        match &self.holder {
+            Holder::Directory(_) => Ok(()),
+            Holder::Copy(term) => term.join(connection).await,
+        }
+    }
 }
 
 /// The time in which the adapter holds the lock.
@@ -137,7 +169,7 @@ async fn replication(connection: &mut Connection) -> Result<(u32, Vec<u32>), Dat
 pub async fn check(config: &MariadbConfig) -> Result<(), String> {
     let server = Server::new(&config.url, config.call_timeout);
     let server = server.map_err(|error| format!("the URL cannot be read: {error}"))?;
-    let inspected = async { inspect(&mut server.connect().await?).await }.await;
+    let inspected = async { inspect(&mut server.connect().await?, true).await }.await;
     match inspected {
         Ok(None) => Ok(()),
         Ok(Some(problem)) => Err(problem.to_string()),
@@ -162,7 +194,7 @@ impl database::Server for Guard {
 
     async fn open(&self, last: Option<&Facts>) -> Result<Connection, Missed<Problem>> {
         let mut connection = self.server.connect().await?;
-        match inspect(&mut connection).await? {
+        match inspect(&mut connection, true).await? {
             // Prepared transactions can be finished nevertheless.
             Some(problem) if last.is_some() && problem != Problem::Pooler => {
                 tracing::error!(%problem, "the server has changed")
@@ -180,10 +212,10 @@ impl database::Server for Guard {
     ) -> Result<Option<String>, Missed<Problem>> {
         let participant = &self.participant;
         // After a restart of the server, the same number may belong to somebody else's connection.
-        if let Some(last) = last
-            && holder(connection, participant).await? == Some(last.holder)
+        if let Some(&Holder::Directory(last)) = last.map(|last| &last.holder)
+            && holder(connection, participant).await? == Some(last)
         {
-            end(connection, last.holder.into()).await?;
+            end(connection, last.into()).await?;
         }
         let query = format!("SELECT coalesce(get_lock('triumvir/{participant}', 0), 0)");
         if connection.rows::<u8>(&query).await? == [1] {
@@ -215,7 +247,7 @@ impl database::Server for Guard {
         Ok(Facts {
             server: self.server.clone(),
             participant: self.participant.clone(),
-            holder: connection.id(),
+            holder: Holder::Directory(connection.id()),
             store,
             server_id,
             has_failed_over,
@@ -240,7 +272,11 @@ impl database::Server for Guard {
 
     async fn connect(facts: &Facts) -> Result<Connection, DatabaseError> {
         let mut connection = facts.server.connect().await?;
-        match holder(&mut connection, &facts.participant).await? == Some(facts.holder) {
+        let id = match &facts.holder {
+            Holder::Directory(id) => *id,
+            Holder::Copy(term) => return term.join(&mut connection).await.map(|()| connection),
+        };
+        match holder(&mut connection, &facts.participant).await? == Some(id) {
             true => Ok(connection),
             false => Err(DatabaseError::Unreachable(
                 "the database was restarted, and the adapter is about to connect again".to_owned(),
@@ -272,8 +308,11 @@ pub(crate) async fn end(connection: &mut Connection, id: u64) -> Result<Kill, Da
     }
 }
 
-/// Looks for a reason why the server cannot take part in transactions.
-async fn inspect(connection: &mut Connection) -> Result<Option<Problem>, DatabaseError> {
+/// Looks for a reason why the server cannot take part in transactions, or without `has_work`, cannot hold a journal.
+pub(crate) async fn inspect(
+    connection: &mut Connection,
+    has_work: bool,
+) -> Result<Option<Problem>, DatabaseError> {
     // The greeting of the server has only 32 bits for it.
     let id = connection.rows::<u32>("SELECT connection_id() & 4294967295");
     if id.await? != [connection.id()] {
@@ -292,6 +331,7 @@ async fn inspect(connection: &mut Connection) -> Result<Option<Problem>, Databas
     if connection.version() < oldest {
         return Ok(Some(Problem::Version(version)));
     }
+    // Galera cannot hold a journal, either: each of its servers has its own named locks.
     let xid = format!("'triumvir/{}'", connection.id());
     match connection.execute(&format!("XA START {xid}")).await {
         Err(error) if error.is(&NOT_SUPPORTED) => {
@@ -302,6 +342,7 @@ async fn inspect(connection: &mut Connection) -> Result<Option<Problem>, Databas
     let end = format!("XA END {xid}; XA ROLLBACK {xid}");
     connection.execute(&end).await?;
     match connection.execute("XA RECOVER").await {
+        Err(error) if error.is(&MAY_NOT_RECOVER) && !has_work => {}
         Err(error) if error.is(&MAY_NOT_RECOVER) => {
             let user = connection.rows::<String>("SELECT current_user()").await?;
             let user = user.concat();
@@ -315,7 +356,7 @@ async fn inspect(connection: &mut Connection) -> Result<Option<Problem>, Databas
         return Err(DatabaseError::Unreachable(reason));
     }
     // MariaDB has no such setting, and always does it.
-    let detached = match version.contains("MariaDB") {
+    let detached = match version.contains("MariaDB") || !has_work {
         true => 1,
         false => {
             let detach = connection.rows("SELECT @@global.xa_detach_on_prepare");
@@ -329,6 +370,9 @@ async fn inspect(connection: &mut Connection) -> Result<Option<Problem>, Databas
     ];
     if let Some((name, value)) = settings.into_iter().find(|(_, value)| *value != 1) {
         return Ok(Some(Problem::Durability { name, value }));
+    }
+    if !has_work {
+        return Ok(None);
     }
     // The user sees only the tables on which it has rights.
     let query = "SELECT concat(table_schema, '.', table_name) FROM information_schema.tables \

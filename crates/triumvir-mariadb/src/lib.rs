@@ -5,7 +5,8 @@
 //! does so from another connection only after the first one is closed: if a pool has reset that one,
 //! `XA COMMIT` answers OK and commits nothing.
 //!
-//! [`Mariadb`] is the [`Resource`](triumvir_participant::Resource) for the participant's runtime.
+//! [`Mariadb`] is the [`Resource`](triumvir_participant::Resource) for the participant's runtime. [`Journal`] keeps the
+//! journal of this or any other participant in the database, so that a standby can take over.
 //!
 //! Before changing anything here: the adapter never trusts the answer to `XA COMMIT`. Each transaction
 //! inserts a row into the table `triumvir_branch`, its *marker*. The transaction is committed if and
@@ -18,6 +19,7 @@ mod connection;
 mod console;
 mod finish;
 mod guard;
+mod journal;
 mod marker;
 mod orphans;
 mod params;
@@ -36,4 +38,5 @@ pub use config::MariadbConfig;
 pub use connection::{DatabaseError, is_denied};
 pub use console::Console;
 pub use guard::{Problem, check};
+pub use journal::Journal;
 pub use resource::{Mariadb, StartError};

@@ -27,7 +27,7 @@ const KEPT: Duration = Duration::from_secs(24 * 60 * 60);
 const COMPARED: Duration = Duration::from_secs(60 * 60);
 
 /// Maximum number of markers that are removed at once.
-const REMOVED_AT_ONCE: usize = 1000;
+pub(crate) const REMOVED_AT_ONCE: usize = 1000;
 
 /// The error number of the server.
 const TABLE_EXISTS: u16 = 1050;
@@ -178,15 +178,24 @@ pub(crate) fn oldest(now: SystemTime) -> TxnId {
     TxnId::from_u128(Uuid::new_v7(since).as_u128())
 }
 
-/// The transactions whose markers are old enough to be removed.
+/// The transactions whose markers are old enough to be removed. With `has_journal`, without those whose branch is live
+/// there: only the marker tells the next holder that such a branch is committed.
 pub(crate) async fn old(
     connection: &mut Connection,
     participant: &str,
+    has_journal: bool,
 ) -> Result<Vec<TxnId>, DatabaseError> {
     // Somebody may still compare the markers with what was committed.
     let since = oldest(SystemTime::now() - COMPARED);
+    let not_live = match has_journal {
+        true => format!(
+            "AND txn NOT IN (SELECT txn FROM triumvir_journal WHERE name = '{participant}' AND ended IS NULL)"
+        ),
+        false => String::new(),
+    };
     let query = format!(
-        "SELECT txn FROM {TABLE} WHERE participant = '{participant}' AND txn < '{since}' \
+        "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; \
+         SELECT txn FROM {TABLE} WHERE participant = '{participant}' AND txn < '{since}' {not_live} \
          LIMIT {REMOVED_AT_ONCE}"
     );
     Ok(ids(connection.rows(&query).await?))
@@ -210,11 +219,11 @@ fn ids<T: FromIterator<TxnId>>(found: Vec<String>) -> T {
     found.iter().filter_map(|id| parse(id)).collect()
 }
 
-fn parse(id: &str) -> Option<TxnId> {
+pub(crate) fn parse(id: &str) -> Option<TxnId> {
     Some(TxnId::from_u128(Uuid::parse_str(id).ok()?.as_u128()))
 }
 
-fn list(txns: &[TxnId]) -> String {
+pub(crate) fn list(txns: &[TxnId]) -> String {
     let txns: Vec<_> = txns.iter().map(|txn| format!("'{txn}'")).collect();
     txns.join(",")
 }

@@ -19,9 +19,12 @@ use crate::waiters;
 
 /// How often old markers are removed.
 const CLEAN_EVERY: Duration = Duration::from_secs(60);
+/// For how long one round removes them. The next one goes on.
+const CLEAN_MAX: Duration = Duration::from_millis(500);
 
 const CLUSTER: &str = "the cluster's decision";
 const FOLDER: &str = "the data directory to be usable";
+const UNDONE: &str = "undone-by-the-server";
 
 /// A prepared transaction.
 type Orphan = database::Orphan<Listed>;
@@ -108,7 +111,7 @@ impl Database for Shared {
         self.runners.close_waiting();
         self.inherit(found).await?;
         let mut known = *lock(&self.known);
-        if known.compared != Some(session.number) {
+        if !self.has_journal() && known.compared != Some(session.number) {
             let mut prepared: Vec<_> = found.values().map(|orphan| orphan.found.txn).collect();
             if session.facts.has_failed_over {
                 // The other databases still have what this one lacks.
@@ -125,7 +128,7 @@ impl Database for Shared {
         let cleaned = known.cleaned;
         if cleaned.is_none_or(|cleaned| cleaned.elapsed() >= CLEAN_EVERY) {
             match remove_markers(self).await {
-                Ok(()) => known.cleaned = Some(Instant::now()),
+                Ok(is_done) => known.cleaned = is_done.then(Instant::now),
                 Err(error) => tracing::warn!(%error, "cannot remove old markers; trying again"),
             }
         }
@@ -144,7 +147,10 @@ impl Database for Shared {
         match is_marked {
             _ if self.branches.is_live(txn) => Verdict::Wait(CLUSTER),
             true => match judge(self, round, txn, orphan, patient).await {
-                commit @ Verdict::Commit(_) => unless_restored(self, round, txn, commit),
+                Verdict::Commit(UNDONE) if self.has_journal() => prepared_again(self, txn).await,
+                commit @ Verdict::Commit(_) if !self.has_journal() => {
+                    unless_restored(self, round, txn, commit)
+                }
                 verdict => verdict,
             },
             false
@@ -249,8 +255,20 @@ fn by_journal(shared: &Shared, txn: TxnId) -> Option<Verdict> {
         Ok(JournalledBranch::Unknown) => None,
         Ok(JournalledBranch::Live) => Some(Verdict::Wait(CLUSTER)),
         Ok(JournalledBranch::Refused) => Some(Verdict::RollBack("refused")),
-        Ok(JournalledBranch::Committed) => Some(Verdict::Commit("undone-by-the-server")),
+        Ok(JournalledBranch::Committed) => Some(Verdict::Commit(UNDONE)),
         Err(_) => Some(Verdict::Wait(FOLDER)),
+    }
+}
+
+/// For a branch that a journal in the database has as committed. That row came after the commit, so the server cannot
+/// have undone the commit and kept the row.
+async fn prepared_again(shared: &Shared, txn: TxnId) -> Verdict {
+    match shared.is_committed(txn).await {
+        Ok(false) => Verdict::LeaveToOperator(
+            "the transaction has ended here, and this was prepared under its id afterwards",
+        ),
+        // It was committed during this round.
+        Ok(true) | Err(_) => Verdict::Wait("the next check of the database"),
     }
 }
 
@@ -271,21 +289,28 @@ fn unless_restored(
     }
 }
 
-/// Removes the markers of transactions that ended long ago.
-async fn remove_markers(shared: &Shared) -> Result<(), DatabaseError> {
+/// Removes the markers of transactions that ended long ago. Returns false if more may be left.
+async fn remove_markers(shared: &Shared) -> Result<bool, DatabaseError> {
     let (session, participant) = (shared.frame.session()?, &shared.xids.participant);
     let mut lent = shared.frame.questioner(&session).await?;
-    let mut old = marker::old(&mut lent.connection, participant).await?;
     let is_over = |branch| {
         matches!(
             branch,
             JournalledBranch::Unknown | JournalledBranch::Refused
         )
     };
-    old.retain(|txn| shared.frame.journal.branch(*txn).is_ok_and(is_over));
-    if !old.is_empty() {
-        marker::remove(&mut lent.connection, participant, &old).await?;
+    let (began, mut is_done) = (Instant::now(), false);
+    while !is_done && began.elapsed() < CLEAN_MAX {
+        let mut old = marker::old(&mut lent.connection, participant, shared.has_journal()).await?;
+        if !shared.has_journal() {
+            old.retain(|txn| shared.frame.journal.branch(*txn).is_ok_and(is_over));
+        }
+        if !old.is_empty() {
+            marker::remove(&mut lent.connection, participant, &old).await?;
+        }
+        // Markers that must stay fill a part of each batch.
+        is_done = old.len() < marker::REMOVED_AT_ONCE / 2;
     }
     lent.give_back();
-    Ok(())
+    Ok(is_done)
 }

@@ -17,17 +17,18 @@ use triumvir_transport::CredentialsError;
 use triumvir_wire::document::{branch, prepared};
 use triumvir_wire::v1::prepared_work_server::PreparedWorkServer;
 
-use crate::MariadbConfig;
 use crate::application::Inheritance;
 use crate::branches::{self, Branches};
 use crate::connection::DatabaseError;
-use crate::guard::{Guard, Problem};
+use crate::guard::{Facts, Guard, Problem};
+use crate::orphans::Listed;
 use crate::restored;
 use crate::runners::{NotRun, Runners};
 use crate::server::Server;
 use crate::shared::Shared;
 use crate::statements::{self, refused};
 use crate::xid::Xids;
+use crate::{Journal, MariadbConfig};
 
 /// A MariaDB database that takes part in transactions.
 #[derive(Clone, Debug)]
@@ -95,38 +96,67 @@ impl Mariadb {
         config: &MariadbConfig,
         orphan_after: Duration,
     ) -> Result<Self, StartError> {
-        let name = &participant.name;
-        if !prepared::is_plain(name) {
-            return Err(StartError::Name(name.clone()));
-        }
-        let server = Server::new(&config.url, config.call_timeout);
-        let server = server.map_err(StartError::Url)?;
-        if !server.names_database() {
-            let reason = "it names no database: mysql://USER@HOST/DATABASE";
-            return Err(StartError::Url(reason.to_owned()));
-        }
+        let xids = xids(&participant.name)?;
+        let server = Server::of_database(&config.url, config.call_timeout);
         let guard = Guard {
-            server,
-            participant: name.clone(),
+            server: server.map_err(StartError::Url)?,
+            participant: participant.name.clone(),
             store: branches::store(folder.database())?,
         };
         let cluster = Cluster::of::<StartError>(participant)?;
+        let frame = Frame::start(participant, folder, cluster, guard);
+        Ok(Self::with(frame, xids, folder, config, orphan_after))
+    }
+
+    /// The journal for the [copies](triumvir_adapter::copies) of this adapter.
+    ///
+    /// # Errors
+    ///
+    /// The name or the URL is invalid.
+    pub fn journal(participant: &str, config: &MariadbConfig) -> Result<Journal, StartError> {
+        xids(participant)?;
+        Journal::new(participant, &config.url, config.call_timeout).map(Journal::with_work)
+    }
+
+    /// Starts the adapter for one term of a copy, with what its [journal](Self::journal) has found. Needs the term's tokio
+    /// runtime.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`].
+    pub fn in_term(
+        participant: &triumvir_participant::Config,
+        folder: &DataFolder,
+        facts: Facts,
+        config: &MariadbConfig,
+        orphan_after: Duration,
+    ) -> Result<Self, StartError> {
+        let xids = xids(&participant.name)?;
+        let frame = Frame::in_term(folder, Cluster::of::<StartError>(participant)?, facts);
+        Ok(Self::with(frame, xids, folder, config, orphan_after))
+    }
+
+    fn with(
+        frame: Frame<Guard, Listed>,
+        xids: Xids,
+        folder: &DataFolder,
+        config: &MariadbConfig,
+        orphan_after: Duration,
+    ) -> Self {
         let shared = Arc::new(Shared {
-            frame: Frame::start(participant, folder, cluster, guard),
-            xids: Xids {
-                participant: name.clone(),
-            },
+            branches: Branches::new(frame.journal.has_tables()),
+            frame,
+            xids,
             call_timeout: config.call_timeout,
             orphan_after,
             database: folder.database().clone(),
-            branches: Branches::default(),
             runners: Runners::new(config.connections),
             finishers: Pool::new(config.connections),
             known: Mutex::default(),
             inheritance: Inheritance::default(),
         });
         database::search(&shared);
-        Ok(Self { shared })
+        Self { shared }
     }
 
     /// Waits until the database can be used, but no longer than `time`. Returns false if it cannot
@@ -192,19 +222,29 @@ impl Shared {
     /// Rolls back what an earlier vote has left. It was never sent.
     async fn undo(self: &Arc<Self>, txn: TxnId) -> Result<(), Refusal> {
         match timeout(self.call_timeout, self.conclude(txn, Decision::Abort)).await {
-            Ok(End::AsDecided) => Ok(()),
-            Ok(End::Otherwise(_)) | Err(_) => Err(still_prepared()),
+            Ok((End::AsDecided, _)) => Ok(()),
+            Ok((End::Otherwise(_), _)) | Err(_) => Err(still_prepared()),
         }
     }
 
-    /// Carries out a decision, and reports if the branch has ended otherwise.
-    async fn end(self: &Arc<Self>, txn: TxnId, decision: Decision) -> End {
-        let end = self.conclude(txn, decision).await;
+    /// Carries out a decision, and reports if the branch has ended otherwise. Returns the same as
+    /// [`conclude`](Self::conclude).
+    async fn end(self: &Arc<Self>, txn: TxnId, decision: Decision) -> (End, bool) {
+        let (end, is_own) = self.conclude(txn, decision).await;
         if let End::Otherwise(how) = &end {
             self.frame.cluster.ended_otherwise(txn, how).await;
         }
         self.branches.ended(txn);
-        end
+        (end, is_own)
+    }
+}
+
+/// The names of the XA transactions of `participant`.
+fn xids(participant: &str) -> Result<Xids, StartError> {
+    let participant = participant.to_owned();
+    match prepared::is_plain(&participant) {
+        true => Ok(Xids { participant }),
+        false => Err(StartError::Name(participant)),
     }
 }
 
@@ -264,13 +304,16 @@ impl Resource for Mariadb {
 
     async fn unclaimed(&self, txn: TxnId) -> Vec<String> {
         let shared = &self.shared;
-        let is_unknown = !shared.branches.is_live(txn)
+        // After an error, the participant reports that its database cannot be used. The journal is asked last, because
+        // that can block.
+        let is_unclaimed = !shared.branches.is_live(txn)
+            && matches!(shared.is_prepared(txn).await, Ok(true))
+            && !shared.branches.is_live(txn)
             && matches!(
                 shared.frame.journal.branch(txn),
                 Ok(JournalledBranch::Unknown)
             );
-        // After an error, the participant reports that its database cannot be used.
-        match is_unknown && matches!(shared.is_prepared(txn).await, Ok(true)) {
+        match is_unclaimed {
             true => vec![shared.xids.sql(txn)],
             false => Vec::new(),
         }
@@ -286,6 +329,20 @@ impl Resource for Mariadb {
                 tracing::debug!(%txn, %error, "cannot roll back a refused transaction now; trying later");
             }
         });
+    }
+
+    fn holds_journal(&self) -> bool {
+        self.shared.has_journal()
+    }
+
+    /// The marker of a live branch is never removed, unless with its table.
+    async fn has_committed(&self, txn: TxnId) -> Result<Option<bool>, ResourceError> {
+        let (shared, frame) = (&self.shared, &self.shared.frame);
+        let is_committed = shared.is_committed(txn).await.map_err(ResourceError::new)?;
+        let voted_in = frame.journal.note(txn).map_err(ResourceError::new)?;
+        let session = frame.session().map_err(ResourceError::new)?;
+        let is_same_table = voted_in.is_some_and(|store| store == session.facts.store.as_bytes());
+        Ok((is_committed || is_same_table).then_some(is_committed))
     }
 
     /// The database itself has kept the prepared transactions.
@@ -325,8 +382,11 @@ impl Resource for Mariadb {
     }
 
     async fn commit(&self, txn: TxnId) -> Result<Option<Write>, ResourceError> {
-        let end = self.shared.end(txn, Decision::Commit).await;
-        Ok((end == End::AsDecided).then(|| restored::remember(txn)))
+        Ok(match self.shared.end(txn, Decision::Commit).await {
+            (End::Otherwise(_), _) => None,
+            (End::AsDecided, is_own) if self.shared.has_journal() => is_own.then(Write::proven),
+            (End::AsDecided, _) => Some(restored::remember(txn)),
+        })
     }
 
     async fn abort(&self, txn: TxnId) -> Result<Option<Write>, ResourceError> {

@@ -109,7 +109,7 @@ impl Runners {
 
     /// Makes a connection usable for other transactions, after its own has ended.
     pub(crate) async fn recycle(&self, session: &Session, mut connection: Connection) {
-        if connection.reset().await.is_ok() {
+        if session.facts.reset(&mut connection).await.is_ok() {
             self.pool.add(session.number, connection);
         }
     }

@@ -1,5 +1,6 @@
 //! The server: its address, and the settings of every session.
 
+use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -22,12 +23,19 @@ const SESSION: &str = "SET SESSION TRANSACTION READ WRITE; \
     innodb_lock_wait_timeout = 3, lock_wait_timeout = 3, completion_type = 'NO_CHAIN', @triumvir = 1";
 
 /// The connection settings of a server.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Server {
     options: Opts,
     encryption: Option<Encryption>,
     password_file: Option<PathBuf>,
     call_timeout: Duration,
+}
+
+/// Without the options, which may have a password.
+impl fmt::Debug for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Server").finish_non_exhaustive()
+    }
 }
 
 impl Server {
@@ -83,9 +91,13 @@ impl Server {
         })
     }
 
-    /// Whether the URL names a database.
-    pub(crate) fn names_database(&self) -> bool {
-        self.options.db_name().is_some_and(|name| !name.is_empty())
+    /// Like [`new`](Self::new), for a URL that must name a database.
+    pub(crate) fn of_database(url: &str, call_timeout: Duration) -> Result<Self, String> {
+        let server = Self::new(url, call_timeout)?;
+        match server.options.db_name() {
+            None | Some("") => Err("it names no database: mysql://USER@HOST/DATABASE".to_owned()),
+            Some(_) => Ok(server),
+        }
     }
 
     pub(crate) async fn connect(&self) -> Result<Connection, DatabaseError> {
@@ -94,6 +106,7 @@ impl Server {
             Ok(Ok(conn)) => Ok(Connection {
                 conn,
                 call_timeout: self.call_timeout,
+                slot: None,
             }),
             Ok(Err(error)) => Err(DatabaseError::Unreachable(with_remedy(explain(&error)))),
             Err(_) => {

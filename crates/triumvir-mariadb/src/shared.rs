@@ -32,6 +32,11 @@ pub struct Shared {
 }
 
 impl Shared {
+    /// Whether the journal is in this database. Then a restore takes both back, and the cluster notices that.
+    pub(crate) fn has_journal(&self) -> bool {
+        self.frame.journal.has_tables()
+    }
+
     /// A connection that can finish a transaction. Give it back only after an answer.
     pub(crate) async fn finisher(
         &self,

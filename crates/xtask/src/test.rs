@@ -22,7 +22,7 @@ const POSTGRES: &str = "TRIUMVIR_TEST_POSTGRES";
 // Sets of tests, in the syntax of nextest.
 const CONTAINERS: &str = "test(/^containers::/)";
 const OF_POSTGRES: &str = "test(/^(postgres::|(chaos|conformance|python)::.*postgres)/)";
-const OF_MARIADB: &str = "test(/^(mariadb::|(chaos|conformance|python)::.*mysql)/)";
+const OF_MARIADB: &str = "test(/^((copies::)?mariadb::|(chaos|conformance|python)::.*mysql)/)";
 /// What MySQL repeats of them for every commit.
 const FEW_OF_MARIADB: &str = "test(/^(mariadb::commit::|(conformance::|python::careless).*mysql)/)";
 const DJANGO: &str = "test(frameworks::the_example_of_each_framework_works)";

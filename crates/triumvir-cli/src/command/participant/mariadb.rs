@@ -7,12 +7,13 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use triumvir_adapter::copies;
 pub(crate) use triumvir_mariadb::Console;
-use triumvir_mariadb::{Mariadb, MariadbConfig};
+use triumvir_mariadb::{Journal, Mariadb, MariadbConfig};
 use triumvir_participant::Config;
 
 use super::RUNTIME_KEYS;
 use super::copy::Surroundings;
 use super::database::{self, Common, JOURNAL_KEYS, Place};
+use crate::failure::Failure;
 use crate::logging::{LogFormat, LogSettings};
 use crate::output::Output;
 use crate::settings::{Key, Kind, Process, Settings};
@@ -24,7 +25,7 @@ Everybody who may commit transactions can change the database with the rights of
 in --url.
 
 Example:
-  triumvir participant mariadb --name stock --url mysql://app@db1/stock
+  triumvir participant mariadb --name stock --url mysql://app@db1/stock --journal database
   triumvir commit --at stock --sql 'update stock set n = n - 1 where item = ?' \\
                   --param book --expect-rows 1
 
@@ -83,6 +84,16 @@ impl Default for MariadbExtra {
     }
 }
 
+impl MariadbExtra {
+    fn database(&self) -> MariadbConfig {
+        MariadbConfig {
+            url: self.url.clone(),
+            connections: self.connections,
+            call_timeout: self.call_timeout,
+        }
+    }
+}
+
 impl Common for MariadbExtra {
     fn log(&self) -> LogSettings {
         LogSettings {
@@ -136,16 +147,34 @@ pub(crate) async fn run(settings: &Args, output: &Output) -> anyhow::Result<Exit
         settings,
         output,
         |config, folder, extra| {
-            let database = MariadbConfig {
-                url: extra.url,
-                connections: extra.connections,
-                call_timeout: extra.call_timeout,
-            };
-            Mariadb::start_with(config, folder, &database, extra.orphan_after)
+            Mariadb::start_with(config, folder, &extra.database(), extra.orphan_after)
         },
-        |_: Surroundings, _| anyhow::bail!("only PostgreSQL can hold a journal"),
+        |around, extra| start_copy(around, extra.database(), extra.orphan_after),
     )
     .await
+}
+
+/// Starts a copy of the adapter.
+///
+/// # Errors
+///
+/// A setting is wrong, or the port is taken.
+pub(crate) fn start_copy(
+    around: Surroundings,
+    database: MariadbConfig,
+    orphan_after: Duration,
+) -> anyhow::Result<copies::Running> {
+    if database.connections > Journal::CONNECTIONS_MAX {
+        let why = format!(
+            "with the journal in the database, connections must be at most {}",
+            Journal::CONNECTIONS_MAX
+        );
+        return Err(Failure::usage(why).into());
+    }
+    let journal = Mariadb::journal(&around.settings.participant.name, &database);
+    database::start_copy(around, journal, move |config, folder, facts| {
+        Mariadb::in_term(config, folder, facts, &database, orphan_after)
+    })
 }
 
 /// Checks whether a database can take part in transactions.

@@ -1,0 +1,138 @@
+//! The journal of a participant in a MariaDB or MySQL database, and the lock for which its copies compete.
+
+mod link;
+mod locks;
+mod tables;
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+use triumvir_adapter::copies::{JournalServer, Lock};
+use triumvir_adapter::database::Missed;
+use triumvir_participant::tables::{BranchRow, Changes, Prune, Stored, Wanted};
+
+use self::link::Link;
+pub(crate) use self::locks::Term;
+use self::locks::{Locks, SLOTS};
+use self::tables::{PACKET_MIN, Tables};
+use crate::connection::{Connection, DatabaseError};
+use crate::guard::{self, Facts, Problem};
+use crate::server::Server;
+use crate::{StartError, marker};
+
+/// A MariaDB or MySQL database that holds the journal of a participant.
+#[derive(Debug)]
+pub struct Journal {
+    server: Server,
+    participant: String,
+    tables: Tables,
+    /// Whether the database also has the participant's work.
+    has_work: bool,
+    /// Whether a server has passed the checks since this process began.
+    was_accepted: AtomicBool,
+}
+
+impl Journal {
+    /// The highest [`MariadbConfig::connections`](crate::MariadbConfig::connections) of a copy.
+    pub const CONNECTIONS_MAX: usize = SLOTS as usize / 4;
+
+    /// The journal of `participant` in the database at `url`. It does not connect yet.
+    ///
+    /// # Errors
+    ///
+    /// The URL cannot be read, or names no database.
+    pub fn new(participant: &str, url: &str, call_timeout: Duration) -> Result<Self, StartError> {
+        Ok(Self {
+            server: Server::of_database(url, call_timeout).map_err(StartError::Url)?,
+            participant: participant.to_owned(),
+            tables: Tables::of(participant),
+            has_work: false,
+            was_accepted: AtomicBool::new(false),
+        })
+    }
+
+    /// For the adapter of the same database, which needs XA transactions and markers.
+    pub(crate) fn with_work(self) -> Self {
+        Self {
+            has_work: true,
+            ..self
+        }
+    }
+
+    async fn check(&self, connection: &mut Connection) -> Result<(), Missed<String>> {
+        match guard::inspect(connection, self.has_work).await? {
+            // Prepared transactions can be finished nevertheless.
+            Some(problem) if self.was_accepted.load(Relaxed) && problem != Problem::Pooler => {
+                tracing::error!(%problem, "the server has changed");
+            }
+            Some(problem) => return Err(Missed::Problem(problem.to_string())),
+            None => {}
+        }
+        let packet = connection.rows::<u64>("SELECT @@max_allowed_packet");
+        if let [bytes @ ..PACKET_MIN] = packet.await?[..] {
+            return Err(Missed::Problem(format!(
+                "max_allowed_packet is {bytes}, which is too small for a row of the journal. Run `SET GLOBAL \
+                 max_allowed_packet = {PACKET_MIN}` as an administrator, and set it in the server's configuration file"
+            )));
+        }
+        self.was_accepted.store(true, Relaxed);
+        Ok(())
+    }
+}
+
+impl JournalServer for Journal {
+    type Connection = Link;
+    type Facts = Facts;
+
+    async fn open(&self) -> Result<Link, Missed<String>> {
+        let mut connection = self.server.connect().await?;
+        self.check(&mut connection).await?;
+        let locks = Locks::of(&mut connection, &self.participant, self.has_work).await?;
+        Ok(Link::new(connection, locks).await?)
+    }
+
+    async fn lock(&self, link: &mut Link, idle_max: Duration) -> Result<Lock, String> {
+        link.lock(idle_max).await.map_err(reason)
+    }
+
+    async fn begin(&self, link: &mut Link) -> Result<Facts, Missed<String>> {
+        let mut store = String::new();
+        if self.has_work {
+            link.end_workers().await?;
+            let created = marker::create(&mut link.connection).await?;
+            store = created.map_err(|problem| Missed::Problem(problem.to_string()))?;
+        }
+        link.call(String::new()).await?;
+        if let Some(problem) = tables::create(&mut link.connection).await? {
+            return Err(Missed::Problem(problem));
+        }
+        let term = link.locks.begin(&mut link.connection).await?;
+        let (server, participant) = (self.server.clone(), self.participant.clone());
+        Ok(Facts::of_term(server, participant, store, term))
+    }
+
+    async fn load(&self, link: &mut Link) -> Result<Stored, String> {
+        self.tables.load(link).await.map_err(reason)
+    }
+
+    async fn write(&self, link: &mut Link, changes: &Changes) -> Result<(), String> {
+        self.tables.write(link, changes).await.map_err(reason)
+    }
+
+    async fn read(&self, link: &mut Link, wanted: &Wanted) -> Result<Vec<BranchRow>, String> {
+        self.tables.read(link, wanted).await.map_err(reason)
+    }
+
+    async fn prune(&self, link: &mut Link, prune: &Prune) -> Result<(), String> {
+        self.tables.prune(link, prune).await.map_err(reason)
+    }
+
+    async fn ping(&self, link: &mut Link) -> Result<(), String> {
+        link.call(String::new()).await.map(drop).map_err(reason)
+    }
+}
+
+fn reason(error: DatabaseError) -> String {
+    let (Missed::Database(why) | Missed::Problem(why)) = error.into();
+    why
+}

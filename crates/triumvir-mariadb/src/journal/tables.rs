@@ -1,0 +1,273 @@
+//! The SQL of the journal's two tables.
+//!
+//! Several participants share them, at REPEATABLE READ. They do not deadlock: only a DELETE of a missing row locks a
+//! gap, and a transaction deletes after all its inserts. No statement that locks reads a range.
+
+use mysql_async::Row;
+use triumvir_participant::TxnId;
+use triumvir_participant::tables::{BranchRow, Changes, Prune, StateRow, Stored, Wanted};
+
+use super::link::{Link, unexpected, values};
+use crate::connection::{Connection, DatabaseError, is_denied};
+use crate::guard::Problem;
+use crate::marker::{list, parse};
+
+/// The tables, and their columns. Binary strings are compared byte by byte, with trailing spaces.
+const TABLES: [(&str, &str); 2] = [
+    (
+        "triumvir_participant",
+        "name varbinary(256), part varbinary(64), `key` varbinary(1024), value longblob NOT NULL, \
+         PRIMARY KEY (name, part, `key`)",
+    ),
+    (
+        "triumvir_journal",
+        "name varbinary(256), txn char(36) CHARACTER SET ascii COLLATE ascii_bin, ended bigint unsigned, \
+         committed boolean NOT NULL, at mediumtext CHARACTER SET utf8mb4 COLLATE utf8mb4_bin NOT NULL, \
+         branch longblob NOT NULL, note longblob NOT NULL, seen blob NOT NULL, \
+         PRIMARY KEY (name, txn), KEY ended (name, ended)",
+    ),
+];
+
+const COLUMNS: &str = "txn, ended, committed, at, branch, note, seen";
+
+/// A write takes another round trip after so many bytes. Standbys do not see that a long statement is on its way.
+const CALL_BYTES: usize = 1 << 20;
+/// The lowest `max_allowed_packet`. A row with the largest payload must fit, in hexadecimal digits.
+pub(super) const PACKET_MIN: u64 = 8 << 20;
+/// How many rows one statement names. With longer lists, the server may prefer to read a range.
+const AT_ONCE: usize = 500;
+
+/// Bytes in SQL.
+pub(super) fn literal(bytes: &[u8]) -> String {
+    const DIGITS: &[u8; 16] = b"0123456789abcdef";
+    let mut text = String::with_capacity(2 * bytes.len() + 3);
+    text.push_str("X'");
+    for byte in bytes {
+        text.push(DIGITS[usize::from(byte >> 4)].into());
+        text.push(DIGITS[usize::from(byte & 15)].into());
+    }
+    text + "'"
+}
+
+/// Creates the tables that are missing. Returns the problem, if an operator must fix one.
+pub(super) async fn create(connection: &mut Connection) -> Result<Option<String>, DatabaseError> {
+    let creation = |(table, columns)| {
+        format!(
+            "CREATE TABLE IF NOT EXISTS {table} ({columns}) ENGINE = InnoDB ROW_FORMAT = DYNAMIC"
+        )
+    };
+    for (table, columns) in TABLES {
+        let query = format!(
+            "SELECT engine <=> 'InnoDB' FROM information_schema.tables \
+             WHERE table_schema = database() AND table_name = '{table}'"
+        );
+        match connection.rows::<bool>(&query).await?.pop() {
+            Some(true) => {}
+            Some(false) => return Ok(Some(Problem::Engine(table.to_owned()).to_string())),
+            None => match connection.execute(&creation((table, columns))).await {
+                Err(error) if is_denied(&error) => {
+                    return Ok(Some(format!(
+                        "the user may not create the tables of the journal. Create them as an administrator in the \
+                         database of the URL, and grant the user SELECT, INSERT, UPDATE and DELETE on them: {}",
+                        TABLES.map(creation).join("; ")
+                    )));
+                }
+                created => created?,
+            },
+        }
+    }
+    Ok(None)
+}
+
+/// The rows of one participant.
+#[derive(Debug)]
+pub(super) struct Tables {
+    /// Its name in SQL.
+    name: String,
+}
+
+impl Tables {
+    pub(super) fn of(participant: &str) -> Self {
+        let name = literal(participant.as_bytes());
+        Self { name }
+    }
+
+    pub(super) async fn write(
+        &self,
+        link: &mut Link,
+        changes: &Changes,
+    ) -> Result<(), DatabaseError> {
+        let mut statements = self.statements(changes);
+        if statements.len() > 1 {
+            statements.insert(0, "START TRANSACTION;".to_owned());
+            statements.push("COMMIT;".to_owned());
+        }
+        for call in join(statements, "") {
+            link.call(call).await?;
+        }
+        Ok(())
+    }
+
+    fn statements(&self, changes: &Changes) -> Vec<String> {
+        let name = &self.name;
+        let branches = changes.put_branches.iter().map(|row| {
+            let (txn, committed) = (row.txn, row.committed);
+            let ended = row.ended.map_or("NULL".to_owned(), |at| at.to_string());
+            let [at, branch, note, seen] =
+                [row.at.as_bytes(), &row.branch, &row.note, &row.seen].map(literal);
+            format!("({name},'{txn}',{ended},{committed},{at},{branch},{note},{seen})")
+        });
+        let changed = ["ended", "committed", "branch", "note", "seen"];
+        let mut statements = put("triumvir_journal", COLUMNS, &changed, branches);
+        let state = changes.put_state.iter().map(|row| {
+            let [part, key, value] = [row.part.as_bytes(), &row.key, &row.value].map(literal);
+            format!("({name},{part},{key},{value})")
+        });
+        let columns = "part, `key`, value";
+        statements.extend(put("triumvir_participant", columns, &["value"], state));
+        for some in changes.delete_branches.chunks(AT_ONCE) {
+            let condition = format!("txn IN ({})", list(some));
+            statements.push(self.delete("triumvir_journal", &condition));
+        }
+        let parts = changes.delete_state.chunk_by(|one, next| one.0 == next.0);
+        for some in parts.flat_map(|part| part.chunks(AT_ONCE)) {
+            let keys: Vec<_> = some.iter().map(|(_, key)| literal(key)).collect();
+            let part = literal(some[0].0.as_bytes());
+            let condition = format!("part = {part} AND `key` IN ({})", keys.join(","));
+            statements.push(self.delete("triumvir_participant", &condition));
+        }
+        statements
+    }
+
+    /// Without the hint, the server would read all of a small table, and lock the rows of other participants.
+    fn delete(&self, table: &str, condition: &str) -> String {
+        let name = &self.name;
+        format!(
+            "DELETE {table} FROM {table} FORCE INDEX (PRIMARY) WHERE name = {name} AND {condition};"
+        )
+    }
+
+    /// The start of a query for branches.
+    fn select(&self, columns: &str, index: &str) -> String {
+        let name = &self.name;
+        format!("SELECT {columns} FROM triumvir_journal FORCE INDEX ({index}) WHERE name = {name}")
+    }
+
+    pub(super) async fn load(&self, link: &mut Link) -> Result<Stored, DatabaseError> {
+        let (branches, txns) = (self.select(COLUMNS, "ended"), self.select("txn", "PRIMARY"));
+        let queries = format!(
+            "SELECT part, `key`, value FROM triumvir_participant WHERE name = {}; \
+             {branches} AND ended IS NULL; {branches} AND ended IS NOT NULL ORDER BY ended DESC LIMIT 1; \
+             {txns} ORDER BY txn DESC LIMIT 1;",
+            self.name
+        );
+        let mut stored = Stored::default();
+        for row in link.call(queries).await? {
+            match row.len() {
+                1 => stored.highest = Some(txn(row)?),
+                3 => {
+                    let (part, key, value) = values(row)?;
+                    stored.state.push(StateRow { part, key, value });
+                }
+                _ => stored.branches.push(branch(row)?),
+            }
+        }
+        Ok(stored)
+    }
+
+    pub(super) async fn read(
+        &self,
+        link: &mut Link,
+        wanted: &Wanted,
+    ) -> Result<Vec<BranchRow>, DatabaseError> {
+        let select = self.select(COLUMNS, "PRIMARY");
+        let queries = match wanted {
+            Wanted::These(txns) => {
+                let query = |some| format!("{select} AND txn IN ({});", list(some));
+                txns.chunks(AT_ONCE).map(query).collect()
+            }
+            Wanted::Above(txn) => vec![format!("{select} AND txn > '{txn}';")],
+        };
+        let mut rows = Vec::new();
+        for call in join(queries, "") {
+            rows.extend(link.call(call).await?);
+        }
+        rows.into_iter().map(branch).collect()
+    }
+
+    /// Reads first, without locks. Only the holder changes these rows.
+    pub(super) async fn prune(&self, link: &mut Link, prune: &Prune) -> Result<(), DatabaseError> {
+        let query = format!(
+            "{} AND ended <= {} ORDER BY ended DESC LIMIT 1;",
+            self.select("txn", "ended"),
+            prune.ended_max
+        );
+        let excess = link.call(query).await?.pop().map(txn).transpose()?;
+        let old = prune.older_than.before().max(excess.unwrap_or_default());
+        let query = format!(
+            "{} AND txn > '{}' AND txn <= '{}' AND ended IS NOT NULL ORDER BY txn LIMIT {};",
+            self.select("txn", "PRIMARY"),
+            prune.after,
+            prune.up_to.min(old),
+            prune.rows_max as usize + prune.except.len()
+        );
+        let txns = link.call(query).await?.into_iter().map(txn);
+        let mut txns = txns.collect::<Result<Vec<_>, _>>()?;
+        txns.retain(|txn| !prune.except.contains(txn));
+        txns.truncate(prune.rows_max as usize);
+        let changes = Changes {
+            delete_branches: txns,
+            ..Changes::default()
+        };
+        self.write(link, &changes).await
+    }
+}
+
+/// The statements that insert `rows`, or update the `changed` columns of those that exist.
+fn put(
+    table: &str,
+    columns: &str,
+    changed: &[&str],
+    rows: impl Iterator<Item = String>,
+) -> Vec<String> {
+    let statement = |rows: String| {
+        // MySQL has deprecated the only form that MariaDB knows.
+        let update = |name| format!("{name} = /*M! VALUES({name}) */ /*!80019 new.{name} */");
+        let updates: Vec<_> = changed.iter().map(update).collect();
+        format!(
+            "INSERT INTO {table} (name, {columns}) VALUES {rows} /*!80019 AS new */ ON DUPLICATE KEY UPDATE {};",
+            updates.join(", ")
+        )
+    };
+    join(rows, ",").into_iter().map(statement).collect()
+}
+
+/// Joins `texts` to as few as possible. Each result has at most [`CALL_BYTES`], or is one of the texts.
+fn join(texts: impl IntoIterator<Item = String>, separator: &str) -> Vec<String> {
+    let mut joined = Vec::<String>::new();
+    for text in texts {
+        match joined.last_mut() {
+            Some(last) if last.len() + text.len() < CALL_BYTES => last.extend([separator, &text]),
+            _ => joined.push(text),
+        }
+    }
+    joined
+}
+
+fn txn(row: Row) -> Result<TxnId, DatabaseError> {
+    parse(&values::<String>(row)?).ok_or_else(unexpected)
+}
+
+/// Reads [`COLUMNS`].
+fn branch(row: Row) -> Result<BranchRow, DatabaseError> {
+    let (txn, ended, committed, at, branch, note, seen): (String, _, _, _, _, _, _) = values(row)?;
+    Ok(BranchRow {
+        txn: parse(&txn).ok_or_else(unexpected)?,
+        ended,
+        committed,
+        at,
+        branch,
+        note,
+        seen,
+    })
+}
