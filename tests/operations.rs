@@ -132,7 +132,7 @@ async fn every_metric_of_alerts_and_dashboard_exists() -> anyhow::Result<()> {
 }
 
 /// Unpacks an archive next to it. Returns the files by name, without the first folder of the archive.
-fn unpack(archive: &Path) -> anyhow::Result<BTreeMap<String, String>> {
+pub(crate) fn unpack(archive: &Path) -> anyhow::Result<BTreeMap<String, String>> {
     let folder = archive.with_extension("unpacked");
     std::fs::create_dir(&folder)?;
     let mut tar = Command::new("tar");

@@ -1,0 +1,140 @@
+//! `triumvir dev` on databases that other clusters have used, and that are dropped while it runs.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::ensure;
+use nix::sys::signal::Signal;
+use tokio::process::Command;
+use triumvir_testkit::{PortLease, Postgres, Process, ProcessGroup};
+use triumvir_tests::{DEADLINE, binary, remove_variables, run, wait};
+
+/// A running `triumvir dev` with the participant `orders`.
+struct Dev {
+    process: Process,
+    _group: ProcessGroup,
+    ports: Vec<PortLease>,
+    log: PathBuf,
+}
+
+impl Dev {
+    fn spawn(data: &Path, url: &str) -> anyhow::Result<Self> {
+        let ports = PortLease::take_together(&[0, 1, 2, 100, 101, 102])?;
+        let (group, log) = (ProcessGroup::new()?, data.with_extension("log"));
+        let mut command = Command::new(binary());
+        remove_variables(&mut command);
+        command.args(["dev", "--participant", &format!("orders={url}"), "--port"]);
+        command.arg(ports[0].address().port().to_string());
+        command.arg("--data").arg(data);
+        command.env("XDG_STATE_HOME", data.with_extension("state"));
+        for name in ["TRIUMVIR_VOTE_TIMEOUT", "TRIUMVIR_AWAY_AFTER"] {
+            command.env(name, "1h");
+        }
+        std::fs::write(&log, "")?;
+        let process = Process::spawn(&mut command, &group, &log)?;
+        Ok(Self {
+            process,
+            _group: group,
+            ports,
+            log,
+        })
+    }
+
+    async fn start(data: &Path, url: &str) -> anyhow::Result<Self> {
+        let dev = Self::spawn(data, url)?;
+        dev.wait_said("The cluster is ready").await?;
+        Ok(dev)
+    }
+
+    async fn wait_said(&self, words: &str) -> anyhow::Result<()> {
+        wait(words, async || {
+            let text = std::fs::read_to_string(&self.log)?;
+            Ok(text.contains(words).then_some(()).ok_or(text))
+        })
+        .await
+    }
+
+    /// Waits until a transaction commits.
+    async fn commit(&self) -> anyhow::Result<()> {
+        let replicas = self.ports[..3]
+            .iter()
+            .map(|port| port.address().to_string());
+        let replicas = replicas.collect::<Vec<_>>().join(",");
+        let sql = "create table if not exists placed ()";
+        let line = [
+            "commit",
+            "--at",
+            "orders",
+            "--sql",
+            sql,
+            "--replicas",
+            &replicas,
+        ];
+        wait("a commit", async || {
+            let done = run(&line).await?;
+            Ok((done.status == Some(0)).then_some(()).ok_or(done))
+        })
+        .await
+    }
+
+    async fn stop(mut self) -> anyhow::Result<()> {
+        self.process.signal(Signal::SIGINT)?;
+        ensure!(
+            tokio::time::timeout(DEADLINE, self.process.wait())
+                .await??
+                .success()
+        );
+        Ok(())
+    }
+}
+
+async fn journal_id(server: &Postgres) -> anyhow::Result<String> {
+    let query = "select value from triumvir_participant where part = 'journal' and key = 'id'";
+    let id = server.psql("orders", &[query]).await?;
+    ensure!(!id.is_empty());
+    Ok(id)
+}
+
+/// Proves: a development cluster leaves the journal of a running one alone, and replaces that of a stopped one. It keeps
+/// its own, and goes on after its database was dropped. Beside the journal of a real cluster, it uses a data directory,
+/// and stays with that as with the directory of an earlier release.
+#[tokio::test(flavor = "multi_thread")]
+async fn dev_replaces_only_journals_of_stopped_development_clusters() -> anyhow::Result<()> {
+    let server = Postgres::start(&[]).await?;
+    server.psql("postgres", &["create database orders"]).await?;
+    let (folder, url) = (tempfile::tempdir()?, server.url("orders"));
+    let [one, other] = ["one", "other"].map(|name| folder.path().join(name));
+
+    let dev = Dev::start(&one, &url).await?;
+    dev.commit().await?;
+    let first = journal_id(&server).await?;
+    Dev::spawn(&other, &url)?
+        .wait_said("another adapter works")
+        .await?;
+    dev.stop().await?;
+    let dev = Dev::start(&one, &url).await?;
+    ensure!(journal_id(&server).await? == first && !one.join("orders").exists());
+    dev.stop().await?;
+
+    let dev = Dev::start(&other, &url).await?;
+    ensure!(journal_id(&server).await? != first);
+    let anew = [
+        "drop database orders with (force)",
+        "create database orders",
+    ];
+    server.psql("postgres", &anew).await?;
+    dev.commit().await?;
+    dev.stop().await?;
+
+    let last = journal_id(&server).await?;
+    let unmark = "delete from triumvir_participant where part = 'journal' and key = 'dev'";
+    server.psql("orders", &[unmark]).await?;
+    let dev = Dev::start(&other, &url).await?;
+    dev.wait_said("orders keeps its journal in").await?;
+    ensure!(journal_id(&server).await? == last);
+    dev.stop().await?;
+    server.psql("postgres", &anew).await?;
+    let dev = Dev::start(&other, &url).await?;
+    dev.commit().await?;
+    ensure!(journal_id(&server).await.is_err());
+    dev.stop().await
+}

@@ -1,0 +1,124 @@
+//! The settings of hosted databases.
+
+use std::net::TcpListener;
+use std::path::Path;
+
+use anyhow::ensure;
+use tokio::process::Command;
+use triumvir_testkit::PortLease;
+use triumvir_tests::{DEADLINE, binary, remove_variables};
+
+/// Nothing connects to it: each test ends before.
+const URL: &str = "postgres://app:open-sesame@127.0.0.1:1,127.0.0.1:2/orders";
+
+/// Runs the binary in `folder`. Returns its exit status, and all that it prints. That never has the password.
+async fn run(
+    folder: &Path,
+    line: &str,
+    variables: &[(&str, &str)],
+) -> anyhow::Result<(i32, String)> {
+    let mut command = Command::new(binary());
+    remove_variables(&mut command);
+    command
+        .args(line.split_whitespace())
+        .envs(variables.iter().copied());
+    let output = command.current_dir(folder).kill_on_drop(true).output();
+    let output = tokio::time::timeout(DEADLINE, output).await??;
+    let text = String::from_utf8([output.stdout, output.stderr].concat())?;
+    ensure!(!text.contains("sesame"), "{line}: {text}");
+    Ok((output.status.code().unwrap_or(-1), text))
+}
+
+/// Proves: flags, variables and the file add up, and a flag's URL replaces the file's. The dump has no URL.
+#[tokio::test]
+async fn databases_come_from_flags_variables_and_the_file() -> anyhow::Result<()> {
+    let folder = tempfile::tempdir()?;
+    let file = folder.path().join("server.toml");
+    let tables = "[database.orders]\nurl_file = 'gone'\nport = 7601\ntimers.fence = '1h'\n";
+    std::fs::write(&file, tables)?;
+    let line = format!(
+        "server --config server.toml --dump-config --database orders={URL} --database stock=file:stock.url"
+    );
+    let variables = [("TRIUMVIR_DATABASE_OLD_ORDERS", URL)];
+    let (status, dump) = run(folder.path(), &line, &variables).await?;
+    ensure!(status == 0 && !dump.contains("gone"), "{dump}");
+    let words = dump.split_whitespace().collect::<Vec<_>>().join(" ");
+    for expected in [
+        "[database.old-orders] # url is not shown # environment",
+        "port = 7601 # file",
+        "timers = { fence = \"1h\" }",
+        "[database.stock] url_file = \"stock.url\" # flag",
+    ] {
+        ensure!(words.contains(expected), "{expected} is not in {dump}");
+    }
+    std::fs::write(&file, &dump)?;
+    let (status, again) = run(folder.path(), &line, &variables).await?;
+    ensure!(status == 0 && again.contains("port = 7601"), "{again}");
+    Ok(())
+}
+
+/// Proves: a wrong setting keeps the replica from starting, and the error names it without the password.
+#[tokio::test]
+async fn wrong_settings_are_refused_at_the_start() -> anyhow::Result<()> {
+    let folder = tempfile::tempdir()?;
+    let folder = folder.path();
+    ensure!(run(folder, "cert init certs", &[]).await?.0 == 0);
+    let leases = PortLease::take_together(&[0, 1, 100])?;
+    let (own, taken) = (leases[0].address(), leases[1].address());
+    let _listener = TcpListener::bind(taken)?;
+    let table = |keys: &str| format!("[database.orders]\nurl = '{URL}'\n{keys}");
+    let flags = [
+        (format!("--database {URL}?a=b"), "expected NAME=URL"),
+        (
+            format!("--database a={URL} --database a={URL}"),
+            "a occurs twice",
+        ),
+        (
+            format!("--database a=x{URL}"),
+            "must begin with postgres://",
+        ),
+        (format!("--database a={URL}?sslmode=never"), "sslmode"),
+        (format!("--database a=file:{URL}"), "cannot be read"),
+        (
+            format!("--database a={URL} --tls certs/replica-1"),
+            "cert issue DIR participant a",
+        ),
+        (
+            format!("--database a={URL} --adapters-tls certs"),
+            "the replica has no --tls",
+        ),
+        (
+            format!("--database a={URL} --adapters-takeover-after 1ms"),
+            "at least 100ms",
+        ),
+    ];
+    let files = [
+        (format!("[database]\norders = '{URL}'"), "cannot be a URL"),
+        (format!("[database.orders]\nurl = '{URL}"), "line 2"),
+        (format!("[database.Orders]\nurl = '{URL}'"), "lowercase"),
+        (table("url_file = 'too'"), "one of url and url_file"),
+        (table("prot = 1"), "unknown key `database.orders.prot`"),
+        (table("timers.fance = '1s'"), "fance"),
+        (table("connections = 0"), "at least 1"),
+        (
+            table(&format!("port = {}", own.port())),
+            "for something else",
+        ),
+        (table(&format!("port = {}", taken.port())), "in use"),
+        (
+            table("allow_sql = false").replace("postgres:", "mysql:"),
+            "always runs SQL",
+        ),
+    ];
+    let flags = flags.map(|(flags, words)| (flags, String::new(), words));
+    let files = files.map(|(file, words)| (String::new(), file, words));
+    for (flags, file, words) in flags.into_iter().chain(files) {
+        std::fs::write(folder.join("server.toml"), &file)?;
+        let line =
+            format!("server --replica 1 --initial-cluster 1={own} --config server.toml {flags}");
+        let (status, text) = run(folder, &line, &[]).await?;
+        ensure!(status != 0 && text.contains(words), "{flags}{file}: {text}");
+    }
+    ensure!(!folder.join("triumvir-data").exists());
+    Ok(())
+}
