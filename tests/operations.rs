@@ -108,6 +108,7 @@ async fn every_metric_of_alerts_and_dashboard_exists() -> anyhow::Result<()> {
     ensure!(wanted.len() > 15, "found only {wanted:?}");
     let broker = Nats::start().await?;
     let setup = Setup::new().database("events", broker.url());
+    let setup = setup.hosted(&["stock"]);
     let mut shop = Shop::open_with(setup).await?;
     let txn = draw_txn();
     shop.prepare_both(txn).await?;

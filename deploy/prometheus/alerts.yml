@@ -6,16 +6,16 @@ groups:
   - name: triumvir
     rules:
       - alert: TriumvirContradiction
-        expr: sum by (instance, kind) (triumvir_participant_alarms_total) > 0
+        expr: sum by (instance, participant, kind) (triumvir_participant_alarms_total) > 0
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} received a message that contradicts its journal ({{ $labels.kind }})"
+          summary: "{{ or $labels.participant $labels.instance }} received a message that contradicts its journal ({{ $labels.kind }})"
           runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvircontradiction
       - alert: TriumvirEndedOtherwise
         expr: triumvir_participant_ended_otherwise_total > 0
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} ended a prepared transaction differently from the decision"
+          summary: "{{ or $labels.participant $labels.instance }} ended a prepared transaction differently from the decision"
           runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirendedotherwise
       - alert: TriumvirMaybeLost
         expr: max by (participant) (triumvir_participant_lost_commits) > 0
@@ -42,20 +42,23 @@ groups:
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: "{{ $value }} prepared transactions in the database of {{ $labels.instance }} need an operator"
+          summary: "{{ $value }} prepared transactions in the database of {{ or $labels.participant $labels.instance }} need an operator"
           runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirpreparedforaperson
       - alert: TriumvirDatabaseDown
-        expr: triumvir_adapter_up == 0
+        # A copy that is not the holder wakes nobody while another one works.
+        expr: >-
+          triumvir_adapter_up == 0
+          unless (triumvir_adapter_holder == 0 and on (participant) triumvir_participant_session_up == 1)
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} cannot use its database or service"
+          summary: "{{ or $labels.participant $labels.instance }} cannot use its database or service"
           runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirdatabasedown
       - alert: TriumvirMessagesWait
         expr: triumvir_messages_oldest_seconds > 300
         labels: { severity: page }
         annotations:
-          summary: "A committed message of {{ $labels.instance }} has waited for the broker for {{ $value | humanizeDuration }}"
+          summary: "A committed message of {{ or $labels.participant $labels.instance }} has waited for the broker for {{ $value | humanizeDuration }}"
           runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirmessageswait
       - alert: TriumvirParticipantDown
         expr: max by (participant) (triumvir_participant_session_up) == 0
@@ -100,11 +103,11 @@ groups:
           summary: "The leader changed {{ $value }} times within 15 minutes"
           runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirleaderchanges
       - alert: TriumvirSlowDisk
-        expr: histogram_quantile(0.99, sum by (instance, le) (rate(triumvir_storage_fsync_seconds_bucket[5m]))) > 0.1
+        expr: histogram_quantile(0.99, sum by (instance, participant, le) (rate(triumvir_storage_fsync_seconds_bucket[5m]))) > 0.1
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "One in a hundred fsyncs of {{ $labels.instance }} takes longer than {{ $value | humanizeDuration }}"
+          summary: "One in a hundred fsyncs of {{ or $labels.participant $labels.instance }} takes longer than {{ $value | humanizeDuration }}"
           runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirslowdisk
       - alert: TriumvirRecordsNearLimit
         # One participant may use half of the limit, so the first refusals come at 0.5.
@@ -119,14 +122,14 @@ groups:
         for: 1m
         labels: { severity: ticket }
         annotations:
-          summary: "The certificate of {{ $labels.instance }} expires within two weeks; then other processes refuse it"
+          summary: "The certificate of {{ or $labels.participant $labels.instance }} expires within two weeks; then other processes refuse it"
           runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvircertificateends
       - alert: TriumvirCertificateEnded
         expr: triumvir_certificate_end_timestamp_seconds - time() < 86400
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: "The certificate of {{ $labels.instance }} has expired or expires within a day; other processes refuse it then"
+          summary: "The certificate of {{ or $labels.participant $labels.instance }} has expired or expires within a day; other processes refuse it then"
           runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvircertificateended
       - alert: TriumvirCallerCertificateEnds
         # After its end, TriumvirCertificateRefused takes over if the application still calls.

@@ -266,6 +266,38 @@ tests:
         expr: ALERTS{alertstate="firing"}
         exp_samples: []
 
+  - name: copies in replicas
+    interval: 15s
+    input_series:
+      # A standby has trouble, and its last term has left a gauge.
+      - { series: 'triumvir_participant_session_up{instance="tv1", participant="orders"}', values: '1x20' }
+      - { series: 'triumvir_adapter_up{instance="tv1", participant="orders"}', values: '0x20' }
+      - { series: 'triumvir_adapter_holder{instance="tv1", participant="orders"}', values: '0x20' }
+      - { series: 'triumvir_adapter_for_a_person{instance="tv1", participant="orders"}', values: 'NaN+0x20' }
+      # No copy can work.
+      - { series: 'triumvir_participant_session_up{instance="tv1", participant="stock"}', values: '0x20' }
+      - { series: 'triumvir_adapter_up{instance="tv1", participant="stock"}', values: '0x20' }
+      - { series: 'triumvir_adapter_holder{instance="tv1", participant="stock"}', values: '0x20' }
+      # The holder works, and its service is down.
+      - { series: 'triumvir_participant_session_up{instance="tv1", participant="payments"}', values: '1x20' }
+      - { series: 'triumvir_adapter_up{instance="app1", participant="payments"}', values: '0x20' }
+      - { series: 'triumvir_adapter_holder{instance="app1", participant="payments"}', values: '1x20' }
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: TriumvirPreparedForAPerson
+        exp_alerts: []
+      - eval_time: 4m
+        alertname: TriumvirDatabaseDown
+        exp_alerts:
+          - exp_labels: { severity: page, instance: tv1, participant: stock }
+            exp_annotations:
+              summary: 'stock cannot use its database or service'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirdatabasedown
+          - exp_labels: { severity: page, instance: app1, participant: payments }
+            exp_annotations:
+              summary: 'payments cannot use its database or service'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirdatabasedown
+
   - name: no replica answers
     interval: 15s
     input_series:
