@@ -1,4 +1,4 @@
-# A cluster on one machine: three replicas, two key-value participants, Prometheus and Grafana.
+# A cluster on one machine: three replicas that host two PostgreSQL databases, Prometheus and Grafana.
 # docs/run/containers.md explains how to start and use it. For production, run each replica on a machine of its own.
 x-triumvir: &triumvir
   image: ${TRIUMVIR_IMAGE:-triumvir:latest}
@@ -20,25 +20,22 @@ x-replica: &replica
     TRIUMVIR_HTTP_LISTEN: 0.0.0.0:7501
     # For Prometheus and the health check, which have no certificate.
     TRIUMVIR_METRICS_LISTEN: 0.0.0.0:7701
-  healthcheck: &healthcheck
+    # One variable for each database. With a secret, write file:/run/secrets/NAME.
+    TRIUMVIR_DATABASE_ORDERS: ${ORDERS_URL:-postgres://app:secret@database/orders}
+    TRIUMVIR_DATABASE_STOCK: ${STOCK_URL:-postgres://app:secret@database/stock}
+    TRIUMVIR_ADAPTERS_TLS: /databases
+  healthcheck:
     test: [CMD, /triumvir, health]
     interval: 5s
     timeout: 6s
     retries: 3
     start_period: 30s
 
-x-participant: &participant
-  <<: *triumvir
-  environment:
-    <<: *addresses
-    TRIUMVIR_LISTEN: 0.0.0.0:7601
-    TRIUMVIR_HTTP_LISTEN: 0.0.0.0:7701
-  healthcheck:
-    <<: *healthcheck
-    test: [CMD, /triumvir, health, --live]
+x-orders-certificate: &orders-certificate tls-orders:/databases/participant-orders:ro
+x-stock-certificate: &stock-certificate tls-stock:/databases/participant-stock:ro
 
 services:
-  # Makes the certificates at the first start, and ends. Each process has its own one in a volume of its own. Only this
+  # Makes the certificates at the first start, and ends. Each is in a volume of its own. Only this
   # container sees the volume `authority`, with the key that can make more.
   certificates:
     image: ${TRIUMVIR_IMAGE:-triumvir:latest}
@@ -65,28 +62,30 @@ services:
   tv1:
     <<: *replica
     command: server --replica auto --advertise tv1:7401
-    volumes: [tv1:/data, "tls-tv1:/certs:ro"]
+    volumes: [tv1:/data, "tls-tv1:/certs:ro", *orders-certificate, *stock-certificate]
     # Applications on this machine use the HTTP interface of any replica.
     ports: ["127.0.0.1:${TRIUMVIR_PORT_1:-7501}:7501"]
   tv2:
     <<: *replica
     command: server --replica auto --advertise tv2:7401
-    volumes: [tv2:/data, "tls-tv2:/certs:ro"]
+    volumes: [tv2:/data, "tls-tv2:/certs:ro", *orders-certificate, *stock-certificate]
     ports: ["127.0.0.1:${TRIUMVIR_PORT_2:-7502}:7501"]
   tv3:
     <<: *replica
     command: server --replica auto --advertise tv3:7401
-    volumes: [tv3:/data, "tls-tv3:/certs:ro"]
+    volumes: [tv3:/data, "tls-tv3:/certs:ro", *orders-certificate, *stock-certificate]
     ports: ["127.0.0.1:${TRIUMVIR_PORT_3:-7503}:7501"]
 
-  orders:
-    <<: *participant
-    command: participant kv --name orders --advertise orders:7601
-    volumes: [orders:/data, "tls-orders:/certs:ro"]
-  stock:
-    <<: *participant
-    command: participant kv --name stock --advertise stock:7601
-    volumes: [stock:/data, "tls-stock:/certs:ro"]
+  # Stands for your own servers.
+  database:
+    image: postgres:17
+    restart: unless-stopped
+    command: -c max_prepared_transactions=100
+    environment: { POSTGRES_USER: app, POSTGRES_PASSWORD: secret }
+    volumes:
+      - ./postgres:/docker-entrypoint-initdb.d:ro
+      - database:/var/lib/postgresql/data
+    ports: ["127.0.0.1:5433:5432"]
 
   prometheus:
     image: prom/prometheus:v2.53.0
@@ -118,6 +117,5 @@ volumes:
   tv1:
   tv2:
   tv3:
-  orders:
-  stock:
+  database:
   prometheus:

@@ -1,29 +1,13 @@
-# An example: the PostgreSQL database `orders` as a participant. Its URL is in a secret:
-#   kubectl create secret generic orders-database --from-literal=url=postgres://app:PASSWORD@orders-db/orders
-# and its certificate in another one: see docs/run/containers.md.
-# Not part of kustomization.yaml. Copy it for each of your databases.
-apiVersion: v1
-kind: Service
-metadata:
-  name: orders
-  labels: { app: orders }
-spec:
-  clusterIP: None
-  publishNotReadyAddresses: true
-  selector: { app: orders }
-  ports:
-    - { name: grpc, port: 7601 }
----
+# An example: two copies of the adapter of the PostgreSQL database `orders`, apart from the replicas. Take that database out
+# of statefulset.yaml then. docs/run/containers.md creates both secrets.
+# Not part of kustomization.yaml.
 apiVersion: apps/v1
-kind: StatefulSet
+kind: Deployment
 metadata:
   name: orders
   labels: { app: orders }
 spec:
-  serviceName: orders
-  # A participant is one process. A second one with the same name is refused.
-  replicas: 1
-  persistentVolumeClaimRetentionPolicy: { whenDeleted: Retain, whenScaled: Retain }
+  replicas: 2
   selector:
     matchLabels: { app: orders }
   template:
@@ -41,14 +25,24 @@ spec:
         runAsGroup: 65532
         fsGroup: 65532
         seccompProfile: { type: RuntimeDefault }
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: { app: orders }
       containers:
         - name: triumvir
           image: registry.example.com/triumvir:0.1.0
-          args: [participant, postgres, --name, orders, --advertise, "orders:7601"]
+          args: [participant, postgres, --name, orders, --journal, database]
           env:
+            - name: POD_IP
+              valueFrom:
+                fieldRef: { fieldPath: status.podIP }
+            - { name: TRIUMVIR_ADVERTISE, value: "$(POD_IP):7601" }
             - name: TRIUMVIR_URL
               valueFrom:
-                secretKeyRef: { name: orders-database, key: url }
+                secretKeyRef: { name: triumvir-databases, key: orders }
             - name: TRIUMVIR_REPLICAS
               value: triumvir-1.triumvir:7401,triumvir-2.triumvir:7401,triumvir-3.triumvir:7401
             - { name: TRIUMVIR_LISTEN, value: "0.0.0.0:7601" }
@@ -66,15 +60,7 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
           volumeMounts:
-            - { name: data, mountPath: /data }
             - { name: certs, mountPath: /certs, readOnly: true }
       volumes:
         - name: certs
           secret: { secretName: triumvir-participant-orders, defaultMode: 0440 }
-  volumeClaimTemplates:
-    - metadata:
-        name: data
-      spec:
-        accessModes: [ReadWriteOnce]
-        resources:
-          requests: { storage: 1Gi }

@@ -22,7 +22,7 @@ spec:
         prometheus.io/scrape: "true"
         prometheus.io/port: "7701"
     spec:
-      # A replica that is stopped finishes its transactions and hands its leadership over. There is no hook that
+      # A replica that is stopped hands its databases and its leadership over. There is no hook that
       # removes it from the cluster: it comes back.
       terminationGracePeriodSeconds: 60
       enableServiceLinks: false
@@ -57,6 +57,13 @@ spec:
             # For commands in the pod: kubectl exec triumvir-1 -- /triumvir cluster status
             - name: TRIUMVIR_REPLICAS
               value: triumvir-1.triumvir:7401,triumvir-2.triumvir:7401,triumvir-3.triumvir:7401
+            # One variable for each database, and its certificate in the volume `certs`.
+            - name: TRIUMVIR_DATABASE_ORDERS
+              valueFrom:
+                secretKeyRef: { name: triumvir-databases, key: orders }
+            - name: TRIUMVIR_DATABASE_STOCK
+              valueFrom:
+                secretKeyRef: { name: triumvir-databases, key: stock }
             - { name: TRIUMVIR_HTTP_LISTEN, value: "0.0.0.0:7501" }
             # For Prometheus and the probes, which have no certificate.
             - { name: TRIUMVIR_METRICS_LISTEN, value: "0.0.0.0:7701" }
@@ -90,6 +97,18 @@ spec:
           projected:
             defaultMode: 0440
             sources:
+              - secret:
+                  name: triumvir-participant-orders
+                  items:
+                    - { key: ca.crt, path: participant-orders/ca.crt }
+                    - { key: tls.crt, path: participant-orders/tls.crt }
+                    - { key: tls.key, path: participant-orders/tls.key }
+              - secret:
+                  name: triumvir-participant-stock
+                  items:
+                    - { key: ca.crt, path: participant-stock/ca.crt }
+                    - { key: tls.crt, path: participant-stock/tls.crt }
+                    - { key: tls.key, path: participant-stock/tls.key }
               - secret:
                   name: triumvir-replica-1
                   items:

@@ -7,6 +7,7 @@ scrape_configs:
   - job_name: triumvir-replica
     static_configs:
       - targets: [tv1:7701, tv2:7701, tv3:7701]
+  # Participants that run apart from the replicas.
   - job_name: triumvir-participant
     static_configs:
-      - targets: [orders:7701, stock:7701]
+      - targets: []

@@ -1,0 +1,3 @@
+-- The databases of compose.yaml. PostgreSQL runs this at its first start.
+create database orders;
+create database stock;
