@@ -20,20 +20,12 @@ impl Participant {
 
     /// The resource has committed some of the work of `txn` before the restart. So the branch has accepted commit.
     pub fn on_found_committed(&mut self, txn: TxnId, out: &mut ParticipantOutputs) {
-        let Some(mut branch) = self.branches.get(&txn).cloned() else {
+        let is_prepared = |branch: &&Branch| matches!(branch.state, BranchState::Prepared { .. });
+        let Some(branch) = self.branches.get(&txn).filter(is_prepared).cloned() else {
             return;
         };
-        let BranchState::Prepared {
-            terms,
-            age,
-            promised: ballot,
-            ..
-        } = branch.state
-        else {
-            return;
-        };
-        branch.state = BranchState::PreCommitted { terms, age, ballot };
-        // A standby server may lack a commit that was only found. It has it once it has this record.
+        // A standby server may lack a commit that was only found. It has it once it has this record. The branch does not
+        // become pre-committed: nobody knows the ballot, and the resource says the same after the next restart.
         self.write(txn, branch, out);
         self.decide(txn, Decision::Commit, Some(Target::AllReplicas), out);
     }
