@@ -88,6 +88,9 @@ pub struct Bounds {
     /// Whether other events can happen while a resource is applying a commit or an abort. If not,
     /// the resource finishes immediately.
     pub slow: bool,
+    /// For each participant, whether it accepts commit by committing, as one with its journal in its database does. Other
+    /// events can happen before its resource commits, and between that and the record.
+    pub commit_is_acceptance: Vec<bool>,
     /// Whether the leader that was activated last can act before it has applied all records in the
     /// log. Earlier leaders always can.
     pub lag: bool,
@@ -139,6 +142,7 @@ impl Bounds {
             rounds: 1,
             inquiries: vec![Inquiries::Twice; participants as usize],
             slow: false,
+            commit_is_acceptance: vec![false; participants as usize],
             lag: false,
             restarts: vec![false; participants as usize],
             restarts_max: None,

@@ -74,8 +74,11 @@ impl World {
     }
 
     pub(crate) fn start(&self) -> State {
-        let ids = 1..=self.bounds.votes.len() as u32;
         let rules = self.bounds.rules;
+        let participant = |(id, commit_is_acceptance): (u32, &bool)| {
+            let process = ParticipantProcess::new(rules, ParticipantId(id), *commit_is_acceptance);
+            Shared::new(process)
+        };
         let mut history = History::default();
         for content in &self.bounds.contents {
             history.add_terms(TXN, &content.terms);
@@ -85,8 +88,9 @@ impl World {
             leaders: Vec::new(),
             proposed: Vec::new(),
             restored: false,
-            participants: ids
-                .map(|id| Shared::new(ParticipantProcess::new(rules, ParticipantId(id))))
+            participants: (1..)
+                .zip(&self.bounds.commit_is_acceptance)
+                .map(participant)
                 .collect(),
             network: Network::default(),
             history: Shared::new(history),

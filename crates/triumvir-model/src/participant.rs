@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use triumvir_protocol::invariants::Stored;
 use triumvir_protocol::{
-    Action as Job, Alarm, Branch, Decision, Digest, Epoch, Force, Horizon, HorizonNotice, Message,
-    NoReason, Participant, ParticipantId, ParticipantOutputs, ParticipantTimer, Payload,
-    PrepareResult, Rules, Source, Target, TxnId,
+    Action as Job, Alarm, Answer, Branch, BranchState, Decision, Digest, Epoch, Force, Horizon,
+    HorizonNotice, Message, NoReason, Participant, ParticipantId, ParticipantOutputs,
+    ParticipantTimer, Payload, PrepareResult, Rules, Source, Target, TxnId,
 };
 
 use crate::Vote;
@@ -60,7 +60,12 @@ pub(crate) struct ParticipantStep {
 pub(crate) struct ParticipantProcess {
     pub(crate) machine: Participant,
     pub(crate) horizon: Horizon,
+    /// What is durable. A commit that is an acceptance appears as a pre-committed branch.
     pub(crate) branches: BTreeMap<TxnId, Branch>,
+    /// What the journal has meanwhile.
+    row: Option<Branch>,
+    /// See [`crate::Bounds::commit_is_acceptance`].
+    commit_is_acceptance: bool,
     pub(crate) effects: BTreeMap<(TxnId, Digest), Decision>,
     pub(crate) locked: BTreeSet<TxnId>,
     pub(crate) jobs: VecDeque<(TxnId, Job)>,
@@ -72,18 +77,22 @@ pub(crate) struct ParticipantProcess {
 }
 
 impl ParticipantProcess {
-    pub(crate) fn new(rules: Rules, id: ParticipantId) -> Self {
+    pub(crate) fn new(rules: Rules, id: ParticipantId, commit_is_acceptance: bool) -> Self {
         let (horizon, branches) = Default::default();
-        Self {
+        let mut process = Self {
             machine: Participant::restore(rules, id, horizon, BTreeMap::new()),
             horizon,
             branches,
+            row: None,
+            commit_is_acceptance,
             effects: BTreeMap::new(),
             locked: BTreeSet::new(),
             jobs: VecDeque::new(),
             inquired: false,
             restarts: 0,
-        }
+        };
+        process.restore(rules);
+        process
     }
 
     /// Applies `event`. `message` is the received message, if there is one.
@@ -127,6 +136,9 @@ impl ParticipantProcess {
                 participant.restore(rules);
                 participant.restarts += u8::from(counted);
                 participant.machine.start(&mut out);
+                if participant.commit_is_acceptance && participant.has_committed() {
+                    participant.machine.on_found_committed(TXN, &mut out);
+                }
             }
         }
         participant.collect_outputs(event, out)
@@ -231,12 +243,25 @@ impl ParticipantProcess {
         self.locked = live.map(|(txn, _)| *txn).collect();
         self.jobs.clear();
         self.inquired = false;
-        self.machine = Participant::restore(
-            rules,
-            self.machine.id(),
-            self.horizon,
-            self.branches.clone(),
-        );
+        let mut journal = self.branches.clone();
+        journal.extend(self.row.clone().map(|row| (TXN, row)));
+        let machine = Participant::restore(rules, self.machine.id(), self.horizon, journal);
+        self.machine = match self.commit_is_acceptance {
+            true => machine.with_commit_as_acceptance(),
+            false => machine,
+        };
+    }
+
+    /// Whether the resource's next step is a commit that counts without a record.
+    pub(crate) fn is_about_to_commit(&self) -> bool {
+        let commits = matches!(self.jobs.front(), Some((_, Job::Commit)));
+        commits && self.commit_is_acceptance && !self.has_committed()
+    }
+
+    /// Whether the resource has committed the work of the branch.
+    fn has_committed(&self) -> bool {
+        let effect = |branch: &Branch| self.effects.get(&(TXN, branch.digest));
+        self.branches.get(&TXN).and_then(effect) == Some(&Decision::Commit)
     }
 
     pub(crate) fn stored(&self) -> Stored<'_> {
@@ -250,7 +275,11 @@ impl ParticipantProcess {
 
     fn force(&mut self, force: &Force) {
         match force {
+            Force::Branch(_, branch) if self.row.is_some() && branch.is_in_doubt() => {
+                self.row = Some(branch.clone());
+            }
             Force::Branch(txn, branch) => {
+                self.row = None;
                 self.branches.insert(*txn, branch.clone());
             }
             Force::Horizon(horizon) => self.horizon = *horizon,
@@ -272,6 +301,9 @@ impl ParticipantProcess {
 
     /// The resource finishes its oldest job.
     fn work(&mut self, vote: Vote, out: &mut ParticipantOutputs) {
+        if self.is_about_to_commit() {
+            return self.commit_without_record(out);
+        }
         let Some((txn, job)) = self.jobs.pop_front() else {
             return;
         };
@@ -294,6 +326,8 @@ impl ParticipantProcess {
             }
             Job::Commit => {
                 self.machine.on_applied(txn, out);
+                // It was sent with the commit.
+                out.send.retain(|(.., message)| !is_ack(message));
                 self.settle(txn, Decision::Commit);
             }
             Job::Abort => {
@@ -306,6 +340,22 @@ impl ParticipantProcess {
         }
     }
 
+    /// The resource commits, and the acknowledgement leaves at once. The job stays until its record is written.
+    fn commit_without_record(&mut self, out: &mut ParticipantOutputs) {
+        let mut applied = ParticipantOutputs::default();
+        self.machine.clone().on_applied(TXN, &mut applied);
+        applied.send.retain(|(.., message)| is_ack(message));
+        let branch = self.branches.get_mut(&TXN).expect("it has voted");
+        self.effects.insert((TXN, branch.digest), Decision::Commit);
+        if let Some(&(.., Message::Answer(Answer::Ack { ballot }))) = applied.send.first() {
+            self.row = Some(branch.clone());
+            let (terms, age) = branch.live().expect("it is prepared");
+            let terms = terms.clone();
+            branch.state = BranchState::PreCommitted { terms, age, ballot };
+        }
+        out.send = applied.send;
+    }
+
     /// Records the outcome as the resource's final effect, if the branch was prepared.
     fn settle(&mut self, txn: TxnId, outcome: Decision) {
         if let Some(branch) = self.branches.get(&txn)
@@ -315,4 +365,8 @@ impl ParticipantProcess {
         }
         self.locked.remove(&txn);
     }
+}
+
+fn is_ack(message: &Message) -> bool {
+    matches!(message, Message::Answer(Answer::Ack { .. }))
 }

@@ -84,7 +84,7 @@ fn reachable(bounds: &Bounds) -> Vec<Property<World>> {
         ));
     }
     some.extend(reachable_by_peers(bounds));
-    if three_phases(bounds) {
+    if three_phases(bounds) && bounds.commit_is_acceptance.contains(&false) {
         some.push(Property::sometimes(
             "finish alone",
             recovery::finished_alone,

@@ -1,6 +1,8 @@
 //! The runs that `cargo xtask model` executes, each with its name and bounds. No protocol rule is
 //! switched off in them.
 
+mod acceptances;
+
 use triumvir_protocol::{Mode, Rules};
 
 use crate::Inquiries::{AnyTime, BeforeFence, Never, Twice};
@@ -129,6 +131,7 @@ pub fn short() -> Vec<Named> {
     runs.extend(restores());
     runs.extend(with_fences());
     runs.extend(pairs());
+    runs.extend(acceptances::short());
     runs
 }
 
@@ -395,6 +398,7 @@ pub fn long() -> Vec<Named> {
         ),
     ];
     runs.extend(long_of_three());
+    runs.extend(acceptances::long());
     runs
 }
 

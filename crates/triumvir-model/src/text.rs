@@ -9,7 +9,7 @@ use triumvir_protocol::{
 
 use crate::network::{Body, Envelope};
 use crate::step::Step;
-use crate::{Action, Bounds, ClientCall};
+use crate::{Action, Bounds, ClientCall, Vote};
 
 fn value(value: Decision) -> &'static str {
     match value {
@@ -205,6 +205,17 @@ fn restored(from: usize, leaders: usize) -> String {
 }
 
 impl Step<'_> {
+    /// What the resource of participant `at` does next.
+    fn finished(&self, at: usize, vote: Vote) -> String {
+        let participant = &self.state.participants[at];
+        match participant.jobs.front() {
+            Some((_, Job::Prepare { .. })) => format!("has prepared: {vote:?}"),
+            _ if participant.is_about_to_commit() => "commits, without a record".to_owned(),
+            Some((_, job)) => format!("has done: {}", self.bounds.job(job)),
+            None => "has nothing to do".to_owned(),
+        }
+    }
+
     /// Describes `action` in one line. The lines of [`Bounds::opening`] use the same text to name
     /// actions.
     pub(crate) fn describe(&self, action: Action) -> String {
@@ -259,13 +270,9 @@ impl Step<'_> {
                 };
                 format!("{} learns the horizon{except}", participant(at))
             }
-            Action::FinishJob(at, vote) => match self.state.participants[at].jobs.front() {
-                Some((_, Job::Prepare { .. })) => {
-                    format!("{} has prepared: {vote:?}", participant(at))
-                }
-                Some((_, job)) => format!("{} has done: {}", participant(at), self.bounds.job(job)),
-                None => format!("{} has nothing to do", participant(at)),
-            },
+            Action::FinishJob(at, vote) => {
+                format!("{} {}", participant(at), self.finished(at, vote))
+            }
             Action::ParticipantTimer(at, timer) => format!("{}: timer {timer:?}", participant(at)),
             Action::InquireTwice(at) => format!("{}: timer Inquire, twice", participant(at)),
             Action::FenceRound(at, answers) => {

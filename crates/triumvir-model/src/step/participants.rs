@@ -86,9 +86,12 @@ impl Step<'_> {
             self.say(|_| format!("  p{name} ALARM {alarm:?}"));
             self.alarm = Some(format!("p{name}: {alarm:?}"));
         }
-        if !self.bounds.slow
-            && let Some((_, Job::Commit | Job::Abort)) = self.state.participants[at].jobs.front()
-        {
+        let is_at_once = match self.state.participants[at].jobs.front() {
+            Some((_, Job::Commit)) => !self.bounds.commit_is_acceptance[at],
+            Some((_, Job::Abort)) => true,
+            _ => false,
+        };
+        if is_at_once && !self.bounds.slow {
             self.observe();
             if self.state.broken.is_none() {
                 self.say(|_| format!("p{name} does so"));

@@ -2,8 +2,10 @@
 
 #![cfg(feature = "mutants")]
 
+mod copies;
 mod mutants;
 mod restore;
+mod testdata;
 
 /// The checker allocates millions of small states.
 #[global_allocator]

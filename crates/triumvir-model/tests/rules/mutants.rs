@@ -5,7 +5,6 @@
 
 mod openings;
 
-use std::path::PathBuf;
 use std::sync::LazyLock;
 use std::time::Instant;
 
@@ -14,6 +13,8 @@ use triumvir_model::{
     Bounds, ClientCall, Content, Inquiries, Limits, Report, Vote, run, time_limit,
 };
 use triumvir_protocol::{Mode, Rules};
+
+use crate::testdata;
 
 /// Start of the first search. All searches share one time limit.
 static BEGAN: LazyLock<Instant> = LazyLock::new(Instant::now);
@@ -53,17 +54,11 @@ fn caught(name: &str, bounds: Bounds, kept: Bounds, property: &str) {
         panic!("{name} violates nothing: {found}");
     });
     assert_eq!(*broken, property, "{found}");
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(format!("testdata/{name}.txt"));
     let text = format!(
         "# {name}: {property} does not hold ({} states)\n\n{transcript}",
         found.states
     );
-    if std::env::var_os("TRIUMVIR_BLESS").is_some_and(|value| value == "1") {
-        std::fs::create_dir_all(path.parent().expect("it has one")).expect("writable");
-        std::fs::write(&path, &text).expect("writable");
-    }
-    let known = std::fs::read_to_string(&path).unwrap_or_default();
-    assert_eq!(known, text, "TRIUMVIR_BLESS=1 rewrites");
+    testdata::compare(name, &text);
     // With the rule switched on, the same number of states violates nothing.
     let sound = visit(kept, found.generated);
     assert!(sound.failures.is_empty(), "{name} with its rule: {sound}");
@@ -365,6 +360,17 @@ mutants! {
     };
     m29_lost_is_over: lost_is_over => "agreement", lost;
     m29_lost_is_aborted: lost_is_aborted => "client truth", lost;
+    m36_loud_while_committing: loud_while_committing => "agreement", |b| {
+        b.open_voted();
+        b.eager = true;
+        b.commit_is_acceptance[0] = true;
+        b.restarts[0] = true;
+        b.inquiries = vec![Inquiries::Never, Inquiries::Twice];
+    };
+    m36_loud_while_committing_told: loud_while_committing => "client truth", |b| {
+        b.commit_is_acceptance[0] = true;
+        b.inquiries.fill(Inquiries::Never);
+    };
 }
 
 /// All replicas are lost after both participants have voted YES.

@@ -3,12 +3,12 @@
 
 mod model;
 
-use std::path::PathBuf;
-
 use model::{AGREEMENT, CLOSED, DECIDED, RELEASED, Restore};
 use stateright::{Checker, HasDiscoveries, Model as _};
 use triumvir_protocol::Mode::{self, ThreePhase, TwoPhase};
 use triumvir_protocol::Rules;
+
+use crate::testdata;
 
 /// Maximum number of generated states of one search, including repeated ones.
 const STATES_MAX: usize = 10_000_000;
@@ -100,15 +100,8 @@ fn m30_read_waits() {
 fn caught(name: &str, run: Restore) {
     let found = search(run).discovery(AGREEMENT);
     let steps = found.expect("it violates agreement").into_actions();
-    let steps: Vec<_> = steps.iter().map(|step| format!("{step:?}\n")).collect();
-    let (mode, steps) = (run.mode, steps.concat());
-    let text = format!("# {name}: {AGREEMENT} does not hold ({mode:?})\n\n{steps}");
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(format!("testdata/{name}.txt"));
-    if std::env::var_os("TRIUMVIR_BLESS").is_some_and(|value| value == "1") {
-        std::fs::write(&path, &text).expect("writable");
-    }
-    let known = std::fs::read_to_string(&path).unwrap_or_default();
-    assert_eq!(known, text, "TRIUMVIR_BLESS=1 rewrites");
+    let title = format!("{name}: {AGREEMENT} does not hold ({:?})", run.mode);
+    testdata::compare_steps(name, &title, &steps);
 }
 
 macro_rules! mutants {
