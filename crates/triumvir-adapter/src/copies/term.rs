@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use tokio::runtime::{self, Runtime};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
-use triumvir_participant::tables::{Changes, Job, Tables};
+use triumvir_participant::tables::{Changes, Job, Stored, Tables};
 use triumvir_participant::{Builder, Config, DataFolder, Resource, RunError};
 use triumvir_wire::Code;
 
@@ -92,10 +92,18 @@ impl From<String> for End {
     }
 }
 
+/// The id and the number of a journal. A refusal says nothing about a later state of the same journal: the next term
+/// may find the right server, or the refused registration was a late one.
+type Version = (u128, u64);
+
+fn version(stored: &Stored) -> Option<Version> {
+    Some((stored.id()?, stored.number()))
+}
+
 /// All that a copy keeps from one term to the next.
 pub(super) struct Memory {
     /// Whether the cluster has refused the last term, and the journal that it will never accept, if that was the reason.
-    refused: Option<Option<u128>>,
+    refused: Option<Option<Version>>,
     /// See [`Settings::participant`].
     may_replace: bool,
 }
@@ -161,13 +169,13 @@ impl<S: JournalServer> Copy<S> {
         end
     }
 
-    /// Everything between the lock and the participant's start. Also returns the id of the journal.
+    /// Everything between the lock and the participant's start. Also returns the version of the journal.
     async fn begin(
         &self,
         connection: &mut S::Connection,
         jobs: mpsc::UnboundedSender<Job>,
         memory: &mut Memory,
-    ) -> Result<(Begun<S::Facts>, Option<u128>), End> {
+    ) -> Result<(Begun<S::Facts>, Option<Version>), End> {
         reach("copy::after-lock");
         let facts = self.server.begin(connection).await?;
         reach("copy::before-first-write");
@@ -176,7 +184,7 @@ impl<S: JournalServer> Copy<S> {
         self.server.write(connection, &first).await?;
         let mut stored = self.server.load(connection).await?;
         reach("copy::after-load");
-        if memory.is_about_to_replace() && memory.refused == Some(stored.id()) {
+        if memory.is_about_to_replace() && memory.refused == Some(version(&stored)) {
             tracing::warn!(
                 "giving up the journal that the cluster refuses, and beginning a new one"
             );
@@ -190,7 +198,7 @@ impl<S: JournalServer> Copy<S> {
         if let Some(journal) = &mut memory.refused {
             *journal = None;
         }
-        let (journal, host) = (stored.id(), self.host.clone());
+        let (journal, host) = (version(&stored), self.host.clone());
         let tables = Tables {
             stored,
             jobs,
@@ -252,7 +260,7 @@ impl<S: JournalServer> Copy<S> {
 }
 
 /// What follows from the `error` with which the participant with this `journal` has stopped.
-fn after(error: &RunError, journal: Option<u128>, memory: &mut Memory) -> End {
+fn after(error: &RunError, journal: Option<Version>, memory: &mut Memory) -> End {
     match error {
         RunError::Refused(failure) => {
             let is_for_good = matches!(

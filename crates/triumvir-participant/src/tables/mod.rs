@@ -156,6 +156,14 @@ impl Stored {
         bytes.try_into().ok().map(u128::from_be_bytes)
     }
 
+    /// How far the journal has come. Each ended branch and each registration raises it.
+    #[must_use]
+    pub fn number(&self) -> u64 {
+        let own = self.own(rows::NUMBER).and_then(|own| own.try_into().ok());
+        let ended = self.branches.iter().filter_map(|row| row.ended);
+        ended.chain(own.map(u64::from_be_bytes)).max().unwrap_or(0)
+    }
+
     /// The id of the development cluster that has begun the journal, if it was one.
     #[must_use]
     pub fn dev(&self) -> Option<&[u8]> {

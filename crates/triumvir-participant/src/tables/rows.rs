@@ -31,7 +31,7 @@ pub(super) const HOLDER: &str = "holder";
 pub(super) const DEV: &str = "dev";
 const CLUSTER: &str = "cluster";
 const FORMAT: &str = "format";
-const NUMBER: &str = "number";
+pub(super) const NUMBER: &str = "number";
 const SEEN: &str = "seen";
 
 const FORMAT_VERSION: &str = "1";
@@ -93,15 +93,12 @@ impl Rows {
     pub(crate) fn open(tables: Tables, cluster: &str) -> Result<Opened, TablesError> {
         let stored = tables.stored;
         let (disk, pending) = identity(&stored, cluster)?;
-        let number = stored.own(NUMBER).and_then(|number| number.try_into().ok());
-        let ended = stored.branches.iter().filter_map(|row| row.ended);
-        let number = ended.chain(number.map(u64::from_be_bytes)).max();
         let live = stored.branches.iter().filter(|row| row.ended.is_none());
         let rows = Arc::new(Self {
             jobs: tables.jobs,
             before_write: tables.before_write,
             registers_first: tables.registers_first,
-            number: AtomicU64::new(number.unwrap_or(0)),
+            number: AtomicU64::new(stored.number()),
             known: Mutex::new(Known {
                 rows: live.clone().map(|row| (row.txn, row.clone())).collect(),
                 recent: VecDeque::new(),
