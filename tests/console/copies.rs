@@ -1,10 +1,9 @@
 //! Status, console, metrics and refusals show the holder and the standbys, and why a copy cannot take over.
 
-use anyhow::ensure;
 use serde_json::{Value, json};
-use triumvir_client::draw_txn;
+use triumvir_client::{draw_txn, prepared};
 use triumvir_testkit::{ProcessName, get};
-use triumvir_tests::{FIRST, Setup, Shop, System, stock, wait};
+use triumvir_tests::{FIRST, Setup, Shop, System, binary, remove_variables, stock, wait};
 
 use super::Browser;
 use super::concerns::{wait_metric, wait_status};
@@ -25,7 +24,8 @@ fn copies<'a>(status: &'a Value, name: &str) -> &'a Value {
 /// beside an adapter with a directory is no fault. While the database is down, they say so, and so does a refusal.
 #[tokio::test(flavor = "multi_thread")]
 async fn holder_and_standbys_are_shown() -> anyhow::Result<()> {
-    let mut shop = Shop::open_with(Setup::clear_text().journal("stock", "database")).await?;
+    let setup = Setup::clear_text().replicas_with(&["--away-after", "1s"]);
+    let mut shop = Shop::open_with(setup.default_name().journal("stock", "database")).await?;
     let system = &mut shop.system;
     let standby = system.start_standby("stock", 2).await?;
     let beside = ProcessName::copy("orders", 2);
@@ -62,17 +62,52 @@ async fn holder_and_standbys_are_shown() -> anyhow::Result<()> {
     shop.prepare("stock", txn, 1).await?;
     shop.wait_listed("stock", &txn.to_string()).await?;
 
+    check_database_down(&mut shop, &browser, &second).await
+}
+
+/// `stock` has one copy, at `copy`. A further name has never reached its database.
+async fn check_database_down(shop: &mut Shop, browser: &Browser, copy: &str) -> anyhow::Result<()> {
     shop.server.kill().await?;
     let (system, why) = (&mut shop.system, "the database cannot be used");
-    let words = ["stock has been down", &second, why];
+    let words = ["stock has been down", copy, why];
     browser.wait(&mut system.cluster, "", &words).await?;
-    let status = wait_status(system, |status| {
-        copies(status, "stock")["troubles"][0]["address"] == second
+    let request = || system.client.transaction().at("stock", prepared());
+    let probe = async || {
+        let refused = format!("{:?}", request().commit().await);
+        let says_why = refused.contains("ParticipantAway") && refused.contains(why);
+        Ok(says_why.then_some(()).ok_or(refused))
+    };
+    let is_down = |status: &Value| {
+        let stock = copies(status, "stock");
+        stock["holder"].is_null() && stock["troubles"][0]["address"] == copy
+    };
+    wait_status(system, |status| {
+        is_down(status) && status["participants"][1]["away"] == true
     })
     .await?;
-    ensure!(copies(&status, "stock")["holder"].is_null(), "{status}");
-    // Refusals have the same text.
-    let says_why = |one: &Value| one["trouble"].as_str().is_some_and(|own| own.contains(why));
-    wait_status(system, |status| says_why(&status["participants"][1])).await?;
-    Ok(())
+    wait("a refusal that says why", probe).await?;
+
+    let (bank, url) = (ProcessName::participant("bank"), shop.server.url("bank"));
+    let options = system.cluster.command_options()?;
+    let command = ["participant", "postgres", "--name", "bank", "--url", &url];
+    let command = [
+        &command[..],
+        &["--journal", "database", "--replicas", &options[1]],
+    ]
+    .concat();
+    system.cluster.add_slot(bank.clone())?;
+    system.cluster.set_command(&bank, command)?;
+    system.cluster.restart(&bank)?;
+    let words = ["bank is not registered"];
+    browser.wait(&mut system.cluster, "", &words).await?;
+    let text = ["bank: the copy at", "cannot take over", "STANDBYS", why];
+    let probe = async || {
+        let mut status = tokio::process::Command::new(binary());
+        remove_variables(&mut status);
+        let shown = status.args(["cluster", "status"]).args(&options).output();
+        let shown = String::from_utf8(shown.await?.stdout)?;
+        let has_all = text.iter().all(|words| shown.contains(words));
+        Ok(has_all.then_some(()).ok_or(shown))
+    };
+    wait("the status as text", probe).await
 }
