@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::ensure;
 use nix::sys::signal::Signal;
 use tokio::process::Command;
-use triumvir_testkit::{PortLease, Postgres, Process, ProcessGroup};
+use triumvir_testkit::{Mariadb, PortLease, Postgres, Process, ProcessGroup};
 use triumvir_tests::{DEADLINE, binary, remove_variables, run, wait};
 
 /// A running `triumvir dev` with the participant `orders`.
@@ -59,7 +59,7 @@ impl Dev {
             .iter()
             .map(|port| port.address().to_string());
         let replicas = replicas.collect::<Vec<_>>().join(",");
-        let sql = "create table if not exists placed ()";
+        let sql = "select 1";
         let line = [
             "commit",
             "--at",
@@ -137,4 +137,21 @@ async fn dev_replaces_only_journals_of_stopped_development_clusters() -> anyhow:
     dev.commit().await?;
     ensure!(journal_id(&server).await.is_err());
     dev.stop().await
+}
+
+/// Proves: the replicas host MariaDB, too, and two development clusters can take turns on it.
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_development_clusters_take_turns_on_mariadb() -> anyhow::Result<()> {
+    let server = Mariadb::start(&[]).await?;
+    let database = "create database orders; create user app; grant all on *.* to app";
+    server.sql(database).await?;
+    let (folder, url) = (tempfile::tempdir()?, server.url_as("app", "orders"));
+    for name in ["one", "other", "one"] {
+        let data = folder.path().join(name);
+        let dev = Dev::start(&data, &url).await?;
+        dev.commit().await?;
+        dev.stop().await?;
+        ensure!(!data.join("orders").exists());
+    }
+    Ok(())
 }

@@ -256,7 +256,7 @@ impl Resource for Postgres {
             Part::Prepared(pieces) => shared.vote(branch.txn, &pieces).await,
             Part::Sql(_) if !shared.config.allow_sql => {
                 let detail = "this participant runs no SQL from commit requests: start it with \
-                              --allow-sql, or prepare the transaction yourself";
+                              --allow-sql (replicas: --adapters-allow-sql), or prepare the transaction yourself";
                 Err(Refusal::new("sql-not-allowed", detail))
             }
             Part::Sql(statements) => {

@@ -34,9 +34,10 @@ Add your databases to each of the three commands:
 
 Each replica then runs a copy of each database's adapter. One copy works, and another one
 takes over if it is lost. Their journal is in two tables of the database. Other users of the
-machine can read a command line, so put a URL with a password in the variable
-TRIUMVIR_DATABASE_ORDERS, or in a file: --database orders=file:PATH. In the configuration
-file, [database.orders] has url or url_file, port, and its own values for keys of [adapters].
+machine can read a command line, so put URLs with passwords in the variables
+TRIUMVIR_DATABASE_ORDERS and TRIUMVIR_DATABASE_STOCK, or in files: --database orders=file:PATH.
+In the configuration file, [database.orders] has url or url_file, port, and its own values for
+keys of [adapters].
 
 After a stop or a crash, start the replica with the same command. To add a replica to a
 running cluster, use `triumvir cluster add`.

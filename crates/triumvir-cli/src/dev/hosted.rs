@@ -39,7 +39,8 @@ impl Hosted {
                 Store::Postgres(url) if url.contains("://") => {
                     (url, check_postgres(name, url).await)
                 }
-                //MARIADB
+                #[cfg(feature = "mariadb")]
+                Store::Mariadb(url) => (url, check_mariadb(name, url).await),
                 _ => continue,
             };
             match checked {
@@ -88,6 +89,17 @@ async fn check_postgres(name: &str, url: &str) -> Result<(), Missed<String>> {
         ..PostgresConfig::default()
     };
     let journal = Postgres::journal(name, &config);
+    dev::check(&journal.map_err(|error| Missed::Database(error.to_string()))?).await
+}
+
+#[cfg(feature = "mariadb")]
+async fn check_mariadb(name: &str, url: &str) -> Result<(), Missed<String>> {
+    let config = triumvir_mariadb::MariadbConfig {
+        url: url.to_owned(),
+        call_timeout: CHECK_MAX,
+        ..Default::default()
+    };
+    let journal = triumvir_mariadb::Mariadb::journal(name, &config);
     dev::check(&journal.map_err(|error| Missed::Database(error.to_string()))?).await
 }
 

@@ -30,12 +30,13 @@ max_prepared_transactions is 0 by default, which does not allow them. The role i
 must be the role that the services use, or a member of this role. Connect directly to the
 server, not through PgBouncer.
 
-Examples:
-  triumvir participant postgres --name orders --url postgres://app@db1/orders
-  triumvir participant postgres --name stock --url postgres://app@db2/stock --allow-sql
+Usually the replicas run this adapter: see --database of `triumvir server`. To run it apart
+from them, start this on two or more machines:
+  triumvir participant postgres --name orders --url postgres://app@db1/orders --journal database
 
-If the machine or the data directory of this process is lost, run the same command on any other
-machine and add --replace-lost-folder. It finishes what the lost process had prepared.
+Without --journal database, it is one process with a data directory. If that is lost, or the
+cluster refuses a journal in the database, run the command with --replace-lost-folder. It
+finishes what the lost adapter had prepared. See docs/run/databases.md.
 
 If a value is not in the URL, for example the password, it is taken from the environment
 variables and the password file that psql uses. If the URL has a password, set it in the

@@ -18,7 +18,7 @@ use triumvir_wire::{Address, SupportService};
 
 pub(crate) use self::settings::{Adapters, Database, KEYS};
 use super::copy::{Services, Surroundings};
-use super::{labels, postgres};
+use super::{labels, mariadb, postgres};
 use crate::command::server::CERTIFICATE as OWN_CERTIFICATE;
 use crate::failure::Failure;
 
@@ -124,7 +124,17 @@ fn start(
                 "allow_sql cannot be false: the adapter of MariaDB and MySQL always runs SQL";
             return Err(Failure::usage(message));
         }
-        //MARIADB
+        #[cfg(feature = "mariadb")]
+        Some("mysql" | "mariadb") => {
+            let database = triumvir_mariadb::MariadbConfig {
+                url,
+                connections: own.connections,
+                call_timeout: own.call_timeout,
+            };
+            mariadb::start_copy(around, database, own.orphan_after)
+        }
+        #[cfg(not(feature = "mariadb"))]
+        Some("mysql" | "mariadb") => return Err(Failure::usage(mariadb::HELP)),
         _ => {
             let message = "the URL must begin with postgres:// or mysql://";
             return Err(Failure::usage(message));
