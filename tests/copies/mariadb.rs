@@ -5,7 +5,7 @@ mod database;
 mod sessions;
 mod tables;
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use tokio::task::JoinHandle;
 use triumvir_client::{Branch, CommitError, Committed, TxnId, draw_txn};
 use triumvir_testkit::{Cluster, Faults, Mariadb, ProcessName};
@@ -262,7 +262,8 @@ async fn at_every_step(loss: Loss, with_leader: bool) -> anyhow::Result<()> {
     let mut copies = Copies::open().await?;
     for point in OF_BRANCH.into_iter().chain(OF_TAKEOVER) {
         for part in [Part::Sql, Part::Application] {
-            copies.lose(point, part, loss, with_leader).await?;
+            let lost = copies.lose(point, part, loss, with_leader).await;
+            lost.with_context(|| format!("{point}, {part:?}"))?;
         }
     }
     Ok(())

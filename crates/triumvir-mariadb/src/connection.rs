@@ -4,6 +4,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use futures::TryStreamExt as _;
 use mysql_async::prelude::{FromRow, Protocol, Queryable as _};
 use mysql_async::{Conn, DriverError, Error, Params, QueryResult, Row};
 use serde_json::Value;
@@ -124,6 +125,18 @@ impl Connection {
             Ok(rows)
         };
         limited(limits, running).await
+    }
+
+    /// Like [`rows`](Self::rows), for results of any size: the deadline applies to each row.
+    pub(crate) async fn many_rows(&mut self, query: &str) -> Result<Vec<Row>, DatabaseError> {
+        let (limits, mut rows) = (self.limits(), Vec::new());
+        let mut result = limited(limits, self.conn.query_iter(query)).await?;
+        while let Some(mut set) = limited(limits, result.stream()).await? {
+            while let Some(row) = limited(limits, set.try_next()).await? {
+                rows.push(row);
+            }
+        }
+        Ok(rows)
     }
 
     /// The rows of a query that is asked often. The server parses it only once.

@@ -91,7 +91,7 @@ async fn soak_the_database_fails_over_at_every_step() -> anyhow::Result<()> {
 }
 
 /// Proves: a restored database stops the participant. `--replace-lost-folder` goes on, and commits what the restore has
-/// brought back as prepared.
+/// brought back as prepared. The cluster also notices a journal that lacks only one commit of the present term.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restored_database_needs_one_command() -> anyhow::Result<()> {
     let mut copies = Copies::open().await?;
@@ -109,12 +109,24 @@ async fn a_restored_database_needs_one_command() -> anyhow::Result<()> {
     server.restart().await?;
     system.wait_logged(&copies.holder, "TV0020").await?;
     ensure!(server.sql("xa recover").await?.contains(&txn.to_string()));
+    let refused = copies.holder.clone();
     let next = copies.start(&[PATIENT, &["--replace-lost-folder"]].concat(), None)?;
     copies.wait_holder(next).await?;
     copies.depot.wait_nothing_prepared().await?;
     copies.depot.check(txn, true).await?;
     copies.cluster().wait_ready().await?;
-    copies.commit(Part::Application).await
+
+    let save = "use stock; create table state as select * from triumvir_participant; \
+        create table ids as select txn from triumvir_journal";
+    copies.depot.server.sql(save).await?;
+    copies.commit(Part::Application).await?;
+    copies.cluster().kill(&refused).await?;
+    copies.kill_holder().await?;
+    let restore = "use stock; delete from triumvir_journal where txn not in (select txn from ids); \
+        delete from triumvir_participant; insert into triumvir_participant select * from state";
+    copies.depot.server.sql(restore).await?;
+    let next = copies.start(PATIENT, None)?;
+    copies.depot.system.wait_logged(&next, "TV0020").await
 }
 
 /// Drains the participant, stops its process, and removes it.

@@ -139,7 +139,7 @@ impl Link {
             self.locks.main
         );
         self.beats = self.beats.wrapping_add(1);
-        let mut rows = self.connection.rows::<Row>(&statements).await?;
+        let mut rows = self.connection.many_rows(&statements).await?;
         let why = match one::<(bool, bool, bool)>(rows.pop())? {
             (_, true, true) => return Ok(rows),
             (_, false, _) => "somebody has reset the connection that had the lock",

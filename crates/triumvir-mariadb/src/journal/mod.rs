@@ -62,7 +62,9 @@ impl Journal {
     async fn check(&self, connection: &mut Connection) -> Result<(), Missed<String>> {
         match guard::inspect(connection, self.has_work).await? {
             // Prepared transactions can be finished nevertheless.
-            Some(problem) if self.was_accepted.load(Relaxed) && problem != Problem::Pooler => {
+            Some(problem @ (Problem::Durability { .. } | Problem::Engine(_)))
+                if self.was_accepted.load(Relaxed) =>
+            {
                 tracing::error!(%problem, "the server has changed");
             }
             Some(problem) => return Err(Missed::Problem(problem.to_string())),

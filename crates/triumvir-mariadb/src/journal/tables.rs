@@ -34,7 +34,7 @@ const COLUMNS: &str = "txn, ended, committed, at, branch, note, seen";
 const CALL_BYTES: usize = 1 << 20;
 /// The lowest `max_allowed_packet`. A row with the largest payload must fit, in hexadecimal digits.
 pub(super) const PACKET_MIN: u64 = 8 << 20;
-/// How many rows one statement names. With longer lists, the server may prefer to read a range.
+/// How many rows one statement names.
 const AT_ONCE: usize = 500;
 
 /// Bytes in SQL.
@@ -126,24 +126,28 @@ impl Tables {
         let columns = "part, `key`, value";
         statements.extend(put("triumvir_participant", columns, &["value"], state));
         for some in changes.delete_branches.chunks(AT_ONCE) {
-            let condition = format!("txn IN ({})", list(some));
-            statements.push(self.delete("triumvir_journal", &condition));
+            let key = |txn| format!("SELECT _ascii'{txn}' COLLATE ascii_bin txn");
+            let same = "j.txn = gone.txn";
+            statements.push(self.delete("triumvir_journal", some.iter().map(key), same));
         }
-        let parts = changes.delete_state.chunk_by(|one, next| one.0 == next.0);
-        for some in parts.flat_map(|part| part.chunks(AT_ONCE)) {
-            let keys: Vec<_> = some.iter().map(|(_, key)| literal(key)).collect();
-            let part = literal(some[0].0.as_bytes());
-            let condition = format!("part = {part} AND `key` IN ({})", keys.join(","));
-            statements.push(self.delete("triumvir_participant", &condition));
+        for some in changes.delete_state.chunks(AT_ONCE) {
+            let key = |(part, key): &(String, Vec<u8>)| {
+                let [part, key] = [part.as_bytes(), key].map(literal);
+                format!("SELECT {part} part, {key} `key`")
+            };
+            let same = "j.part = gone.part AND j.`key` = gone.`key`";
+            statements.push(self.delete("triumvir_participant", some.iter().map(key), same));
         }
         statements
     }
 
-    /// Without the hint, the server would read all of a small table, and lock the rows of other participants.
-    fn delete(&self, table: &str, condition: &str) -> String {
-        let name = &self.name;
+    /// Looks up each of the `keys`. With a list after IN, MySQL reads all of a small table, and so locks the rows of
+    /// other participants.
+    fn delete(&self, table: &str, keys: impl Iterator<Item = String>, same: &str) -> String {
         format!(
-            "DELETE {table} FROM {table} FORCE INDEX (PRIMARY) WHERE name = {name} AND {condition};"
+            "DELETE j FROM ({}) gone STRAIGHT_JOIN {table} j FORCE INDEX (PRIMARY) ON j.name = {} AND {same};",
+            keys.collect::<Vec<_>>().join(" UNION ALL "),
+            self.name
         )
     }
 
