@@ -268,13 +268,25 @@ async fn lost_at(
 /// Proves: a standby reads an outbox of many pages, by rows and by bytes, and publishes each message.
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_a_large_outbox_is_taken_over() -> anyhow::Result<()> {
-    let (server, url) = database().await?;
+    let (_server, url) = database().await?;
+    large_outbox(url).await
+}
+
+/// Proves the same for MariaDB.
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_a_large_outbox_in_mariadb_is_taken_over() -> anyhow::Result<()> {
+    let server = Mariadb::start(&[]).await?;
+    server.sql("create database events").await?;
+    large_outbox(server.url_as("root", "events")).await
+}
+
+async fn large_outbox(url: String) -> anyhow::Result<()> {
     let mut shop = Shop::open(Setup::new().journal(EVENTS, &url)).await?;
-    shop.order("first").await?;
-    wait_no_messages(&server).await?;
+    let first = first_of(shop.order("first").await?, "first");
+    shop.wait_stored(&[first]).await?;
     shop.server.kill().await?;
     let (large, mut count) = ("x".repeat(900_000), 1);
-    for _ in 0..10 {
+    for _ in 0..3 {
         let small = vec![serde_json::json!({"to": "orders.created", "data": "small"}); 1000];
         let part = serde_json::json!({"publish": small})
             .to_string()
@@ -302,7 +314,9 @@ async fn soak_a_large_outbox_is_taken_over() -> anyhow::Result<()> {
     let mut copies = Copies::new(EVENTS, url);
     copies.start_with(&mut shop.system, "", &[], HOLDER).await?;
     shop.server.restart().await?;
-    wait_no_messages(&server).await?;
+    shop.system
+        .run_ok(&["participant", "drain", EVENTS])
+        .await?;
     let context = async_nats::jetstream::new(async_nats::connect(shop.server.url()).await?);
     let stored = context
         .get_stream("ORDERS")

@@ -36,6 +36,8 @@ const CALL_BYTES: usize = 1 << 20;
 pub(super) const PACKET_MIN: u64 = 8 << 20;
 /// How many rows one statement names.
 const AT_ONCE: usize = 500;
+/// How many rows of the state one statement reads.
+const PAGE_ROWS: usize = 2000;
 
 /// Bytes in SQL.
 pub(super) fn literal(bytes: &[u8]) -> String {
@@ -160,23 +162,51 @@ impl Tables {
     pub(super) async fn load(&self, link: &mut Link) -> Result<Stored, DatabaseError> {
         let (branches, txns) = (self.select(COLUMNS, "ended"), self.select("txn", "PRIMARY"));
         let queries = format!(
-            "SELECT part, `key`, value FROM triumvir_participant WHERE name = {}; \
-             {branches} AND ended IS NULL; {branches} AND ended IS NOT NULL ORDER BY ended DESC LIMIT 1; \
-             {txns} ORDER BY txn DESC LIMIT 1;",
-            self.name
+            "{branches} AND ended IS NULL; {branches} AND ended IS NOT NULL ORDER BY ended DESC LIMIT 1; \
+             {txns} ORDER BY txn DESC LIMIT 1;"
         );
-        let mut stored = Stored::default();
+        let mut stored = Stored {
+            state: self.load_state(link).await?,
+            ..Stored::default()
+        };
         for row in link.call(queries).await? {
             match row.len() {
                 1 => stored.highest = Some(txn(row)?),
-                3 => {
-                    let (part, key, value) = values(row)?;
-                    stored.state.push(StateRow { part, key, value });
-                }
                 _ => stored.branches.push(branch(row)?),
             }
         }
         Ok(stored)
+    }
+
+    /// Reads in pages, because an outbox can be large: no statement may time out, and the holder must not look silent.
+    async fn load_state(&self, link: &mut Link) -> Result<Vec<StateRow>, DatabaseError> {
+        let next = |columns: &str, count: usize, state: &[StateRow]| {
+            let last = state.last().map(|row| [row.part.as_bytes(), &row.key]);
+            let [part, key] = last.unwrap_or_default().map(literal);
+            format!(
+                "SELECT {columns} FROM triumvir_participant FORCE INDEX (PRIMARY) WHERE name = {} \
+                 AND (part > {part} OR part = {part} AND `key` > {key}) ORDER BY part, `key` LIMIT {count};",
+                self.name
+            )
+        };
+        let mut state = Vec::new();
+        loop {
+            let sizes = link.call(next("length(value)", PAGE_ROWS, &state)).await?;
+            let (found, mut count, mut bytes) = (sizes.len(), 0, 0);
+            for (number, size) in (1..).zip(sizes) {
+                (count, bytes) = (count + 1, bytes + values::<usize>(size)?);
+                if bytes >= CALL_BYTES || number == found {
+                    for row in link.call(next("part, `key`, value", count, &state)).await? {
+                        let (part, key, value) = values(row)?;
+                        state.push(StateRow { part, key, value });
+                    }
+                    (count, bytes) = (0, 0);
+                }
+            }
+            if found < PAGE_ROWS {
+                return Ok(state);
+            }
+        }
     }
 
     pub(super) async fn read(

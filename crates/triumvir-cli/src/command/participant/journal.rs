@@ -47,6 +47,13 @@ pub(super) fn start_copy<R: Resource>(
             let journal = triumvir_postgres::Journal::new(name, url, call_timeout);
             start_on(around, journal, adapter)
         }
+        #[cfg(feature = "mariadb")]
+        Some(("mysql" | "mariadb", _)) => {
+            let journal = triumvir_mariadb::Journal::new(name, url, call_timeout);
+            start_on(around, journal, adapter)
+        }
+        #[cfg(not(feature = "mariadb"))]
+        Some(("mysql" | "mariadb", _)) => Err(Failure::usage(super::mariadb::HELP).into()),
         // The text may have a password.
         _ => Err(Failure::usage(
             "journal must be directory, or the URL of a database: postgres://… or mysql://…",
