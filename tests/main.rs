@@ -18,6 +18,7 @@ mod holds;
 mod hosted;
 mod http;
 mod identity;
+mod kubernetes;
 mod leader;
 mod mariadb;
 mod membership;

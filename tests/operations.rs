@@ -61,7 +61,7 @@ fn every_alert_has_a_section_and_a_test() -> anyhow::Result<()> {
 }
 
 /// Proves: the manifests in deploy/kubernetes render, and each object has only fields that Kubernetes knows, with
-/// values of the right type. No test runs them on a Kubernetes cluster.
+/// values of the right type. A long test applies them to an API server.
 #[test]
 fn kubernetes_manifests_fit_their_schemas() -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;

@@ -1,4 +1,4 @@
-//! The oldest and the newest database servers that the documents name.
+//! The oldest and the newest database servers that the documents name, and other servers from conda-forge.
 
 use std::ffi::OsString;
 use std::fs;
@@ -53,6 +53,11 @@ pub(crate) fn too_old() -> [anyhow::Result<PathBuf>; 2] {
 /// The MySQL server of the usual tests. Debian has none.
 pub(crate) fn mysql() -> anyhow::Result<PathBuf> {
     conda(&["mysql-server=8.4", "mysql-client=8.4"])
+}
+
+/// The directory with Kubernetes' API server, its etcd, and a kubectl of the same version.
+pub(crate) fn kubernetes() -> anyhow::Result<PathBuf> {
+    conda(&["kubernetes-server=1.34", "kubernetes-client=1.34", "etcd"])
 }
 
 /// Extracts packages of a Debian release in target/, with all libraries that they need. Returns a folder with their

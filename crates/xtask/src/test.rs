@@ -19,8 +19,14 @@ const MYSQL: &str = "TRIUMVIR_TEST_MYSQL";
 /// The tests of PostgreSQL use the server in the directory that this variable names.
 const POSTGRES: &str = "TRIUMVIR_TEST_POSTGRES";
 
+/// The test of the manifests uses the programs in the directory that this variable names.
+const KUBERNETES: &str = "TRIUMVIR_TEST_KUBERNETES";
+
 // Sets of tests, in the syntax of nextest.
 const CONTAINERS: &str = "test(/^containers::/)";
+const OF_KUBERNETES: &str = "test(/^kubernetes::/)";
+/// Those that need neither an engine nor an API server.
+const USUAL: &str = "not test(/^(containers|kubernetes)::/)";
 const OF_POSTGRES: &str = "test(/^(postgres::|(chaos|conformance|python)::.*postgres)/)";
 const OF_MARIADB: &str = "test(/^((copies::)?mariadb::|(chaos|conformance|python)::.*mysql)/)";
 /// What MySQL repeats of them for every commit.
@@ -30,7 +36,8 @@ const TOO_OLD: &str = "test(only_old_versions)";
 
 #[derive(clap::Args, Default)]
 pub(crate) struct Args {
-    /// Run only the tests whose name contains this text, long ones too. Those with containers: `containers`
+    /// Run only the tests whose name contains this text, long ones too. Those with containers: `containers`. The
+    /// one with an API server: `kubernetes::`
     filter: Option<String>,
     /// Run the rest, which takes hours: every broken rule, new seeds, long chaos, other versions of servers, containers
     #[arg(long, conflicts_with_all = ["filter", "servers"])]
@@ -95,11 +102,12 @@ impl Tests {
     }
 
     fn long(&self, steps: &mut Steps) {
-        let mut others = self.of(&format!("not {CONTAINERS}"));
+        let mut others = self.of(USUAL);
         steps.run("broken rules and soak", || {
             run(others.args(["--profile", "long"]))
         });
         self.with_containers(steps);
+        self.with_kubernetes(steps);
         steps.run("simulator, new seeds", simulate::new_seeds);
         steps.run("chaos with broken rules", chaos_mutants::check_usual);
         self.with_mysql(OF_MARIADB, steps);
@@ -116,10 +124,20 @@ impl Tests {
         }
     }
 
+    fn with_kubernetes(&self, steps: &mut Steps) {
+        let mut tests = self.of(OF_KUBERNETES);
+        tests.args(["--profile", "long"]);
+        match servers::kubernetes() {
+            Ok(programs) => steps.run("Kubernetes", || run(tests.env(KUBERNETES, programs))),
+            Err(error) => steps.not_run("Kubernetes", &format!("{error:#}")),
+        }
+    }
+
     fn named(&self, steps: &mut Steps, filter: &str) {
-        match filter.starts_with("containers") {
-            true => self.with_containers(steps),
-            false => steps.run(filter, || run(&mut self.of(&format!("not {CONTAINERS}")))),
+        match filter {
+            _ if filter.starts_with("containers") => self.with_containers(steps),
+            _ if filter.starts_with("kubernetes::") => self.with_kubernetes(steps),
+            _ => steps.run(filter, || run(&mut self.of(USUAL))),
         }
     }
 
