@@ -1,6 +1,7 @@
 //! `triumvir chaos`: a run on a healthy cluster, refusals, and the verdict on a kept history.
 
 mod kinds;
+mod lost_machine;
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,5 +1,6 @@
 //! The command line of `triumvir chaos`.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -34,6 +35,7 @@ The exit status is 0 only if the verdict is good.
 
 Examples:
   triumvir chaos --local --for 10m --seed 7
+  triumvir chaos --local --fault lost-machine --participant ledger=postgres://localhost/ledger
   triumvir chaos --at orders --at stock --for 10m
   triumvir chaos --watch --at orders --at stock --for 10m
   triumvir chaos check triumvir-chaos-2026-03-01T12-00-00";
@@ -49,6 +51,20 @@ pub struct Args {
     command: Option<ChaosCommand>,
     #[command(flatten)]
     run: RunArgs,
+}
+
+impl Args {
+    /// The names and URLs of the participants that `--local` adds.
+    #[must_use]
+    pub fn participants(&self) -> &[(String, String)] {
+        &self.run.participant
+    }
+
+    /// Lets the replicas host the one with this `name`. Its database must be able to hold the journal. Otherwise it gets a
+    /// process with a data directory.
+    pub fn host(&mut self, name: &str) {
+        self.run.hosted.insert(name.to_owned());
+    }
 }
 
 #[derive(Clone, Debug, clap::Subcommand)]
@@ -81,6 +97,9 @@ pub struct RunArgs {
     #[arg(long, visible_alias = "postgres", value_name = "NAME=URL", requires = "local",
         value_parser = local::participant)]
     pub(crate) participant: Vec<(String, String)>,
+    /// Those of them that the replicas host.
+    #[arg(skip)]
+    pub(crate) hosted: BTreeSet<String>,
     /// A message broker, a service or another participant that gets only the ids of transactions. The file says how
     #[arg(long, value_name = "NAME=FILE", value_parser = store::other)]
     pub(crate) other: Vec<(String, store::Other)>,
@@ -120,6 +139,7 @@ impl RunArgs {
         Self {
             local: false,
             participant: Vec::new(),
+            hosted: BTreeSet::new(),
             other: Vec::new(),
             at: Vec::new(),
             watch: true,

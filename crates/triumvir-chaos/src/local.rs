@@ -1,6 +1,7 @@
 //! The throw-away cluster of `--local`. Its processes allow chaos, so that faults happen in the same way as on any
 //! other cluster.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -52,20 +53,29 @@ pub(crate) fn participant(text: &str) -> Result<(String, String), String> {
 }
 
 impl Local {
-    /// Starts three replicas, three key-value participants, and an adapter for each database.
+    /// Starts three replicas, three key-value participants, and an adapter for each database. The replicas run copies of
+    /// those that are `hosted`.
     ///
     /// # Errors
     ///
     /// A process does not start.
-    pub(crate) async fn start(databases: &[(String, String)]) -> anyhow::Result<Self> {
+    pub(crate) async fn start(
+        databases: &[(String, String)],
+        hosted: &BTreeSet<String>,
+    ) -> anyhow::Result<Self> {
         let binary = std::env::current_exe().context("finding the binary")?;
         let mut config = ClusterConfig::new(binary).with_participants(PARTICIPANTS);
         config.name = NAME.to_owned();
         config.deadline = START_MAX;
         config.databases = databases.iter().cloned().collect();
+        config.hosted.clone_from(hosted);
+        // With this id, the copies discard the journals that an earlier run has left.
+        let id = format!("{:032x}", rand::random::<u128>());
         let settings = [
             ("TRIUMVIR_ALLOW_CHAOS", "true"),
             ("TRIUMVIR_ALLOW_SQL", "true"),
+            ("TRIUMVIR_ADAPTERS_ALLOW_SQL", "true"),
+            ("TRIUMVIR_ADAPTERS_DEV", &id),
         ];
         config.environment = settings
             .map(|(name, value)| (name.into(), value.into()))

@@ -134,10 +134,7 @@ pub(crate) async fn rest(
         }
         undecided = still;
         left.extend(unhealthy(target).await);
-        left.extend(in_doubt(target, last).await);
-        for participant in &target.participants {
-            left.extend(locked(target, participant, last).await);
-        }
+        left.extend(unfinished(target, last).await);
         if left.is_empty() || Instant::now() > until {
             return left;
         }
@@ -145,7 +142,16 @@ pub(crate) async fn rest(
     }
 }
 
-fn leftover(process: &str, txn: Option<TxnId>, what: impl Into<String>) -> Leftover {
+/// What is in doubt or locked for transactions up to `last`.
+pub(crate) async fn unfinished(target: &Target, last: TxnId) -> Vec<Leftover> {
+    let mut left = in_doubt(target, last).await;
+    for participant in &target.participants {
+        left.extend(locked(target, participant, last).await);
+    }
+    left
+}
+
+pub(crate) fn leftover(process: &str, txn: Option<TxnId>, what: impl Into<String>) -> Leftover {
     Leftover {
         process: process.to_owned(),
         txn: txn.map(|txn| txn.to_string()),

@@ -19,7 +19,7 @@ use triumvir_terminal::failure::Failure;
 use triumvir_terminal::output::Output;
 
 use crate::command::RunArgs;
-use crate::faults::{self, LOST_MAJORITY, Schedule};
+use crate::faults::{self, LOST_MACHINE, LOST_MAJORITY, Schedule};
 use crate::history::{self, FaultSource, HISTORY_FILE, Leftover, Record, Recorder, Run, VERSION};
 use crate::load::{Load, Sent};
 use crate::local::Local;
@@ -40,6 +40,9 @@ const READ_AGAIN: Duration = Duration::from_secs(1);
 /// How long transactions go on after the last fault. In a short run: a fifth of it.
 const RECOVERY: Duration = Duration::from_secs(25);
 
+/// How long transactions may go on after the end of the run, until a lost machine is back.
+const OVERTIME_MAX: Duration = Duration::from_secs(3600);
+
 /// Runs transactions, and returns the folder with the history.
 pub(crate) async fn run(
     args: &RunArgs,
@@ -53,7 +56,7 @@ pub(crate) async fn run(
     let local = match args.local {
         true => {
             output.note("starting a cluster on this machine");
-            Some(Local::start(&args.participant).await?)
+            Some(Local::start(&args.participant, &args.hosted).await?)
         }
         false => None,
     };
@@ -120,6 +123,13 @@ pub(crate) async fn run(
 
 /// Checks what the argument parser cannot.
 fn check(args: &RunArgs) -> Result<(), Failure> {
+    if args.faults.contains(&LOST_MACHINE) && (!args.local || args.hosted.is_empty()) {
+        let message = "a lost machine needs a cluster of the run's own, and a database that its replicas host";
+        return Err(Failure::usage(message).next(
+            "use --local --participant ledger=postgres://HOST/DATABASE, with a role that may create tables. On your own \
+             cluster, use --fault kill --fault pause",
+        ));
+    }
     if args.local {
         return Ok(());
     }
@@ -235,6 +245,16 @@ impl Stage<'_> {
             rate: self.args.rate,
         };
         let end = until(self.args.time);
+        // Only the clients can show that a lost machine is not missed. So they go on until it is back.
+        let outlasts = self.args.faults.contains(&LOST_MACHINE);
+        let latest = until(
+            self.args.time
+                + if outlasts {
+                    OVERTIME_MAX
+                } else {
+                    Duration::ZERO
+                },
+        );
         let last_fault = until(self.args.time.saturating_sub(recovery));
         let faults = async {
             if self.args.watch {
@@ -243,12 +263,15 @@ impl Stage<'_> {
             let schedule = Schedule::new(seed, self.args.beyond_majority).only(&self.args.faults);
             let injected = faults::inject(self.target, self.local, schedule, &last_fault, recorder);
             let injected = injected.await;
-            if injected.is_err() {
+            if outlasts && injected.is_ok() {
+                end.reached().await;
+            }
+            if outlasts || injected.is_err() {
                 ended.cancel();
             }
             injected
         };
-        tokio::join!(load.run(&end), faults)
+        tokio::join!(load.run(&latest), faults)
     }
 
     /// Records the state of the cluster after the last transaction.

@@ -25,6 +25,15 @@ impl Until {
         self.interrupted.is_cancelled() || Instant::now() >= self.at
     }
 
+    pub(crate) fn is_interrupted(&self) -> bool {
+        self.interrupted.is_cancelled()
+    }
+
+    /// Waits until the user interrupts the run.
+    pub(crate) async fn interrupted(&self) {
+        self.interrupted.cancelled().await;
+    }
+
     /// Waits for the end.
     pub async fn reached(&self) {
         tokio::select! {

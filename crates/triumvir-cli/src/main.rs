@@ -146,7 +146,8 @@ async fn run(cli: Cli, output: &Output) -> anyhow::Result<ExitCode> {
             )
             .await
         }
-        Command::Chaos(args) => {
+        Command::Chaos(mut args) => {
+            dev::chaos::host_databases(&mut args, output).await;
             let (replicas, credentials) = (globals.replicas(), globals.credentials()?);
             chaos::run(&args, replicas, credentials, globals.timeout, output).await
         }

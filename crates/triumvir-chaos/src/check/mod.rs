@@ -5,6 +5,7 @@ mod atomicity;
 mod cycle;
 mod end;
 mod lists;
+mod lost_machines;
 mod numbers;
 mod stops;
 #[cfg(test)]
@@ -158,6 +159,7 @@ pub fn judge(history: &History) -> Verdict {
         end::at_rest(history),
         end::no_alarm(history),
     ]);
+    checks.extend(lost_machines::check(history));
     let mut verdict = Verdict::new(history, checks);
     let resumed = stops::resumed(history, &verdict.faults);
     verdict.good &= resumed.holds();

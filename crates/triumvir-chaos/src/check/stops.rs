@@ -5,6 +5,7 @@ use serde::{Serialize, Serializer};
 use triumvir_terminal::view::fraction;
 
 use super::{Anomaly, Check, names};
+use crate::faults::{LOST_MACHINE, Role};
 use crate::history::{Fault, History};
 
 /// The claim of the check that faults end.
@@ -29,7 +30,7 @@ pub struct FaultEffect {
     /// When it ended.
     #[serde(rename = "ended_millis", serialize_with = "maybe_millis")]
     pub ended: Option<u64>,
-    /// The longest time without a commit, from its beginning to its end. If the fault hit only
+    /// The longest time without a commit, from its beginning to its end. If the fault was aimed at
     /// participants, commits of other participants do not count. `None` if commits did not resume.
     #[serde(rename = "stop_millis", serialize_with = "both_millis")]
     pub stop: Option<(u64, u64)>,
@@ -72,38 +73,53 @@ impl FaultEffect {
 }
 
 pub(super) fn effects(history: &History) -> Vec<FaultEffect> {
-    let all = commits(history, &[]);
+    let all = commits(history, None);
     let effect = |fault: &Fault| {
         let targets = &fault.began.targets;
-        let participants = &history.run.participants;
-        let is_participant = |name: &String| participants.iter().any(|one| one.name == *name);
-        let own = match !targets.is_empty() && targets.iter().all(is_participant) {
-            true => &commits(history, targets),
-            false => &all,
-        };
         // A later stop belongs to the next fault.
         let ended = fault.ended.unwrap_or(fault.began.at);
         let later = history.faults.iter().map(|other| other.began.at);
-        let until = later.filter(|began| *began > ended).min();
+        // What the return of a lost machine does is no part of the takeover.
+        let returned = fault.ended.filter(|_| fault.began.kind == LOST_MACHINE.1);
+        let until = returned.or(later.filter(|began| *began > ended).min());
+        let stop = |commits: &[u64]| longest(commits, fault.began.at, until.unwrap_or(u64::MAX));
+        let own = aimed_at(history, fault).into_iter();
+        let own: Option<Vec<_>> = own
+            .map(|name| stop(&commits(history, Some(name))))
+            .collect();
+        let worst =
+            |stops: Vec<(u64, u64)>| stops.into_iter().max_by_key(|(begin, end)| end - begin);
         FaultEffect {
             kind: fault.began.kind.clone(),
             role: fault.began.role.clone(),
             targets: targets.clone(),
             began: fault.began.at,
             ended: fault.ended,
-            stop: longest(own, fault.began.at, until.unwrap_or(u64::MAX)),
+            stop: own.and_then(|own| worst(own).or_else(|| stop(&all))),
         }
     };
     history.faults.iter().map(effect).collect()
 }
 
-/// When commits were acknowledged, ascending. With `participants`, only of transactions that needed one
-/// of them.
-fn commits(history: &History, participants: &[String]) -> Vec<u64> {
+/// The participants whose own commits show what `fault` did. None if it was meant for a replica.
+fn aimed_at<'a>(history: &History, fault: &'a Fault) -> Vec<&'a String> {
+    let (participants, began) = (&history.run.participants, &fault.began);
+    let is_participant = |name: &&String| participants.iter().any(|one| one.name == **name);
+    let hit: Vec<_> = began.targets.iter().filter(is_participant).collect();
+    // These also hit the replica that hosts the participant.
+    let is_hosted = began.role == Role::Participant.name() || began.kind == LOST_MACHINE.1;
+    match is_hosted || hit.len() == began.targets.len() {
+        true => hit,
+        false => Vec::new(),
+    }
+}
+
+/// When commits were acknowledged, ascending. With a `participant`, only of transactions that needed it.
+fn commits(history: &History, participant: Option<&String>) -> Vec<u64> {
     let commits = history.operations.iter().filter(|operation| {
         let mut steps = operation.steps.iter();
         operation.is_committed()
-            && (participants.is_empty() || steps.any(|step| participants.contains(&step.at)))
+            && participant.is_none_or(|name| steps.any(|step| step.at == *name))
     });
     let mut times: Vec<_> = commits.map(|operation| operation.answered).collect();
     times.sort_unstable();

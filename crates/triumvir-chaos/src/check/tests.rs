@@ -427,3 +427,33 @@ fn commits_that_never_resume_are_found() {
     story.history.add(Record::LoadEnded { at: 60_000_000 });
     story.assert("no commits", &["`kill leader` at replica 2"]);
 }
+
+/// `stock` is hosted by the lost replica. Commits of `orders` alone must not hide that it has stopped.
+#[test]
+fn a_lost_machine_is_judged_by_the_commits_of_its_databases() {
+    let lost = |ended: Option<u64>| {
+        let mut story = Story::new();
+        story.at(110, "t1", &[read("orders", 100)], Answer::Committed);
+        story.at(150, "t2", &[read("orders", 100)], Answer::Committed);
+        story.at(190, "t3", &[read("stock", 100)], Answer::Committed);
+        story.history.add(Record::FaultBegan(FaultBegan {
+            fault: 1,
+            at: 100,
+            kind: "lost machine".to_owned(),
+            role: "(killed)".to_owned(),
+            targets: vec!["replica 2".to_owned(), "stock".to_owned()],
+        }));
+        if let Some(at) = ended {
+            let ended = FaultEnded { fault: 1, at };
+            story.history.add(Record::FaultEnded(ended));
+        }
+        story.history.add(Record::LoadEnded { at: 1_000 });
+        story
+    };
+    let verdict = judge(&lost(Some(300)).history);
+    assert!(verdict.good);
+    let (began, ended) = verdict.faults[0].stop.unwrap();
+    assert!(began == 100 && ended >= 190);
+    lost(Some(180)).assert("no takeover", &["nothing was committed at stock"]);
+    lost(None).assert("no takeover", &["replica 2 and stock", "did not recover"]);
+}

@@ -2,6 +2,7 @@
 //! wherever the process runs.
 
 mod cluster;
+mod lost_machine;
 mod lost_majority;
 mod schedule;
 
@@ -15,8 +16,9 @@ use triumvir_terminal::failure::Failure;
 use triumvir_wire::v1::{Fault, InjectRequest};
 
 use self::cluster::{Cluster, Process};
+use self::lost_machine::Machines;
 pub use self::schedule::{Damage, Kind, Planned, Role, Schedule};
-pub(crate) use self::schedule::{LOST_MAJORITY, kind};
+pub(crate) use self::schedule::{LOST_MACHINE, LOST_MAJORITY, kind};
 use crate::history::{Leftover, Record, Recorder};
 use crate::local::Local;
 use crate::target::Target;
@@ -72,16 +74,34 @@ pub(crate) async fn inject(
     until: &Until,
     recorder: &Recorder,
 ) -> anyhow::Result<()> {
+    // Whether the last lost machine was frozen. They take turns.
+    let mut was_frozen: Option<bool> = None;
     for planned in schedule {
         let Some(cluster) = healed(target, recorder).await else {
             return Ok(());
         };
+        // Even the shortest run loses one machine.
+        let is_owed = planned.damage == Damage::LostMachine && was_frozen.is_none();
         tokio::select! {
             () = sleep(planned.pause) => {}
-            () = until.reached() => return Ok(()),
+            () = until.reached(), if !is_owed => return Ok(()),
+        }
+        if let (Damage::LostMachine, Some(local)) = (planned.damage, local) {
+            let machines = Machines {
+                target,
+                local,
+                recorder,
+                until,
+            };
+            let freezes = was_frozen.map_or(planned.draw % 2 == 1, |was| !was);
+            if !machines.lose(freezes).await? {
+                return Ok(());
+            }
+            was_frozen = Some(freezes);
+            continue;
         }
         let victims = cluster.victims(&planned);
-        let names: Vec<_> = victims.iter().map(|victim| victim.name.clone()).collect();
+        let names: Vec<_> = victims.iter().flat_map(|victim| victim.names()).collect();
         let fault = recorder.fault_began(planned.kind, planned.role.name(), &names);
         match (planned.damage, local) {
             (Damage::Own(kind), _) => {
@@ -96,7 +116,7 @@ pub(crate) async fn inject(
             (Damage::LostMajority, Some(local)) => {
                 lost_majority::lose(target, local, &victims, planned.lasts).await?;
             }
-            (Damage::LostMajority, None) => unreachable!("the command line requires --local"),
+            _ => unreachable!("the command line requires --local"),
         }
         recorder.fault_ended(fault);
     }

@@ -15,6 +15,8 @@ pub enum Damage {
     Own(Fault),
     /// A majority of the replicas is lost with its data folders, and the cluster is restored from what is left.
     LostMajority,
+    /// The replica that leads and is the holder of databases is gone, until the others have taken over.
+    LostMachine,
 }
 
 /// A kind of fault, with its name in the history.
@@ -34,11 +36,13 @@ const KINDS: [Kind; 9] = [
 ];
 /// Only if it is named, and with a cluster that the run has started itself.
 pub(crate) const LOST_MAJORITY: Kind = (Damage::LostMajority, "lost majority");
+/// The same.
+pub(crate) const LOST_MACHINE: Kind = (Damage::LostMachine, "lost machine");
 
 /// Reads a kind of fault from the command line.
 pub(crate) fn kind() -> impl TypedValueParser<Value = Kind> {
     let name = |(_, name): &Kind| name.replace(' ', "-");
-    let kinds = || KINDS.into_iter().chain([LOST_MAJORITY]);
+    let kinds = || KINDS.into_iter().chain([LOST_MACHINE, LOST_MAJORITY]);
     PossibleValuesParser::new(kinds().map(|kind| name(&kind))).try_map(move |text| {
         let named = kinds().find(|kind| name(kind) == text);
         named.ok_or("no such fault")
@@ -157,6 +161,7 @@ impl Schedule {
             let role = |at: usize, kind: &Kind| match kind.0 {
                 Damage::Own(_) => roles[(at + offset) % roles.len()],
                 Damage::LostMajority => Role::Majority,
+                Damage::LostMachine => Role::Leader,
             };
             let mut round: Vec<_> = kinds.map(|(at, kind)| (*kind, role(at, kind))).collect();
             round.shuffle(&mut self.rng);

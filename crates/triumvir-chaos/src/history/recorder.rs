@@ -1,5 +1,6 @@
 //! Writes the history while the run goes on.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufWriter, Write as _};
 use std::path::Path;
@@ -25,6 +26,8 @@ struct State {
     failed: Option<io::Error>,
     faults: u32,
     tally: Tally,
+    /// By participant, when its latest committed transaction was sent.
+    commits: BTreeMap<String, u64>,
 }
 
 /// Counts and latencies, for the display during the run.
@@ -57,6 +60,7 @@ impl Recorder {
             failed: None,
             faults: 0,
             tally: Tally::default(),
+            commits: BTreeMap::new(),
         };
         Ok(Self {
             began: Instant::now(),
@@ -113,7 +117,19 @@ impl Recorder {
             Answer::Aborted(_) | Answer::Refused(_) => tally.aborted += 1,
             Answer::Unknown(_) => tally.unknown += 1,
         }
+        for step in operation.steps.iter().filter(|_| operation.is_committed()) {
+            state.commits.insert(step.at.clone(), operation.sent);
+        }
         state.write(&Record::Operation(operation));
+    }
+
+    /// Whether the latest commit at `participant` was sent after the time `at`.
+    pub(crate) fn has_commit_after(&self, participant: &str, at: u64) -> bool {
+        let state = self.state();
+        state
+            .commits
+            .get(participant)
+            .is_some_and(|sent| *sent > at)
     }
 
     /// The counts since the beginning, and what is new since the last call.

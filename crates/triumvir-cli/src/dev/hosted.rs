@@ -82,7 +82,7 @@ impl Hosted {
     }
 }
 
-async fn check_postgres(name: &str, url: &str) -> Result<(), Missed<String>> {
+pub(super) async fn check_postgres(name: &str, url: &str) -> Result<(), Missed<String>> {
     let config = PostgresConfig {
         url: url.to_owned(),
         call_timeout: CHECK_MAX,

@@ -1,5 +1,6 @@
 //! `triumvir dev`: runs a whole cluster on a developer's machine. It keeps its data between runs.
 
+pub(crate) mod chaos;
 mod guide;
 mod hosted;
 mod last_folder;
