@@ -113,7 +113,9 @@ impl<P: Process> Layers<P> {
 
     /// The value at `path`, if it is a `T`.
     pub(crate) fn value<T: serde::de::DeserializeOwned>(&self, path: &str) -> Option<T> {
-        self.merged.config.extract_inner(path).ok()
+        let Merged { config, extra, .. } = &self.merged;
+        let value = config.extract_inner(path).ok();
+        value.or_else(|| extra.extract_inner(path).ok())
     }
 
     /// Sets a key to a value that follows from other settings, unless the key is set.
