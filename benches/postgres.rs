@@ -7,6 +7,7 @@
 //! - A cluster commits them.
 
 mod closed_loop;
+mod databases;
 mod etcd_client;
 
 use std::io::Write as _;
@@ -17,15 +18,13 @@ use clap::Parser;
 use futures::future::try_join_all;
 use serde_json::json;
 use tokio::try_join;
-use tokio_postgres::{NoTls, Statement};
 use tonic::transport::Channel;
-use triumvir_client::{Client, TxnId, draw_txn, prepare_statement, prepared};
+use triumvir_client::{Client, TxnId, draw_txn};
 use triumvir_testkit::{Cluster, ClusterConfig, Postgres};
 
 use crate::closed_loop::{Measured, Times};
+use crate::databases::{Connection, DATABASES, client_of, commit, server};
 use crate::etcd_client::{Put, put};
-
-const DATABASES: [&str; 2] = ["orders", "stock"];
 
 /// Measures transactions over two databases, with and without Triumvir, on a temporary server.
 #[derive(Parser)]
@@ -59,14 +58,6 @@ enum By {
     /// The application, after a node of etcd has stored the decision.
     Etcd(Vec<Channel>),
     Cluster(Client),
-}
-
-struct Connection {
-    database: &'static str,
-    client: tokio_postgres::Client,
-    insert: Statement,
-    /// The key of the rows that this application writes.
-    row: i64,
 }
 
 impl closed_loop::Client for Application {
@@ -103,42 +94,11 @@ impl Application {
 }
 
 impl Connection {
-    async fn open(server: &Postgres, database: &'static str, row: i64) -> anyhow::Result<Self> {
-        let (client, connection) = tokio_postgres::connect(&server.url(database), NoTls).await?;
-        // If the connection fails, the pending statement fails too.
-        tokio::spawn(connection);
-        let insert = client.prepare("insert into work values ($1)").await?;
-        Ok(Self {
-            database,
-            client,
-            insert,
-            row,
-        })
-    }
-
-    /// Inserts a row and prepares the transaction. Each statement is a round trip, as with drivers
-    /// and frameworks.
-    async fn prepare(&self, txn: TxnId) -> Result<(), tokio_postgres::Error> {
-        self.client.batch_execute("begin").await?;
-        self.client.execute(&self.insert, &[&self.row]).await?;
-        let prepare = prepare_statement(self.database, txn, "");
-        self.client.batch_execute(&prepare).await
-    }
-
     async fn commit(&self, txn: TxnId) -> Result<(), tokio_postgres::Error> {
         let database = self.database;
         let commit = format!("commit prepared 'triumvir/{database}/{txn}'");
         self.client.batch_execute(&commit).await
     }
-}
-
-async fn commit(cluster: &Client, txn: TxnId) -> anyhow::Result<()> {
-    let [orders, stock] = DATABASES;
-    let transaction = cluster.transaction().fresh_id(txn);
-    let transaction = transaction.at(orders, prepared()).at(stock, prepared());
-    let committed = transaction.commit().await?;
-    anyhow::ensure!(committed.applying.is_empty(), "not applied in time");
-    Ok(())
 }
 
 #[tokio::main]
@@ -176,34 +136,13 @@ async fn compare(args: &Args, server: &Postgres) -> anyhow::Result<serde_json::V
     }))
 }
 
-/// Starts a server with default durability and enough connections for all clients.
-async fn server(clients: usize) -> anyhow::Result<Postgres> {
-    let room = (2 * clients + 100).to_string();
-    let settings = [
-        ("max_connections", &*room),
-        ("max_prepared_transactions", &room),
-    ];
-    let server = Postgres::start(&settings).await?;
-    for name in DATABASES {
-        let create = format!("create database {name}");
-        server.psql("postgres", &[&create]).await?;
-        let table = "create table work (client bigint)";
-        server.psql(name, &[table]).await?;
-    }
-    Ok(server)
-}
-
 async fn measure_cluster(args: &Args, server: &Postgres) -> anyhow::Result<Measured> {
     let mut config = ClusterConfig::new(&args.triumvir);
     config.databases = DATABASES
         .map(|name| (name.to_owned(), server.url(name)))
         .into();
     let cluster = Cluster::start(config).await?;
-    let replicas = cluster.addresses().into_iter();
-    let client = Client::builder()
-        .replicas(replicas.map(|address| address.to_string()))
-        .credentials(cluster.credentials());
-    let measured = measure(args, server, By::Cluster(client.build()?)).await?;
+    let measured = measure(args, server, By::Cluster(client_of(&cluster)?)).await?;
     cluster.shut_down().await?;
     Ok(measured)
 }

@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 use triumvir_client::draw_txn;
-use triumvir_tests::{Setup, Shop, gid, run, stock};
+use triumvir_tests::{Setup, Shop, gid, replicas, run, stock};
 
 use super::postgres::{HOLDS, log_of, order, second, set_adapter, start, wait_logged};
 
@@ -15,49 +15,49 @@ async fn participant(shop: &Shop, words: &[&str]) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Restarts the replicas one by one, with or without a copy of the adapter of `stock`.
+async fn host(shop: &mut Shop, is_hosted: bool) -> anyhow::Result<()> {
+    let cluster = &mut shop.system.cluster;
+    cluster.set_hosted("stock", is_hosted);
+    for replica in replicas() {
+        cluster.terminate(&replica)?;
+        ensure!(cluster.wait_exit(&replica).await?.success());
+        cluster.restart(&replica)?;
+        cluster.wait_ready().await?;
+    }
+    Ok(())
+}
+
 /// Proves: the procedure of the manual, in both directions. Until it is complete, copies do not disturb the adapter with
 /// the directory. Outcomes from before are kept.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_journal_moves_into_the_database_and_back() -> anyhow::Result<()> {
     let mut shop = Shop::open().await?;
-    let host = shop.server.address().to_string();
     let first = order(&mut shop).await?;
 
-    let cluster = &mut shop.system.cluster;
-    cluster.add_slot(second())?;
-    set_adapter(
-        cluster,
-        &second(),
-        &host,
-        &[&COPY[..], &["--takeover-after", "100ms"]].concat(),
-    )?;
-    start(
-        cluster,
-        &second(),
-        "an adapter with a data directory has the lock",
-    )
-    .await?;
+    host(&mut shop, true).await?;
+    for replica in replicas() {
+        shop.system
+            .wait_logged(&replica, "an adapter with a data directory has the lock")
+            .await?;
+    }
     order(&mut shop).await?;
     let log = log_of(&shop.system.cluster, &stock())?;
     ensure!(!log.contains("to the database is lost"), "{log}");
     participant(&shop, &["drain", "stock"]).await?;
     shop.system.cluster.kill(&stock()).await?;
-    shop.system.wait_logged(&second(), "TV0019").await?;
     participant(&shop, &["remove", "stock", "--force"]).await?;
-    shop.system.wait_logged(&second(), HOLDS).await?;
+    shop.system.cluster.wait_holder("stock").await?;
     shop.system.cluster.wait_ready().await?;
     let moved = order(&mut shop).await?;
 
     participant(&shop, &["drain", "stock"]).await?;
+    host(&mut shop, false).await?;
     participant(&shop, &["remove", "stock", "--force"]).await?;
-    shop.system.cluster.wipe(&stock())?;
-    start(
-        &mut shop.system.cluster,
-        &stock(),
-        "checked the prepared transactions",
-    )
-    .await?;
-    shop.system.cluster.wait_ready().await?;
+    let cluster = &mut shop.system.cluster;
+    cluster.wipe(&stock())?;
+    start(cluster, &stock(), "checked the prepared transactions").await?;
+    cluster.wait_ready().await?;
     order(&mut shop).await?;
     for txn in [first, moved] {
         let outcome = shop.client().outcome(txn).await?;

@@ -1,5 +1,6 @@
 //! Compares the cluster with another system, or with other patterns, on the same machine.
 
+mod copies;
 mod etcd;
 mod patterns;
 mod postgres;
@@ -22,6 +23,9 @@ pub(crate) enum With {
     Etcd(Args),
     /// PostgreSQL: the client commits prepared transactions in two databases itself.
     Postgres(Args),
+    /// Adapters with a data directory: compares them with those that the replicas host. Then measures takeovers, idle
+    /// replicas, and commits between distant hosts.
+    Directory(Args),
     /// An earlier revision of this repository.
     Revision(revision::Args),
     /// Ten other ways to write to two databases and a broker, while every process is killed.
@@ -49,6 +53,7 @@ pub(crate) fn run(with: &With) -> anyhow::Result<()> {
     match with {
         With::Etcd(args) => etcd::run(args),
         With::Postgres(args) => postgres::run(args),
+        With::Directory(args) => copies::run(args),
         With::Revision(args) => revision::run(args),
         With::Patterns(args) => patterns::run(args),
     }
