@@ -6,5 +6,6 @@ mod messages;
 mod moves;
 mod postgres;
 mod service;
+mod shop;
 mod steps;
 mod tables;

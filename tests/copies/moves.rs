@@ -4,7 +4,7 @@ use anyhow::ensure;
 use triumvir_client::draw_txn;
 use triumvir_tests::{Setup, Shop, gid, replicas, run, stock};
 
-use super::postgres::{HOLDS, log_of, order, second, set_adapter, start, wait_logged};
+use super::shop::{HOLDS, log_of, order, second, set_adapter, start, wait_logged};
 
 const COPY: [&str; 2] = ["--journal", "database"];
 const REPLACES: [&str; 3] = ["--journal", "database", "--replace-lost-folder"];

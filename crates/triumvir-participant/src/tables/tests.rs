@@ -1,3 +1,5 @@
+//! Terms on tables in memory.
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
