@@ -57,6 +57,21 @@ impl Shared {
         self.after_its_end(name, finished.await).await
     }
 
+    /// Like [`Self::finish`], for a transaction that was listed some time ago. Its name may belong to another one by now.
+    pub(crate) async fn finish_listed(
+        &self,
+        session: &Session,
+        name: &str,
+        found: &Found,
+        decision: Decision,
+    ) -> Result<(), DatabaseError> {
+        let xid = Some(found.xid);
+        let finished = self
+            .finishers
+            .finish(session, name, &found.owner, decision, xid, None);
+        self.after_its_end(name, finished.await).await
+    }
+
     /// Returns the result `finished` of a statement about `name`. If the connection was lost, first
     /// waits until the server has ended the session, because the statement may take effect until
     /// then.

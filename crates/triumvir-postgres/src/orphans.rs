@@ -125,8 +125,10 @@ impl Database for Shared {
         orphan: &Orphan,
         decision: Decision,
     ) -> Result<Step, DatabaseError> {
-        let found = &orphan.found.found;
-        match Shared::finish(self, session, name, found, decision).await {
+        match self
+            .finish_listed(session, name, &orphan.found.found, decision)
+            .await
+        {
             Err(error) if error.is(&SqlState::UNDEFINED_OBJECT) => {
                 let how = format!("'{name}' has ended in the meantime");
                 Ok(Step::End(End::Otherwise(how)))
