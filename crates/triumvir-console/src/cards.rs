@@ -406,12 +406,12 @@ fn well(look: &Look) -> Card {
             .map(|replica| replica.address.as_str())
             .collect();
         let command = format!(
-            "triumvir participant postgres --name orders --url postgres://app@localhost/orders --replicas {}",
+            "triumvir participant postgres --name orders --url postgres://app@localhost/orders --journal database --replicas {}",
             addresses.join(",")
         );
         let todo = Todo {
             heading: "Add a PostgreSQL database".to_owned(),
-            commands: vec![("On the machine of the database".to_owned(), command)],
+            commands: vec![("On two or more machines".to_owned(), command)],
             text: "It appears here within a second.".to_owned(),
             link: None,
         };

@@ -93,7 +93,7 @@ pub(super) async fn check_postgres(name: &str, url: &str) -> Result<(), Missed<S
 }
 
 #[cfg(feature = "mariadb")]
-async fn check_mariadb(name: &str, url: &str) -> Result<(), Missed<String>> {
+pub(super) async fn check_mariadb(name: &str, url: &str) -> Result<(), Missed<String>> {
     let config = triumvir_mariadb::MariadbConfig {
         url: url.to_owned(),
         call_timeout: CHECK_MAX,
