@@ -11,6 +11,7 @@ use triumvir_wire::status::{CODE_METADATA, LEADER_METADATA};
 use triumvir_wire::{Applied, Code, Failure};
 
 use crate::replicas::{Replica, Replicas};
+use crate::silence::unless_replaced;
 
 /// The maximum time before the deadline that is reserved for the transport of the answer.
 const ANSWER_TRANSPORT_MAX: Duration = Duration::from_millis(250);
@@ -93,7 +94,8 @@ where
             });
         }
         let replica = replicas.current();
-        let answer = timeout_at(deadline, send(&replica, server_time(left))).await;
+        let attempt = unless_replaced(replicas, &replica, send(&replica, server_time(left)));
+        let answer = timeout_at(deadline, attempt).await;
         let failure = match answer {
             Ok(Ok(response)) => {
                 if let Some(leader) = leader(&response) {

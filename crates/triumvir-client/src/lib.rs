@@ -48,6 +48,7 @@ mod outcome;
 mod participants;
 mod replicas;
 mod results;
+mod silence;
 mod status;
 mod stub;
 mod transact;

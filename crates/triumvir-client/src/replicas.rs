@@ -14,6 +14,7 @@ use crate::BuildError;
 use crate::commit_stream::CommitStream;
 use crate::down::Suspects;
 use crate::id::Ids;
+use crate::silence::Silence;
 
 /// The maximum number of replicas that the client remembers. The client also adds the
 /// addresses of leaders that replicas name.
@@ -59,6 +60,7 @@ struct Entry {
     /// Created at the first use, because a channel needs a tokio runtime.
     channel: Option<Channel>,
     commits: Arc<CommitStream>,
+    silence: Arc<Silence>,
     avoid_until: Option<Instant>,
 }
 
@@ -71,6 +73,7 @@ pub(crate) struct Replica {
     pub(crate) address: String,
     pub(crate) channel: Channel,
     pub(crate) commits: Arc<CommitStream>,
+    pub(crate) silence: Arc<Silence>,
 }
 
 impl Replicas {
@@ -196,6 +199,7 @@ impl Known {
             address: entry.address.clone(),
             channel: channel.clone(),
             commits: entry.commits.clone(),
+            silence: entry.silence.clone(),
         }
     }
 }
@@ -228,6 +232,7 @@ impl Entry {
             target,
             channel: None,
             commits: Arc::default(),
+            silence: Arc::default(),
             avoid_until: None,
         })
     }

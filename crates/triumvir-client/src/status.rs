@@ -84,7 +84,7 @@ pub(crate) async fn prefer_responsive(replicas: &Replicas, deadline: Instant) {
     let _ = timeout(time, search).await;
 }
 
-async fn ask(replica: &Replica, time: Duration) -> Result<v1::StatusResponse, Failure> {
+pub(crate) async fn ask(replica: &Replica, time: Duration) -> Result<v1::StatusResponse, Failure> {
     let mut client = ClusterClient::new(replica.channel.clone())
         .max_decoding_message_size(limits::RESPONSE_BYTES_MAX);
     match timeout(time, client.status(timed(v1::StatusRequest {}, time))).await {
