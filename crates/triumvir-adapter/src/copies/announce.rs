@@ -13,22 +13,29 @@ use triumvir_transport::{Credentials, Expected, Role};
 use triumvir_wire::v1;
 use triumvir_wire::v1::copies_client::CopiesClient;
 
-use super::State;
+use super::{State, next_tick};
 
-const EVERY: Duration = Duration::from_secs(1);
-/// The pause in the first seconds, until there is a leader.
+/// The pause between two rounds of calls, and how long a call may take.
+const EVERY: Duration = Duration::from_secs(3);
+/// The pause after a round in which no replica has had a leader.
+const AGAIN: Duration = Duration::from_secs(1);
+/// The same in the first seconds.
 const AT_START: Duration = Duration::from_millis(100);
-/// A copy that has heard of no leader for so long has none. An election takes much less.
-const LEADERLESS_AFTER: Duration = Duration::from_secs(3);
+/// A copy that has asked in vain for so long has no leader. An election takes much less.
+const LEADERLESS_AFTER: Duration = Duration::from_millis(2500);
 
-/// When a replica has last said that there is a leader.
+/// Whether the replicas say that there is a leader.
 #[derive(Debug, Default)]
-pub(super) struct Leader(Cell<Option<Instant>>);
+pub(super) struct Leader {
+    was_heard: Cell<bool>,
+    /// Since when the copy has asked without hearing of one.
+    asked: Cell<Option<Instant>>,
+}
 
 impl Leader {
     pub(super) fn is_known(&self) -> bool {
-        let heard = self.0.get();
-        heard.is_some_and(|heard| heard.elapsed() < LEADERLESS_AFTER)
+        let is_recent = |asked: Instant| asked.elapsed() < LEADERLESS_AFTER;
+        self.was_heard.get() && self.asked.get().is_none_or(is_recent)
     }
 }
 
@@ -61,8 +68,10 @@ pub(super) async fn run(
             let request = request.clone();
             calls.push(async move { timeout(EVERY, client.announce(request)).await });
         }
-        let hurries = !leader.is_known() && started.elapsed() < LEADERLESS_AFTER;
-        let next = Instant::now() + if hurries { AT_START } else { EVERY };
+        let now = Instant::now();
+        leader.asked.set(leader.asked.get().or(Some(now)));
+        let hurries = !leader.was_heard.get() && started.elapsed() < EVERY;
+        let mut next = now + if hurries { AT_START } else { AGAIN };
         loop {
             let answer = tokio::select! {
                 Some(answer) = calls.next() => answer,
@@ -74,7 +83,9 @@ pub(super) async fn run(
             };
             let answer = answer.into_inner();
             if answer.has_leader {
-                leader.0.set(Some(Instant::now()));
+                leader.was_heard.set(true);
+                leader.asked.set(None);
+                next = next_tick(EVERY);
             }
             if let Some(newer) = answer.replicas.filter(|new| new.version >= members.version) {
                 members = newer;

@@ -10,11 +10,12 @@ mod standby;
 mod term;
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use tokio::runtime::{self, Runtime};
 use tokio::sync::{oneshot, watch};
+use tokio::time::Instant;
 use triumvir_participant::tables::{BranchRow, Changes, Prune, Stored, Wanted};
 use triumvir_participant::{Builder, Config, DataFolder, Resource, StartError};
 
@@ -206,6 +207,13 @@ impl Running {
         drop(self.stop);
         while self.state.changed().await.is_ok() {}
     }
+}
+
+/// The next multiple of `period`. All copies of a process wake together, which takes less CPU time than one by one.
+fn next_tick(period: Duration) -> Instant {
+    static FIRST: LazyLock<Instant> = LazyLock::new(Instant::now);
+    let past = FIRST.elapsed().as_nanos() % period.as_nanos();
+    Instant::now() + period - Duration::from_nanos(u64::try_from(past).unwrap_or(0))
 }
 
 /// The runtime of the connection with the lock. The work of a term cannot delay it.

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use tokio::net::TcpSocket;
 use tokio::sync::{oneshot, watch};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 use triumvir_participant::StartError;
 use triumvir_transport::Credentials;
 
 use super::announce::{self, Leader};
 use super::term::{End, Memory, Start};
-use super::{Host, JournalServer, Lock, Settings, State};
+use super::{Host, JournalServer, Lock, Settings, State, next_tick};
 use crate::database::Missed;
 
 /// How often a standby tries the lock.
@@ -172,10 +172,11 @@ impl<S: JournalServer> Copy<S> {
                 // Copies that the cluster refuses take turns, and each has the lock only for a moment.
                 Lock::Copy
                     if memory.is_refused() && held.get_or_insert(tried).elapsed() < PROBLEM => {}
+                Lock::Copy if *self.state.borrow() == State::Standby => {}
                 Lock::Copy => self.set(State::Standby),
                 Lock::Ending => tracing::debug!("ending the session of a holder that is silent"),
             }
-            sleep(if is_ending { ENDING } else { TRY_EVERY }).await;
+            sleep_until(next_tick(if is_ending { ENDING } else { TRY_EVERY })).await;
         }
     }
 

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use triumvir_protocol::Decisions;
 use triumvir_wire::v1;
 
-/// A copy announces itself every second. After this time without that, only peers still get its address.
-const SILENT_AFTER: Duration = Duration::from_secs(4);
+/// A copy announces itself every three seconds. After this time without that, only peers still get its address.
+const SILENT_AFTER: Duration = Duration::from_secs(7);
 /// How many copies are kept for one name, and in all. Silent ones make room for new ones.
 const OF_NAME_MAX: usize = 16;
 const ALL_MAX: usize = 1024;
