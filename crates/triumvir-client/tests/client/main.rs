@@ -3,6 +3,7 @@
 
 mod conflicts;
 mod fake;
+mod silence;
 
 use std::time::Duration;
 

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::{TcpListenerStream, UnboundedReceiverStream};
+use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status, Streaming};
 use triumvir_client::{Code, Failure};
@@ -39,6 +40,14 @@ impl Fake {
     pub(crate) async fn start(
         script: impl Fn(usize, &v1::CommitRequest) -> Reaction + Send + Sync + 'static,
     ) -> Self {
+        Self::start_with(Routes::default(), script).await
+    }
+
+    /// The same, with further `services`.
+    pub(crate) async fn start_with(
+        services: Routes,
+        script: impl Fn(usize, &v1::CommitRequest) -> Reaction + Send + Sync + 'static,
+    ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address: SocketAddr = listener.local_addr().unwrap();
         let asked = Arc::new(Mutex::new(Vec::new()));
@@ -46,7 +55,8 @@ impl Fake {
             asked: Arc::clone(&asked),
             script: Arc::new(script),
         };
-        let server = Server::builder().add_service(TransactionsServer::new(service));
+        let server =
+            Server::builder().add_routes(services.add_service(TransactionsServer::new(service)));
         tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
         Self {
             address: address.to_string(),
