@@ -125,6 +125,12 @@ pub(crate) enum ParticipantCommand {
     /// Make a MariaDB or MySQL database a participant
     #[command(visible_alias = "mysql", after_help = command::participant::mariadb::HELP)]
     Mariadb(command::participant::mariadb::Args),
+    /// Publish messages in Kafka if their transaction commits
+    #[command(after_help = command::participant::kafka::HELP)]
+    Kafka(command::participant::kafka::Args),
+    /// Publish messages in ActiveMQ Classic or Artemis if their transaction commits
+    #[command(visible_alias = "artemis", after_help = command::participant::activemq::HELP)]
+    Activemq(command::participant::activemq::Args),
     /// Publish messages in NATS JetStream if their transaction commits
     #[command(after_help = command::participant::nats::HELP)]
     Nats(command::participant::nats::Args),

@@ -30,6 +30,8 @@ const REFUSED: &[(&[&str], &[&str])] = &[
     (&["participant", "kv"], &["timeout"]),
     (&["participant", "postgres"], &["timeout"]),
     (&["participant", "mariadb"], &["timeout"]),
+    (&["participant", "kafka"], &["timeout"]),
+    (&["participant", "activemq"], &["timeout"]),
     (&["participant", "nats"], &["timeout"]),
     (&["participant", "rabbitmq"], &["timeout"]),
     (&["participant", "service"], &["timeout"]),

@@ -87,6 +87,12 @@ fn server_settings(command: &Command) -> Option<(Option<NonZero<usize>>, bool)> 
         Command::Participant(ParticipantCommand::Mariadb(settings)) => {
             Some((settings.workers, settings.allow_chaos))
         }
+        Command::Participant(ParticipantCommand::Kafka(settings)) => {
+            Some((settings.workers, settings.allow_chaos))
+        }
+        Command::Participant(ParticipantCommand::Activemq(settings)) => {
+            Some((settings.workers, settings.allow_chaos))
+        }
         Command::Participant(ParticipantCommand::Nats(settings)) => {
             Some((settings.workers, settings.allow_chaos))
         }
@@ -196,6 +202,14 @@ async fn run_participant(
         ParticipantCommand::Mariadb(settings) => {
             usage::check_environment()?;
             command::participant::mariadb::run(&settings, output).await
+        }
+        ParticipantCommand::Kafka(settings) => {
+            usage::check_environment()?;
+            command::participant::kafka::run(&settings, output).await
+        }
+        ParticipantCommand::Activemq(settings) => {
+            usage::check_environment()?;
+            command::participant::activemq::run(&settings, output).await
         }
         ParticipantCommand::Nats(settings) => {
             usage::check_environment()?;

@@ -1,13 +1,19 @@
-//! What the crate of a broker implements.
+//! What the crate of a broker implements if messages have no keys, and go out one by one. Others implement
+//! [`records`](crate::records).
 
 use std::collections::{BTreeMap, HashSet};
 use std::fmt::Debug;
+use std::future::ready;
 use std::path::Path;
 
 /// A message broker. It does not connect before [`Broker::connect`] is called.
 pub trait Broker: Debug + Send + Sync + 'static {
     /// The kind of participant, such as `nats`.
     const KIND: &'static str;
+
+    /// Whether it carries content that is no text. Then implement [`Connection::send_bytes`]. The checks get a text of
+    /// the same length.
+    const CARRIES_BYTES: bool = false;
 
     /// An open connection.
     type Connection: Connection;
@@ -59,6 +65,17 @@ pub trait Connection: Debug + Send + Sync + 'static {
         &self,
         message: &Message,
     ) -> impl Future<Output = impl Future<Output = Result<Option<Mark>, BrokerError>> + Send> + Send;
+
+    /// Like [`Self::send`], with `data` as the content. Called only if [`Broker::CARRIES_BYTES`].
+    fn send_bytes(
+        &self,
+        _message: &Message,
+        _data: &[u8],
+    ) -> impl Future<Output = impl Future<Output = Result<Option<Mark>, BrokerError>> + Send> + Send
+    {
+        let why = "the broker carries only text".to_owned();
+        ready(ready(Err(BrokerError::Refused(why))))
+    }
 
     /// Returns the ids of all messages that the broker has stored after `marks`. Called before
     /// messages are repeated, because their confirmations may be lost.
@@ -114,13 +131,6 @@ pub struct Route {
     pub pattern: String,
     /// The last message that the broker has there. `None` if the broker cannot be asked later what it has stored.
     pub last: Option<Mark>,
-}
-
-impl Route {
-    /// The store to which the route leads. Empty if the broker cannot be asked what it has stored.
-    pub(crate) fn store(&self) -> &str {
-        self.last.as_ref().map_or("", |last| &last.store)
-    }
 }
 
 /// A position in a store of the broker.

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use triumvir_adapter::{Cluster, Ending};
 use triumvir_participant::{Decision, TxnId, Unfinished};
 
-use crate::Broker;
+use crate::records::Broker;
 use crate::shared::Shared;
 
 /// The pause before the cluster is asked again.

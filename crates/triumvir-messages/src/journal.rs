@@ -6,11 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use redb::{ReadableTable, TableDefinition, TableHandle as _};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use triumvir_participant::{Database, StorageError, TxnId, Write};
 use triumvir_storage::existing;
 
+use crate::records::{Limits, Record, Route};
 use crate::usage::Size;
-use crate::{Mark, Message, Route, part};
+use crate::{Mark, part};
 
 /// The messages, as JSON, by transaction and by their number in it.
 const CONTENT: TableDefinition<'_, (u128, u32), &str> = TableDefinition::new("messages_content");
@@ -21,11 +24,17 @@ const OUTBOX: TableDefinition<'_, u64, (u128, u32)> = TableDefinition::new("mess
 const MARKS: TableDefinition<'_, &str, u64> = TableDefinition::new("messages_marks");
 /// The known routes: the pattern of each, and the broker's store to which it leads.
 const ROUTES: TableDefinition<'_, &str, &str> = TableDefinition::new("messages_routes");
+/// The [`Limits`] of the routes that have any, by pattern, as JSON.
+const LIMITS: TableDefinition<'_, &str, &str> = TableDefinition::new("messages_limits");
+/// The [`LastBatch`], as JSON, under the key [`LAST`].
+const BATCH: TableDefinition<'_, &str, &str> = TableDefinition::new("messages_batch");
+const LAST: &str = "last";
 
 /// Whether `table` stays when a journal in a database is given up. Those of the messages do: nobody else has them.
 #[must_use]
 pub fn survives(table: &str) -> bool {
-    [CONTENT.name(), OUTBOX.name(), MARKS.name(), ROUTES.name()].contains(&table)
+    let messages = [CONTENT.name(), OUTBOX.name(), BATCH.name()];
+    messages.contains(&table) || [MARKS.name(), ROUTES.name(), LIMITS.name()].contains(&table)
 }
 
 /// Maximum size of the messages that are on their way at the same time.
@@ -44,9 +53,42 @@ pub(crate) struct Journal {
 #[derive(Debug)]
 pub(crate) struct Waiting {
     pub(crate) number: u64,
-    pub(crate) message: Message,
+    pub(crate) message: Record,
     pub(crate) size: Size,
     key: (u128, u32),
+}
+
+/// The batch that was last given to a broker with receipts.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct LastBatch {
+    pub(crate) receipt: u64,
+    /// The owner, and the place of its receipts.
+    pub(crate) place: String,
+    /// The first and the last number of each run of members in the outbox. Empty when the batch is no longer in doubt.
+    runs: Vec<(u64, u64)>,
+}
+
+impl LastBatch {
+    pub(crate) fn new(receipt: u64, place: String, members: &[Waiting]) -> Self {
+        let runs = members.chunk_by(|one, next| one.number + 1 == next.number);
+        Self {
+            receipt,
+            place,
+            runs: runs
+                .map(|run| (run[0].number, run[run.len() - 1].number))
+                .collect(),
+        }
+    }
+
+    pub(crate) fn contains(&self, one: &Waiting) -> bool {
+        let mut runs = self.runs.iter();
+        runs.any(|(first, last)| (*first..=*last).contains(&one.number))
+    }
+
+    /// The same batch, no longer in doubt.
+    pub(crate) fn closed(&self) -> Self {
+        Self::new(self.receipt, self.place.clone(), &[])
+    }
 }
 
 impl Waiting {
@@ -142,16 +184,30 @@ impl Journal {
         })
     }
 
-    /// Removes confirmed messages from the outbox.
-    pub(crate) fn confirm(&self, confirmed: &[Waiting], marks: BTreeMap<String, u64>) -> Write {
+    /// Removes confirmed messages from the outbox, and replaces the last batch.
+    pub(crate) fn confirm(
+        &self,
+        confirmed: &[Waiting],
+        marks: Vec<Mark>,
+        batch: Option<&LastBatch>,
+    ) -> Write {
+        let batch = batch.map(encode);
+        let mut highest = BTreeMap::new();
+        for Mark { store, position } in marks {
+            let last: &mut u64 = highest.entry(store).or_default();
+            *last = position.max(*last);
+        }
         let keys: Vec<_> = confirmed.iter().map(|one| (one.number, one.key)).collect();
         Write::new(64 * keys.len(), move |write| {
             for (number, key) in keys {
                 write.remove(OUTBOX, number)?;
                 write.remove(CONTENT, key)?;
             }
-            for (store, position) in &marks {
+            for (store, position) in &highest {
                 write.insert(MARKS, store.as_str(), *position)?;
+            }
+            if let Some(batch) = &batch {
+                write.insert(BATCH, LAST, batch.as_str())?;
             }
             Ok(())
         })
@@ -162,7 +218,18 @@ impl Journal {
     pub(crate) fn learn(&self, route: Route) -> Write {
         Write::new(route.pattern.len() + 64, move |write| {
             write.insert(ROUTES, route.pattern.as_str(), route.store())?;
-            if let Some(Mark { store, position }) = &route.last {
+            if route.limits == Limits::default() {
+                if existing(&write.read_earlier()?, LIMITS)?.is_some() {
+                    write.remove(LIMITS, route.pattern.as_str())?;
+                }
+            } else {
+                write.insert(
+                    LIMITS,
+                    route.pattern.as_str(),
+                    encode(&route.limits).as_str(),
+                )?;
+            }
+            for Mark { store, position } in &route.last {
                 let is_known = match existing(&write.read_earlier()?, MARKS)? {
                     Some(marks) => marks.get(store.as_str())?.is_some(),
                     None => false,
@@ -175,17 +242,37 @@ impl Journal {
         })
     }
 
-    /// The known routes: the pattern of each, and the broker's store to which it leads.
-    pub(crate) fn routes(&self) -> Result<Vec<(String, String)>, StorageError> {
+    /// The known routes: the pattern of each, the broker's store to which it leads, and its limits.
+    pub(crate) fn routes(&self) -> Result<Vec<(String, String, Limits)>, StorageError> {
         let read = self.database.read()?;
         let mut known = Vec::new();
         if let Some(routes) = existing(&read, ROUTES)? {
             for entry in routes.iter()? {
                 let (pattern, store) = entry?;
-                known.push((pattern.value().to_owned(), store.value().to_owned()));
+                let limits = decode(&read, LIMITS, pattern.value())?;
+                known.push((pattern.value().to_owned(), store.value().to_owned(), limits));
             }
         }
         Ok(known)
+    }
+
+    pub(crate) fn last_batch(&self) -> Result<LastBatch, StorageError> {
+        decode(&self.database.read()?, BATCH, LAST)
+    }
+
+    /// The messages of a batch in doubt.
+    pub(crate) fn members(&self, batch: &LastBatch) -> Result<Vec<Waiting>, StorageError> {
+        let (read, mut members) = (self.database.read()?, Vec::new());
+        if let (Some(outbox), Some(content)) = (existing(&read, OUTBOX)?, existing(&read, CONTENT)?)
+        {
+            for (first, last) in &batch.runs {
+                for entry in outbox.range(*first..=*last)? {
+                    let (place, key) = entry?;
+                    members.push(self.read(&content, place.value(), key.value())?);
+                }
+            }
+        }
+        Ok(members)
     }
 
     /// The last confirmed message in each store of the broker.
@@ -288,4 +375,24 @@ impl Journal {
 
 fn bytes(size: Size) -> usize {
     usize::try_from(size.bytes).unwrap_or(usize::MAX)
+}
+
+fn encode(value: &impl Serialize) -> String {
+    serde_json::to_string(value).expect("numbers and text are JSON")
+}
+
+/// The value of `key`, or the default.
+fn decode<T: DeserializeOwned + Default>(
+    read: &redb::ReadTransaction,
+    table: TableDefinition<'static, &'static str, &'static str>,
+    key: &str,
+) -> Result<T, StorageError> {
+    let found = existing(read, table)?
+        .map(|table| table.get(key))
+        .transpose()?;
+    let Some(text) = found.flatten() else {
+        return Ok(T::default());
+    };
+    let corrupted = |error| StorageError::Corrupted(format!("{key} in {}: {error}", table.name()));
+    serde_json::from_str(text.value()).map_err(corrupted)
 }

@@ -16,7 +16,7 @@
 //!
 //! If the journal is in a database, the outbox is there too, and a standby goes on with it.
 //!
-//! To add a broker, implement [`Broker`] and [`Connection`], and pass the broker to [`Messages`]. It is
+//! To add a broker, implement [`Broker`] and [`Connection`], or those of [`records`], and pass the broker to [`Messages`]. It is
 //! the [`Resource`](triumvir_participant::Resource) for the participant's runtime. docs/internals/adapters.md
 //! shows all steps.
 
@@ -25,6 +25,7 @@ mod inherited;
 mod journal;
 mod part;
 mod publisher;
+pub mod records;
 mod refused;
 mod resource;
 mod routes;
@@ -36,4 +37,6 @@ pub use broker::{Broker, BrokerError, Connection, Mark, Message, Route, read_use
 pub use journal::survives;
 pub use resource::{Messages, StartError};
 pub use shared::MessagesConfig;
+#[cfg(feature = "failpoints")]
+pub use triumvir_participant::failpoint;
 pub use triumvir_wire::items;

@@ -5,7 +5,7 @@ use serde_json::value::RawValue;
 use triumvir_participant::{Refusal, TxnId};
 use triumvir_wire::document::publish;
 
-use crate::Message;
+use crate::records::Record;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -31,18 +31,15 @@ pub(crate) fn read(
     txn: TxnId,
     participant: &str,
     number: u32,
-) -> Result<Message, String> {
-    let document: publish::Message<'_> =
+) -> Result<Record, String> {
+    let document: publish::Record =
         serde_json::from_str(text).map_err(|error| format!("message {number}: {error}"))?;
-    let data = document.data.get();
-    let data = match data.starts_with('"') {
-        true => serde_json::from_str(data).map_err(|error| error.to_string())?,
-        false => data.to_owned(),
-    };
-    Ok(Message {
+    Ok(Record {
         id: format!("{txn}/{participant}/{number}"),
         to: document.to,
-        data,
+        key: document.key,
+        partition: document.partition,
+        value: document.value,
         headers: document.headers,
     })
 }
@@ -62,9 +59,10 @@ mod tests {
         let texts = split(part).unwrap();
         let message = |at: usize, number| read(texts[at], txn, "events", number).unwrap();
         let (text, json) = (message(0, 1), message(1, 2));
-        assert_eq!((&*text.to, &*text.data), ("x", "a\n"));
-        assert_eq!(text.headers["k"], "v");
-        assert_eq!((&*json.to, &*json.data), ("y", r#"{"n":1.50}"#));
+        let is = |text: &str| publish::Value::Text(text.to_owned());
+        assert_eq!((&*text.to, text.value), ("x", Some(is("a\n"))));
+        assert_eq!(text.headers["k"], is("v"));
+        assert_eq!((&*json.to, json.value), ("y", Some(is(r#"{"n":1.50}"#))));
         assert_eq!(json.id, format!("{txn}/events/2"));
     }
 

@@ -8,7 +8,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 use triumvir_participant::TxnId;
 
-use crate::Message;
 use crate::journal::Waiting;
 
 /// The log says at most this often that messages wait, however many there are.
@@ -28,19 +27,13 @@ struct State {
     logged: Option<(Instant, usize)>,
 }
 
-/// What all messages for a destination wait for.
-pub(crate) fn describe(message: &Message, why: &str) -> Arc<str> {
-    let to = &message.to;
-    format!("the broker, which refuses a message to {to}: {why}").into()
-}
-
 impl Refused {
     pub(crate) fn add(&self, one: &Waiting, waits_for: Arc<str>) {
         let mut state = self.lock();
         state.waiting.insert(one.number, (one.txn(), waits_for));
     }
 
-    /// These messages have left the outbox.
+    /// These messages have left the outbox, or no longer wait for an operator.
     pub(crate) fn remove(&self, ended: &[Waiting]) {
         let waiting = &mut self.lock().waiting;
         ended

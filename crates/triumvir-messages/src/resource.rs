@@ -3,6 +3,7 @@
 
 use std::cmp::Reverse;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::UNIX_EPOCH;
 
 use tokio::sync::{self, Notify, watch};
 use tokio::task::JoinSet;
@@ -15,11 +16,12 @@ use triumvir_wire::document::prepared::is_plain;
 
 use crate::inherited::{self, Inherited};
 use crate::journal::Journal;
+use crate::records::{Broker, Owner};
 use crate::refused::Refused;
 use crate::routes::Routes;
-use crate::shared::Shared;
+use crate::shared::{Link, Shared};
 use crate::usage::{Size, Usage};
-use crate::{Broker, MessagesConfig, part, publisher};
+use crate::{MessagesConfig, part, publisher};
 
 /// Of so many messages in the outbox an operator sees what they wait for.
 const LISTED_MAX: usize = 1000;
@@ -87,7 +89,7 @@ impl<B: Broker> Messages<B> {
             inherited: Inherited::default(),
             outbox: sync::Mutex::default(),
             refused: Refused::default(),
-            connection: watch::Sender::new(None),
+            link: watch::Sender::new(Link::Starting),
             committed: Notify::new(),
             writes: OnceLock::new(),
         };
@@ -134,11 +136,10 @@ impl<B: Broker> Shared<B> {
             messages.push(message);
             size.add(Size::of(text));
         }
-        // The largest one for each destination is enough.
         messages.sort_by_cached_key(|message| (message.to.clone(), Reverse(message.bytes())));
-        messages.dedup_by(|next, largest| next.to == largest.to);
-        for message in &messages {
-            self.check_route(message).await?;
+        let destinations: Vec<_> = messages.chunk_by(|one, next| one.to == next.to).collect();
+        for messages in destinations {
+            self.check_route(messages).await?;
         }
         Ok((texts.into_iter().map(str::to_owned).collect(), size))
     }
@@ -158,10 +159,19 @@ impl<B: Broker> Resource for Messages<B> {
     /// Starts to publish. Not earlier, because the data folder could be an old copy, whose messages are published
     /// already.
     fn registered(&self, registered: Registered) {
-        let writes = registered.writes;
-        if self.shared.writes.set(writes.clone()).is_ok() {
+        if self.shared.writes.set(registered.writes).is_ok() {
             let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
-            tasks.spawn(publisher::run(self.shared.clone(), writes));
+            let participant = self.shared.participant.clone();
+            let since = registered.name_since.duration_since(UNIX_EPOCH);
+            let owner = Owner {
+                id: format!(
+                    "triumvir.{participant}.{}",
+                    since.unwrap_or_default().as_millis()
+                ),
+                participant,
+                routes: Vec::new(),
+            };
+            tasks.spawn(publisher::run(self.shared.clone(), owner));
             tasks.spawn(publisher::measure(self.shared.clone()));
             if let Some(cluster) = self.cluster.get() {
                 tasks.spawn(inherited::end_all(self.shared.clone(), cluster.clone()));
@@ -199,7 +209,7 @@ impl<B: Broker> Resource for Messages<B> {
     async fn settle(&self, txn: TxnId, ended: Decision) -> bool {
         match self.shared.inherited.contains(txn) {
             true => self.shared.end_inherited(txn, ended).await,
-            false => self.shared.settle(txn).await,
+            false => self.shared.settle(txn, ended).await,
         }
     }
 

@@ -8,8 +8,9 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use triumvir_participant::Refusal;
 
+use crate::BrokerError;
+use crate::records::{Broker, Connection as _, Limits, Record, Route};
 use crate::shared::Shared;
-use crate::{Broker, BrokerError, Connection as _, Message, Route};
 
 /// How long an answer of the broker is used without asking again.
 const FRESH: Duration = Duration::from_secs(10);
@@ -36,6 +37,7 @@ pub(crate) struct Routes {
 struct Known {
     /// See [`Route::store`].
     store: String,
+    limits: Limits,
     /// The broker would take messages of this size.
     bytes: usize,
     /// Until then, the broker is not asked again about messages that are no larger.
@@ -43,11 +45,12 @@ struct Known {
 }
 
 impl Routes {
-    /// The routes that were known at the last stop: the pattern and the store of each.
-    pub(crate) fn restore(routes: Vec<(String, String)>) -> Self {
-        let known = routes.into_iter().map(|(pattern, store)| {
+    /// The routes that were known at the last stop: the pattern, the store and the limits of each.
+    pub(crate) fn restore(routes: Vec<(String, String, Limits)>) -> Self {
+        let known = routes.into_iter().map(|(pattern, store, limits)| {
             let known = Known {
                 store,
+                limits,
                 bytes: 0,
                 fresh_until: None,
             };
@@ -60,7 +63,7 @@ impl Routes {
     }
 
     /// Whether a route for `message` is known, and whether that answer is fresh.
-    fn find<B: Broker>(&self, message: &Message) -> (bool, bool) {
+    fn find<B: Broker>(&self, message: &Record) -> (bool, bool) {
         let is_refused = self.refused().contains(&message.to);
         let (known, now) = (self.lock(), Instant::now());
         let fits = known.iter();
@@ -75,8 +78,19 @@ impl Routes {
         })
     }
 
+    pub(crate) fn patterns(&self) -> Vec<String> {
+        self.lock().keys().cloned().collect()
+    }
+
+    /// Checks messages for the destination `to` against the limits of its known routes.
+    fn check_limits<B: Broker>(&self, to: &str, messages: &[Record]) -> Result<(), String> {
+        let known = self.lock();
+        let mut fits = known.iter().filter(|(pattern, _)| B::covers(pattern, to));
+        fits.try_for_each(|(_, known)| messages.iter().try_for_each(|one| known.limits.check(one)))
+    }
+
     /// Uses the known routes for `message` without asking the broker for some time.
-    fn trust<B: Broker>(&self, message: &Message) {
+    fn trust<B: Broker>(&self, message: &Record) {
         let until = Instant::now() + FRESH;
         self.change::<B>(&message.to, |known| {
             known.fresh_until = Some(until);
@@ -105,16 +119,17 @@ impl Routes {
         self.lock().retain(|pattern, _| !B::covers(pattern, to));
     }
 
-    /// Whether this route is known with the same store.
+    /// Whether this route is known with the same store and limits.
     fn has(&self, route: &Route) -> bool {
         let known = self.lock();
         let known = known.get(&route.pattern);
-        known.is_some_and(|known| known.store == route.store())
+        known.is_some_and(|known| known.store == route.store() && known.limits == route.limits)
     }
 
     fn add(&self, route: &Route, bytes: usize) {
         let known = Known {
             store: route.store().to_owned(),
+            limits: route.limits.clone(),
             bytes,
             fresh_until: Some(Instant::now() + FRESH),
         };
@@ -131,13 +146,22 @@ impl Routes {
 }
 
 impl<B: Broker> Shared<B> {
-    /// Refuses a message that has nowhere to go, or that the broker would not take.
-    pub(crate) async fn check_route(&self, message: &Message) -> Result<(), Refusal> {
-        let to = &message.to;
-        let (known, fresh) = self.routes.find::<B>(message);
-        if fresh {
+    /// Refuses messages that have nowhere to go, or that the broker would not take. They have the same destination, and
+    /// the largest one is the first.
+    pub(crate) async fn check_route(&self, messages: &[Record]) -> Result<(), Refusal> {
+        let largest = &messages[0];
+        let within_limits = || self.routes.check_limits::<B>(&largest.to, messages);
+        let (known, fresh) = self.routes.find::<B>(largest);
+        // An operator may just have raised a limit.
+        if fresh && within_limits().is_ok() {
             return Ok(());
         }
+        self.refresh_route(largest, known).await?;
+        within_limits().map_err(|why| Refusal::new("no-destination", why))
+    }
+
+    async fn refresh_route(&self, message: &Record, known: bool) -> Result<(), Refusal> {
+        let to = &message.to;
         let time = if known { ASK_MAX } else { ASK_NEW_MAX };
         match self.ask_route(message, time).await {
             Ok(route) => {
@@ -170,14 +194,16 @@ impl<B: Broker> Shared<B> {
         Ok(())
     }
 
-    async fn ask_route(&self, message: &Message, time: Duration) -> Result<Route, BrokerError> {
+    async fn ask_route(&self, message: &Record, time: Duration) -> Result<Route, BrokerError> {
         let lost = |why: &str| BrokerError::Lost(why.to_owned());
-        let connection = self.connection.borrow().clone();
-        let connection = connection.ok_or_else(|| lost("there is no connection"))?;
-        if let Some(why) = connection.blocked() {
-            return Err(BrokerError::Lost(why));
-        }
-        let asked = timeout(time, connection.accepts(message)).await;
+        let ask = async {
+            let connection = self.connection().await?;
+            match connection.blocked() {
+                Some(why) => Err(BrokerError::Lost(why)),
+                None => connection.accepts(message).await,
+            }
+        };
+        let asked = timeout(time, ask).await;
         asked.unwrap_or_else(|_| Err(lost("it does not answer")))
     }
 }

@@ -6,9 +6,10 @@ use std::time::Duration;
 use tokio::sync::{Mutex, Notify, watch};
 use triumvir_participant::{Lease, Writes};
 
-use crate::Broker;
+use crate::BrokerError;
 use crate::inherited::Inherited;
 use crate::journal::Journal;
+use crate::records::Broker;
 use crate::refused::Refused;
 use crate::routes::Routes;
 use crate::usage::Usage;
@@ -34,6 +35,24 @@ impl Default for MessagesConfig {
     }
 }
 
+/// The connection to the broker.
+#[derive(Debug)]
+pub(crate) enum Link<C> {
+    /// The first attempt has not ended.
+    Starting,
+    Up(Arc<C>),
+    /// Why there is none.
+    Down(String),
+}
+
+/// Who can end the doubt about the last batch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Doubt {
+    #[default]
+    Broker,
+    Operator,
+}
+
 /// One adapter.
 #[derive(Debug)]
 pub(crate) struct Shared<B: Broker> {
@@ -45,13 +64,30 @@ pub(crate) struct Shared<B: Broker> {
     pub(crate) usage: Usage,
     pub(crate) inherited: Inherited,
     /// Held by whoever takes messages out of the outbox.
-    pub(crate) outbox: Mutex<()>,
+    pub(crate) outbox: Mutex<Doubt>,
     pub(crate) refused: Refused,
     pub(crate) routes: Routes,
-    /// The current connection.
-    pub(crate) connection: watch::Sender<Option<Arc<B::Connection>>>,
+    pub(crate) link: watch::Sender<Link<B::Connection>>,
     /// Told when new messages are in the outbox.
     pub(crate) committed: Notify,
     /// Set once the cluster has accepted this start.
     pub(crate) writes: OnceLock<Writes>,
+}
+
+impl<B: Broker> Shared<B> {
+    /// The current connection. Waits for the first attempt.
+    pub(crate) async fn connection(&self) -> Result<Arc<B::Connection>, BrokerError> {
+        let mut link = self.link.subscribe();
+        loop {
+            match &*link.borrow_and_update() {
+                Link::Starting => {}
+                Link::Up(connection) => return Ok(connection.clone()),
+                Link::Down(why) => {
+                    return Err(BrokerError::Lost(format!("there is no connection: {why}")));
+                }
+            }
+            // The sender is a field of `self`.
+            let _ = link.changed().await;
+        }
+    }
 }

@@ -166,12 +166,20 @@ impl Connection for NatsConnection {
         &self,
         message: &Message,
     ) -> impl Future<Output = Result<Option<Mark>, BrokerError>> + Send {
+        self.send_bytes(message, message.data.as_bytes()).await
+    }
+
+    async fn send_bytes(
+        &self,
+        message: &Message,
+        data: &[u8],
+    ) -> impl Future<Output = Result<Option<Mark>, BrokerError>> + Send {
         let mut headers = HeaderMap::new();
         for (name, value) in &message.headers {
             headers.insert(name.as_str(), value.as_str());
         }
         let publish = PublishMessage::build()
-            .payload(message.data.clone().into())
+            .payload(data.to_vec().into())
             .headers(headers)
             .message_id(&message.id);
         let refused = self.forbidden.refused(&message.to);

@@ -91,6 +91,7 @@ impl Nats {
 
 impl Broker for Nats {
     const KIND: &'static str = "nats";
+    const CARRIES_BYTES: bool = true;
 
     type Connection = NatsConnection;
 

@@ -103,8 +103,10 @@ impl RabbitMqConnection {
     async fn begin_to_publish(&self, message: &Message, address: Address<'_>) -> Result<(), Error> {
         let channel = self.connection.create_channel().await?;
         channel.tx_select().await?;
-        let (published, rolled_back) =
-            tokio::join!(publish(&channel, message, address), channel.tx_rollback());
+        let (published, rolled_back) = tokio::join!(
+            publish(&channel, message, message.data.as_bytes(), address),
+            channel.tx_rollback()
+        );
         rolled_back?;
         published?;
         channel.close(200, ShortString::default()).await
@@ -123,7 +125,11 @@ impl RabbitMqConnection {
     }
 
     /// Sends a message, and returns the future answer.
-    async fn publish(&self, message: &Message) -> Result<PublisherConfirm, BrokerError> {
+    async fn publish(
+        &self,
+        message: &Message,
+        data: &[u8],
+    ) -> Result<PublisherConfirm, BrokerError> {
         let address = Address::read(&message.to).map_err(BrokerError::Refused)?;
         let exchange = address.exchange;
         let exchanges = || {
@@ -136,7 +142,7 @@ impl RabbitMqConnection {
             exchanges().insert(exchange.to_owned());
         }
         check_headers(message, self.frame_bytes_max()).map_err(BrokerError::Refused)?;
-        let sent = publish(&self.channel, message, address).await;
+        let sent = publish(&self.channel, message, data, address).await;
         sent.map_err(|error| lost(&error))
     }
 }
@@ -145,6 +151,7 @@ impl RabbitMqConnection {
 async fn publish(
     channel: &Channel,
     message: &Message,
+    data: &[u8],
     address: Address<'_>,
 ) -> Result<PublisherConfirm, Error> {
     let mut headers = FieldTable::default();
@@ -161,7 +168,6 @@ async fn publish(
         ..BasicPublishOptions::default()
     };
     let (exchange, key) = (address.exchange.into(), address.key.into());
-    let data = message.data.as_bytes();
     let sent = channel.basic_publish(exchange, key, options, data, properties);
     sent.await
 }
@@ -213,7 +219,15 @@ impl Connection for RabbitMqConnection {
         &self,
         message: &Message,
     ) -> impl Future<Output = Result<Option<Mark>, BrokerError>> + Send {
-        let sent = self.publish(message).await;
+        self.send_bytes(message, message.data.as_bytes()).await
+    }
+
+    async fn send_bytes(
+        &self,
+        message: &Message,
+        data: &[u8],
+    ) -> impl Future<Output = Result<Option<Mark>, BrokerError>> + Send {
+        let sent = self.publish(message, data).await;
         async move {
             let confirmed = sent?.await.map_err(|error| lost(&error))?;
             self.unanswered.lock().remove(&message.id);

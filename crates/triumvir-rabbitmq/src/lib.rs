@@ -74,6 +74,7 @@ impl RabbitMq {
 
 impl Broker for RabbitMq {
     const KIND: &'static str = "rabbitmq";
+    const CARRIES_BYTES: bool = true;
 
     type Connection = RabbitMqConnection;
 

@@ -41,11 +41,11 @@ pub fn check(kind: &str, payload: &[u8]) -> Result<(), String> {
             ("postgres" | "mariadb", "prepared") => known::<prepared::Pieces>(text),
             ("postgres" | "mariadb", "sql") => known::<sql::Statements>(text),
             ("kv", "operations") => known::<Vec<kv::Operation>>(text),
-            ("nats" | "rabbitmq", "publish") => {
+            ("activemq" | "kafka" | "nats" | "rabbitmq", "publish") => {
                 let messages = serde_json::from_str::<publish::Messages<'_>>(text);
                 messages.and_then(|messages| {
                     let mut messages = messages.0.iter();
-                    messages.try_for_each(|one| known::<publish::Message<'_>>(one.get()))
+                    messages.try_for_each(|one| known::<publish::Record>(one.get()))
                 })
             }
             _ => Ok(()),

@@ -11,6 +11,7 @@ mod dist;
 mod earlier;
 mod engine;
 mod image;
+mod jars;
 mod model;
 mod process;
 mod python;

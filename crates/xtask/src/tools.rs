@@ -7,6 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, bail, ensure};
 
+use crate::jars;
 use crate::process::{self, root};
 
 /// The Python packages and their versions.
@@ -14,7 +15,7 @@ const REQUIREMENTS: &str = "tests/requirements.txt";
 
 /// Programs, and the Debian packages that contain them. The packages of MariaDB contain no service of the
 /// machine.
-const PROGRAMS: [(&str, &str); 10] = [
+const PROGRAMS: [(&str, &str); 12] = [
     ("chromium", "chromium"),
     ("mariadb-install-db", "mariadb-server-core"),
     ("mariadb", "mariadb-client-core"),
@@ -24,6 +25,8 @@ const PROGRAMS: [(&str, &str); 10] = [
     ("kubectl", "kubernetes-client"),
     ("node", "nodejs"),
     ("javac", "default-jdk-headless"),
+    ("mvn", "maven"),
+    ("make", "make"),
     ("go", "golang-go"),
 ];
 
@@ -60,6 +63,7 @@ pub(crate) fn prepare() -> anyhow::Result<()> {
         );
     }
     node()?;
+    jars::fetch_all()?;
     python()?;
     Ok(())
 }

@@ -144,7 +144,7 @@ struct Hex {
     hex: String,
 }
 
-fn hex<'de, A: de::MapAccess<'de>>(map: A) -> Result<Vec<u8>, A::Error> {
+pub(super) fn hex<'de, A: de::MapAccess<'de>>(map: A) -> Result<Vec<u8>, A::Error> {
     let Hex { hex } = Hex::deserialize(de::value::MapAccessDeserializer::new(map))?;
     let digit = |digit: &u8| char::from(*digit).to_digit(16);
     let pairs = hex.as_bytes().chunks(2).map(|pair| match pair {

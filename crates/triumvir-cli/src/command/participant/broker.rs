@@ -8,7 +8,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use triumvir_adapter::copies;
-use triumvir_messages::{Broker, Messages, MessagesConfig, read_user};
+use triumvir_messages::records::Broker;
+use triumvir_messages::{Messages, MessagesConfig, read_user};
 use triumvir_participant::{Config, DataFolder, Runtime};
 
 use super::copy::Surroundings;
@@ -91,7 +92,13 @@ where
     P: Process<Config = Config, Extra = BrokerExtra>,
     B: Broker,
 {
+    let defaults = B::defaults();
     let mut layers = derive(Layers::merge(settings)?);
+    if defaults != MessagesConfig::default() {
+        let call_timeout = format!("{}s", defaults.call_timeout.as_secs());
+        layers = layers.derive("in_flight_max", defaults.in_flight_max);
+        layers = layers.derive("call_timeout", call_timeout);
+    }
     let place = layers.value::<String>("journal");
     if place.is_some_and(|place| place != journal::DIRECTORY) {
         layers = layers.derive("outbox_bytes_max", COPY_OUTBOX_BYTES_MAX);

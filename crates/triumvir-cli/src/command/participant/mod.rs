@@ -1,13 +1,27 @@
-//! `triumvir participant kv`, `postgres`, `mariadb`, `nats`, `rabbitmq` and `service`: the settings, the start and
-//! the stop that they share.
+//! `triumvir participant kv`, `postgres`, `mariadb`, `service` and the brokers: the settings, the start and the stop that
+//! they share.
 
-#[cfg(any(feature = "nats", feature = "rabbitmq"))]
+#[cfg(feature = "activemq")]
+pub(crate) mod activemq;
+#[cfg(not(feature = "activemq"))]
+pub(crate) mod activemq {
+    //! Replaces the adapter for ActiveMQ in a program that was built without it.
+    super::not_built::not_built!("ActiveMQ", "activemq");
+}
+#[cfg(feature = "brokers")]
 mod broker;
 mod copy;
 mod database;
 pub(crate) mod hosted;
-#[cfg(any(feature = "nats", feature = "rabbitmq", feature = "service"))]
+#[cfg(any(feature = "brokers", feature = "service"))]
 mod journal;
+#[cfg(feature = "kafka")]
+pub(crate) mod kafka;
+#[cfg(not(feature = "kafka"))]
+pub(crate) mod kafka {
+    //! Replaces the adapter for Kafka in a program that was built without it.
+    super::not_built::not_built!("Kafka", "kafka");
+}
 pub(crate) mod kv;
 mod labels;
 #[cfg(feature = "mariadb")]
@@ -22,12 +36,6 @@ pub(crate) mod nats {
     //! Replaces the adapter for NATS in a program that was built without it.
     super::not_built::not_built!("NATS", "nats");
 }
-#[cfg(not(all(
-    feature = "mariadb",
-    feature = "nats",
-    feature = "rabbitmq",
-    feature = "service"
-)))]
 mod not_built;
 pub(crate) mod postgres;
 #[cfg(feature = "rabbitmq")]

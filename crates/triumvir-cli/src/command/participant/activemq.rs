@@ -1,0 +1,3 @@
+//! `triumvir participant activemq`.
+
+super::not_built::not_built!("ActiveMQ", "activemq");

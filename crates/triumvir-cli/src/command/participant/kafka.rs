@@ -1,0 +1,3 @@
+//! `triumvir participant kafka`.
+
+super::not_built::not_built!("Kafka", "kafka");

@@ -1,0 +1,73 @@
+//! How messages leave the outbox: the broker confirms them, or an operator drops them.
+
+use triumvir_participant::{Decision, TxnId};
+
+use super::{Ended, reach};
+use crate::Mark;
+use crate::journal::{LastBatch, Waiting};
+use crate::records::Broker;
+use crate::shared::{Doubt, Shared};
+use crate::usage::Size;
+
+impl<B: Broker> Shared<B> {
+    /// Drops the messages of a transaction that are in the outbox, because an operator says so.
+    ///
+    /// A batch in doubt is never split. If only an operator can end the doubt, `ended` applies to the whole batch.
+    pub(crate) async fn settle(&self, txn: TxnId, ended: Decision) -> bool {
+        self.try_to_settle(txn, ended).await.unwrap_or(false)
+    }
+
+    async fn try_to_settle(&self, txn: TxnId, ended: Decision) -> Result<bool, Ended> {
+        let mut doubt = self.outbox.lock().await;
+        let (waiting, open) = (self.journal.waiting_of(txn)?, self.journal.last_batch()?);
+        if !waiting.iter().any(|one| open.contains(one)) {
+            self.remove(waiting, Vec::new(), None).await?;
+            return Ok(true);
+        }
+        if *doubt == Doubt::Broker {
+            return Ok(false);
+        }
+        let mut members = self.journal.members(&open)?;
+        self.refused.remove(&members);
+        if ended == Decision::Commit {
+            members.clear();
+        }
+        self.remove(members, Vec::new(), Some(&open.closed()))
+            .await?;
+        *doubt = Doubt::Broker;
+        self.committed.notify_one();
+        Ok(true)
+    }
+
+    /// Removes confirmed messages from the outbox, and replaces the last batch.
+    pub(super) async fn confirm(
+        &self,
+        confirmed: Vec<Waiting>,
+        marks: Vec<Mark>,
+        batch: Option<&LastBatch>,
+    ) -> Result<(), Ended> {
+        let count = confirmed.len() as u64;
+        if count > 0 {
+            reach("messages::before-confirmed-forced");
+        }
+        self.remove(confirmed, marks, batch).await?;
+        metrics::counter!("triumvir_messages_published_total").increment(count);
+        Ok(())
+    }
+
+    async fn remove(
+        &self,
+        ended: Vec<Waiting>,
+        marks: Vec<Mark>,
+        batch: Option<&LastBatch>,
+    ) -> Result<(), Ended> {
+        let writes = self.writes.get().ok_or(Ended::Stopping)?;
+        let write = self.journal.confirm(&ended, marks, batch);
+        writes.force(write).await.map_err(|_| Ended::Stopping)?;
+        let mut size = Size::default();
+        ended.iter().for_each(|one| size.add(one.size));
+        self.usage.published(size);
+        self.refused.remove(&ended);
+        Ok(())
+    }
+}

@@ -1,0 +1,167 @@
+//! Publishes to a broker that confirms each message.
+//!
+//! Until a destination has accepted a message, only one is on its way there. So none overtakes a refused one
+//! when that is repeated.
+
+use std::collections::HashSet;
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use super::{Cursor, Ended, PAUSE_MIN, Publisher, reach};
+use crate::journal::Waiting;
+use crate::records::{Blame, Broker, Connection, Failure, Record};
+use crate::{BrokerError, Mark};
+
+/// How many destinations are known to accept messages.
+const ACCEPTING_MAX: usize = 10_000;
+
+/// What one connection knows.
+#[derive(Default)]
+struct Known {
+    /// Ids of messages that the broker has stored, but that are still in the outbox.
+    stored: HashSet<String>,
+    /// Destinations that have accepted a message, and refused none since then.
+    accepting: HashSet<String>,
+}
+
+/// What became of some messages.
+#[derive(Default)]
+struct Published {
+    confirmed: Vec<Waiting>,
+    marks: Vec<Mark>,
+    /// Why the connection is lost. Everything after the last confirmed message is then uncertain.
+    lost: Option<String>,
+}
+
+impl<B: Broker> Publisher<B> {
+    pub(super) async fn singly(
+        &mut self,
+        connection: &Arc<B::Connection>,
+    ) -> Result<Infallible, Ended> {
+        let (shared, mut known) = (self.shared.clone(), Known::default());
+        self.announce(connection);
+        self.cursor = Cursor::default();
+        if !shared.inherited.is_empty() || shared.journal.oldest()?.is_some() {
+            // The broker may have stored messages whose confirmations were lost.
+            let marks = shared.journal.marks()?;
+            known.stored = self.search(connection.stored_after(marks)).await?;
+        }
+        loop {
+            let outbox = shared.outbox.lock().await;
+            let Some(mut messages) = self.cursor.advance(&shared, shared.config.in_flight_max)?
+            else {
+                drop(outbox);
+                self.wait(connection).await?;
+                continue;
+            };
+            let mut tried = HashSet::new();
+            messages.retain(|one| {
+                let to = &one.message.to;
+                let goes = known.accepting.contains(to) || tried.insert(to.clone());
+                if !goes {
+                    // It follows when the destination has accepted the message before it.
+                    self.cursor.rewind(one.number);
+                }
+                goes
+            });
+            let published = self.publish(connection, &mut known, messages).await;
+            if !published.confirmed.is_empty() {
+                shared
+                    .confirm(published.confirmed, published.marks, None)
+                    .await?;
+            }
+            if let Some(why) = published.lost {
+                return Err(Ended::Lost(why));
+            }
+            self.pause = PAUSE_MIN;
+        }
+    }
+
+    /// Sends messages, and waits for all confirmations.
+    async fn publish(
+        &mut self,
+        connection: &B::Connection,
+        known: &mut Known,
+        messages: Vec<Waiting>,
+    ) -> Published {
+        let mut published = Published::default();
+        let (stored, messages): (Vec<_>, Vec<_>) = messages
+            .into_iter()
+            .partition(|one| known.stored.remove(&one.message.id));
+        stored
+            .iter()
+            .for_each(|one| known.accept(&self.cursor, &one.message.to));
+        published.confirmed = stored;
+        let (answers, lost) = self.send_all(connection, &messages).await;
+        published.lost = lost;
+        for (one, answer) in messages.into_iter().zip(answers) {
+            match answer {
+                Ok(mark) => {
+                    published.marks.extend(mark);
+                    known.accept(&self.cursor, &one.message.to);
+                    published.confirmed.push(one);
+                }
+                Err(Failure::Refused(blame, why)) => {
+                    known.accepting.remove(&one.message.to);
+                    match blame {
+                        Blame::Message(_) => self.cursor.refuse_message(&self.shared, &one, &why),
+                        _ => self.cursor.refuse_destination(&self.shared, &one, &why),
+                    }
+                }
+                Err(Failure::Unsure(_, why)) => published.lost = Some(why),
+            }
+        }
+        published
+    }
+
+    /// Returns the answers up to the first one that is unsure, and why the others could not be sent.
+    async fn send_all(
+        &self,
+        connection: &B::Connection,
+        messages: &[Waiting],
+    ) -> (Vec<Result<Option<Mark>, Failure>>, Option<String>) {
+        let (mut sent, mut answers, mut lost) = (Vec::new(), Vec::new(), None);
+        for one in messages {
+            match self.send(connection, &one.message).await {
+                Ok(answer) => sent.push(answer),
+                Err(error) => {
+                    lost = Some(error.to_string());
+                    break;
+                }
+            }
+        }
+        for answer in sent {
+            answers.push(self.patiently(connection, answer).await);
+            if let Some(Err(Failure::Unsure(..))) = answers.last() {
+                break;
+            }
+        }
+        (answers, lost)
+    }
+
+    /// Sends a message, unless another copy has taken over. Returns the future confirmation.
+    async fn send(
+        &self,
+        connection: &B::Connection,
+        message: &Record,
+    ) -> Result<impl Future<Output = Result<Option<Mark>, Failure>>, BrokerError> {
+        reach("messages::before-lease-checked");
+        let held = self.shared.lease.check().await;
+        held.map_err(|_| BrokerError::Lost("this copy is no longer the holder".to_owned()))?;
+        reach("messages::before-sent");
+        let send = async { Ok(connection.send(message).await) };
+        self.patiently(connection, send).await
+    }
+}
+
+impl Known {
+    /// Lets later messages for this destination go out together.
+    fn accept(&mut self, cursor: &Cursor, to: &str) {
+        if !self.accepting.contains(to) && !cursor.is_refused(to) {
+            if self.accepting.len() == ACCEPTING_MAX {
+                self.accepting.clear();
+            }
+            self.accepting.insert(to.to_owned());
+        }
+    }
+}
