@@ -10,7 +10,9 @@ mod shop;
 use std::time::Duration;
 
 use tokio::time::{Instant, interval};
-use triumvir_client::{AbortCause, CommitError, Transaction, TxnId, draw_txn};
+use triumvir_client::{
+    AbortCause, CommitError, Transaction, TxnId, draw_txn, publish, publish_bytes, tombstone,
+};
 use triumvir_testkit::ProcessName;
 use triumvir_tests::{Setup, System};
 
@@ -49,6 +51,24 @@ async fn order_for(
         order(format!("{:?}", began.elapsed())).await?;
     }
     Ok(())
+}
+
+/// For a broker without keys: checks that it refuses the fields which it does not carry. Then publishes all 256 bytes to `to`,
+/// and returns them.
+async fn publish_all_bytes(system: &System, name: &str, to: &str) -> anyhow::Result<Vec<u8>> {
+    let commit = |message| system.client.transaction().at(name, message).commit();
+    for (message, field) in [
+        (publish(to, "never").key("42"), "`key`"),
+        (publish(to, "never").partition(0), "`partition`"),
+        (publish(to, "never").header_bytes("h", [0]), "`hex`"),
+        (tombstone(to, "42"), "`tombstone`"),
+    ] {
+        let refusal = refused(commit(message).await)?;
+        anyhow::ensure!(refusal.contains(field), "{refusal}");
+    }
+    let bytes: Vec<_> = (0..=u8::MAX).collect();
+    commit(publish_bytes(to, &bytes)).await?;
+    Ok(bytes)
 }
 
 /// The reason with which a participant has refused a transaction.

@@ -9,9 +9,9 @@ use async_nats::jetstream::{self, stream};
 use tokio::time::timeout;
 use triumvir_client::{CommitError, Transaction, TxnId, draw_txn, expect, publish, put};
 use triumvir_testkit::{Cluster, Nats, ProcessName};
-use triumvir_tests::{DEADLINE, Setup, System, path};
+use triumvir_tests::{DEADLINE, Setup, System, path, wait};
 
-use super::{DUPLICATE_WINDOW, SHORT_WINDOW, commit, order_for, refused, start};
+use super::{DUPLICATE_WINDOW, SHORT_WINDOW, commit, order_for, publish_all_bytes, refused, start};
 use crate::drain::begin_drain;
 
 pub(crate) const EVENTS: &str = "events";
@@ -100,7 +100,7 @@ pub(crate) fn events() -> ProcessName {
 }
 
 /// Proves: messages from the command line, from a file and from a client are published in the order of
-/// their transactions, and an aborted transaction publishes nothing.
+/// their transactions, and an aborted transaction publishes nothing. Binary content arrives byte for byte.
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_are_published_if_and_only_if_their_transaction_commits() -> anyhow::Result<()> {
     let mut shop = Shop::open(Setup::new()).await?;
@@ -138,7 +138,17 @@ async fn messages_are_published_if_and_only_if_their_transaction_commits() -> an
         (format!("{two}/{EVENTS}/2"), "two".to_owned()),
         first_of(three, "three"),
     ];
-    shop.wait_stored(&wanted).await
+    shop.wait_stored(&wanted).await?;
+
+    let bytes = publish_all_bytes(&shop.system, EVENTS, "orders.created").await?;
+    let context = jetstream::new(async_nats::connect(shop.server.url()).await?);
+    let stream = context.get_stream("ORDERS").await?;
+    let binary = wait("a fifth message", async || {
+        Ok(stream.get_raw_message(5).await)
+    })
+    .await?;
+    ensure!(binary.payload == bytes, "{binary:?}");
+    Ok(())
 }
 
 /// Proves: at a server whose users have credentials files, the adapter publishes with such a file.

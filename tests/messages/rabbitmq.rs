@@ -13,7 +13,7 @@ use triumvir_client::{CommitError, TxnId, draw_txn, expect, publish, put};
 use triumvir_testkit::{Cluster, ProcessName, RabbitMq};
 use triumvir_tests::{Setup, System, wait};
 
-use super::{DUPLICATE_WINDOW, SHORT_WINDOW, commit, order_for, refused, start};
+use super::{DUPLICATE_WINDOW, SHORT_WINDOW, commit, order_for, publish_all_bytes, refused, start};
 
 const EVENTS: &str = "events";
 pub(crate) const QUEUE: &str = "new-orders";
@@ -127,7 +127,7 @@ fn events() -> ProcessName {
 
 /// Proves: committed messages reach their queue in order, directly or through an exchange. An aborted
 /// transaction publishes nothing, and a queue that does not exist is refused before the commit. The user is in a
-/// file.
+/// file. Binary content arrives byte for byte.
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_reach_their_queue_if_their_transaction_commits() -> anyhow::Result<()> {
     let user = tempfile::NamedTempFile::new()?;
@@ -153,6 +153,15 @@ async fn messages_reach_their_queue_if_their_transaction_commits() -> anyhow::Re
         received == [first_of(one, "one"), first_of(two, "two")],
         "{received:?}"
     );
+
+    let bytes = publish_all_bytes(&shop.system, EVENTS, QUEUE).await?;
+    let (_connection, channel) = channel(&shop.server.url()).await?;
+    let binary = wait("a third message", async || {
+        let next = channel.basic_get(QUEUE.into(), BasicGetOptions { no_ack: true });
+        Ok(next.await?.ok_or("none"))
+    })
+    .await?;
+    ensure!(binary.delivery.data == bytes, "{binary:?}");
     Ok(())
 }
 

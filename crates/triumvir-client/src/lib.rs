@@ -43,6 +43,7 @@ mod id;
 mod kv;
 mod losses;
 mod members;
+mod message;
 mod operation;
 mod outcome;
 mod participants;
@@ -63,9 +64,10 @@ pub use error::{BuildError, CommitError};
 pub use hold::Hold;
 pub use id::draw_txn;
 pub use kv::{Entry, KeyLock, KvReader};
+pub use message::{Publish, publish, publish_bytes, tombstone};
 pub use operation::{
-    Add, Operation, Param, Part, Publish, Sql, add, delete, expect, expect_absent, get, payload,
-    prepared, prepared_pieces, publish, put, request, sql,
+    Add, Operation, Param, Part, Sql, add, delete, expect, expect_absent, get, payload, prepared,
+    prepared_pieces, put, request, sql,
 };
 pub use outcome::{EndedOtherwise, Outcome, OutcomeReport};
 pub use participants::ParticipantRef;

@@ -1,13 +1,11 @@
 //! The part of a transaction at one participant: key-value operations, SQL statements, prepared
 //! transactions of the application, messages, or a payload for a resource of your own.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use prost::Message as _;
 use triumvir_wire::{Code, Failure, document, limits, v1};
 
-use crate::Value;
+use crate::{Publish, Value};
 
 /// One key-value operation. Operations at one participant run in order and see each other's
 /// effects. Each has one result.
@@ -208,41 +206,6 @@ impl<T: Into<Self>> From<Option<T>> for Param {
 impl From<Sql> for Part {
     fn from(statement: Sql) -> Self {
         Self::Sql(vec![statement])
-    }
-}
-
-/// Publishes a message through a participant that is a message broker, if and only if the transaction
-/// commits. `to` is a subject in NATS, and a queue in RabbitMQ.
-pub fn publish(to: impl Into<String>, data: impl Into<String>) -> Publish {
-    Publish {
-        to: to.into(),
-        data: data.into(),
-        headers: BTreeMap::new(),
-    }
-}
-
-/// A message with its headers.
-#[derive(Clone, PartialEq, Eq, Debug)]
-#[must_use]
-pub struct Publish {
-    to: String,
-    data: String,
-    headers: BTreeMap<String, String>,
-}
-
-impl Publish {
-    /// Adds a header.
-    pub fn header(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
-        self.headers.insert(name.into(), value.into());
-        self
-    }
-
-    fn json(&self) -> serde_json::Value {
-        let mut message = serde_json::json!({ "to": self.to, "data": self.data });
-        if !self.headers.is_empty() {
-            message["headers"] = serde_json::json!(self.headers);
-        }
-        message
     }
 }
 

@@ -3,9 +3,9 @@
 
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
-use triumvir_client::{Param, Publish, Sql, prepared, prepared_pieces, publish, request, sql};
+use triumvir_client::{Param, Sql, prepared, prepared_pieces, request, sql};
 
-use super::{Part, Work, parse_operation};
+use super::{Part, Work, message, parse_operation};
 
 /// The parts of the transaction, from all `--at`.
 #[derive(Clone, Debug, Default)]
@@ -70,36 +70,12 @@ impl Args for Parts {
             .requires("at")
             .help("Send a request to the participant's service");
         let command = command.args([at, prepared, sql, param, number, rows, request]);
-        augment_messages(command)
+        message::augment(command)
     }
 
     fn augment_args_for_update(command: Command) -> Command {
         Self::augment_args(command)
     }
-}
-
-/// Adds the options for messages.
-fn augment_messages(command: Command) -> Command {
-    let publish = Arg::new("publish")
-        .long("publish")
-        .value_name("DESTINATION")
-        .action(ArgAction::Append)
-        .requires("at")
-        .help("Publish a message through a participant that is a message broker");
-    let data = Arg::new("data")
-        .long("data")
-        .value_name("TEXT")
-        .action(ArgAction::Append)
-        .requires("publish")
-        .allow_hyphen_values(true)
-        .help("The content of the preceding --publish");
-    let header = Arg::new("header")
-        .long("header")
-        .value_name("NAME=VALUE")
-        .action(ArgAction::Append)
-        .requires("publish")
-        .help("A header of the preceding --publish");
-    command.args([publish, data, header])
 }
 
 /// One option on the command line.
@@ -110,8 +86,8 @@ enum Word {
     Param(Param),
     Rows(u64),
     Publish(String),
-    Data(String),
-    Header(String),
+    /// One of [`message::OPTIONS`], and its value.
+    Field(&'static str, String),
     Request(String),
 }
 
@@ -125,8 +101,8 @@ struct At {
 /// Work that the next options can still change.
 enum Open {
     Statement(Sql),
-    /// A message, and whether it has its `--data`.
-    Message(String, Option<Publish>),
+    /// The destination of a message, and its options.
+    Message(String, Vec<(&'static str, String)>),
 }
 
 /// Joins the options to parts.
@@ -181,10 +157,10 @@ impl Reader {
             }
             Word::Publish(to) => {
                 self.finish()?;
-                self.open = Some(Open::Message(to, None));
+                self.open = Some(Open::Message(to, Vec::new()));
                 Ok(())
             }
-            Word::Param(_) | Word::Rows(_) | Word::Data(_) | Word::Header(_) => self.change(word),
+            Word::Param(_) | Word::Rows(_) | Word::Field(..) => self.change(word),
         }
     }
 
@@ -216,22 +192,15 @@ impl Reader {
             (Some(Open::Statement(before)), Word::Rows(rows)) => {
                 Open::Statement(before.expect_rows(rows))
             }
-            (Some(Open::Message(to, None)), Word::Data(data)) => {
-                let message = publish(to.clone(), data);
-                Open::Message(to, Some(message))
+            (Some(Open::Message(to, mut options)), Word::Field(name, value)) => {
+                options.push((name, value));
+                Open::Message(to, options)
             }
-            (Some(Open::Message(to, Some(before))), Word::Header(header)) => {
-                let (name, value) = header
-                    .split_once('=')
-                    .ok_or_else(|| wrong(&format!("--header {header}: write NAME=VALUE")))?;
-                Open::Message(to, Some(before.header(name, value)))
+            (_, Word::Field(name, _)) => {
+                return Err(wrong(&format!("put --publish before --{name}")));
             }
-            (_, Word::Param(_)) => return Err(wrong("put --sql before --param and --number")),
             (_, Word::Rows(_)) => return Err(wrong("put --sql before --expect-rows")),
-            (_, Word::Header(_)) => {
-                return Err(wrong("put --publish and --data before --header"));
-            }
-            _ => return Err(wrong("put one --data after each --publish")),
+            _ => return Err(wrong("put --sql before --param and --number")),
         });
         Ok(())
     }
@@ -241,10 +210,10 @@ impl Reader {
         match self.open.take() {
             None => Ok(()),
             Some(Open::Statement(statement)) => self.add(statement),
-            Some(Open::Message(_, Some(message))) => self.add(message),
-            Some(Open::Message(to, None)) => {
-                Err(wrong(&format!("--publish {to} has no content: add --data")))
-            }
+            Some(Open::Message(to, options)) => match message::read(&to, &options) {
+                Ok(message) => self.add(message),
+                Err(reason) => Err(wrong(&format!("--publish {to}: {reason}"))),
+            },
         }
     }
 
@@ -300,9 +269,11 @@ fn in_order(matches: &ArgMatches) -> Vec<Word> {
     named("sql", Word::Sql);
     named("param", |text| Word::Param(text.into()));
     named("publish", Word::Publish);
-    named("data", Word::Data);
-    named("header", Word::Header);
     named("request", Word::Request);
+    for name in message::OPTIONS {
+        let found = indices(name).zip(texts(name));
+        words.extend(found.map(|(index, text)| (index, Word::Field(name, text.clone()))));
+    }
     let numbers = matches.get_many::<Param>("number").into_iter().flatten();
     words.extend(indices("number").zip(numbers.map(|number| Word::Param(number.clone()))));
     let rows = matches.get_many::<u64>("expect-rows").into_iter().flatten();
@@ -334,6 +305,8 @@ fn wrong(message: &str) -> clap::Error {
 
 #[cfg(test)]
 mod tests {
+    use triumvir_client::{publish, publish_bytes, tombstone};
+
     use super::*;
     use crate::spec::Operation;
 
@@ -388,16 +361,28 @@ mod tests {
     #[test]
     fn a_message_has_its_content_and_headers() {
         let line = "commit --at events --publish a --data {\"n\":1} --header k=v=w --header l= \
-                    --publish b --data -1";
+                    --publish b --data -1 --publish c --key -1 --base64 AP8= --partition 3 \
+                    --publish d --tombstone --key 4 --publish e --key 5 --tombstone";
         let parts = parse(line).unwrap();
         let first = publish("a", "{\"n\":1}").header("k", "v=w").header("l", "");
-        let works = [first, publish("b", "-1")].map(|message| Work::Other(message.into()));
-        assert_eq!([&parts[0].work, &parts[1].work], [&works[0], &works[1]]);
+        let binary = publish_bytes("c", [0, 255]).key("-1").partition(3);
+        let deletions = [tombstone("d", "4"), tombstone("e", "5")];
+        let wanted = [first, publish("b", "-1"), binary]
+            .into_iter()
+            .chain(deletions);
+        let wanted: Vec<_> = wanted.map(|message| Work::Other(message.into())).collect();
+        let works: Vec<_> = parts.into_iter().map(|part| part.work).collect();
+        assert_eq!(works, wanted);
         for wrong in [
             "commit --at a --publish b",
             "commit --at a --publish b --header k=v",
             "commit --at a --publish b --data 1 --data 2",
             "commit --at a --publish b --data 1 --param 2",
+            "commit --at a --publish b --data 1 --base64 AA==",
+            "commit --at a --publish b --data 1 --partition x",
+            "commit --at a --publish b --base64 *",
+            "commit --at a --publish b --tombstone",
+            "commit --at a --key k --publish b --data 1",
         ] {
             assert!(parse(wrong).is_err(), "{wrong}");
         }

@@ -4,6 +4,7 @@
 mod arguments;
 mod file;
 mod literal;
+mod message;
 mod operation;
 mod syntax;
 
