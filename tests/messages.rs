@@ -1,5 +1,6 @@
 //! Message brokers as participants, on real servers. The other participants are key-value stores.
 
+pub(crate) mod activemq;
 mod example;
 mod limits;
 pub(crate) mod nats;

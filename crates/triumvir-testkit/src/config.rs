@@ -102,6 +102,7 @@ impl ClusterConfig {
         let (kind, url) = match self.databases.get(name) {
             None => ("kv", None),
             Some(url) if url.starts_with("mysql:") => ("mariadb", Some(url)),
+            Some(url) if url.starts_with("activemq") => ("activemq", Some(url)),
             Some(url) if url.starts_with("nats:") => ("nats", Some(url)),
             Some(url) if url.starts_with("amqp:") => ("rabbitmq", Some(url)),
             Some(url) if url.starts_with("http:") => ("service", Some(url)),

@@ -8,6 +8,7 @@
 //!
 //! No process outlives its [`Cluster`]. Unix only; processor time is read from /proc.
 
+mod activemq;
 mod certificates;
 mod cluster;
 mod command_line;
@@ -37,6 +38,7 @@ mod template;
 mod usage;
 mod wait;
 
+pub use activemq::{ActiveMq, ActiveMqKind};
 pub use cluster::Cluster;
 pub use config::{ClusterConfig, Encryption};
 pub use database_server::DatabaseServerError;
