@@ -2,6 +2,7 @@
 
 pub(crate) mod activemq;
 mod example;
+pub(crate) mod kafka;
 mod limits;
 pub(crate) mod nats;
 pub(crate) mod rabbitmq;

@@ -35,7 +35,7 @@ pub struct ClusterConfig {
     /// The names of the key-value participants.
     pub participants: Vec<String>,
     /// Databases, message brokers and services that take part: URLs by participant name. `mysql:` stands for MariaDB,
-    /// `nats:` for NATS, `amqp:` for RabbitMQ, and `http:` for a service.
+    /// `kafka:` for Kafka, `nats:` for NATS, `amqp:` for RabbitMQ, and `http:` for a service.
     pub databases: BTreeMap<String, String>,
     /// Those of the `databases` that have no process of their own: each replica runs a copy of the adapter. The copies
     /// get the timers and the adapter's settings among the `participant_args`.
@@ -103,6 +103,7 @@ impl ClusterConfig {
             None => ("kv", None),
             Some(url) if url.starts_with("mysql:") => ("mariadb", Some(url)),
             Some(url) if url.starts_with("activemq") => ("activemq", Some(url)),
+            Some(url) if url.starts_with("kafka:") => ("kafka", Some(url)),
             Some(url) if url.starts_with("nats:") => ("nats", Some(url)),
             Some(url) if url.starts_with("amqp:") => ("rabbitmq", Some(url)),
             Some(url) if url.starts_with("http:") => ("service", Some(url)),
