@@ -9,6 +9,7 @@ use triumvir_testkit::{Mariadb, Postgres};
 use triumvir_tests::{PARTICIPANTS, binary, path, python};
 
 const CONTRACT: &str = "tests/test_contract.py";
+const ONCE: &str = "tests/test_once.py";
 const CARELESS: &str = "tests/test_careless.py";
 /// The variable with the number of random programs for each driver, and its value for a long run.
 const MANY_PROGRAMS: (&str, &str) = ("TRIUMVIR_PROGRAMS", "400");
@@ -26,10 +27,10 @@ async fn the_contract_holds_with_postgres() -> anyhow::Result<()> {
     with_postgres(pytest(&[CONTRACT])?).await
 }
 
-/// Proves: docs/use/contract.md holds with each driver for MariaDB and MySQL.
+/// Proves: docs/use/contract.md holds with each driver for MariaDB and MySQL, and `once` works.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_contract_holds_with_mysql() -> anyhow::Result<()> {
-    with_mysql(pytest(&[CONTRACT])?).await
+    with_mysql(pytest(&[CONTRACT, ONCE])?).await
 }
 
 /// Proves: random careless programs, and cancellations at every `await`, commit all or nothing.
@@ -78,6 +79,7 @@ async fn with_postgres(tests: Command) -> anyhow::Result<()> {
     let databases = PARTICIPANTS.map(|name| format!("create database {name} owner app"));
     let statements = [
         "create role app login createdb",
+        "create role narrow login; grant narrow to app",
         &databases[0],
         &databases[1],
     ];
@@ -95,11 +97,11 @@ async fn as_app(mut tests: Command, server: &Postgres) -> anyhow::Result<()> {
 
 async fn with_mysql(mut tests: Command) -> anyhow::Result<()> {
     let server = Mariadb::start(&[]).await?;
-    let users = "create user app, shop; grant usage /*!80000 , xa_recover_admin */ on *.* to app";
+    let users = "create user app, shop, narrow; grant usage /*!80000 , xa_recover_admin */ on *.* to app";
     server.sql(users).await?;
     for name in PARTICIPANTS {
         let database = format!(
-            "create database {name}; grant all on {name}.* to app; grant select, insert, update on {name}.* to shop"
+            "create database {name}; grant all on {name}.* to app with grant option; grant select, insert, update on {name}.* to shop"
         );
         server.sql(&database).await?;
     }

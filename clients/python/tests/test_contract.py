@@ -572,7 +572,7 @@ def test_19_values_are_exact_or_refused(triumvir_cluster):
     [(a, b, c, d, e)] = servers.query("orders", "select * from exact")
     assert [a, uuid.UUID(str(b)), c, d, e] == [*values, "?"]
     assert values[3].hex() in str(transaction.results["keys"])
-    for wrong in [object(), {1}, float("nan"), Decimal("nan"), b"\xff"]:
+    for wrong in [object(), {1}, float("nan"), Decimal("nan"), {"a": b"\xff"}]:
         with pytest.raises(NotPrepared, match="add"), Triumvir().begin() as transaction:
             with pytest.raises(TypeError, match="exactly"):
                 transaction.add("events", publish=[{"to": "a", "data": wrong}])

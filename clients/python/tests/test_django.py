@@ -14,7 +14,7 @@ from django.test import Client, TestCase, TransactionTestCase, override_settings
 from django.urls import path
 from project import Item, Order
 
-from triumvir import NotPrepared, Triumvir
+from triumvir import AlreadyDone, NotPrepared, Triumvir
 from triumvir.django import atomic, current
 
 pytestmark = pytest.mark.usefixtures("triumvir_cluster")
@@ -246,6 +246,19 @@ def test_a_test_case_needs_no_cluster(shop):
     assert (Order.objects.count(), hooks) == (1, [print])
     Case._rollback_atomics(blocks)
     assert shop.orders() == []
+
+
+def test_a_test_case_remembers_messages_until_its_end(shop):
+    class Case(TestCase):
+        databases = frozenset({"orders", "stock"})
+
+    receive = atomic(once=lambda number: ("shop", number))(order)
+    for _ in range(2):
+        blocks = Case._enter_atomics()
+        receive(1)
+        with pytest.raises(AlreadyDone):
+            receive(1)
+        Case._rollback_atomics(blocks)
 
 
 @pytest.mark.parametrize("base", [TestCase, TransactionTestCase])

@@ -1,12 +1,14 @@
 """The fake, with SQLite and mocks: without processes."""
 
 import asyncio
+import json
 import sqlite3
 from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 
-from triumvir import AsyncTriumvir, Conflict, NotPrepared, Refused, Triumvir, Unavailable, Unknown
+from triumvir import AlreadyDone, AsyncTriumvir, Conflict, NotPrepared, Refused, Triumvir, Unavailable, Unknown
+from triumvir.values import document
 
 triumvir = Triumvir()
 
@@ -104,6 +106,14 @@ def test_the_end_of_a_transaction_in_a_block_is_refused(orders, triumvir_fake, m
         ({"pubish": [{"to": "a", "data": 1}]}, Refused),
         ({"publish": [{"to": "a", "dta": 1}]}, Refused),
         ({"publish": {"to": "a", "data": 1}}, Refused),
+        ({"publish": [{"to": "a"}]}, Refused),
+        ({"publish": [{"to": "a", "data": None, "key": "k", "tombstone": True}]}, Refused),
+        ({"publish": [{"to": "a", "tombstone": True}]}, Refused),
+        ({"publish": [{"to": "a", "base64": "*"}]}, Refused),
+        ({"publish": [{"to": "a", "data": 1, "key": 42}]}, Refused),
+        ({"publish": [{"to": "a", "data": 1, "partition": -1}]}, Refused),
+        ({"publish": [{"to": "a", "data": 1, "headers": {"h": {"hex": "0"}}}]}, Refused),
+        ({"publish": [{"to": "a", "data": b"", "base64": ""}]}, TypeError),
         ({"request": {1, 2}}, TypeError),
     ],
 )
@@ -112,6 +122,42 @@ def test_wrong_parts_are_refused(orders, triumvir_fake, part, error):
         place_order(orders, 1)
         transaction.add("other", **part)
     assert (placed(orders), triumvir_fake.committed) == ([], [])
+
+
+def test_a_message_can_have_bytes(triumvir_fake):
+    binary = {"to": "a", "data": b"\0\xff", "key": b"\0*", "partition": 3, "headers": {"h": b"\xff", "t": b"text"}}
+    with triumvir.begin() as transaction:
+        transaction.add("events", publish=[binary, {"to": "a", "key": bytearray(b"41"), "tombstone": True}])
+    part = triumvir_fake.committed[0].parts["events"]
+    assert part["publish"][0] == binary
+    assert json.loads(document("events", part))["publish"] == [
+        {
+            "to": "a",
+            "base64": "AP8=",
+            "key": {"hex": "002a"},
+            "partition": 3,
+            "headers": {"h": {"hex": "ff"}, "t": "text"},
+        },
+        {"to": "a", "key": "41", "tombstone": True},
+    ]
+
+
+def test_a_message_counts_only_when_its_transaction_has_committed(triumvir_fake):
+    def receive(transaction):
+        with transaction.at("orders", MagicMock(), once=("shipper", 1)):
+            pass
+
+    with pytest.raises(Conflict, match="still works"), triumvir.begin() as transaction:
+        receive(transaction)
+        with triumvir.independent():
+            Triumvir(patience=0).transact(receive)
+    triumvir_fake.fail("commit", Conflict("a lock"))
+    triumvir_fake.fail("answer", Unknown("no answer"))
+    with pytest.raises(Unknown) as raised:
+        triumvir.transact(receive)
+    with pytest.raises(AlreadyDone):
+        triumvir.transact(receive)
+    assert triumvir_fake.received == {("shipper", "1"): raised.value.id}
 
 
 def test_a_service_can_join(orders, triumvir_fake):

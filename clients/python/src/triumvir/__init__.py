@@ -14,9 +14,11 @@
 
 from .aio import AsyncTransaction, AsyncTriumvir
 from .client import Transaction, Triumvir
-from .errors import Conflict, Error, NotPrepared, Refused, Unavailable, Unknown
+from .errors import AlreadyDone, Conflict, Error, NotPrepared, Refused, Unavailable, Unknown
+from .receiving import message_id
 
 __all__ = [
+    "AlreadyDone",
     "AsyncTransaction",
     "AsyncTriumvir",
     "Conflict",
@@ -27,4 +29,5 @@ __all__ = [
     "Triumvir",
     "Unavailable",
     "Unknown",
+    "message_id",
 ]

@@ -12,7 +12,9 @@ from typing import TYPE_CHECKING, Any, TypeVar, overload
 from . import drivers
 from .base import Client
 from .decorating import Work, check_function, finished
+from .drivers.inbox import claim
 from .exchange import IsConnected, Outcome, Pause, Request
+from .receiving import Once
 from .steps import Steps, clean_up, run_async
 from .streams import Streams
 from .transaction import Branches, Isolation, Visit, inside
@@ -41,13 +43,14 @@ class AsyncTransaction(Branches):
         *,
         isolation: Isolation | None = None,
         savepoint: bool = False,
+        once: Once | None = None,
     ) -> AbstractAsyncContextManager[C]:
         """Works in a database. Write `async with transaction.at("orders", X) as c:` in place of `async with X as c:`.
 
         X is a connection from a pool of asyncpg, an asynchronous connection of psycopg, or an asynchronous
         connection or session of SQLAlchemy. Everything else is as in `Transaction.at`.
         """
-        return self._client._visit(Visit(self, participant, isolation, savepoint), connection)
+        return self._client._visit(Visit(self, participant, isolation, savepoint, once), connection)
 
 
 class AsyncTriumvir(Client):
@@ -153,6 +156,8 @@ class AsyncTriumvir(Client):
             visit.opened(connection, opened)
             branch = drivers.branch(opened, visit, await self._run(self._cluster.check(visit.participant)))
             async with branch.async_block():
+                if visit.once or visit.inside_once:
+                    await self._run(claim(branch, self._cluster))
                 yield opened
 
     async def _run(self, steps: Steps[R]) -> R:

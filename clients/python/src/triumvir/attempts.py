@@ -8,7 +8,7 @@ import re
 import time
 from collections.abc import Iterator, Sequence
 
-from .errors import Conflict, Unavailable, Unknown
+from .errors import AlreadyDone, Conflict, Unavailable, Unknown
 from .exchange import PAUSE, PAUSE_MAX, Cluster, Pause
 from .steps import Steps
 from .transaction import Branches
@@ -51,6 +51,8 @@ class Attempts:
         """Waits for the next attempt. Raises `error` if there is none."""
         # Even if `retry_on` includes the error: the work could be applied twice.
         if (self.last and self.last._state.phase != "aborted") or any(isinstance(e, Unknown) for e in causes(error)):
+            raise error
+        if isinstance(error, AlreadyDone):
             raise error
         if time.monotonic() > self._until or not (isinstance(error, self._retry_on) or may_pass(error)):
             raise error

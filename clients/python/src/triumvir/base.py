@@ -10,6 +10,7 @@ from contextlib import AbstractContextManager, suppress
 
 from .attempts import Attempts
 from .credentials import Credentials
+from .drivers.inbox import count_abort
 from .errors import Conflict, Error, Refused, Unknown
 from .exchange import ABORT_PATIENCE, Cluster, Pause
 from .ids import checked_id
@@ -80,6 +81,10 @@ class Client:
             # After a conflict, the cluster has told the databases. Without an answer, it would not hear the abort.
             if isinstance(error, Conflict) or (isinstance(error, Unknown) and not error.answer):
                 state.needs_abort = False
+            if state.once and type(error) is Refused and error.answer.get("cause") and not error.participant:
+                # Aborted on request: another delivery took this consumer for dead. A retry learns how that one ends.
+                count_abort(state.once[1])
+                raise Conflict(str(error), error.answer) from None
             raise
         state.phase = "committed"
 

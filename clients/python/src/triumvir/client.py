@@ -12,7 +12,9 @@ from . import drivers
 from .base import Client
 from .connections import Connections
 from .decorating import Work, check_function, finished
+from .drivers.inbox import claim
 from .exchange import IsConnected, Outcome, Pause, Request
+from .receiving import Once
 from .steps import Steps, run
 from .transaction import Branches, Isolation, Visit, inside
 
@@ -40,14 +42,18 @@ class Transaction(Branches):
         *,
         isolation: Isolation | None = None,
         savepoint: bool = False,
+        once: Once | None = None,
     ) -> AbstractContextManager[C]:
         """Works in a database. Write `with transaction.at("orders", X) as c:` in place of `with X as c:`.
 
         X is a connection of psycopg, psycopg2, PyMySQL or mysqlclient, or a connection or a session of SQLAlchemy.
         What the block does is committed together with the whole transaction. An error in it rolls back all of that,
         even if it is caught. With `savepoint`, it rolls back only this block.
+
+        With `once=(consumer, id)`, the whole transaction commits at most once for this message. If one has committed
+        already, `AlreadyDone` is raised. Give it to the first block.
         """
-        return self._client._visit(Visit(self, participant, isolation, savepoint), connection)
+        return self._client._visit(Visit(self, participant, isolation, savepoint, once), connection)
 
     def on_commit(self, function: Callable[[], object]) -> None:
         check_function(function, is_async=False)
@@ -146,6 +152,8 @@ class Triumvir(Client):
             visit.opened(connection, opened)
             branch = drivers.branch(opened, visit, self._run(self._cluster.check(visit.participant)))
             with branch.block():
+                if visit.once or visit.inside_once:
+                    self._run(claim(branch, self._cluster))
                 yield opened
 
     def _run(self, steps: Steps[R]) -> R:

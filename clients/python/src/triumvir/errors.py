@@ -14,6 +14,16 @@ class NotPrepared(Error):
     """Nothing is committed, because of a mistake in the work. The message names it."""
 
 
+class AlreadyDone(Error):
+    """A committed transaction has handled the message of `once`. This one commits nothing. Acknowledge the message."""
+
+    def __init__(self, consumer: str = "", id: str = "") -> None:
+        super().__init__(consumer, id)
+
+    def __str__(self) -> str:
+        return "{} has handled the message {} already".format(*self.args)
+
+
 class Unavailable(Error):
     """No replica answers, or a participant is away. Nothing is committed."""
 

@@ -12,8 +12,9 @@ from dataclasses import dataclass, field
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal
 
-from .errors import NotPrepared
+from .errors import AlreadyDone, NotPrepared
 from .ids import checked_id, checked_name
+from .receiving import Key, Once, checked_key
 from .values import document
 
 if TYPE_CHECKING:
@@ -62,6 +63,8 @@ class State:
     """Where a block has found uncommitted changes on its connection."""
     owed: set[str] = field(default_factory=set)
     """Where an earlier attempt has found such changes. They were rolled back with it."""
+    once: tuple[str, Key] | None = None
+    """The participant whose block has `once`, and the message."""
     needs_abort: bool = True
     """Whether the cluster must be told if it fails."""
     hooks: list[Callable[[], object]] = field(default_factory=list)
@@ -93,6 +96,8 @@ class State:
             raise NotPrepared(f"the transaction ends before {running}: use `with` or `await`, and wait for all tasks")
         if self.failure:
             what, error = self.failure
+            if isinstance(error, AlreadyDone) and self.once and error.args == self.once[1]:
+                raise AlreadyDone(*error.args) from error
             raise NotPrepared(f"nothing is committed: {what}") from error
         if lost := ", ".join(sorted(self.owed - self.brought)):
             raise NotPrepared(
@@ -175,7 +180,9 @@ class Branches:
 class Visit:
     """One block `with transaction.at(…)`. The transaction cannot commit unless it ends with prepared work."""
 
-    def __init__(self, transaction: Branches, participant: str, isolation: str | None, savepoint: bool) -> None:
+    def __init__(
+        self, transaction: Branches, participant: str, isolation: str | None, savepoint: bool, once: Once | None = None
+    ) -> None:
         self.transaction, self._savepoint = transaction, savepoint
         self._state, self._what = transaction._state, f"the block at {participant}"
         with self._state.watch(self._what):
@@ -184,6 +191,10 @@ class Visit:
             if self.isolation not in (None, *ISOLATIONS):
                 raise ValueError(f"isolation must be one of {', '.join(ISOLATIONS).lower()}: {isolation!r}")
             transaction._check_new(participant)
+            self.once = None if once is None else self._checked_once(once)
+            earlier = self._state.once
+            self.inside_once = earlier[1] if earlier and earlier[0] in self.all_open() else None
+            """The message of a block that has not ended, so that this one may be prepared first."""
             self._state.visited.add(self.participant)
             self._state.running.append(self._what)
         self._added = savepoint and self._additions()
@@ -196,6 +207,15 @@ class Visit:
         self.is_managed = False
         """Whether that block also ends the transaction."""
         self.branch: Branch | None = None
+
+    def _checked_once(self, once: Once) -> Key:
+        key = checked_key(once)
+        if self._savepoint:
+            raise ValueError("`once` cannot have a savepoint: the rest could commit without it, and so commit twice")
+        if self._state.once:
+            raise ValueError(f"the block at {self._state.once[0]} has `once` already, and that covers all others")
+        self._state.once = self.participant, key
+        return key
 
     def opened(self, block: object, connection: object) -> None:
         self.is_closed_after |= connection is block or isinstance(block, closing)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import datetime
 import json
 import re
@@ -24,6 +25,8 @@ def document(participant: str, part: Mapping[str, Any]) -> str:
         pass
     if isinstance(fields.get("sql"), (list, tuple)):
         fields["sql"] = [with_bytes(statement) for statement in fields["sql"]]
+    if isinstance(fields.get("publish"), (list, tuple)):
+        fields["publish"] = [encoded(message) for message in fields["publish"]]
     return "{" + ",".join(f"{json.dumps(key)}:{write(value, key, participant)}" for key, value in fields.items()) + "}"
 
 
@@ -51,6 +54,28 @@ def write(value: Any, field: str, participant: str) -> str:
 def key_of(key: Any) -> str:
     """A key, as `json` writes it."""
     return json.dumps({str(key) if isinstance(key, uuid.UUID) else key: 0})[1 : -len(": 0}")]
+
+
+def encoded(message: Any) -> Any:
+    """Writes the content, the key and the headers of a message that are bytes."""
+    if not isinstance(message, Mapping):
+        return message
+    fields = dict(message)
+    if isinstance(fields.get("data"), BYTES) and "base64" not in fields:
+        fields["base64"] = base64.b64encode(bytes(fields.pop("data"))).decode()
+    if "key" in fields:
+        fields["key"] = text_or_hex(fields["key"])
+    if isinstance(fields.get("headers"), Mapping):
+        fields["headers"] = {name: text_or_hex(value) for name, value in fields["headers"].items()}
+    return fields
+
+
+def text_or_hex(value: Any) -> Any:
+    """Text has the same bytes, and more brokers carry it."""
+    if not isinstance(value, BYTES):
+        return value
+    text = bytes(value).decode(errors="surrogateescape")
+    return text if text.isprintable() else {"hex": value.hex()}
 
 
 def with_bytes(statement: Any) -> Any:

@@ -14,8 +14,9 @@ from django.db.transaction import TransactionManagementError
 
 from ..client import Transaction
 from ..decorating import check_function, finished
+from ..receiving import Once
 from ..transaction import Isolation
-from .scope import RolledBack, Scope, in_test_case, is_forbidden
+from .scope import RolledBack, Scope, in_test_case, is_forbidden, received_in_test_case
 from .settings import client, participants
 
 if TYPE_CHECKING:
@@ -45,6 +46,9 @@ class atomic:
 
     With `retry`, a decorated function is called again if a failure may pass. That is the default only if the databases
     are named. A `with` block raises the error, such as `triumvir.Conflict`.
+
+    `once` is that of `Transaction.at`, in the first database. A decorator takes a function that makes it from the
+    arguments of the call.
     """
 
     # Django's TestCase marks its own blocks like this.
@@ -62,6 +66,7 @@ class atomic:
         durable: bool = False,
         retry: bool | None = None,
         isolation: Isolation | None = None,
+        once: Once | Callable[..., Once] | None = None,
     ) -> None:
         if len(databases) in (2, 3) and all(isinstance(flag, bool) for flag in databases[1:]):
             # Django's `atomic(using, savepoint, durable)`.
@@ -73,30 +78,38 @@ class atomic:
             raise TypeError('name the databases: atomic("orders", "stock")')
         self._savepoint, self._durable, self._isolation = savepoint, durable, isolation
         self._retry = any(databases) if retry is None else retry
+        self._once = once
 
     def __call__(self, work: Callable[P, R]) -> Callable[P, R]:
         check_function(work, is_async=False)
+        message_of = self._once
+        if not (message_of is None or callable(message_of)):
+            raise TypeError('each call has its own message: write once=lambda message: ("consumer", message.id)')
 
         @functools.wraps(work)
         def transacted(*args: P.args, **kwargs: P.kwargs) -> R:
             results: list[R] = []
+            # Not `None`, which would switch it off.
+            once = (message_of(*args, **kwargs) or ("", "")) if message_of else None
 
             def attempt(transaction: Transaction, /) -> None:
-                with self._outermost(transaction):
+                with self._outermost(transaction, once):
                     results.append(finished(work(*args, **kwargs)))
 
             if self._retry and not _thread.scope:
                 with self._around():
                     client().transact(attempt)
             else:
-                with self._once():
+                with self._without_retry(once):
                     results.append(finished(work(*args, **kwargs)))
             return results[-1]
 
         return transacted
 
     def __enter__(self) -> Transaction:
-        block = self._once()
+        if callable(self._once):
+            raise TypeError('a `with` block has no arguments for a function: write once=("consumer", id)')
+        block = self._without_retry(self._once)
         transaction = block.__enter__()
         _thread.blocks.setdefault(self, []).append(block)
         return transaction
@@ -116,15 +129,17 @@ class atomic:
         return [alias for alias in participants() if not is_forbidden(connections[alias])] or list(participants())
 
     @contextmanager
-    def _once(self) -> Iterator[Transaction]:
+    def _without_retry(self, once: Once | None) -> Iterator[Transaction]:
         if scope := _thread.scope:
+            if once is not None:
+                raise TransactionManagementError("only the outermost block can have `once`")
             if self._isolation and self._isolation != scope.isolation:
                 raise TransactionManagementError("only the outermost block can choose the isolation level")
             scope.enlist(self._aliases())
             with scope.nested(self._savepoint, self._durable, self._from_testcase):
                 yield scope.transaction
         else:
-            with self._around(), client().begin() as transaction, self._outermost(transaction):
+            with self._around(), client().begin() as transaction, self._outermost(transaction, once):
                 yield transaction
 
     @contextmanager
@@ -135,14 +150,14 @@ class atomic:
                 from ..testing.fake import Fake
 
                 if not Fake.active:
-                    stack.enter_context(Fake())
+                    stack.enter_context(Fake()).received = received_in_test_case(self._aliases())
             yield
 
     @contextmanager
-    def _outermost(self, transaction: Transaction) -> Iterator[None]:
+    def _outermost(self, transaction: Transaction, once: Once | None) -> Iterator[None]:
         _thread.scope = scope = Scope(transaction, self._isolation, self._durable, self._from_testcase)
         try:
-            with scope.outermost(self._aliases()):
+            with scope.outermost(self._aliases(), once):
                 yield
         finally:
             _thread.scope = None

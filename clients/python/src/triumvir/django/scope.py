@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import logging
+from collections import ChainMap
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
@@ -15,6 +16,7 @@ from django.db.transaction import Atomic
 from ..client import Transaction
 from ..drivers.branch import FAILED, override
 from ..errors import NotPrepared
+from ..receiving import Once
 from ..transaction import Visit
 from .database import visiting
 from .settings import participant
@@ -41,6 +43,12 @@ def in_test_case(connection: Any) -> bool:
     return any(block._from_testcase for block in connection.atomic_blocks)
 
 
+def received_in_test_case(aliases: Iterable[str]) -> ChainMap[tuple[str, str], str]:
+    """The messages of `once`. Like rows, they are forgotten with the block of the test or of its class."""
+    blocks = (one for alias in sorted(aliases) for one in reversed(connections[alias].atomic_blocks))
+    return ChainMap(*(vars(one).setdefault("triumvir_received", {}) for one in blocks if one._from_testcase))
+
+
 def is_forbidden(connection: Any) -> bool:
     """Whether the running test lacks this database in its `databases`."""
     return type(connection.connect).__name__ == "_DatabaseFailure"
@@ -63,9 +71,14 @@ class Scope:
         self._is_told = False
 
     @contextmanager
-    def outermost(self, aliases: Iterable[str]) -> Iterator[None]:
+    def outermost(self, aliases: list[str], once: Once | None) -> Iterator[None]:
         with self._stack:
-            self.enlist(aliases)
+            if once is None:
+                self.enlist(aliases)
+            else:
+                # The last to begin is prepared first. Then the next delivery finds whatever a crash leaves.
+                self.enlist(alias for alias in aliases if alias != aliases[0])
+                self.enlist(aliases[:1], once)
             if not self._connections:
                 raise ValueError("no database participates: see DATABASES and TRIUMVIR in the settings")
             if connections[DEFAULT_DB_ALIAS] not in self._connections:
@@ -86,11 +99,11 @@ class Scope:
                 point.is_ours = True
             yield
 
-    def enlist(self, aliases: Iterable[str]) -> None:
+    def enlist(self, aliases: Iterable[str], once: Once | None = None) -> None:
         for connection in (connections[alias] for alias in aliases):
             if connection in self._connections:
                 continue
-            visit = Visit(self.transaction, participant(connection.alias), self.isolation, savepoint=False)
+            visit = Visit(self.transaction, participant(connection.alias), self.isolation, savepoint=False, once=once)
             atomic = block(connection, True, self._durable, self._from_testcase)
             self._stack.enter_context(visiting(connection, atomic, visit, self.transaction._client))
             self._stack.enter_context(connection.execute_wrapper(self._execute))

@@ -15,7 +15,7 @@ from sqlalchemy import event
 from ..steps import Steps
 from ..transaction import Visit
 from . import mysql, objects, sql
-from .branch import COMMITTED, FAILED, Branch, override
+from .branch import COMMITTED, FAILED, Branch, first_value, override
 from .postgres import is_idle
 
 ROLLED_BACK = (
@@ -33,15 +33,22 @@ class Alchemy(Branch):
         own = getattr(self.given, "sync_session", None) or getattr(self.given, "sync_connection", self.given)
         self.session: Any = own if hasattr(own, "flush") else None
         super().__init__(None if self.session else own, visit, kind)
-        self.sql = sql.Sql([], [], [])
         self.dialect = ""
         # The connection from the pool, as long as the branch is open on it.
         self.pooled: Any = None
         self.release: Callable[[], None] = lambda: None
-        self.has_begun = self.has_started = False
+        self.has_begun = False
 
     def begin(self) -> Steps[None]:
         yield self.call(self.begin_session if self.session else lambda: self.start(self.connection))
+
+    def ask(self, statement: str) -> Steps[str | None]:
+        def ask() -> str | None:
+            result = (self.connection or self.session.connection()).exec_driver_sql(statement)
+            return first_value(result.first() if result.returns_rows else None)
+
+        value: str | None = yield self.call(ask)
+        return value
 
     def flush(self) -> Steps[None]:
         if self.session:
@@ -118,7 +125,7 @@ class Alchemy(Branch):
             self.pooled, self.is_open = connection.connection, True
             was_open = self.dialect == "postgres" and is_idle(driver) is False
             if self.dialect == "postgres":
-                self.sql = sql.postgres(self.visit)
+                self.sql, self.was_idle = sql.postgres(self.visit), bool(is_idle(driver))
                 self.has_begun = self.is_autocommit() and not was_open
             elif self.dialect == "mariadb" and not self.visit.is_fake:
                 self.sql = sql.mysql(self.visit)

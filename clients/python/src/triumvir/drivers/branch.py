@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
 from typing import Any, NoReturn
 
 from ..attempts import causes, mysql_number, sqlstate
 from ..errors import NotPrepared
 from ..steps import Steps, clean_up, run, run_async
 from ..transaction import Visit
-from .sql import GUARD_TEXT
+from .sql import GUARD_TEXT, Sql
 
 COMMITTED = f"{GUARD_TEXT}. Remove the commit from this block: the transaction commits at its end, in all databases"
 ROLLED_BACK = (
@@ -44,12 +44,26 @@ class Branch:
         self.is_open = False
         """Whether the connection has something to roll back."""
         self.is_ending = False
+        self.sql = Sql([], [], [])
+        self.was_idle = False
+        """Whether the connection came without a transaction, in PostgreSQL."""
+        self.has_started = False
+        """Whether the first statements have succeeded, so that the id in XA START is ours."""
         self.changes = ExitStack()
         """Undoes what was changed in the driver's objects."""
         visit.branch = self
 
     def begin(self) -> Steps[None]:
         raise NotImplementedError
+
+    def ask(self, statement: str) -> Steps[str | None]:
+        """Runs a statement of the package in the block. Returns its first value, if it has a row."""
+        with closing(self.connection.cursor()) as cursor:
+            yield cursor.execute(statement)
+            return first_value(cursor.fetchone() if cursor.description else None)
+
+    def has_row(self, statement: str) -> Steps[bool]:
+        return (yield from self.ask(statement)) is not None
 
     def flush(self) -> Steps[None]:
         yield from ()
@@ -161,6 +175,13 @@ class Branch:
 
         self.changes.callback(release)
         return release
+
+
+def first_value(row: Any) -> str | None:
+    if row is None:
+        return None
+    value = next(iter(row.values() if isinstance(row, Mapping) else row))
+    return value.decode() if isinstance(value, bytes) else str(value)
 
 
 def override(changes: ExitStack, target: Any, **methods: Callable[..., Any]) -> None:

@@ -24,7 +24,6 @@ class Mysql(Branch):
         super().__init__(connection, visit, kind)
         self.expect("mariadb")
         self.sql = sql.mysql(visit)
-        self.has_started = False
 
     def begin(self) -> Steps[None]:
         connection = self.connection

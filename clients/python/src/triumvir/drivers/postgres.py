@@ -17,7 +17,7 @@ from ..attempts import sqlstate
 from ..steps import Steps, run, run_async
 from ..transaction import Visit
 from . import sql
-from .branch import CLOSED, COMMITTED, ROLLED_BACK, Branch, override, owners
+from .branch import CLOSED, COMMITTED, ROLLED_BACK, Branch, first_value, override, owners
 
 READ_ONLY = "default_transaction_read_only"
 # libpq's status of a session without a transaction, and psycopg2's of a connection that has sent BEGIN.
@@ -56,7 +56,7 @@ class Postgres(Branch):
     def begin(self) -> Steps[None]:
         self.own(self.connection)
         was_idle = is_idle(self.connection)
-        self.is_open = True
+        self.is_open, self.was_idle = True, bool(was_idle)
         statements = yield from self.start(was_idle is not False)
         # The fence must be committed. In an open transaction, that would commit the application's work, too.
         if was_idle and not self.visit.is_fake:
@@ -177,6 +177,11 @@ class Psycopg(Postgres):
         cursor = yield self.connection.execute("; ".join(statements), prepare=False)
         return cursor.rowcount
 
+    def ask(self, statement: str) -> Steps[str | None]:
+        # Past the application's `row_factory`.
+        result = (yield self.connection.execute(statement, prepare=False)).pgresult
+        return result.get_value(0, 0).decode() if result.ntuples else None
+
     def finish(self, statements: list[str]) -> Steps[None]:
         yield from self.execute(statements)
         if self.has_begun:
@@ -242,7 +247,14 @@ class Asyncpg(Postgres):
 
     def execute(self, statements: list[str]) -> Steps[Any]:
         tag = yield self.connection.execute("; ".join(statements))
-        return tag == "SELECT 1"
+        return tag in ("SELECT 1", "INSERT 0 1")
+
+    def ask(self, statement: str) -> Steps[str | None]:
+        return first_value((yield self.connection.fetchrow(statement)))
+
+    def has_row(self, statement: str) -> Steps[bool]:
+        # In one round trip, and without a place in the driver's cache of statements.
+        return self.execute([statement])
 
     def finish(self, statements: list[str]) -> Steps[None]:
         if not self.transaction:

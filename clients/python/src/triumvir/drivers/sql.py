@@ -17,6 +17,11 @@ MYSQL_TIMEOUT = (
     "SET @triumvir_timeout = @@innodb_lock_wait_timeout, "
     "innodb_lock_wait_timeout = CAST(IF(@@innodb_lock_wait_timeout = 50, 5, @@innodb_lock_wait_timeout) AS UNSIGNED)"
 )
+# The insert of `once` waits only for a second. Then the usual timeout applies.
+MYSQL_TIMEOUT_FOR_ONCE = "SET @triumvir_timeout = @@innodb_lock_wait_timeout, innodb_lock_wait_timeout = 1"
+MYSQL_TIMEOUT_AFTER_ONCE = (
+    "SET innodb_lock_wait_timeout = CAST(IF(@triumvir_timeout = 50, 5, @triumvir_timeout) AS UNSIGNED)"
+)
 MYSQL_RESTORE = (
     "SET innodb_lock_wait_timeout = CAST(COALESCE(@triumvir_timeout, @@innodb_lock_wait_timeout) AS UNSIGNED)"
 )
@@ -47,7 +52,7 @@ def mysql(visit: Visit) -> Sql:
         f"VALUES ('{visit.participant}', '{visit.txn}', /*M! -connection_id() + */ 0)"
     )
     return Sql(
-        [MYSQL_TIMEOUT, *isolation(visit), f"XA START {xid}"],
+        [MYSQL_TIMEOUT_FOR_ONCE if visit.once else MYSQL_TIMEOUT, *isolation(visit), f"XA START {xid}"],
         [marker, MYSQL_RESTORE, f"XA END {xid}", f"XA PREPARE {xid}"],
         [f"XA END {xid}", f"XA ROLLBACK {xid}", MYSQL_RESTORE],
     )

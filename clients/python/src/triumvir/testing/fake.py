@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import difflib
 import json
+import re
+import threading
 import time
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Iterator, MutableMapping, Sequence
 from contextlib import (
     AbstractAsyncContextManager,
     AbstractContextManager,
@@ -24,7 +27,7 @@ from unittest import mock
 from ..aio import AsyncTriumvir
 from ..client import Triumvir
 from ..drivers.branch import Branch
-from ..errors import Conflict, Refused, Unknown
+from ..errors import AlreadyDone, Conflict, Refused, Unknown
 from ..exchange import Cluster, Outcome
 from ..ids import checked_id, new_id
 from ..steps import Steps, run, run_async
@@ -36,7 +39,10 @@ C = TypeVar("C")
 Step = Literal["begin", "prepare", "commit", "answer"]
 
 # For the parts that are lists: the fields that an entry needs, and those that it may have.
-ENTRIES = {"publish": ({"to", "data"}, {"headers"}), "sql": ({"text"}, {"params", "expect_rows"})}
+ENTRIES = {
+    "publish": ({"to"}, {"data", "base64", "tombstone", "key", "partition", "headers"}),
+    "sql": ({"text"}, {"params", "expect_rows"}),
+}
 
 
 class Fake:
@@ -54,6 +60,10 @@ class Fake:
         """The transactions that are committed. `parts` has what each does at its participants."""
         self.fields = {"prepared", "sql", "publish", "request", "operations"}
         """A field that looks like one of these is refused as misspelt. Add such fields of your own participants."""
+        self.received: MutableMapping[tuple[str, str], str] = {}
+        """In place of the table of `once`: by consumer and message, the id of the committed transaction."""
+        self._holders: dict[tuple[str, str], Visit] = {}
+        self._claiming = threading.Lock()
         self._failures: list[tuple[Step, str | None, Exception]] = []
         self._held: dict[str, list[Held]] = {}
         self._aborted: set[str] = set()
@@ -112,6 +122,7 @@ class Fake:
             visit.opened(connection, opened)
             branch = plain.branch(opened, visit)
             with branch.block():
+                self._claim(visit)
                 yield opened
                 self._reach("prepare", visit.participant)
             self._held.setdefault(visit.txn, []).append(Held(branch, block.pop_all(), None))
@@ -124,9 +135,21 @@ class Fake:
             visit.opened(connection, opened)
             branch = plain.branch(opened, visit)
             async with branch.async_block():
+                self._claim(visit)
                 yield opened
                 self._reach("prepare", visit.participant)
             self._held.setdefault(visit.txn, []).append(Held(branch, block.pop_all(), asyncio.get_running_loop()))
+
+    def _claim(self, visit: Visit) -> None:
+        if not (key := visit.once):
+            return
+        with self._claiming:
+            if key in self.received:
+                raise AlreadyDone(*key)
+            holder = self._holders.get(key)
+            if holder and not (holder.fate.is_rolled_back or holder.txn in self._aborted):
+                raise Conflict(f"{visit.participant}: another transaction still works on the message {key.id}")
+            self._holders[key] = visit
 
     def _draw(self) -> Steps[str]:
         yield from ()
@@ -147,6 +170,10 @@ class Fake:
         except BaseException:
             yield from self._abort(transaction.id, (), 0)
             raise
+        with self._claiming:
+            for key, holder in list(self._holders.items()):
+                if holder.txn == transaction.id and not holder.fate.is_rolled_back:
+                    self.received[key] = self._holders.pop(key).txn
         self.committed.append(transaction)
         self._reach("answer", txn=transaction.id)
 
@@ -182,7 +209,31 @@ class Fake:
             entries = part[field] if isinstance(part[field], list) and part[field] else [None]
             if not all(isinstance(one, dict) and needed <= one.keys() <= needed | allowed for one in entries):
                 return f"`{field}` is a list of dictionaries with {sorted(needed)}, and perhaps {sorted(allowed)}"
-        return None
+        return next(filter(None, map(wrong_message, part.get("publish", ()))), None)
+
+
+def wrong_message(message: dict[str, Any]) -> str | None:
+    """What no broker takes. The fake does not know which one a participant has."""
+    key, partition, headers = message.get("key"), message.get("partition"), message.get("headers", {})
+    is_tombstone = message.get("tombstone", False)
+    if ["data" in message, message.get("base64") is not None, is_tombstone is not False].count(True) != 1:
+        return "a message has one of `data`, `base64` and `tombstone`"
+    if is_tombstone is not False and (is_tombstone is not True or key is None):
+        return "a tombstone is `True`, and needs a `key`"
+    if partition is not None and not (type(partition) is int and 0 <= partition < 2**32):
+        return "`partition` is a number, 0 or more"
+    if not (isinstance(headers, dict) and all(map(is_text_or_hex, ["" if key is None else key, *headers.values()]))):
+        return "`key` and the values in `headers` are text or bytes"
+    try:
+        base64.b64decode(message.get("base64") or "", validate=True)
+    except (TypeError, ValueError):
+        return "`base64` is not valid"
+    return None
+
+
+def is_text_or_hex(value: Any) -> bool:
+    digits = value["hex"] if isinstance(value, dict) and value.keys() == {"hex"} else None
+    return isinstance(value, str) or (isinstance(digits, str) and bool(re.fullmatch("([0-9a-fA-F]{2})*", digits)))
 
 
 @dataclass
