@@ -57,7 +57,9 @@ impl<B: Broker> Publisher<B> {
             let found = self.cursor.advance(&shared, size)?;
             let is_at_end = found.is_none();
             let mut members = found.unwrap_or_default();
-            members.retain(|one| !last.contains(one));
+            // A batch on a closed connection would be in doubt for nothing.
+            let is_open = connection.is_open();
+            members.retain(|one| is_open && !last.contains(one));
             if !members.is_empty() || !stored.is_empty() {
                 last = self.after(&last, connection, &members);
                 if !members.is_empty() {
@@ -71,6 +73,8 @@ impl<B: Broker> Publisher<B> {
                     Some(reached) => (stored, marks, renewed) = (members, reached, Instant::now()),
                     None => last = last.closed(),
                 }
+            } else if !is_open {
+                return Err(Ended::Lost("the connection was closed".to_owned()));
             } else if is_at_end {
                 drop(outbox);
                 self.narrowing = Narrowing::default();

@@ -23,10 +23,10 @@ use crate::settings::{Key, Kind, Layers, Process, Settings};
 /// The default of `outbox_bytes_max` for a copy. The holder has the outbox in memory, and each takeover reads it.
 const COPY_OUTBOX_BYTES_MAX: u64 = 64 << 20;
 
-/// The settings in addition to those of the participant runtime.
+/// The settings in addition to those of the participant runtime. `Own` are those that only one broker has.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct BrokerExtra {
+pub(crate) struct BrokerExtra<Own = ()> {
     log: String,
     log_format: LogFormat,
     http_listen: Option<SocketAddr>,
@@ -39,9 +39,21 @@ pub(crate) struct BrokerExtra {
     in_flight_max: usize,
     #[serde(with = "humantime_serde")]
     call_timeout: Duration,
+    #[serde(flatten)]
+    own: Own,
 }
 
-impl Default for BrokerExtra {
+/// The settings that only one broker has.
+pub(crate) trait OwnSettings: Clone + Send + Sync + 'static {
+    /// Whether `url` must be set.
+    fn needs_url(&self) -> bool {
+        true
+    }
+}
+
+impl OwnSettings for () {}
+
+impl<Own: Default> Default for BrokerExtra<Own> {
     fn default() -> Self {
         let LogSettings { log, log_format } = LogSettings::default();
         let MessagesConfig {
@@ -60,6 +72,7 @@ impl Default for BrokerExtra {
             outbox_bytes_max,
             in_flight_max,
             call_timeout,
+            own: Own::default(),
         }
     }
 }
@@ -71,7 +84,7 @@ const fn key(path: &'static str, kind: Kind, value: &'static str, help: &'static
 /// The settings of all message brokers, except `url`.
 #[rustfmt::skip]
 pub(super) const KEYS: &[Key] = &[
-    key("user_file", Kind::Path, "FILE", "A file with the user, in place of the URL: USER:PASSWORD, or a credentials file of NATS. It is read again for each connection"),
+    key("user_file", Kind::Path, "FILE", "A file with the user, in place of the URL: USER:PASSWORD, a token, or a credentials file of NATS. It is read again for each connection"),
     key("outbox_bytes_max", Kind::Number, "BYTES", "How many bytes the messages may use that the broker has not confirmed. If they use more, new transactions with messages are refused. With a journal in a database, the default is 64 MiB"),
     key("in_flight_max", Kind::Number, "N", "How many messages may be on their way to the broker at the same time. With 1, they keep their order even if a cluster of brokers changes its leader"),
     key("call_timeout", Kind::Time, "TIME", "How long the broker may take to answer before the adapter connects again"),
@@ -92,6 +105,28 @@ where
     P: Process<Config = Config, Extra = BrokerExtra>,
     B: Broker,
 {
+    let open = move |url: &str, user_file, name: &str, (): &()| {
+        open(url, user_file, name)
+            .map_err(|why| format!("the URL of the broker cannot be read: {why}"))
+    };
+    run_with(settings, output, open).await
+}
+
+/// Like [`run`], for a broker with settings of its own.
+///
+/// # Errors
+///
+/// The same.
+pub(super) async fn run_with<P, B, Own>(
+    settings: &Settings<P>,
+    output: &Output,
+    open: impl Fn(&str, Option<PathBuf>, &str, &Own) -> Result<B, String> + Send + Sync + 'static,
+) -> anyhow::Result<ExitCode>
+where
+    P: Process<Config = Config, Extra = BrokerExtra<Own>>,
+    B: Broker,
+    Own: OwnSettings,
+{
     let defaults = B::defaults();
     let mut layers = derive(Layers::merge(settings)?);
     if defaults != MessagesConfig::default() {
@@ -104,17 +139,17 @@ where
         layers = layers.derive("outbox_bytes_max", COPY_OUTBOX_BYTES_MAX);
     }
     let effective = layers.extract()?;
-    if effective.extra.url.is_empty() && !settings.dump {
+    if effective.extra.url.is_empty() && effective.extra.own.needs_url() && !settings.dump {
         return Err(effective.refusal("url must be set").into());
     }
     if effective.extra.in_flight_max == 0 {
         return Err(effective.refusal("in_flight_max must not be 0").into());
     }
-    let log = |extra: &BrokerExtra| LogSettings {
+    let log = |extra: &BrokerExtra<Own>| LogSettings {
         log: extra.log.clone(),
         log_format: extra.log_format,
     };
-    let http = |extra: &BrokerExtra| extra.http_listen;
+    let http = |extra: &BrokerExtra<Own>| extra.http_listen;
     let begun = Running::begin(effective, settings.dump, output, log, http).await?;
     let Some((config, extra, running)) = begun else {
         return Ok(ExitCode::SUCCESS);
@@ -122,9 +157,13 @@ where
     if let Some(file) = &extra.user_file {
         read_user(file).map_err(|error| Failure::usage(error.to_string()))?;
     }
-    let broker = open(&extra.url, extra.user_file.clone(), &config.name);
-    let broker = broker
-        .map_err(|why| Failure::usage(format!("the URL of the broker cannot be read: {why}")))?;
+    let broker = open(
+        &extra.url,
+        extra.user_file.clone(),
+        &config.name,
+        &extra.own,
+    );
+    let broker = broker.map_err(Failure::usage)?;
     let limits = MessagesConfig {
         outbox_bytes_max: extra.outbox_bytes_max,
         in_flight_max: extra.in_flight_max,
@@ -135,7 +174,7 @@ where
         let adapter = move |config: &mut Config, folder: &DataFolder| {
             // A client library with threads of its own needs a runtime that outlives the term.
             let _entered = process.enter();
-            let broker = open(&url, extra.user_file.clone(), &config.name)?;
+            let broker = open(&url, extra.user_file.clone(), &config.name, &extra.own)?;
             let messages = Messages::open(config, folder, limits.clone(), broker);
             messages.map_err(|error| error.to_string())
         };
