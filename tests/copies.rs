@@ -7,5 +7,5 @@ mod moves;
 mod postgres;
 mod service;
 mod shop;
-mod steps;
+pub(crate) mod steps;
 mod tables;

@@ -97,7 +97,8 @@ async fn as_app(mut tests: Command, server: &Postgres) -> anyhow::Result<()> {
 
 async fn with_mysql(mut tests: Command) -> anyhow::Result<()> {
     let server = Mariadb::start(&[]).await?;
-    let users = "create user app, shop, narrow; grant usage /*!80000 , xa_recover_admin */ on *.* to app";
+    let users =
+        "create user app, shop, narrow; grant usage /*!80000 , xa_recover_admin */ on *.* to app";
     server.sql(users).await?;
     for name in PARTICIPANTS {
         let database = format!(

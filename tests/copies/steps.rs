@@ -5,13 +5,13 @@ use triumvir_client::{CommitError, Transaction, expect};
 use triumvir_testkit::{Faults, ProcessName};
 use triumvir_tests::{System, stock};
 
-pub(super) const HOLDER: &str = "this copy is the holder";
+pub(crate) const HOLDER: &str = "this copy is the holder";
 
 /// Where a holder is lost, and whether another participant refuses the transaction.
-pub(super) type Step = (&'static str, bool);
+pub(crate) type Step = (&'static str, bool);
 
 /// The steps of every participant.
-pub(super) const STEPS: [Step; 11] = [
+pub(crate) const STEPS: [Step; 11] = [
     ("participant::before-vote-forced", false),
     ("participant::before-vote-forced", true),
     ("participant::before-vote-sent", false),
@@ -27,22 +27,22 @@ pub(super) const STEPS: [Step; 11] = [
 
 /// How a holder is lost.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Loss {
+pub(crate) struct Loss {
     /// It hangs, and goes on when its successor has done everything. Otherwise it is killed.
-    pub(super) hangs: bool,
+    pub(crate) hangs: bool,
     /// The same happens to the leader.
-    pub(super) with_leader: bool,
+    pub(crate) with_leader: bool,
 }
 
 /// The copies of one participant. Each is a new process with a new log, and none has a data directory.
-pub(super) struct Copies {
+pub(crate) struct Copies {
     name: &'static str,
     journal: String,
     started: u32,
 }
 
 impl Copies {
-    pub(super) fn new(name: &'static str, journal: String) -> Self {
+    pub(crate) fn new(name: &'static str, journal: String) -> Self {
         Self {
             name,
             journal,
@@ -51,7 +51,7 @@ impl Copies {
     }
 
     /// Starts a copy that never ends the session of a holder, and waits until it has logged `words`.
-    pub(super) async fn start(
+    pub(crate) async fn start(
         &mut self,
         system: &mut System,
         failpoints: &str,
@@ -62,7 +62,7 @@ impl Copies {
     }
 
     /// The same with any flags.
-    pub(super) async fn start_with(
+    pub(crate) async fn start_with(
         &mut self,
         system: &mut System,
         failpoints: &str,
@@ -89,7 +89,7 @@ impl Copies {
 
     /// Starts a holder, loses it at a step of `order`, and lets another copy take over. Returns whether the order is
     /// committed. No copy may run before, and [`wake`](Self::wake) must follow.
-    pub(super) async fn lose(
+    pub(crate) async fn lose(
         &mut self,
         system: &mut System,
         order: Transaction,
@@ -134,7 +134,7 @@ impl Copies {
     }
 
     /// Lets the holder go on that [`lose`](Self::lose) has paused, until it knows that it is none. Then kills it.
-    pub(super) async fn wake(&self, system: &mut System, loss: Loss) -> anyhow::Result<()> {
+    pub(crate) async fn wake(&self, system: &mut System, loss: Loss) -> anyhow::Result<()> {
         let former = ProcessName::copy(self.name, self.started - 1);
         if loss.hangs {
             system.cluster.resume(&former)?;
@@ -145,7 +145,7 @@ impl Copies {
     }
 
     /// Waits until the holder has nothing left to do, and kills it.
-    pub(super) async fn end(&self, system: &mut System) -> anyhow::Result<()> {
+    pub(crate) async fn end(&self, system: &mut System) -> anyhow::Result<()> {
         system.wait_settled().await?;
         system.run_ok(&["participant", "drain", self.name]).await?;
         system.run_ok(&["participant", "resume", self.name]).await?;
@@ -153,13 +153,13 @@ impl Copies {
     }
 
     /// The copy that was started last.
-    pub(super) fn last(&self) -> ProcessName {
+    pub(crate) fn last(&self) -> ProcessName {
         ProcessName::copy(self.name, self.started)
     }
 }
 
 /// Kills a process for good.
-pub(super) async fn retire(system: &mut System, process: &ProcessName) -> anyhow::Result<()> {
+pub(crate) async fn retire(system: &mut System, process: &ProcessName) -> anyhow::Result<()> {
     system.cluster.kill(process).await?;
     system.cluster.remove_slot(process).context("it is killed")
 }
@@ -180,4 +180,4 @@ macro_rules! losses {
     };
 }
 
-pub(super) use losses;
+pub(crate) use losses;

@@ -148,6 +148,14 @@ impl Setup {
         self
     }
 
+    /// Sets flags for one participant.
+    #[must_use]
+    pub fn args_of(mut self, name: &str, flags: &[&str]) -> Self {
+        let flags = flags.iter().map(ToString::to_string).collect();
+        self.config.args_of.insert(name.to_owned(), flags);
+        self
+    }
+
     /// Replaces the key-value participants by PostgreSQL databases.
     #[must_use]
     pub fn databases(mut self, urls: impl IntoIterator<Item = (String, String)>) -> Self {

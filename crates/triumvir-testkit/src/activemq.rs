@@ -55,7 +55,8 @@ pub struct ActiveMq {
 
 impl ActiveMq {
     /// Creates a broker from the directory of its jars, starts it and waits until it accepts connections. Everybody may
-    /// connect, and a queue is created when it is first used. Classic has the transformer `jms`.
+    /// connect, and a queue is created when it is first used. Classic has the transformer `jms`, and 20 kB of memory for
+    /// the queue `shop.small`.
     ///
     /// # Errors
     ///
@@ -148,6 +149,7 @@ impl ActiveMq {
             let _ = std::fs::rename(fresh.path(), &compiled);
         }
         let mut java = self.server.own_command(&javac.with_file_name("java"));
+        java.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=warn");
         java.args(FRUGAL).args(["-cp", &path]);
         Ok(java)
     }
@@ -157,7 +159,8 @@ impl ActiveMq {
     /// - `create QUEUE`, `delete QUEUE`.
     /// - `listen PORT OPTIONS` opens another AMQP connector, and `listen-tls PORT FILE` one with a PKCS #12 keystore whose
     ///   password is `secret`.
-    /// - `full QUEUE BLOCK` or `full QUEUE FAIL` leaves no room until `free QUEUE`. In Classic, this affects all queues.
+    /// - `full QUEUE BLOCK` or `full QUEUE FAIL` sets a limit until `free QUEUE`: 10 kB in Artemis, and in Classic no room in
+    ///   the whole store.
     /// - Classic: `hold-commit` lets an adapter's next commit hang until `release-commit`. `await-commit` waits for it.
     ///
     /// # Errors
@@ -180,6 +183,12 @@ impl ActiveMq {
     #[must_use]
     pub fn kind(&self) -> ActiveMqKind {
         self.kind
+    }
+
+    /// The broker's working directory, which is removed with it.
+    #[must_use]
+    pub fn directory(&self) -> &Path {
+        self.server.folder()
     }
 
     /// The address of the AMQP connector.

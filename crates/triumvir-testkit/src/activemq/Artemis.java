@@ -62,7 +62,7 @@ public class Artemis extends Launcher implements ActiveMQSecurityManager {
             case "listen-tls" -> listen(words[1], "sslEnabled=true&keyStorePassword=secret&keyStorePath=" + words[2]);
             case "create" -> server.createQueue(queue(words[1]));
             case "delete" -> server.removeAddressInfo(SimpleString.of(words[1]), null, true);
-            case "full" -> limit(words[1], AddressFullMessagePolicy.valueOf(words[2]), 1);
+            case "full" -> limit(words[1], AddressFullMessagePolicy.valueOf(words[2]), 10_000);
             case "free" -> limit(words[1], AddressFullMessagePolicy.PAGE, -1);
             default -> throw new IllegalArgumentException(words[0]);
         }

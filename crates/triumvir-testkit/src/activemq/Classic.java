@@ -8,6 +8,7 @@ import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CountDownLatch;
 import org.apache.activemq.broker.*;
+import org.apache.activemq.broker.region.policy.*;
 import org.apache.activemq.command.*;
 import org.apache.activemq.security.*;
 import org.apache.activemq.store.kahadb.KahaDBPersistenceAdapter;
@@ -33,6 +34,11 @@ public class Classic extends Launcher {
         for (String name : list("queues")) destinations.add(new ActiveMQQueue(name));
         for (String name : list("topics")) destinations.add(new ActiveMQTopic(name));
         broker.setDestinations(destinations.toArray(new ActiveMQDestination[0]));
+        var small = new PolicyEntry();
+        small.setMemoryLimit(20_000);
+        small.setPendingQueuePolicy(new VMPendingQueueMessageStoragePolicy());
+        broker.setDestinationPolicy(new PolicyMap());
+        broker.getDestinationPolicy().put(destination("shop.small"), small);
         var plugins = new ArrayList<BrokerPlugin>(List.of(slowCommits()));
         if (SECURE) plugins.addAll(security());
         broker.setPlugins(plugins.toArray(new BrokerPlugin[0]));
@@ -88,7 +94,7 @@ public class Classic extends Launcher {
 
     void obey(String[] words) throws Exception {
         switch (words[0]) {
-            case "listen" -> listen("amqp://127.0.0.1:" + words[1] + "?" + words[2]);
+            case "listen" -> listen("amqp://127.0.0.1:" + words[1] + (words[2].isEmpty() ? "" : "?" + words[2]));
             case "listen-tls" -> {
                 System.setProperty("javax.net.ssl.keyStore", words[2]);
                 System.setProperty("javax.net.ssl.keyStorePassword", "secret");

@@ -1,3 +1,70 @@
-//! `triumvir participant activemq`.
+//! `triumvir participant activemq`: runs the adapter that makes ActiveMQ Classic or Artemis a participant.
 
-super::not_built::not_built!("ActiveMQ", "activemq");
+use std::process::ExitCode;
+
+use triumvir_activemq::ActiveMq;
+use triumvir_participant::Config;
+
+use super::broker::{self, BrokerExtra};
+use super::{RUNTIME_KEYS, journal};
+use crate::output::Output;
+use crate::settings::{Key, Kind, Process, Settings};
+
+pub(crate) const HELP: &str = "\
+Messages in a commit request are published if and only if the transaction commits. While the
+broker is down, transactions commit nevertheless, and their messages follow later.
+
+Example:
+  triumvir participant activemq --name jobs --url amqp://app@broker1:5672
+  triumvir commit --at orders put:42=book \\
+                  --at jobs --publish new-orders --data '{\"order\": 42}'
+
+A destination is a queue, or topic://NAME. ActiveMQ Classic and Artemis get each message exactly
+once, with its id in the property triumvir_id. If the URL has a password, set it in the variable
+TRIUMVIR_URL, because other users of the machine can read a command line.
+
+With --journal postgres://…, the adapter keeps everything in that database. Run it on several
+machines: one works, and the others take over if it is lost.
+
+A flag overrides its environment variable, which overrides the configuration file.
+--dump-config prints all settings with their sources, in the format of the file.";
+
+/// The arguments of the command.
+pub(crate) type Args = Settings<ActiveMqAdapter>;
+
+/// Stands for the adapter in [`Settings`].
+#[derive(Clone, Debug)]
+pub(crate) struct ActiveMqAdapter;
+
+impl Process for ActiveMqAdapter {
+    type Config = Config;
+    type Extra = BrokerExtra;
+    const KEYS: &'static [&'static [Key]] = &[URL, journal::KEYS, broker::KEYS, RUNTIME_KEYS];
+}
+
+#[rustfmt::skip]
+const URL: &[Key] = &[
+    Key::new("url", Kind::Text, "URL", "The broker's AMQP connector: amqp://HOST:PORT, or amqps://HOST:PORT. Commas separate brokers that share one store [required]"),
+];
+
+/// Runs the participant until a signal.
+///
+/// # Errors
+///
+/// The settings are wrong, or the participant cannot start or continue.
+pub(crate) async fn run(settings: &Args, output: &Output) -> anyhow::Result<ExitCode> {
+    broker::run(settings, output, |url, user, _| ActiveMq::new(url, user)).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::settings::tests::keys_of;
+
+    #[test]
+    fn every_setting_has_a_flag() {
+        let keys = ActiveMqAdapter::keys().map(|key| key.path);
+        let flags: std::collections::BTreeSet<_> = keys.collect();
+        assert_eq!(keys_of::<ActiveMqAdapter>(), flags);
+    }
+}

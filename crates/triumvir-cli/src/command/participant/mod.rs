@@ -36,6 +36,14 @@ pub(crate) mod nats {
     //! Replaces the adapter for NATS in a program that was built without it.
     super::not_built::not_built!("NATS", "nats");
 }
+#[cfg(not(all(
+    feature = "activemq",
+    feature = "kafka",
+    feature = "mariadb",
+    feature = "nats",
+    feature = "rabbitmq",
+    feature = "service"
+)))]
 mod not_built;
 pub(crate) mod postgres;
 #[cfg(feature = "rabbitmq")]
