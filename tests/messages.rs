@@ -6,6 +6,7 @@ pub(crate) mod kafka;
 mod limits;
 pub(crate) mod nats;
 pub(crate) mod rabbitmq;
+mod receiving;
 mod shipping;
 mod shop;
 

@@ -9,7 +9,7 @@ mod crashes;
 mod drain;
 pub(crate) mod dump;
 mod encryption;
-mod example;
+pub(crate) mod example;
 mod failover;
 mod frameworks;
 mod migration;

@@ -100,7 +100,7 @@ fn example(shop: &Shop, last: u32) -> anyhow::Result<Command> {
 
 /// A program of the application. Its environment names the databases and the replicas, each with its
 /// `address`. No replica answers at the first address.
-pub(super) fn application(
+pub(crate) fn application(
     shop: &Shop,
     line: &[PathBuf],
     address: fn(&ProcessSlot) -> SocketAddr,

@@ -160,6 +160,16 @@ def test_so_is_one_that_has_prepared_only_an_inner_block():
     assert servers.rows(number, number)["stock"] == {number}
 
 
+def test_a_request_that_arrives_twice_does_not_abort_its_own_transaction():
+    key, number = new_key(), next(numbers)
+    with Triumvir().begin() as transaction:
+        transaction.add("orders", prepared=True)
+        write(Triumvir().join(transaction.id), "orders", number, once=key)
+        with pytest.raises(Exception, match=r"XAER_DUPID|has prepared its work"):
+            write(Triumvir().join(transaction.id), "orders", number, once=key)
+    assert not receive(key)
+
+
 @contextmanager
 def waiting(monkeypatch, count=1):
     """Yields a pool of threads, and a function that returns when `count` of them have found a holder."""

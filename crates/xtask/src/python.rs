@@ -4,11 +4,12 @@ use crate::process::{self, root};
 use crate::tools;
 
 /// What is checked beside the package. The other examples use one file that applications copy.
-const OTHERS: [&str; 4] = [
+const OTHERS: [&str; 5] = [
     "../../docs/examples/python/client",
     "../../docs/examples/python/django_tests",
     "../../docs/examples/python/fastapi",
     "../../benches/python",
+    "../../tests/messages/receiving",
 ];
 
 pub(crate) fn check() -> anyhow::Result<()> {

@@ -63,7 +63,8 @@ def message_id(message: Any) -> str:
         raise ValueError("the message has no id: let its publisher set one, or take one from its content")
     if isinstance(found, (bytes, memoryview)):
         return bytes(found).decode(errors="surrogateescape")
-    return str(found)
+    # Proton has its own class of integers.
+    return str(int(found) if isinstance(found, int) else found)
 
 
 def of_kafka(message: Any) -> object:

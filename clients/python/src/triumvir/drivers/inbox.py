@@ -75,6 +75,8 @@ def claim(branch: Branch, cluster: Cluster) -> Steps[None]:
         if time.monotonic() > until:
             raise Conflict(f"{visit.participant}: another transaction still works on the message {key.id}")
         if holder := (yield from inbox.prepared_holder()):
+            if holder == visit.txn:
+                raise NotPrepared(f"{visit.participant}: this transaction has prepared its work for {key.id} already")
             now = time.monotonic()
             if now >= due.setdefault(holder, now + GRACE * GRACE_FACTOR ** aborts.get(key, 0)):
                 # The other databases ask the cluster by themselves. An error says nothing about our own transaction.

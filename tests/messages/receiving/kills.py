@@ -1,0 +1,110 @@
+"""Kills the consumer of packer.py at each step of its work. Every order must still take effect exactly once.
+
+python kills.py BROKER ADDRESS        runs the test
+python kills.py BROKER ADDRESS STEP   is a consumer that dies at this step of the order with this content
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+import time
+from contextlib import suppress
+
+import packer
+import psycopg
+from brokers import BROKERS, ORDERS, PARCELS, Broker
+
+from triumvir import AlreadyDone, Triumvir
+from triumvir.transaction import Visit
+
+# The last order is not from Triumvir.
+STEPS = ("received", "written-orders", "prepared-orders", "written-stock", "prepared-stock", "committed", "foreign")
+END = b"\0\xff"
+
+
+def consume(broker: Broker, step: str) -> None:
+    current, pack, preparing, prepared = b"", packer.pack, Visit.preparing, Visit.prepared
+
+    def reach(*steps: str) -> None:
+        if step in steps and current == step.encode():
+            os.kill(os.getpid(), signal.SIGKILL)
+
+    def handle(message: str, content: bytes) -> None:
+        nonlocal current
+        current, outcome = content, "duplicate"
+        reach("received")
+        with suppress(AlreadyDone):
+            pack(message, content)
+            outcome = "packed"
+        reach("committed", "foreign")
+        print(content.decode(), outcome, flush=True)
+
+    Visit.preparing = lambda visit: (reach(f"written-{visit.participant}"), preparing(visit))
+    Visit.prepared = lambda visit: (prepared(visit), reach(f"prepared-{visit.participant}"))
+    broker.consume(ORDERS, handle)
+
+
+def publish(to: str, content: bytes) -> None:
+    Triumvir().transact(lambda transaction: transaction.add("events", publish=[{"to": to, "data": content}]))
+
+
+def query(database: str, statement: str) -> list[object]:
+    with psycopg.connect(dbname=database) as connection:
+        cursor = connection.execute(statement)
+        return [row[0] for row in cursor] if cursor.description else []
+
+
+def kill_at_each_step(broker: Broker) -> None:
+    """Each consumer gets the order again at which the one before has died, and then dies at its own."""
+    for before, step in zip((None, *STEPS), (*STEPS, "never")):
+        with subprocess.Popen([sys.executable, *sys.argv, step], stdout=subprocess.PIPE, text=True) as consumer:
+            try:
+                if before:
+                    # An earlier order can come again, too, if its acknowledgement was still on its way.
+                    outcome = next(line.split()[1] for line in consumer.stdout if line.split()[0] == before)
+                    assert (outcome == "duplicate") == (before in STEPS[-2:]), (before, outcome)
+                if step in STEPS:
+                    broker.publish(b"foreign") if step == "foreign" else publish(ORDERS, step.encode())
+                    assert consumer.wait() == -signal.SIGKILL, step
+            finally:
+                consumer.kill()
+
+
+def events(broker: Broker) -> dict[str, bytes]:
+    """All that the consumers have published, by id."""
+    found: dict[str, bytes] = {}
+
+    def note(message: str, content: bytes) -> None:
+        if content == END:
+            raise EOFError
+        assert message not in found, message
+        found[message] = content
+
+    publish(PARCELS, END)
+    with suppress(EOFError):
+        broker.consume(PARCELS, note)
+    return found
+
+
+def test(broker: Broker) -> None:
+    broker.create()
+    query("orders", "create table parcels (content text)")
+    query("stock", "create table items as select 'book' as name, 0 as in_stock")
+    kill_at_each_step(broker)
+    while query("orders", "select gid from pg_prepared_xacts"):
+        time.sleep(0.1)
+    assert sorted(parcels := query("orders", "select content from parcels")) == sorted(STEPS), parcels
+    assert (books := query("stock", "select in_stock from items")) == [-len(STEPS)], books
+    found = events(broker)
+    assert [content.decode() for content in found.values()] == list(STEPS), found
+    assert all(message.endswith("/events/1") for message in found), found
+
+
+if __name__ == "__main__":
+    # Ends a process that hangs, or that the test has left behind.
+    signal.alarm(400)
+    chosen = BROKERS[sys.argv[1]](sys.argv[2])
+    consume(chosen, sys.argv[3]) if sys.argv[3:] else test(chosen)
