@@ -1,17 +1,17 @@
 """Kills the consumer of packer.py at each step of its work. Every order must still take effect exactly once.
 
-python kills.py BROKER ADDRESS        runs the test
-python kills.py BROKER ADDRESS STEP   is a consumer that dies at this step of the order with this content
+python kills.py BROKER ADDRESS
 """
 
 from __future__ import annotations
 
+import multiprocessing
 import os
 import signal
-import subprocess
 import sys
 import time
 from contextlib import suppress
+from multiprocessing.connection import Connection
 
 import packer
 import psycopg
@@ -23,9 +23,13 @@ from triumvir.transaction import Visit
 # The last order is not from Triumvir.
 STEPS = ("received", "written-orders", "prepared-orders", "written-stock", "prepared-stock", "committed", "foreign")
 END = b"\0\xff"
+# After these seconds, a process ends that hangs, or that the test has left behind.
+DEADLINE = 400
 
 
-def consume(broker: Broker, step: str) -> None:
+def consume(broker: Broker, step: str, outcomes: Connection) -> None:
+    """Dies at this step of the order that has the step as its content."""
+    signal.alarm(DEADLINE)
     current, pack, preparing, prepared = b"", packer.pack, Visit.preparing, Visit.prepared
 
     def reach(*steps: str) -> None:
@@ -40,7 +44,7 @@ def consume(broker: Broker, step: str) -> None:
             pack(message, content)
             outcome = "packed"
         reach("committed", "foreign")
-        print(content.decode(), outcome, flush=True)
+        outcomes.send((content.decode(), outcome))
 
     Visit.preparing = lambda visit: (reach(f"written-{visit.participant}"), preparing(visit))
     Visit.prepared = lambda visit: (prepared(visit), reach(f"prepared-{visit.participant}"))
@@ -60,17 +64,21 @@ def query(database: str, statement: str) -> list[object]:
 def kill_at_each_step(broker: Broker) -> None:
     """Each consumer gets the order again at which the one before has died, and then dies at its own."""
     for before, step in zip((None, *STEPS), (*STEPS, "never")):
-        with subprocess.Popen([sys.executable, *sys.argv, step], stdout=subprocess.PIPE, text=True) as consumer:
-            try:
-                if before:
-                    # An earlier order can come again, too, if its acknowledgement was still on its way.
-                    outcome = next(line.split()[1] for line in consumer.stdout if line.split()[0] == before)
-                    assert (outcome == "duplicate") == (before in STEPS[-2:]), (before, outcome)
-                if step in STEPS:
-                    broker.publish(b"foreign") if step == "foreign" else publish(ORDERS, step.encode())
-                    assert consumer.wait() == -signal.SIGKILL, step
-            finally:
-                consumer.kill()
+        outcomes, sending = multiprocessing.Pipe(duplex=False)
+        consumer = multiprocessing.get_context("fork").Process(target=consume, args=(broker, step, sending))
+        consumer.start()
+        sending.close()
+        try:
+            if before:
+                # An earlier order can come again, too, if its acknowledgement was still on its way.
+                outcome = next(outcome for order, outcome in iter(outcomes.recv, None) if order == before)
+                assert (outcome == "duplicate") == (before in STEPS[-2:]), (before, outcome)
+            if step in STEPS:
+                broker.publish(b"foreign") if step == "foreign" else publish(ORDERS, step.encode())
+                consumer.join()
+                assert consumer.exitcode == -signal.SIGKILL, step
+        finally:
+            consumer.kill()
 
 
 def events(broker: Broker) -> dict[str, bytes]:
@@ -104,7 +112,5 @@ def test(broker: Broker) -> None:
 
 
 if __name__ == "__main__":
-    # Ends a process that hangs, or that the test has left behind.
-    signal.alarm(400)
-    chosen = BROKERS[sys.argv[1]](sys.argv[2])
-    consume(chosen, sys.argv[3]) if sys.argv[3:] else test(chosen)
+    signal.alarm(DEADLINE)
+    test(BROKERS[sys.argv[1]](sys.argv[2]))
