@@ -84,6 +84,10 @@ async fn with_postgres(tests: Command) -> anyhow::Result<()> {
         &databases[1],
     ];
     server.psql("postgres", &statements).await?;
+    // As from PostgreSQL 15 on.
+    let only_app =
+        "revoke create on schema public from public; grant create on schema public to app";
+    server.psql("orders", &[only_app]).await?;
     as_app(tests, &server).await
 }
 

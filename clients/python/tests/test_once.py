@@ -293,8 +293,6 @@ def test_a_user_with_few_rights():
         servers.query("orders", TABLE)
         servers.query("orders", f"grant {rights} to narrow")
         drop_table()
-    else:
-        servers.query("orders", "revoke create on schema public from public")
     key = new_key()
     with pytest.raises(NotPrepared, match="may not create it") as raised:
         receive(key, user="narrow")
