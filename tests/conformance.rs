@@ -213,7 +213,7 @@ const BROKER: [&str; 10] = [
 ];
 
 /// The file for a message broker looks at the messages with packages for Python.
-async fn broker(kind: &str, variable: &str, url: &str) -> anyhow::Result<()> {
+pub(crate) async fn broker(kind: &str, variable: &str, url: &str) -> anyhow::Result<()> {
     let path = with_path(&path("target/python/bin").canonicalize()?)?;
     some_of_example(kind, &BROKER, &[(variable, url), ("PATH", &path)], &[]).await
 }

@@ -1,6 +1,6 @@
 //! A deployment of three processes: each replica runs a copy of each database's adapter.
 
-mod dev;
+pub(crate) mod dev;
 mod settings;
 
 use anyhow::ensure;

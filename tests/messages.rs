@@ -1,6 +1,7 @@
 //! Message brokers as participants, on real servers. The other participants are key-value stores.
 
 pub(crate) mod activemq;
+mod commands;
 mod example;
 pub(crate) mod kafka;
 mod limits;

@@ -4,7 +4,7 @@ use anyhow::ensure;
 use triumvir_client::draw_txn;
 use triumvir_testkit::{Cluster, ProcessName};
 use triumvir_tests::{FIRST, Setup, Shop, System, replicas, stock};
-use triumvir_wire::v1::{ParticipantCopies, State};
+use triumvir_wire::v1::{Fault, InjectRequest, ParticipantCopies, State};
 
 /// Waits until the copies of `stock` at `replica` are as wanted.
 async fn wait_copies(
@@ -21,6 +21,25 @@ async fn wait_copies(
         }
     };
     Ok(system.cluster.wait_until("the copies", probe).await?)
+}
+
+/// Waits until every replica has a session with `holder`.
+async fn wait_sessions(system: &mut System, holder: &ProcessName) -> anyhow::Result<()> {
+    let address = system.cluster.slot(holder)?.address().to_string();
+    let probe = async |cluster: &mut Cluster| {
+        for replica in replicas() {
+            let status = cluster.status(&replica).await;
+            let known = status.map_err(|error| error.to_string())?.participants;
+            if !known
+                .iter()
+                .any(|one| one.address == address && one.session)
+            {
+                return Err(format!("{known:?}"));
+            }
+        }
+        Ok(())
+    };
+    Ok(system.cluster.wait_until("the new holder", probe).await?)
 }
 
 /// Proves: the database goes back to a moment of the same term at which the branch was prepared. So the journal has the
@@ -75,22 +94,7 @@ async fn a_journal_that_has_gone_back_is_refused() -> anyhow::Result<()> {
     system.wait_logged(&once, "this copy is the holder").await?;
     system.cluster.kill(&once).await?;
     system.cluster.remove_slot(&once)?;
-    let holder = system.cluster.slot(&stock())?.address().to_string();
-    let has_taken_over = async |cluster: &mut Cluster| {
-        for replica in replicas() {
-            let status = cluster.status(&replica).await;
-            let known = status.map_err(|error| error.to_string())?.participants;
-            if !known.iter().any(|one| one.address == holder && one.session) {
-                return Err(format!("{known:?}"));
-            }
-        }
-        Ok(())
-    };
-    let waited_for = "the first copy to take over the new journal";
-    system
-        .cluster
-        .wait_until(waited_for, has_taken_over)
-        .await?;
+    wait_sessions(system, &stock()).await?;
     let next = draw_txn();
     shop.prepare_both(next).await?;
     shop.commit(next).await?;
@@ -117,6 +121,37 @@ async fn a_peer_finds_the_standby_without_any_replica() -> anyhow::Result<()> {
     asked.abort();
     shop.system.cluster.kill_all(&replicas()).await?;
     shop.system.cluster.kill(&stock()).await?;
+    shop.wait_nothing_prepared().await?;
+    shop.check(txn, true).await
+}
+
+/// Proves: a holder that reaches its database, but no replica, leaves the work to a standby that has a leader.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_holder_that_is_cut_off_from_the_cluster_yields() -> anyhow::Result<()> {
+    let setup = Setup::new()
+        .journal_with("stock", "database", "750ms")
+        .participants_with(&["--allow-chaos"]);
+    let mut shop = Shop::open_with(setup).await?;
+    let system = &mut shop.system;
+    let holder = system.cluster.slot(&stock())?.address().to_string();
+    let addresses = system.cluster.addresses();
+    let partition = InjectRequest {
+        fault: Fault::Partition.into(),
+        lasts_millis: 600_000,
+        peers: addresses.iter().map(ToString::to_string).collect(),
+        ..InjectRequest::default()
+    };
+    system.client.inject(&holder, partition).await?;
+    let standby = ProcessName::copy("stock", 2);
+    system.cluster.add_slot(standby.clone())?;
+    system.cluster.restart(&standby)?;
+    system
+        .wait_logged(&standby, "this copy is the holder")
+        .await?;
+    wait_sessions(system, &standby).await?;
+    let txn = draw_txn();
+    shop.prepare_both(txn).await?;
+    shop.commit(txn).await?;
     shop.wait_nothing_prepared().await?;
     shop.check(txn, true).await
 }

@@ -9,7 +9,7 @@ use triumvir_testkit::{Mariadb, PortLease, Postgres, Process, ProcessGroup};
 use triumvir_tests::{DEADLINE, binary, remove_variables, run, wait};
 
 /// A running `triumvir dev` with the participant `orders`.
-struct Dev {
+pub(crate) struct Dev {
     process: Process,
     _group: ProcessGroup,
     ports: Vec<PortLease>,
@@ -39,7 +39,7 @@ impl Dev {
         })
     }
 
-    async fn start(data: &Path, url: &str) -> anyhow::Result<Self> {
+    pub(crate) async fn start(data: &Path, url: &str) -> anyhow::Result<Self> {
         let dev = Self::spawn(data, url)?;
         dev.wait_said("The cluster is ready").await?;
         Ok(dev)
@@ -55,20 +55,16 @@ impl Dev {
 
     /// Waits until a transaction commits.
     async fn commit(&self) -> anyhow::Result<()> {
+        self.commit_work(&["--sql", "select 1"]).await
+    }
+
+    /// The same with this work, as `triumvir commit` takes it.
+    pub(crate) async fn commit_work(&self, work: &[&str]) -> anyhow::Result<()> {
         let replicas = self.ports[..3]
             .iter()
             .map(|port| port.address().to_string());
         let replicas = replicas.collect::<Vec<_>>().join(",");
-        let sql = "select 1";
-        let line = [
-            "commit",
-            "--at",
-            "orders",
-            "--sql",
-            sql,
-            "--replicas",
-            &replicas,
-        ];
+        let line = [&["commit", "--replicas", &replicas, "--at", "orders"], work].concat();
         wait("a commit", async || {
             let done = run(&line).await?;
             Ok((done.status == Some(0)).then_some(()).ok_or(done))
@@ -76,7 +72,7 @@ impl Dev {
         .await
     }
 
-    async fn stop(mut self) -> anyhow::Result<()> {
+    pub(crate) async fn stop(mut self) -> anyhow::Result<()> {
         self.process.signal(Signal::SIGINT)?;
         ensure!(
             tokio::time::timeout(DEADLINE, self.process.wait())

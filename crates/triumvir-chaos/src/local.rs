@@ -33,10 +33,12 @@ pub(crate) struct Local {
 ///
 /// The text has another form.
 pub(crate) fn participant(text: &str) -> Result<(String, String), String> {
-    const SCHEMES: [&str; 6] = [
+    const SCHEMES: [&str; 8] = [
         "postgres:",
         "postgresql:",
         "mysql:",
+        "kafka:",
+        "activemq:",
         "nats:",
         "amqp:",
         "http:",

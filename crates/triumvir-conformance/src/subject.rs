@@ -62,6 +62,10 @@ pub(crate) enum Example {
     Postgres,
     /// A MariaDB database.
     Mariadb,
+    /// Kafka.
+    Kafka,
+    /// ActiveMQ Classic or Artemis.
+    Activemq,
     /// NATS with JetStream.
     Nats,
     /// RabbitMQ.
@@ -77,6 +81,8 @@ impl Example {
             Self::Kv => include_str!("../examples/kv.toml").to_owned(),
             Self::Postgres => include_str!("../examples/postgres.toml").to_owned(),
             Self::Mariadb => include_str!("../examples/mariadb.toml").to_owned(),
+            Self::Kafka => with_journal(include_str!("../examples/kafka.toml")),
+            Self::Activemq => with_journal(include_str!("../examples/activemq.toml")),
             Self::Nats => with_journal(include_str!("../examples/nats.toml")),
             Self::Rabbitmq => with_journal(include_str!("../examples/rabbitmq.toml")),
             Self::Service => with_journal(include_str!("../examples/service.toml")),

@@ -22,6 +22,9 @@ const ASK_MAX: Duration = Duration::from_secs(1);
 /// The same for a new destination, which is refused without the answer. Less than the default vote timeout.
 const ASK_NEW_MAX: Duration = Duration::from_secs(4);
 
+/// A pattern is a key in the journal, and those in MariaDB have 1024 bytes.
+const PATTERN_BYTES_MAX: usize = 1_000;
+
 /// How many refused destinations are remembered.
 const REFUSED_MAX: usize = 1_000;
 
@@ -184,6 +187,10 @@ impl<B: Broker> Shared<B> {
     }
 
     async fn learn(&self, route: Route, bytes: usize) -> Result<(), Refusal> {
+        if route.pattern.len() > PATTERN_BYTES_MAX {
+            let why = format!("the name of a destination may have {PATTERN_BYTES_MAX} bytes");
+            return Err(Refusal::new("no-destination", why));
+        }
         if !self.routes.has(&route) {
             let writes = self.writes.get();
             let writes = writes.ok_or_else(|| unavailable("the participant is not registered"))?;

@@ -2,6 +2,7 @@
 
 mod copies;
 mod etcd;
+mod kafka;
 mod patterns;
 mod postgres;
 mod revision;
@@ -26,6 +27,8 @@ pub(crate) enum With {
     /// Adapters with a data directory: compares them with those that the replicas host. Then measures takeovers, idle
     /// replicas, and commits between distant hosts.
     Directory(Args),
+    /// Kafka: commits with a Kafka part against those with a NATS part, and a backlog against Kafka's own producer.
+    Kafka(Args),
     /// An earlier revision of this repository.
     Revision(revision::Args),
     /// Ten other ways to write to two databases and a broker, while every process is killed.
@@ -54,6 +57,7 @@ pub(crate) fn run(with: &With) -> anyhow::Result<()> {
         With::Etcd(args) => etcd::run(args),
         With::Postgres(args) => postgres::run(args),
         With::Directory(args) => copies::run(args),
+        With::Kafka(args) => kafka::run(args),
         With::Revision(args) => revision::run(args),
         With::Patterns(args) => patterns::run(args),
     }

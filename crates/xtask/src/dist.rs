@@ -28,6 +28,9 @@ pub(crate) fn run() -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Compiles OpenSSL and zlib into the program.
+const STATIC: [&str; 2] = ["--features", "triumvir-cli/static"];
+
 /// The cargo profile of what is shipped.
 pub(crate) const DIST: &str = "dist";
 
@@ -75,7 +78,7 @@ impl Build {
         let (package, binary) = TRIUMVIR;
         let mut command = cargo_command();
         command.args(["build", "--locked", "--package", package]);
-        self.configure(command.args(RELEASE));
+        self.configure(command.args(RELEASE).args(STATIC));
         process::run(&mut command)?;
         let directory = match &*self.profile {
             "dev" => "debug",

@@ -22,6 +22,7 @@ pub(crate) type Program = (&'static str, &'static str);
 pub(crate) const TRIUMVIR: Program = ("triumvir-cli", "triumvir");
 pub(crate) const ETCD_LOAD: Program = ("triumvir-benches", "etcd-load");
 pub(crate) const COPIES_LOAD: Program = ("triumvir-benches", "copies-load");
+pub(crate) const KAFKA_LOAD: Program = ("triumvir-benches", "kafka-load");
 pub(crate) const POSTGRES_LOAD: Program = ("triumvir-benches", "postgres-load");
 
 /// The root of the workspace.

@@ -20,35 +20,8 @@ pub(crate) struct Args {
 /// The content of the archive, apart from the program.
 const ARCHIVE: [&str; 5] = ["README.md", "CHANGELOG.md", "LICENSE", "docs", "deploy"];
 
-/// The files of the Debian package: the source, and the folder to install it in.
-const PACKAGE: [(&str, &str); 14] = [
-    ("deploy/systemd/triumvir.service", "lib/systemd/system"),
-    (
-        "deploy/systemd/triumvir-backup.service",
-        "lib/systemd/system",
-    ),
-    ("deploy/systemd/triumvir-backup.timer", "lib/systemd/system"),
-    ("deploy/systemd/triumvir-kv@.service", "lib/systemd/system"),
-    (
-        "deploy/systemd/triumvir-postgres@.service",
-        "lib/systemd/system",
-    ),
-    (
-        "deploy/systemd/triumvir-mariadb@.service",
-        "lib/systemd/system",
-    ),
-    (
-        "deploy/systemd/triumvir-nats@.service",
-        "lib/systemd/system",
-    ),
-    (
-        "deploy/systemd/triumvir-rabbitmq@.service",
-        "lib/systemd/system",
-    ),
-    (
-        "deploy/systemd/triumvir-service@.service",
-        "lib/systemd/system",
-    ),
+/// The files of the Debian package besides the units for systemd: the source, and the directory to install it in.
+const PACKAGE: [(&str, &str); 5] = [
     ("deploy/server.toml", "etc/triumvir"),
     ("deploy/participant.toml", "etc/triumvir"),
     ("CHANGELOG.md", "usr/share/doc/triumvir"),
@@ -143,8 +116,14 @@ fn package(folder: &Path, program: &Path, version: &str) -> anyhow::Result<PathB
     // For the certificates.
     fs::create_dir_all(tree.join("etc/triumvir/tls"))?;
     fs::copy(program, binaries.join("triumvir"))?;
-    for (source, place) in PACKAGE {
-        let (source, place) = (root().join(source), tree.join(place));
+    let mut files = PACKAGE
+        .map(|(source, place)| (root().join(source), place))
+        .to_vec();
+    for unit in fs::read_dir(root().join("deploy/systemd"))? {
+        files.push((unit?.path(), "lib/systemd/system"));
+    }
+    for (source, place) in files {
+        let place = tree.join(place);
         fs::create_dir_all(&place)?;
         fs::copy(
             &source,

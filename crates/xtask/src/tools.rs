@@ -15,7 +15,7 @@ const REQUIREMENTS: &str = "tests/requirements.txt";
 
 /// Programs, and the Debian packages that contain them. The packages of MariaDB contain no service of the
 /// machine.
-const PROGRAMS: [(&str, &str); 12] = [
+const PROGRAMS: [(&str, &str); 14] = [
     ("chromium", "chromium"),
     ("mariadb-install-db", "mariadb-server-core"),
     ("mariadb", "mariadb-client-core"),
@@ -27,11 +27,14 @@ const PROGRAMS: [(&str, &str); 12] = [
     ("javac", "default-jdk-headless"),
     ("mvn", "maven"),
     ("make", "make"),
+    ("g++", "g++"),
+    ("pkg-config", "pkg-config"),
     ("go", "golang-go"),
 ];
 
-/// Libraries for MariaDB, Java and Go, and programs outside of the path, with the Debian packages that contain them.
-const FILES: [(&str, &str); 7] = [
+/// Libraries for Kafka's client, MariaDB, Java and Go, and programs outside of the path, with the Debian packages that contain them.
+const FILES: [(&str, &str); 8] = [
+    ("/usr/include/openssl/ssl.h", "libssl-dev"),
     ("/usr/sbin/pgbouncer", "pgbouncer"),
     ("/usr/lib/galera/libgalera_smm.so", "galera-4"),
     ("/usr/lib/rabbitmq/bin/rabbitmq-server", "rabbitmq-server"),

@@ -51,8 +51,7 @@ pub(super) fn guide(
     for one in participants {
         let condition = match one.store {
             Store::Service(_) => "replace {} with a request that this service understands",
-            Store::Nats(_) => "a stream must store the subject orders.created",
-            Store::RabbitMq(_) => "there must be a queue with the name orders.created",
+            Store::Broker(broker, _) => broker.condition,
             _ => continue,
         };
         let _ = writeln!(text, "\nFor {}, {condition}.", one.name);
@@ -83,9 +82,7 @@ fn own_transactions(
     let part = |one: &Participant| {
         let work = match one.store {
             Store::Postgres(_) => r#""prepared": true"#,
-            Store::Nats(_) | Store::RabbitMq(_) => {
-                r#""publish": [{"to": "orders.created", "data": "hello"}]"#
-            }
+            Store::Broker(..) => r#""publish": [{"to": "orders.created", "data": "hello"}]"#,
             Store::Service(_) => r#""request": {}"#,
             Store::KeyValue | Store::Mariadb(_) => return None,
         };
@@ -115,7 +112,7 @@ fn one_command(text: &mut String, participants: &[Participant]) -> std::fmt::Res
             Store::KeyValue => "put:hello=world",
             Store::Postgres(_) | Store::Mariadb(_) => "--sql 'select 1'",
             Store::Service(_) => "--request '{}'",
-            Store::Nats(_) | Store::RabbitMq(_) => "--publish orders.created --data hello",
+            Store::Broker(..) => "--publish orders.created --data hello",
         };
         format!("--at {} {work}", one.name)
     });

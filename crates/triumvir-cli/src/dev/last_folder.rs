@@ -28,7 +28,7 @@ pub(super) fn remember(participants: &[Participant], data: &Path) {
 }
 
 /// The server and the database in a URL. It may be written in several ways.
-fn place(url: &str, default_port: &str) -> String {
+fn place(url: &str, default_port: u16) -> String {
     let url = url.split_once("://").map_or(url, |(_, rest)| rest);
     let url = url.split(['?', '#']).next().unwrap_or_default();
     let (server, path) = url.split_once('/').unwrap_or((url, ""));
@@ -50,11 +50,10 @@ fn file(participant: &Participant) -> Option<PathBuf> {
     let (url, port) = match &participant.store {
         // Its data is in the folder itself.
         Store::KeyValue => return None,
-        Store::Postgres(url) => (url, "5432"),
-        Store::Mariadb(url) => (url, "3306"),
-        Store::Nats(url) => (url, "4222"),
-        Store::RabbitMq(url) => (url, "5672"),
-        Store::Service(url) => (url, "80"),
+        Store::Postgres(url) => (url, 5432),
+        Store::Mariadb(url) => (url, 3306),
+        Store::Broker(broker, url) => (url, broker.port),
+        Store::Service(url) => (url, 80),
     };
     let state = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from);
     let state = state.filter(|state| state.is_absolute());
@@ -77,17 +76,14 @@ mod tests {
             "postgres://127.0.0.1/orders/?sslmode=disable",
         ];
         for url in same {
-            assert_eq!(place(url, "5432"), "127.0.0.1:5432/orders");
+            assert_eq!(place(url, 5432), "127.0.0.1:5432/orders");
         }
-        assert_eq!(
-            place("postgres://[::1]/orders", "5432"),
-            "[::1]:5432/orders"
-        );
+        assert_eq!(place("postgres://[::1]/orders", 5432), "[::1]:5432/orders");
         for other in [
             "postgres://localhost:5433/orders",
             "postgres://localhost/stock",
         ] {
-            assert_ne!(place(other, "5432"), "127.0.0.1:5432/orders");
+            assert_ne!(place(other, 5432), "127.0.0.1:5432/orders");
         }
     }
 }

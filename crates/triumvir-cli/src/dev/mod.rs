@@ -1,5 +1,6 @@
 //! `triumvir dev`: runs a whole cluster on a developer's machine. It keeps its data between runs.
 
+mod broker;
 pub(crate) mod chaos;
 mod guide;
 mod hosted;
@@ -13,20 +14,18 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use axum::http::Uri;
 use futures::future::select_all;
-use tokio::net::TcpStream;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 use triumvir_client::{Client, Credentials};
 use triumvir_console::Console;
 use triumvir_postgres::PostgresConfig;
 use triumvir_testkit::ProcessGroup;
-use triumvir_wire::items;
 
+use self::broker::Broker;
 use self::hosted::Hosted;
 use self::process::{DevProcess, Role};
-use crate::command::participant::{mariadb, nats, rabbitmq, service};
+use crate::command::participant::{mariadb, service};
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -45,15 +44,17 @@ Examples:
 
 A PostgreSQL server must allow prepared transactions. Its setting
 max_prepared_transactions is 0 by default, which does not allow them.
-For a MariaDB or MySQL database, write NAME=mysql://USER@HOST/DATABASE, for a message
-broker NAME=nats://HOST:PORT or NAME=amqp://USER@HOST, and for a service that is called over
-HTTP NAME=http://HOST:PORT/PATH.";
+
+Other participants:
+  NAME=mysql://USER@HOST/DATABASE   MariaDB or MySQL
+  NAME=kafka://HOST:PORT            Kafka
+  NAME=activemq://USER@HOST:PORT    ActiveMQ Classic or Artemis
+  NAME=nats://HOST:PORT             NATS JetStream
+  NAME=amqp://USER@HOST             RabbitMQ
+  NAME=http://HOST:PORT/PATH        a service";
 
 /// The number of replicas.
 const REPLICAS: u16 = 3;
-/// The ports of message brokers whose URL names none.
-const NATS_PORT: u16 = 4222;
-const AMQP_PORT: u16 = 5672;
 /// How long a database or a broker may take to answer at the start.
 const CHECK_MAX: Duration = Duration::from_secs(5);
 const READY_MAX: Duration = Duration::from_secs(60);
@@ -65,7 +66,7 @@ const RESTART_DELAY: Duration = Duration::from_secs(3);
 /// Arguments of `triumvir dev`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// A participant: NAME=postgres://… or NAME=mysql://… for a database, NAME=nats://… or NAME=amqp://… for a message broker, NAME=http://… for a service, NAME=kv for a key-value store
+    /// A participant: NAME=postgres://… or NAME=mysql://… for a database, NAME=kafka://…, NAME=activemq://…, NAME=nats://… or NAME=amqp://… for a message broker, NAME=http://… for a service, NAME=kv for a key-value store
     #[arg(long = "participant", value_name = "NAME=WHAT", required = true, value_parser = participant)]
     participants: Vec<Participant>,
     /// The directory for data and logs
@@ -112,17 +113,16 @@ enum Store {
     Postgres(String),
     /// A MariaDB or MySQL database, by its URL.
     Mariadb(String),
-    /// A NATS server, by its URL.
-    Nats(String),
-    /// A RabbitMQ server, by its URL.
-    RabbitMq(String),
+    /// A message broker, by its URL.
+    Broker(&'static Broker, String),
     /// A service, by its URL.
     Service(String),
 }
 
 fn participant(text: &str) -> Result<Participant, String> {
     let expected = "expected NAME=postgres://HOST/DATABASE, NAME=mysql://HOST/DATABASE, \
-                    NAME=nats://HOST:PORT, NAME=amqp://HOST, NAME=http://HOST:PORT/PATH or NAME=kv";
+                    NAME=kafka://HOST:PORT, NAME=activemq://HOST:PORT, NAME=nats://HOST:PORT, \
+                    NAME=amqp://HOST, NAME=http://HOST:PORT/PATH or NAME=kv";
     let (name, what) = text.split_once('=').ok_or(expected)?;
     let store = match what {
         "kv" => Store::KeyValue,
@@ -130,12 +130,10 @@ fn participant(text: &str) -> Result<Participant, String> {
         url if url.starts_with("mysql:") || url.starts_with("mariadb:") => {
             Store::Mariadb(url.to_owned())
         }
-        url if url.starts_with("nats:") => Store::Nats(url.to_owned()),
-        url if url.starts_with("amqp:") => Store::RabbitMq(url.to_owned()),
         url if url.starts_with("http:") || url.starts_with("https:") => {
             Store::Service(url.to_owned())
         }
-        _ => return Err(expected.to_owned()),
+        url => Store::Broker(Broker::of(url).ok_or(expected)?, url.to_owned()),
     };
     if !triumvir_wire::document::prepared::is_plain(name) {
         return Err("a name must have 1 to 40 lowercase letters, digits and hyphens".to_owned());
@@ -274,13 +272,10 @@ fn check_ports(ports: Ports) -> Result<(), Failure> {
 async fn check(participant: &Participant) -> Result<(), Failure> {
     let name = &participant.name;
     let checked = match &participant.store {
-        Store::Nats(_) if !cfg!(feature = "nats") => Err(nats::HELP.to_owned()),
-        Store::RabbitMq(_) if !cfg!(feature = "rabbitmq") => Err(rabbitmq::HELP.to_owned()),
         Store::Service(_) if !cfg!(feature = "service") => Err(service::HELP.to_owned()),
         // A service is often started after the cluster.
         Store::KeyValue | Store::Service(_) => Ok(()),
-        Store::Nats(urls) => check_listens(urls, NATS_PORT, CHECK_MAX).await,
-        Store::RabbitMq(url) => check_listens(url, AMQP_PORT, CHECK_MAX).await,
+        Store::Broker(broker, urls) => broker.check(urls, CHECK_MAX).await,
         Store::Postgres(url) => {
             let config = PostgresConfig {
                 url: url.clone(),
@@ -292,23 +287,6 @@ async fn check(participant: &Participant) -> Result<(), Failure> {
         Store::Mariadb(url) => mariadb::check(url, CHECK_MAX).await,
     };
     checked.map_err(|reason| Failure::new(Exit::Usage, format!("{name}: {reason}")))
-}
-
-/// Checks that a process listens at one of `urls`, which are separated by commas.
-async fn check_listens(urls: &str, default_port: u16, time: Duration) -> Result<(), String> {
-    let mut problems = Vec::new();
-    for url in items(urls) {
-        let uri: Uri = url.parse().map_err(|error| format!("the URL: {error}"))?;
-        let host = uri.host().ok_or("the URL names no host")?;
-        let port = uri.port_u16().unwrap_or(default_port);
-        let address = (host.trim_matches(['[', ']']), port);
-        match timeout(time, TcpStream::connect(address)).await {
-            Ok(Ok(_)) => return Ok(()),
-            Ok(Err(error)) => problems.push(format!("{host}:{port}: {error}")),
-            Err(_) => problems.push(format!("{host}:{port} does not answer")),
-        }
-    }
-    Err(problems.join("; "))
 }
 
 /// Waits until every participant has a session with the leader, and the hosted databases are checked.
@@ -385,13 +363,15 @@ mod tests {
             store(&format!("stock={url}")),
             Store::Mariadb(url.to_owned())
         );
-        let url = "nats://localhost:4222";
-        assert_eq!(store(&format!("events={url}")), Store::Nats(url.to_owned()));
-        let url = "amqp://localhost";
-        assert_eq!(
-            store(&format!("events={url}")),
-            Store::RabbitMq(url.to_owned())
-        );
+        for (url, kind) in [
+            ("kafka://a:9092,b:9092", "kafka"),
+            ("activemq://localhost", "activemq"),
+            ("nats://localhost:4222", "nats"),
+            ("amqp://localhost", "rabbitmq"),
+        ] {
+            let found = store(&format!("events={url}"));
+            assert!(matches!(found, Store::Broker(broker, at) if broker.kind == kind && at == url));
+        }
         let url = "http://127.0.0.1:8080/triumvir";
         assert_eq!(
             store(&format!("payments={url}")),

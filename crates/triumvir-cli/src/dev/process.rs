@@ -167,8 +167,7 @@ fn spawn(
                 Store::KeyValue => ("kv", None),
                 Store::Postgres(url) => ("postgres", Some(url)),
                 Store::Mariadb(url) => ("mariadb", Some(url)),
-                Store::Nats(url) => ("nats", Some(url)),
-                Store::RabbitMq(url) => ("rabbitmq", Some(url)),
+                Store::Broker(broker, url) => (broker.kind, Some(url)),
                 Store::Service(url) => ("service", Some(url)),
             };
             command.args(["participant", kind, "--name", name]);

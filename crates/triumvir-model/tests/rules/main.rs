@@ -2,6 +2,7 @@
 
 #![cfg(feature = "mutants")]
 
+mod batches;
 mod copies;
 mod mutants;
 mod restore;
