@@ -85,6 +85,10 @@ impl Clients {
                 None => Ok(()),
             }));
             init_transactions(&self.producer)?;
+            // Without the right, votes and batches are refused by name.
+            if let Err(lost @ BrokerError::Lost(_)) = wait_for_group(&self.consumer) {
+                return Err(lost);
+            }
         }
         Ok(cluster)
     }
@@ -99,6 +103,10 @@ impl Clients {
         self.consumer.poll(Duration::ZERO);
         if let Some(transactions) = &self.transactions {
             transactions.rehearsal.poll();
+            if transactions.rehearsal.hangs() {
+                self.events()
+                    .set_broken("the check of rights gets no answer");
+            }
         }
     }
 
@@ -129,6 +137,31 @@ pub(crate) fn init_transactions(producer: &Producer) -> Result<(), BrokerError> 
     })
 }
 
+/// Waits until a new consumer's group has a coordinator. In a new cluster, that takes a while. Refuses if the user lacks the right.
+pub(crate) fn wait_for_group(consumer: &BaseConsumer<Events>) -> Result<(), BrokerError> {
+    let began = Instant::now();
+    while began.elapsed() < CALL_MAX && consumer.context().broken().is_none() {
+        let mut any = TopicPartitionList::new();
+        any.add_partition("triumvir", 0);
+        let answer = consumer.committed_offsets(any, STEP).err();
+        consumer.poll(Duration::ZERO);
+        match answer.as_ref().map(code) {
+            Some(Code::GroupAuthorizationFailed) => return Err(needs_group()),
+            _ if consumer.context().was_group_denied() => return Err(needs_group()),
+            Some(Code::OperationTimedOut) => {}
+            _ => return Ok(()),
+        }
+    }
+    Err(BrokerError::Lost(
+        "the adapter's group has no coordinator".to_owned(),
+    ))
+}
+
+pub(crate) fn needs_group() -> BrokerError {
+    let why = "the user needs the right `Read` on groups that begin with `triumvir.`";
+    BrokerError::Refused(why.to_owned())
+}
+
 /// Repeats a short call until it has a result.
 fn persist<T>(
     producer: &Producer,
@@ -150,6 +183,9 @@ fn persist<T>(
 }
 
 /// Adds a receipt to the open transaction: an offset at partition 0 of each topic.
+///
+/// If the group has no coordinator, librdkafka ignores the timeout, and returns only after one of its connections has closed.
+/// So [`wait_for_group`] first, and have a deadline.
 pub(crate) fn send_receipt(
     producer: &Producer,
     group: &ConsumerGroupMetadata,

@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::path::PathBuf;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rdkafka::client::OAuthToken;
@@ -29,6 +29,7 @@ pub(crate) struct Events {
     last_error: Mutex<Option<String>>,
     broken: Mutex<Option<String>>,
     coordinator_losses: AtomicU64,
+    group_denied: AtomicBool,
     reports: Mutex<Vec<Report>>,
 }
 
@@ -59,6 +60,11 @@ impl Events {
         self.coordinator_losses.load(Ordering::Relaxed)
     }
 
+    /// Whether a consumer has ever lacked the right for its group. librdkafka says that only once.
+    pub(crate) fn was_group_denied(&self) -> bool {
+        self.group_denied.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn take_reports(&self) -> Vec<Report> {
         std::mem::take(&mut lock(&self.reports))
     }
@@ -82,6 +88,9 @@ impl ClientContext for Events {
         match error.rdkafka_error_code() {
             Some(Code::AllBrokersDown) => {
                 self.set_broken(&self.last_error().unwrap_or_else(|| reason.to_owned()));
+            }
+            Some(Code::GroupAuthorizationFailed) => {
+                self.group_denied.store(true, Ordering::Relaxed)
             }
             Some(Code::Fatal | Code::Authentication) => self.set_broken(reason),
             _ => *lock(&self.last_error) = Some(reason.to_owned()),

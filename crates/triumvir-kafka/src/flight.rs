@@ -36,6 +36,7 @@ pub(crate) fn deliver(producer: &Producer, batch: &[Outgoing]) -> Result<Vec<Mar
         ends: HashMap::new(),
         failed: None,
     };
+    flight.check_open()?;
     for index in 0..batch.len() {
         flight.send(index)?;
     }
@@ -67,6 +68,11 @@ struct Flight<'a> {
 impl<'a> Flight<'a> {
     fn place(&self, index: usize) -> Place<'a> {
         (&self.batch[index].record.to, self.batch[index].partition)
+    }
+
+    fn check_open(&self) -> Result<(), Incomplete> {
+        let broken = self.producer.context().broken();
+        broken.map_or(Ok(()), |_| Err(Incomplete(KafkaError::Canceled, None)))
     }
 
     fn send(&mut self, index: usize) -> Result<(), Incomplete> {
@@ -114,9 +120,7 @@ impl<'a> Flight<'a> {
     fn land(&mut self) -> Result<(), Incomplete> {
         let events = self.producer.context();
         while self.waiting > 0 {
-            if events.broken().is_some() {
-                return Err(Incomplete(KafkaError::Canceled, None));
-            }
+            self.check_open()?;
             self.producer.poll(POLL);
             for (index, report) in events.take_reports() {
                 self.waiting -= 1;

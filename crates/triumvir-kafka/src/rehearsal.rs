@@ -5,13 +5,17 @@
 //! transaction aborts. The topic gets only the abort marker, which no consumer sees.
 
 use std::sync::Mutex;
+use std::time::Instant;
 
 use rdkafka::consumer::{BaseConsumer, Consumer as _, ConsumerGroupMetadata};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use rdkafka::producer::{BaseRecord, Producer as _, PurgeConfig};
 use triumvir_messages::BrokerError;
 
-use crate::clients::{ASK_MAX, Producer, code, init_transactions, lost, poll, send_receipt};
+use crate::clients::{
+    ASK_MAX, CALL_MAX, Producer, code, init_transactions, lost, needs_group, poll, send_receipt,
+    wait_for_group,
+};
 use crate::events::Events;
 use crate::recent::lock;
 use crate::settings::Settings;
@@ -23,6 +27,7 @@ pub(crate) struct Rehearsal {
     /// The `transactional.id` and the group. They differ from those of batches.
     id: String,
     stage: Mutex<Option<Stage>>,
+    playing_since: Mutex<Option<Instant>>,
 }
 
 struct Stage {
@@ -35,6 +40,7 @@ impl Rehearsal {
         Self {
             id: format!("{owner}.check"),
             stage: Mutex::default(),
+            playing_since: Mutex::default(),
         }
     }
 
@@ -53,6 +59,11 @@ impl Rehearsal {
         }
     }
 
+    /// See [`send_receipt`].
+    pub(crate) fn hangs(&self) -> bool {
+        lock(&self.playing_since).is_some_and(|since| since.elapsed() > CALL_MAX)
+    }
+
     /// Refuses a topic for which the user lacks a right. `partition` must have a leader.
     pub(crate) fn run(
         &self,
@@ -63,7 +74,9 @@ impl Rehearsal {
         let mut kept = lock(&self.stage);
         let mut attempt = || {
             let stage = (kept.take()).map_or_else(|| Stage::new(settings, &self.id), Ok)?;
+            *lock(&self.playing_since) = Some(Instant::now());
             let result = stage.play(settings.receipt_topic(topic), topic, partition);
+            *lock(&self.playing_since) = None;
             if !matches!(result, Err(BrokerError::Lost(_))) && stage.abort() {
                 *kept = Some(stage);
             }
@@ -83,10 +96,9 @@ impl Stage {
         config.set("linger.ms", LINGER_MS);
         config.set("message.timeout.ms", "0");
         let producer = settings.create(&config).map_err(lost)?;
-        // Only a consumer can name a group. This one has no servers.
-        let mut config = settings.consumer(id);
-        config.remove("bootstrap.servers");
-        let consumer: BaseConsumer<Events> = settings.create(&config).map_err(lost)?;
+        let consumer: BaseConsumer<Events> =
+            (settings.create(&settings.consumer(id))).map_err(lost)?;
+        wait_for_group(&consumer)?;
         let group = consumer.group_metadata();
         let group = group.ok_or_else(|| lost(KafkaError::Canceled))?;
         init_transactions(&producer)?;
@@ -99,9 +111,7 @@ impl Stage {
             Code::TopicAuthorizationFailed => BrokerError::Refused(format!(
                 "the user needs the right {right} on the topic {topic:?}"
             )),
-            Code::GroupAuthorizationFailed => BrokerError::Refused(
-                "the user needs the right `Read` on groups that begin with `triumvir.`".to_owned(),
-            ),
+            Code::GroupAuthorizationFailed => needs_group(),
             _ => lost(error),
         };
         let receipt = || send_receipt(producer, &self.group, &[receipt_topic], 0);

@@ -10,12 +10,14 @@ use std::time::Duration;
 use futures::future::join_all;
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
 use rdkafka::producer::Producer as _;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use triumvir_messages::records::{Batch, Blame, Failure};
 use triumvir_messages::{BrokerError, Mark};
 
 use crate::KafkaConnection;
-use crate::clients::{CALL_MAX, Clients, Producer, code, explain, lost, poll, send_receipt};
+use crate::clients::{
+    ASK_MAX, CALL_MAX, Clients, Producer, code, explain, lost, poll, send_receipt,
+};
 use crate::flight::{Incomplete, Outgoing, deliver};
 use crate::recent::lock;
 use crate::topic::Topic;
@@ -111,7 +113,8 @@ impl KafkaConnection {
 
     /// Returns when an open batch has no chance. librdkafka would wait for a deleted topic until the transaction expires.
     async fn watch(&self, batch: &Batch<'_>) -> Failure {
-        loop {
+        let expires = Instant::now() + self.clients().settings.transaction_timeout() + ASK_MAX;
+        while Instant::now() < expires {
             sleep(LEADERS_AGE_MAX).await;
             if let Err(closed) = self.clients().check_open() {
                 return closed.into();
@@ -120,6 +123,7 @@ impl KafkaConnection {
                 return refused;
             }
         }
+        Failure::Unsure(Blame::Unknown, "the transaction has expired".to_owned())
     }
 
     /// Ends an incomplete transaction, and looks for the cause.

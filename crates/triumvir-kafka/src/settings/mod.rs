@@ -8,6 +8,7 @@ mod tls;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use rdkafka::ClientConfig;
 use rdkafka::config::{FromClientConfigAndContext, RDKafkaLogLevel};
@@ -167,7 +168,10 @@ impl Settings {
         let mut config = self.common.clone();
         match transactional_id {
             Some(id) => config.set("transactional.id", id),
-            None => config.set("message.timeout.ms", "10000"),
+            None => config.set(
+                "message.timeout.ms",
+                self.transaction_timeout().as_millis().to_string(),
+            ),
         };
         config.set("enable.idempotence", "true");
         config.set("linger.ms", "1");
@@ -190,6 +194,11 @@ impl Settings {
         config.set("auto.offset.reset", "earliest");
         config.set("fetch.wait.max.ms", "10");
         config
+    }
+
+    pub(crate) fn transaction_timeout(&self) -> Duration {
+        let millis = self.common.get("transaction.timeout.ms");
+        Duration::from_millis(millis.and_then(|text| text.parse().ok()).unwrap_or(0))
     }
 
     /// Where the receipt for messages to `topic` is.
