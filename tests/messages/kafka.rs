@@ -1,38 +1,33 @@
 //! Kafka: a `read_committed` consumer gets each message exactly once, if and only if its transaction commits.
+//!
+//! A broker takes long to start, so each test has several scenarios.
 
+mod brokers;
+mod content;
+mod crashes;
 pub(crate) mod judge;
+mod late;
+mod logins;
+mod shop;
 
-use anyhow::ensure;
+use std::path::Path;
+
 use triumvir_testkit::Kafka;
+use triumvir_tests::path;
 
-use self::judge::{Isolation, Judge, jars};
+use self::shop::Shop;
 
-/// Proves: the broker for tests keeps a message through a crash.
+/// Proves what the tests of content and of crashes do, for Kafka 3.9.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_broker_keeps_a_message() -> anyhow::Result<()> {
-    let mut server = Kafka::start_with(
-        &jars(),
-        &[
-            (
-                "authorizer.class.name",
-                "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-            ),
-            ("super.users", "User:ANONYMOUS"),
-        ],
-    )
-    .await?;
-    let judge = Judge::start(server.address())?;
-    judge.create("orders", 3, &[]).await?;
-    judge.alter("orders", "retention.ms", "-1").await?;
-    judge
-        .allow("app", ["write", "topic", "orders"], true)
-        .await?;
-    judge.produce("orders", b"42", b"book").await?;
-    server.kill().await?;
-    server.restart().await?;
-    judge
-        .wait_stored("orders", &[(String::new(), "book".to_owned())])
-        .await?;
-    ensure!(judge.read("orders", Isolation::Uncommitted).await?.len() == 1);
-    judge.delete("orders").await
+async fn soak_kafka_3_works_too() -> anyhow::Result<()> {
+    let jars = path("target/jars/kafka-3");
+    content::all(&mut open(&jars).await?).await?;
+    crashes::all(&mut open(&jars).await?).await
+}
+
+/// A shop with a usual broker and a running adapter.
+async fn open(jars: &Path) -> anyhow::Result<Shop> {
+    let mut shop = Shop::new(Kafka::start(jars).await?).await?;
+    shop.restart("", &[]).await?;
+    Ok(shop)
 }

@@ -10,9 +10,6 @@ use crate::DatabaseServerError;
 use crate::database_server::{DatabaseServer, accepts, installed, run};
 use crate::ports::PortLease;
 
-/// The id of every cluster, unless a test [chooses one](Kafka::format).
-const CLUSTER: &str = "TriumvirTestClusterAAA";
-
 /// Lets a JVM start with little CPU time.
 const FRUGAL: [&str; 5] = [
     "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
@@ -47,6 +44,9 @@ pub struct Kafka {
 }
 
 impl Kafka {
+    /// The id of every cluster, unless a test [chooses one](Kafka::format).
+    pub const CLUSTER: &str = "TriumvirTestClusterAAA";
+
     /// Creates a broker from the jars in a directory, starts it and waits until it accepts connections. It has no topics,
     /// and creates them on demand, as Kafka does by default.
     ///
@@ -68,7 +68,7 @@ impl Kafka {
     ) -> Result<Self, DatabaseServerError> {
         let mut broker = Self::new(jars)?;
         broker.configure(properties);
-        broker.format(CLUSTER).await?;
+        broker.format(Self::CLUSTER).await?;
         broker.restart().await?;
         Ok(broker)
     }

@@ -194,6 +194,8 @@ pub(crate) fn add(args: &Args, steps: &mut Steps) {
         // The long tests write to a disk, as a real cluster does.
         if !args.long && args.filter.is_none() {
             tests.scratch = Scratch::in_memory()?;
+        } else {
+            crate::jars::fetch("kafka-3")?;
         }
         Ok(())
     });
