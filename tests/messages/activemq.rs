@@ -10,7 +10,7 @@ mod sending;
 
 use anyhow::ensure;
 use serde_json::{Value, json};
-use triumvir_client::{Transaction, TxnId, draw_txn, payload, put};
+use triumvir_client::{CommitError, Transaction, TxnId, draw_txn, payload, put};
 use triumvir_testkit::{ActiveMq, ActiveMqKind, ProcessName};
 use triumvir_tests::{Setup, System, path, wait};
 
@@ -110,7 +110,7 @@ impl Shop {
     }
 }
 
-/// Commits these messages. A slow broker makes the adapter refuse a new destination, so that is retried.
+/// Commits these messages. A slow broker can abort the transaction, so that is retried.
 async fn commit(system: &System, participant: &str, messages: Value) -> anyhow::Result<TxnId> {
     wait("a commit", async || {
         let txn = draw_txn();
@@ -120,7 +120,11 @@ async fn commit(system: &System, participant: &str, messages: Value) -> anyhow::
             .await
         {
             Ok(_) => Ok(Ok(txn)),
-            Err(error) if error.to_string().contains("(unavailable)") => Ok(Err(error)),
+            Err(error @ CommitError::Aborted { .. })
+                if !error.to_string().contains("no-destination") =>
+            {
+                Ok(Err(error))
+            }
             Err(error) => Err(error.into()),
         }
     })

@@ -59,6 +59,8 @@ impl Broker for ActiveMq {
 
     fn defaults() -> MessagesConfig {
         MessagesConfig {
+            // Both brokers renew the credit of a link when 300 are left.
+            in_flight_max: 256,
             // One call stores a whole batch.
             call_timeout: Duration::from_secs(10),
             ..MessagesConfig::default()

@@ -21,7 +21,7 @@ use crate::message::Destination;
 use crate::wire::{Heard, Wire, describe};
 
 /// How many links stay open. More than there are messages in flight, because a closed link gets no answers.
-const LINKS_MAX: usize = 256;
+const LINKS_MAX: usize = 512;
 
 #[derive(Debug)]
 pub(crate) struct Peer {

@@ -50,14 +50,16 @@ impl Jms {
 
     /// Consumes until it has at least `count` messages.
     pub(crate) async fn receive(&self, from: &str, count: usize) -> anyhow::Result<Vec<Received>> {
-        let all = Mutex::new(Vec::new());
-        wait(&format!("{count} messages in {from}"), async || {
-            let mut all = all.lock().await;
-            all.extend(self.take(from).await?);
-            Ok((all.len() >= count).then_some(()).ok_or(all.len()))
-        })
-        .await?;
-        Ok(all.into_inner())
+        let mut all = Vec::new();
+        while all.len() < count {
+            let waited_for = format!("message {} of {count} in {from}", all.len() + 1);
+            let more = wait(&waited_for, async || {
+                let more = self.take(from).await?;
+                Ok((!more.is_empty()).then_some(more).ok_or("none"))
+            });
+            all.extend(more.await?);
+        }
+        Ok(all)
     }
 
     /// Sends a `TextMessage` of one line.

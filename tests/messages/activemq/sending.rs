@@ -7,7 +7,7 @@ use triumvir_testkit::{ActiveMqKind, PortLease, Relay};
 use triumvir_tests::Setup;
 
 use super::connections::Connectors;
-use super::{JOBS, QUEUE, Shop, broker, limits, texts, transaction};
+use super::{JOBS, QUEUE, Shop, broker, jobs, limits, texts, transaction};
 
 /// Proves what the scenarios say, for Classic.
 #[tokio::test(flavor = "multi_thread")]
@@ -41,7 +41,7 @@ async fn scenarios(kind: ActiveMqKind, options: &str) -> anyhow::Result<(Shop, R
     let broker = broker(kind, &settings).await?;
     let user = broker.0.directory().join("user");
     std::fs::write(&user, "app:secret\n")?;
-    let (connectors, setup) = Connectors::open(&broker.0, Setup::new()).await?;
+    let (connectors, setup) = Connectors::open(&broker.0, Setup::no_timeouts()).await?;
     let setup = setup.environment("TRIUMVIR_CALL_TIMEOUT", "5s");
     let setup = setup.args_of(JOBS, &["--user-file", &user.to_string_lossy()]);
     let (dead, relay) = (
@@ -151,14 +151,15 @@ async fn refusals(shop: &Shop) -> anyhow::Result<()> {
     shop.expect_no_more(QUEUE).await
 }
 
-/// Proves: a backlog for more destinations than there are open links arrives once and in order.
+/// Proves: a backlog for more destinations than there are open links arrives once and in order. Receipts do not
+/// pile up.
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_a_backlog_for_many_destinations_drains() -> anyhow::Result<()> {
     for kind in [ActiveMqKind::Classic, ActiveMqKind::Artemis] {
         let broker = broker(kind, &[]).await?;
         let url = broker.0.url();
-        let mut shop = Shop::open(Setup::new(), broker, url).await?;
-        let topics = (0..300).map(|number| json!({"to": format!("topic://t{number}"), "data": ""}));
+        let mut shop = Shop::open(Setup::no_timeouts(), broker, url).await?;
+        let topics = (0..600).map(|number| json!({"to": format!("topic://t{number}"), "data": ""}));
         let topics: Vec<_> = topics.collect();
         shop.publish(json!(topics)).await?;
         shop.expect_no_more(QUEUE).await?;
@@ -172,7 +173,19 @@ async fn soak_a_backlog_for_many_destinations_drains() -> anyhow::Result<()> {
         }
         shop.server.restart().await?;
         shop.expect(QUEUE, &wanted).await?;
+        if shop.is_classic() {
+            // More batches than the consumer of the receipts has credit.
+            for text in &wanted[..400] {
+                shop.order(QUEUE, text).await?;
+            }
+            shop.expect(QUEUE, &wanted[..400]).await?;
+        }
         shop.expect_no_more(QUEUE).await?;
+        if shop.is_classic() {
+            shop.system.cluster.kill(&jobs()).await?;
+            let receipts = shop.jms.receive("triumvir.jobs.*.receipts", 1).await?;
+            ensure!(receipts.len() < 20, "{} receipts", receipts.len());
+        }
     }
     Ok(())
 }
