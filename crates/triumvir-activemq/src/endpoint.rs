@@ -3,11 +3,15 @@
 use std::fmt;
 use std::io;
 use std::path::Path;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
 
 use percent_encoding::percent_decode_str;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
+use tokio::io::{AsyncRead, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::net::tcp::OwnedReadHalf;
 use tokio_rustls::TlsConnector;
 use triumvir_messages::{BrokerError, read_user};
 use url::Url;
@@ -93,11 +97,30 @@ impl Endpoint {
     pub(crate) async fn dial(&self) -> io::Result<(Wire, tokio::io::DuplexStream)> {
         let socket = TcpStream::connect((&*self.host, self.port)).await?;
         socket.set_nodelay(true)?;
+        let (reader, writer) = socket.into_split();
+        let socket = tokio::io::join(Acknowledging(reader), writer);
         if !self.is_encrypted {
             return Ok(Wire::start(socket));
         }
         let name = ServerName::try_from(self.host.clone()).map_err(io::Error::other)?;
         Ok(Wire::start(tls().connect(name, socket).await?))
+    }
+}
+
+/// Acknowledges at once what it reads. Classic uses Nagle's algorithm, so its second answer would wait 40 ms for that.
+struct Acknowledging(OwnedReadHalf);
+
+impl AsyncRead for Acknowledging {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let read = ready!(Pin::new(&mut self.0).poll_read(context, buffer));
+        // The system resets this option again and again.
+        #[cfg(target_os = "linux")]
+        let _ = self.0.as_ref().set_quickack(true);
+        Poll::Ready(read)
     }
 }
 
