@@ -55,7 +55,7 @@ async fn each_message_from_classic_takes_effect_once() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_message_from_artemis_takes_effect_once() -> anyhow::Result<()> {
+async fn soak_each_message_from_artemis_takes_effect_once() -> anyhow::Result<()> {
     with_activemq(ActiveMqKind::Artemis).await
 }
 

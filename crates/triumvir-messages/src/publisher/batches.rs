@@ -224,6 +224,9 @@ impl<B: Broker> Publisher<B> {
             metrics::gauge!("triumvir_messages_refused").set(1.0);
             // A timeout is no error here.
             let _ = timeout(TICK, shared.committed.notified()).await;
+            if !connection.is_open() {
+                return Err(Ended::Lost("the connection was closed".to_owned()));
+            }
         }
     }
 
