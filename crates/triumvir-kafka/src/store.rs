@@ -5,7 +5,7 @@
 //! otherwise become part of the next transaction, or end it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
@@ -25,27 +25,35 @@ use crate::topic::Topic;
 /// How old the list of leaders may be when a batch begins. While it is open, the list is checked as often.
 const LEADERS_AGE_MAX: Duration = Duration::from_secs(1);
 
+/// How long a renewal may ask about topics, and how long it may then try them one by one.
+const RENEW_MAX: Duration = Duration::from_secs(5);
+
+/// About how many topics it asks at a time. Each takes two threads.
+const ASKED_MAX: usize = 16;
+
 type Topics<'a> = BTreeMap<&'a str, Topic>;
 
 impl KafkaConnection {
-    /// Stores a receipt for each topic that still takes one.
+    /// Stores a receipt for each topic that still takes one, as far as there is time. The others can be read instead.
     pub(crate) async fn renew(&self, receipt: u64) -> Result<(), Failure> {
-        let used = lock(&self.used).clone();
+        let mut used = lock(&self.used).clone();
+        used.extend(self.clients().settings.receipt_topic.clone());
         let topics = self
             .clients()
             .receipt_topics(used.iter().map(String::as_str));
-        let found = join_all(topics.iter().map(|name| self.topic(name, Duration::ZERO))).await;
-        let mut existing = Vec::new();
-        for (name, found) in topics.into_iter().zip(found) {
-            match found {
-                Ok(_) => existing.push(name),
-                Err(BrokerError::Refused(_)) => {}
-                Err(lost) => return Err(lost.into()),
-            }
+        let (mut existing, until) = (Vec::new(), Instant::now() + RENEW_MAX);
+        for names in topics
+            .chunks(ASKED_MAX)
+            .take_while(|_| Instant::now() < until)
+        {
+            let found = join_all(names.iter().map(|name| self.topic(name, Duration::ZERO))).await;
+            let found = names.iter().zip(found).filter(|(_, found)| found.is_ok());
+            existing.extend(found.map(|(name, _)| name.clone()));
         }
         self.call(move |clients| {
+            let until = Instant::now() + RENEW_MAX;
             if !clients.renew(&existing, receipt)? && existing.len() > 1 {
-                for topic in existing {
+                for topic in existing.into_iter().take_while(|_| Instant::now() < until) {
                     clients.renew(&[topic], receipt)?;
                 }
             }

@@ -111,6 +111,11 @@ impl Journal {
         })
     }
 
+    /// The number that the next message in the outbox gets.
+    pub(crate) fn end(&self) -> u64 {
+        self.next.load(Ordering::Relaxed)
+    }
+
     /// The number of messages in the outbox, and their size in bytes.
     pub(crate) fn outbox_size(&self) -> Result<(u64, u64), StorageError> {
         let read = self.database.read()?;

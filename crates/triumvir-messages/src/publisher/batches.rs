@@ -12,7 +12,7 @@ use crate::journal::{LastBatch, Waiting};
 use crate::records::{Batch, Blame, Broker, Connection, Failure, Found};
 use crate::shared::Doubt;
 
-/// How often an idle connection stores an empty batch, because a receipt can expire.
+/// How often a connection stores an empty batch, because the receipt of a quiet destination can expire.
 const RENEW_AFTER: Duration = Duration::from_secs(3600);
 
 /// How often the broker is asked about a batch that waits for an operator.
@@ -70,7 +70,7 @@ impl<B: Broker> Publisher<B> {
             }
             if !members.is_empty() {
                 match self.store(connection, &last, &members).await? {
-                    Some(reached) => (stored, marks, renewed) = (members, reached, Instant::now()),
+                    Some(reached) => (stored, marks) = (members, reached),
                     None => last = last.closed(),
                 }
             } else if !is_open {

@@ -33,6 +33,9 @@ pub(super) struct Cursor {
     pause: Duration,
     /// When they are tried again.
     again: Option<Instant>,
+    /// The end of the outbox at the first refusal, and its time. Nothing is tried again before the cursor is there.
+    /// Otherwise, many refusals could keep it from ever reaching the other messages.
+    pass: Option<(u64, Instant)>,
 }
 
 impl Cursor {
@@ -43,7 +46,10 @@ impl Cursor {
         max: usize,
     ) -> Result<Option<Vec<Waiting>>, StorageError> {
         // Also while there are always new messages.
-        if self.again.is_some_and(|again| again <= Instant::now()) {
+        if self.pass.is_some_and(|(end, _)| end <= self.next) {
+            self.end_pass();
+        }
+        if self.pass.is_none() && self.again.is_some_and(|again| again <= Instant::now()) {
             *self = Self {
                 pause: (2 * self.pause).clamp(PAUSE_MIN, REFUSED_PAUSE_MAX),
                 ..Self::default()
@@ -52,6 +58,7 @@ impl Cursor {
         shared.refused.report();
         let mut found = shared.journal.waiting(self.next, max)?;
         let Some(last) = found.last() else {
+            self.end_pass();
             if self.again.is_none() {
                 self.pause = PAUSE_MIN;
             }
@@ -69,6 +76,13 @@ impl Cursor {
         Ok(Some(found))
     }
 
+    /// Leaves the other messages at least as much time as the refused ones may have taken.
+    fn end_pass(&mut self) {
+        if let Some((_, began)) = self.pass.take() {
+            self.rest_at_least(began.elapsed().max(self.pause));
+        }
+    }
+
     /// Looks at the message with this number again.
     pub(super) fn rewind(&mut self, number: u64) {
         self.next = self.next.min(number);
@@ -83,6 +97,11 @@ impl Cursor {
     /// Does not try refused messages again for this long.
     pub(super) fn rest_at_least(&mut self, time: Duration) {
         self.again = self.again.max(Some(Instant::now() + time));
+    }
+
+    /// Whether `one` is behind a refused message.
+    pub(super) fn waits(&self, one: &Waiting) -> bool {
+        self.reason(one).is_some()
     }
 
     pub(super) fn is_refused(&self, to: &str) -> bool {
@@ -124,7 +143,10 @@ impl Cursor {
         ));
         shared.refused.add(one, reason.clone());
         shared.routes.doubt::<B>(to);
-        self.again.get_or_insert(Instant::now() + self.pause);
+        if self.again.is_none() {
+            self.pass = Some((shared.journal.end(), Instant::now()));
+            self.again = Some(Instant::now() + self.pause);
+        }
         reason
     }
 
@@ -145,7 +167,7 @@ impl Cursor {
     }
 }
 
-fn key(one: &Waiting) -> Option<(String, Vec<u8>)> {
+pub(super) fn key(one: &Waiting) -> Option<(String, Vec<u8>)> {
     let key = one.message.key.as_ref()?;
     Some((one.message.to.clone(), key.as_bytes().to_vec()))
 }

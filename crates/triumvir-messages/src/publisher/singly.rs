@@ -1,12 +1,13 @@
 //! Publishes to a broker that confirms each message.
 //!
 //! Until a destination has accepted a message, only one is on its way there. So none overtakes a refused one
-//! when that is repeated.
+//! when that is repeated. The same holds for a key after one of its messages was refused.
 
 use std::collections::HashSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use super::cursor::key;
 use super::{Cursor, Ended, PAUSE_MIN, Publisher, reach};
 use crate::journal::Waiting;
 use crate::records::{Blame, Broker, Connection, Failure, Record};
@@ -22,6 +23,8 @@ struct Known {
     stored: HashSet<String>,
     /// Destinations that have accepted a message, and refused none since then.
     accepting: HashSet<String>,
+    /// Destinations with a key whose last message was refused.
+    refused_keys: HashSet<(String, Vec<u8>)>,
 }
 
 /// What became of some messages.
@@ -54,10 +57,12 @@ impl<B: Broker> Publisher<B> {
                 self.wait(connection).await?;
                 continue;
             };
-            let mut tried = HashSet::new();
+            let (mut tried, mut tried_keys) = (HashSet::new(), HashSet::new());
             messages.retain(|one| {
                 let to = &one.message.to;
-                let goes = known.accepting.contains(to) || tried.insert(to.clone());
+                let refused = key(one).filter(|key| known.refused_keys.contains(key));
+                let goes = (known.accepting.contains(to) || tried.insert(to.clone()))
+                    && refused.is_none_or(|key| tried_keys.insert(key));
                 if !goes {
                     // It follows when the destination has accepted the message before it.
                     self.cursor.rewind(one.number);
@@ -98,11 +103,15 @@ impl<B: Broker> Publisher<B> {
             match answer {
                 Ok(mark) => {
                     published.marks.extend(mark);
+                    if let Some(key) = key(&one).filter(|_| !self.cursor.waits(&one)) {
+                        known.refused_keys.remove(&key);
+                    }
                     known.accept(&self.cursor, &one.message.to);
                     published.confirmed.push(one);
                 }
                 Err(Failure::Refused(blame, why)) => {
                     known.accepting.remove(&one.message.to);
+                    known.refused_keys.extend(key(&one));
                     match blame {
                         Blame::Message(_) => self.cursor.refuse_message(&self.shared, &one, &why),
                         _ => self.cursor.refuse_destination(&self.shared, &one, &why),

@@ -87,7 +87,7 @@ pub trait Connection: Debug + Send + Sync + 'static {
 
     /// Stores all of `batch` with its receipt, or nothing. Returns the position of its last message in each store.
     ///
-    /// Each connection begins with an empty batch, and an idle one gets another every hour. So there is an earlier
+    /// Each connection begins with an empty batch, and gets another every hour. So there is an earlier
     /// receipt to show that a batch is absent.
     fn store(&self, _batch: &Batch<'_>) -> impl Future<Output = Result<Vec<Mark>, Failure>> + Send {
         async { Err(Failure::Unsure(Blame::Unknown, NO_RECEIPTS.to_owned())) }
