@@ -5,7 +5,7 @@
 //! otherwise become part of the next transaction, or end it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::future::join_all;
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
