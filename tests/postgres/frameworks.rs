@@ -286,8 +286,14 @@ async fn go(folder: &Path, name: &str, sources: &[&str]) -> anyhow::Result<Progr
     let program = folder.join(name);
     let mut go = Command::new("go");
     go.env("GO111MODULE", "off").env("GOPATH", GO_PACKAGES);
-    go.env("GOCACHE", path("target/go"));
-    go.args(["build", "-o"]).arg(&program);
+    let cache = path("target/go");
+    std::fs::create_dir_all(&cache)?;
+    // Otherwise two tests would compile Go's library at the same time. Without optimisation, that takes half as long.
+    let turn = std::fs::File::open(&cache)?;
+    let _turn = tokio::task::spawn_blocking(|| turn.lock().map(|()| turn)).await??;
+    go.env("GOCACHE", cache);
+    go.args(["build", "-gcflags=all=-N -l -dwarf=false", "-o"])
+        .arg(&program);
     for source in sources.iter().map(|source| path(source)) {
         let copy = copies.join(source.file_name().context("a file")?);
         std::fs::copy(source, &copy)?;

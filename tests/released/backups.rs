@@ -4,7 +4,8 @@ use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 use triumvir_client::{Outcome, add, expect, put};
-use triumvir_tests::{FIRST, Left, PARTICIPANTS, System, run};
+use triumvir_testkit::PortLease;
+use triumvir_tests::{FIRST, Left, PARTICIPANTS, System, run, wait};
 
 use super::{ABORTED, ENDED, file, setup, to_record};
 
@@ -33,9 +34,24 @@ async fn write(backup: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// A restore is refused while anything answers at the address of a former replica. So no other test may use them.
+async fn lease_former_addresses(inspected: &str) -> anyhow::Result<Vec<PortLease>> {
+    let inspected: serde_json::Value = serde_json::from_str(inspected)?;
+    let mut leases = Vec::new();
+    for replica in inspected["replicas"].as_array().context("no replicas")? {
+        let address = replica["address"].as_str().context("no address")?.parse()?;
+        let lease = wait("the address of a former replica", async || {
+            Ok(PortLease::at(address).ok_or("it is in use"))
+        });
+        leases.push(lease.await?);
+    }
+    Ok(leases)
+}
+
 async fn restore(backup: &Path) -> anyhow::Result<()> {
     let inspected = run(&["backup", "inspect", &backup.to_string_lossy()]).await?;
     ensure!(inspected.status == Some(0), "{inspected:?}");
+    let _leases = lease_former_addresses(&inspected.stdout).await?;
     let mut system = System::of(setup().without_encryption().default_name().cluster()?)?;
     std::fs::create_dir_all(system.cluster.slot(&FIRST)?.folder())?;
     system.restore(Left::Backup, backup).await?;

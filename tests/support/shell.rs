@@ -99,6 +99,16 @@ impl System {
         Ok(self.cluster.wait_until(&waited_for, probe).await?)
     }
 
+    /// Waits until a participant lists no work. For a broker, its outbox is then empty.
+    pub async fn wait_none_listed(&self, participant: &str) -> anyhow::Result<()> {
+        crate::wait(&format!("{participant} to list no work"), async || {
+            let listed = self.run(&["participant", "orphans", participant]).await?;
+            let is_empty = listed.status == Some(0) && !listed.stdout.contains("waits_for");
+            Ok(is_empty.then_some(()).ok_or(listed))
+        })
+        .await
+    }
+
     /// Ends a transaction at a participant by hand.
     pub async fn settle(
         &self,

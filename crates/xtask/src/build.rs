@@ -18,6 +18,8 @@ pub(crate) fn cargo(subcommand: &[&str]) -> Command {
     command
         .args(["--workspace", "--locked", WRAPPER])
         .args(FEATURES);
+    // librdkafka ignores cargo's profile. Its own flags, `-g -O2`, take several times as long to compile.
+    command.env("GNUMAKEFLAGS", "CPPFLAGS=-fPIC\\ -I.");
     command
 }
 

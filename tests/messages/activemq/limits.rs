@@ -127,3 +127,19 @@ pub(super) async fn blocking_address(shop: &mut Shop) -> anyhow::Result<()> {
     shop.expect(OTHER, &wanted).await?;
     shop.expect_no_more(OTHER).await
 }
+
+/// Artemis: a full address with the policy `DROP` confirms what it loses, as the manual warns.
+pub(super) async fn dropping_address(shop: &mut Shop) -> anyhow::Result<()> {
+    shop.server.control("full shop.small DROP").await?;
+    let sent = numbered(40, 1000);
+    shop.publish(texts(SMALL, &sent)).await?;
+    shop.system.wait_none_listed(JOBS).await?;
+    shop.server.control("free shop.small").await?;
+    shop.order(SMALL, "last").await?;
+    let mut received = Vec::new();
+    while received.last().map(text) != Some("last") {
+        received.extend(shop.jms.receive(SMALL, 1).await?);
+    }
+    ensure!(received.len() < sent.len(), "all have arrived");
+    Ok(())
+}

@@ -24,7 +24,8 @@ async fn classic_takes_or_refuses_messages() -> anyhow::Result<()> {
 async fn artemis_takes_or_refuses_messages() -> anyhow::Result<()> {
     let (mut shop, _relay) = scenarios(ActiveMqKind::Artemis, "").await?;
     limits::failing_address(&mut shop).await.context("FAIL")?;
-    limits::blocking_address(&mut shop).await.context("BLOCK")
+    limits::blocking_address(&mut shop).await.context("BLOCK")?;
+    limits::dropping_address(&mut shop).await.context("DROP")
 }
 
 /// Those for both brokers. The user may only publish, and is in a file. The first of two URLs is dead.

@@ -8,7 +8,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use triumvir_client::{CommitError, Publish, TxnId, publish, put};
 use triumvir_testkit::{Cluster, Faults, Kafka, ProcessName};
-use triumvir_tests::{DEADLINE, Setup, System, path, wait};
+use triumvir_tests::{DEADLINE, Setup, System, path};
 
 use super::judge::{Isolation, Judge};
 use crate::messages::nats::{EVENTS, Stored, events, first_of};
@@ -183,12 +183,7 @@ impl Shop {
 
     /// Waits until the outbox is empty.
     pub(super) async fn drain(&self) -> anyhow::Result<()> {
-        wait("the outbox to be empty", async || {
-            let listed = self.system.run(&["participant", "orphans", EVENTS]).await?;
-            let is_empty = listed.status == Some(0) && !listed.stdout.contains("waits_for");
-            Ok(is_empty.then_some(()).ok_or(listed))
-        })
-        .await
+        self.system.wait_none_listed(EVENTS).await
     }
 
     pub(super) async fn settle(&self, txn: TxnId, end: &str) -> anyhow::Result<()> {
