@@ -186,7 +186,7 @@ impl<B: Broker> Publisher<B> {
             }
         }
         if !is_sure {
-            cursor.rest_at_least(UNSURE_PAUSE);
+            cursor.retry.rest_at_least(UNSURE_PAUSE);
         }
         self.narrowing = Narrowing::default();
     }

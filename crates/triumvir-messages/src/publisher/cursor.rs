@@ -5,17 +5,13 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
 
-use tokio::time::Instant;
 use triumvir_participant::StorageError;
 
-use super::PAUSE_MIN;
+use super::retry::Retry;
 use crate::journal::Waiting;
 use crate::records::Broker;
 use crate::shared::Shared;
-
-const REFUSED_PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// What a message waits for.
 type Reason = Arc<str>;
@@ -29,13 +25,7 @@ pub(super) struct Cursor {
     messages: HashMap<u64, Reason>,
     /// The first refused message of each destination and key.
     keys: HashMap<(String, Vec<u8>), u64>,
-    /// The pause before refused messages are tried again.
-    pause: Duration,
-    /// When they are tried again.
-    again: Option<Instant>,
-    /// The end of the outbox at the first refusal, and its time. Nothing is tried again before the cursor is there.
-    /// Otherwise, many refusals could keep it from ever reaching the other messages.
-    pass: Option<(u64, Instant)>,
+    pub(super) retry: Retry,
 }
 
 impl Cursor {
@@ -45,23 +35,16 @@ impl Cursor {
         shared: &Shared<B>,
         max: usize,
     ) -> Result<Option<Vec<Waiting>>, StorageError> {
-        // Also while there are always new messages.
-        if self.pass.is_some_and(|(end, _)| end <= self.next) {
-            self.end_pass();
-        }
-        if self.pass.is_none() && self.again.is_some_and(|again| again <= Instant::now()) {
+        if self.retry.begins(self.next) {
             *self = Self {
-                pause: (2 * self.pause).clamp(PAUSE_MIN, REFUSED_PAUSE_MAX),
+                retry: std::mem::take(&mut self.retry),
                 ..Self::default()
             };
         }
         shared.refused.report();
         let mut found = shared.journal.waiting(self.next, max)?;
         let Some(last) = found.last() else {
-            self.end_pass();
-            if self.again.is_none() {
-                self.pause = PAUSE_MIN;
-            }
+            self.retry.reach_end();
             self.measure();
             return Ok(None);
         };
@@ -76,27 +59,9 @@ impl Cursor {
         Ok(Some(found))
     }
 
-    /// Leaves the other messages at least as much time as the refused ones may have taken.
-    fn end_pass(&mut self) {
-        if let Some((_, began)) = self.pass.take() {
-            self.rest_at_least(began.elapsed().max(self.pause));
-        }
-    }
-
     /// Looks at the message with this number again.
     pub(super) fn rewind(&mut self, number: u64) {
         self.next = self.next.min(number);
-    }
-
-    /// The time until refused messages are tried again.
-    pub(super) fn rest(&self) -> Duration {
-        self.again
-            .map_or(Duration::MAX, |again| again - Instant::now())
-    }
-
-    /// Does not try refused messages again for this long.
-    pub(super) fn rest_at_least(&mut self, time: Duration) {
-        self.again = self.again.max(Some(Instant::now() + time));
     }
 
     /// Whether `one` is behind a refused message.
@@ -143,15 +108,14 @@ impl Cursor {
         ));
         shared.refused.add(one, reason.clone());
         shared.routes.doubt::<B>(to);
-        if self.again.is_none() {
-            self.pass = Some((shared.journal.end(), Instant::now()));
-            self.again = Some(Instant::now() + self.pause);
-        }
+        self.retry.plan(shared.journal.end());
         reason
     }
 
     fn reason(&self, one: &Waiting) -> Option<&Reason> {
-        self.again?;
+        if !self.retry.is_planned() {
+            return None;
+        }
         let of_key = || {
             self.keys
                 .get(&key(one)?)

@@ -3,6 +3,7 @@
 mod batches;
 mod cursor;
 mod removal;
+mod retry;
 mod singly;
 
 use std::convert::Infallible;
@@ -121,7 +122,7 @@ impl<B: Broker> Publisher<B> {
     async fn wait(&mut self, connection: &B::Connection) -> Result<(), Ended> {
         // A timeout is no error here.
         let _ = timeout(
-            self.cursor.rest().min(TICK),
+            self.cursor.retry.rest().min(TICK),
             self.shared.committed.notified(),
         )
         .await;
