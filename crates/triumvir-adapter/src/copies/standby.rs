@@ -16,14 +16,17 @@ use super::term::{End, Memory, Start};
 use super::{Host, JournalServer, Lock, Settings, State, next_tick};
 use crate::database::Missed;
 
-/// How often a standby tries the lock.
-const TRY_EVERY: Duration = Duration::from_millis(100);
+/// How often a standby tries the lock. Most of the CPU time of an idle replica goes into this.
+const TRY_EVERY: Duration = Duration::from_millis(250);
+/// How often a copy without a leader looks whether it has one.
+const LOOK_EVERY: Duration = Duration::from_millis(25);
 /// The pause until a session that is being ended has released the lock.
 const ENDING: Duration = Duration::from_millis(5);
 /// How long a copy without a leader waits for the lock, and for a holder. So a copy with a leader comes first, and the
 /// last one that is left still gets the lock.
 const WITHOUT_LEADER: Duration = Duration::from_secs(5);
-/// The longest pause while the database cannot be reached. After its failover, commits wait for this.
+/// The pauses while the database cannot be reached. After its failover, commits wait for one.
+const RETRY_MIN: Duration = TRY_EVERY.saturating_add(Duration::from_millis(100));
 const RETRY_MAX: Duration = Duration::from_secs(1);
 /// The pause after a problem that an operator must fix.
 const PROBLEM: Duration = Duration::from_secs(2);
@@ -113,7 +116,7 @@ impl<S: JournalServer> Copy<S> {
 
     async fn take_turns(&self) {
         let mut memory = Memory::new(&self.settings);
-        let mut pause = TRY_EVERY;
+        let mut pause = RETRY_MIN;
         loop {
             let began = Instant::now();
             let end = match self.wait_for_lock(&memory).await {
@@ -121,14 +124,14 @@ impl<S: JournalServer> Copy<S> {
                 Err(missed) => missed.into(),
             };
             if began.elapsed() > RETRY_MAX {
-                pause = TRY_EVERY;
+                pause = RETRY_MIN;
             }
             match end {
                 End::Trouble(why) => {
                     self.set(State::Trouble(why));
                     // A standby comes first: this copy may be the reason.
-                    sleep(pause + TRY_EVERY).await;
-                    pause = (pause * 2).min(RETRY_MAX - TRY_EVERY);
+                    sleep(pause).await;
+                    pause = (pause * 2).min(RETRY_MAX);
                 }
                 End::Problem(why) => {
                     self.set(State::Problem(why));
@@ -159,7 +162,7 @@ impl<S: JournalServer> Copy<S> {
                     self.settings.takeover_after + WITHOUT_LEADER
                 }
                 false => {
-                    sleep(TRY_EVERY / 4).await;
+                    sleep(LOOK_EVERY).await;
                     continue;
                 }
             };
