@@ -2,10 +2,13 @@
 
 use std::process::ExitCode;
 
+use serde::{Deserialize, Serialize};
 use triumvir_activemq::ActiveMq;
+use triumvir_messages::MessagesConfig;
+use triumvir_messages::records::Broker as _;
 use triumvir_participant::Config;
 
-use super::broker::{self, BrokerExtra};
+use super::broker::{self, BrokerExtra, OwnSettings};
 use super::{RUNTIME_KEYS, journal};
 use crate::output::Output;
 use crate::settings::{Key, Kind, Process, Settings};
@@ -38,8 +41,18 @@ pub(crate) struct ActiveMqAdapter;
 
 impl Process for ActiveMqAdapter {
     type Config = Config;
-    type Extra = BrokerExtra;
+    type Extra = BrokerExtra<ActiveMqExtra>;
     const KEYS: &'static [&'static [Key]] = &[URL, journal::KEYS, broker::KEYS, RUNTIME_KEYS];
+}
+
+/// ActiveMQ has no settings of its own, only its own defaults.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct ActiveMqExtra {}
+
+impl OwnSettings for ActiveMqExtra {
+    fn defaults() -> MessagesConfig {
+        ActiveMq::defaults()
+    }
 }
 
 #[rustfmt::skip]
@@ -53,7 +66,10 @@ const URL: &[Key] = &[
 ///
 /// The settings are wrong, or the participant cannot start or continue.
 pub(crate) async fn run(settings: &Args, output: &Output) -> anyhow::Result<ExitCode> {
-    broker::run(settings, output, |url, user, _| ActiveMq::new(url, user)).await
+    let open = |url: &str, user, _: &str, _: &ActiveMqExtra| {
+        ActiveMq::new(url, user).map_err(broker::unreadable)
+    };
+    broker::run_with(settings, output, open).await
 }
 
 #[cfg(test)]

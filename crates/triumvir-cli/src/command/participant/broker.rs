@@ -49,18 +49,23 @@ pub(crate) trait OwnSettings: Clone + Send + Sync + 'static {
     fn needs_url(&self) -> bool {
         true
     }
+
+    /// The broker's defaults for the settings that all brokers have.
+    fn defaults() -> MessagesConfig {
+        MessagesConfig::default()
+    }
 }
 
 impl OwnSettings for () {}
 
-impl<Own: Default> Default for BrokerExtra<Own> {
+impl<Own: OwnSettings + Default> Default for BrokerExtra<Own> {
     fn default() -> Self {
         let LogSettings { log, log_format } = LogSettings::default();
         let MessagesConfig {
             outbox_bytes_max,
             in_flight_max,
             call_timeout,
-        } = MessagesConfig::default();
+        } = Own::defaults();
         Self {
             log,
             log_format,
@@ -106,10 +111,14 @@ where
     B: Broker,
 {
     let open = move |url: &str, user_file, name: &str, (): &()| {
-        open(url, user_file, name)
-            .map_err(|why| format!("the URL of the broker cannot be read: {why}"))
+        open(url, user_file, name).map_err(unreadable)
     };
     run_with(settings, output, open).await
+}
+
+/// Says that the broker's URL is wrong, and `why`.
+pub(super) fn unreadable(why: impl std::fmt::Display) -> String {
+    format!("the URL of the broker cannot be read: {why}")
 }
 
 /// Like [`run`], for a broker with settings of its own.
@@ -127,13 +136,7 @@ where
     B: Broker,
     Own: OwnSettings,
 {
-    let defaults = B::defaults();
     let mut layers = derive(Layers::merge(settings)?);
-    if defaults != MessagesConfig::default() {
-        let call_timeout = format!("{}s", defaults.call_timeout.as_secs());
-        layers = layers.derive("in_flight_max", defaults.in_flight_max);
-        layers = layers.derive("call_timeout", call_timeout);
-    }
     let place = layers.value::<String>("journal");
     if place.is_some_and(|place| place != journal::DIRECTORY) {
         layers = layers.derive("outbox_bytes_max", COPY_OUTBOX_BYTES_MAX);

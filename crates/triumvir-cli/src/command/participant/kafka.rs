@@ -5,6 +5,8 @@ use std::process::ExitCode;
 
 use serde::{Deserialize, Serialize};
 use triumvir_kafka::{Kafka, KafkaConfig};
+use triumvir_messages::MessagesConfig;
+use triumvir_messages::records::Broker as _;
 use triumvir_participant::Config;
 
 use super::broker::{self, BrokerExtra, OwnSettings};
@@ -23,7 +25,7 @@ Example:
 
 The topic must exist. A consumer with isolation.level=read_committed gets each message exactly
 once. The header triumvir_id has its id. For TLS and SASL, pass a client.properties with
---properties. The defaults are --in-flight-max 2000 and --call-timeout 30s.
+--properties.
 
 With --journal postgres://…, the adapter keeps everything in that database. Run it on several
 machines: one works, and the others take over if it is lost.
@@ -57,6 +59,10 @@ impl OwnSettings for KafkaExtra {
     fn needs_url(&self) -> bool {
         self.properties.is_none()
     }
+
+    fn defaults() -> MessagesConfig {
+        Kafka::defaults()
+    }
 }
 
 #[rustfmt::skip]
@@ -65,7 +71,7 @@ const OWN: &[Key] = &[
     Key::new("properties", Kind::Path, "FILE", "A client.properties with servers, TLS and SASL, for Java or for librdkafka. It is read again for each connection"),
     Key::new("partitioner", Kind::Text, "HASH", "How a key selects its partition: murmur2, as in Java, or crc32, as in librdkafka. Without this flag and the property, it is murmur2"),
     Key::new("receipt_topic", Kind::Text, "TOPIC", "Commits the adapter's offsets for this topic, so that the user needs the right Read on no other. It gets no messages"),
-    Key::new("at_least_once", Kind::Switch, "", "Uses no Kafka transactions, for servers that have none. After a failure, consumers can get messages twice"),
+    Key::new("at_least_once", Kind::Switch, "BOOL", "Uses no Kafka transactions, for servers that have none. After a failure, consumers can get messages twice"),
 ];
 
 /// Runs the participant until a signal.
@@ -98,5 +104,12 @@ mod tests {
         let keys = KafkaAdapter::keys().map(|key| key.path);
         let flags: std::collections::BTreeSet<_> = keys.collect();
         assert_eq!(keys_of::<KafkaAdapter>(), flags);
+    }
+
+    /// `--help` prints these.
+    #[test]
+    fn the_defaults_are_those_of_kafka() {
+        let defaults = serde_json::to_value(BrokerExtra::<KafkaExtra>::default()).unwrap();
+        assert_eq!(defaults["in_flight_max"], Kafka::defaults().in_flight_max);
     }
 }
