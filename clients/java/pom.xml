@@ -19,6 +19,7 @@
 
   <modules>
     <module>triumvir-xa</module>
+    <module>triumvir-spring-boot-starter</module>
   </modules>
 
   <properties>
@@ -32,6 +33,7 @@
     <awaitility.version>4.3.0</awaitility.version>
     <junit.version>5.14.5</junit.version>
     <narayana.version>7.3.4.Final</narayana.version>
+    <spring-boot.version>4.2.0</spring-boot.version>
   </properties>
 
   <build>

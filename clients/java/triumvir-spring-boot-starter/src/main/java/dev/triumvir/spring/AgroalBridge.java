@@ -1,0 +1,66 @@
+package dev.triumvir.spring;
+
+import io.agroal.api.AgroalDataSource;
+import io.agroal.api.AgroalDataSourceListener;
+import io.agroal.api.configuration.supplier.AgroalDataSourceConfigurationSupplier;
+import java.io.PrintWriter;
+import java.sql.SQLException;
+import java.sql.SQLFeatureNotSupportedException;
+import java.util.logging.Logger;
+import javax.sql.XAConnection;
+import javax.sql.XADataSource;
+
+/** Gives Agroal an existing data source. Agroal takes only a class, which it instantiates while the pool is built. */
+final class AgroalBridge {
+    private static final ThreadLocal<XADataSource> NEXT = new ThreadLocal<>();
+
+    private AgroalBridge() {}
+
+    static AgroalDataSource pool(
+            XADataSource source, AgroalDataSourceConfigurationSupplier configuration, AgroalDataSourceListener listener)
+            throws SQLException {
+        configuration.connectionPoolConfiguration().connectionFactoryConfiguration().connectionProviderClass(Next.class);
+        NEXT.set(source);
+        try {
+            return AgroalDataSource.from(configuration, listener);
+        } finally {
+            NEXT.remove();
+        }
+    }
+
+    /** Public for Agroal's reflection. It ignores setters, so that Agroal's defaults do not replace the user's. */
+    public static final class Next implements XADataSource {
+        private final XADataSource source = NEXT.get();
+
+        @Override
+        public XAConnection getXAConnection() throws SQLException {
+            return source.getXAConnection();
+        }
+
+        @Override
+        public XAConnection getXAConnection(String user, String password) throws SQLException {
+            return source.getXAConnection(user, password);
+        }
+
+        @Override
+        public PrintWriter getLogWriter() throws SQLException {
+            return source.getLogWriter();
+        }
+
+        @Override
+        public void setLogWriter(PrintWriter writer) {}
+
+        @Override
+        public int getLoginTimeout() throws SQLException {
+            return source.getLoginTimeout();
+        }
+
+        @Override
+        public void setLoginTimeout(int seconds) {}
+
+        @Override
+        public Logger getParentLogger() throws SQLFeatureNotSupportedException {
+            return source.getParentLogger();
+        }
+    }
+}

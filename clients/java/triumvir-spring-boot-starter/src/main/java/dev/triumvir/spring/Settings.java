@@ -1,0 +1,81 @@
+package dev.triumvir.spring;
+
+import static java.util.stream.Collectors.joining;
+
+import java.util.function.Supplier;
+import org.springframework.boot.context.properties.bind.BindException;
+import org.springframework.boot.context.properties.bind.BindHandler;
+import org.springframework.boot.context.properties.bind.Bindable;
+import org.springframework.boot.context.properties.bind.Binder;
+import org.springframework.boot.context.properties.bind.UnboundConfigurationPropertiesException;
+import org.springframework.boot.context.properties.bind.handler.NoUnboundElementsBindHandler;
+import org.springframework.boot.context.properties.source.UnboundElementsSourceFilter;
+import org.springframework.core.env.Environment;
+
+/** Reads and checks settings. Its errors name a setting, and never its value. */
+final class Settings {
+    private Settings() {}
+
+    static TriumvirProperties read(Environment environment) {
+        TriumvirProperties properties = withoutValues(() ->
+                Binder.get(environment).bindOrCreate("triumvir", Bindable.of(TriumvirProperties.class), strict()));
+        if (properties.replicas().isEmpty()) {
+            throw new SetupException(
+                    "triumvir.replicas is not set.",
+                    "Set it to the HTTP addresses of all replicas. Those of `triumvir dev` are "
+                            + "127.0.0.1:7501,127.0.0.1:7502,127.0.0.1:7503.");
+        }
+        TriumvirProperties.Pool pool = properties.pool();
+        atLeast(0, pool.minSize(), "pool.min-size");
+        int least = Math.max(1, pool.minSize());
+        atLeast(least, pool.maxSize(), "pool.max-size");
+        atLeast(0, pool.acquisitionTimeout().toMillis(), "pool.acquisition-timeout");
+        atLeast(0, pool.maxLifetime().toMillis(), "pool.max-lifetime");
+        atLeast(1, properties.jms().maxConnections(), "jms.max-connections");
+        atLeast(1, properties.jms().maxSessions(), "jms.max-sessions");
+        properties.datasources().forEach((name, database) -> {
+            if (database.maxPoolSize() != null) {
+                atLeast(least, database.maxPoolSize(), "datasources." + name + ".max-pool-size");
+            }
+        });
+        return properties;
+    }
+
+    static String applicationName(Environment environment) {
+        String name = environment.getProperty("spring.application.name", "");
+        if (name.isBlank()) {
+            throw new SetupException(
+                    "spring.application.name is not set.",
+                    "Give all instances the same name, and keep it: it is part of the names of their resources.");
+        }
+        return name;
+    }
+
+    /** Refuses unknown names, except in environment variables and system properties. */
+    static BindHandler strict() {
+        return new NoUnboundElementsBindHandler(BindHandler.DEFAULT, new UnboundElementsSourceFilter());
+    }
+
+    /** Replaces the binder's errors: they quote the value, which can be a password under a misspelt name. */
+    static <T> T withoutValues(Supplier<T> binding) {
+        try {
+            return binding.get();
+        } catch (BindException e) {
+            if (e.getCause() instanceof UnboundConfigurationPropertiesException unbound) {
+                String names = unbound.getUnboundProperties().stream()
+                        .map(property -> property.getName().toString())
+                        .collect(joining(", "));
+                throw new SetupException("Unknown settings: " + names + ".", "Correct or remove them.");
+            }
+            throw new SetupException(
+                    "The value of " + e.getName() + " is not valid.",
+                    "Correct it. Its type is " + e.getTarget().getType() + ".");
+        }
+    }
+
+    private static void atLeast(long least, long value, String name) {
+        if (value < least) {
+            throw new SetupException("triumvir." + name + " is too small.", "Set it to at least " + least + ".");
+        }
+    }
+}

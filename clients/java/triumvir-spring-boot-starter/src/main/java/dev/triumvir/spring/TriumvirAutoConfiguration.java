@@ -1,0 +1,136 @@
+package dev.triumvir.spring;
+
+import dev.triumvir.xa.Triumvir;
+import io.micrometer.core.instrument.MeterRegistry;
+import io.micrometer.tracing.Tracer;
+import jakarta.transaction.TransactionManager;
+import jakarta.transaction.TransactionSynchronizationRegistry;
+import jakarta.transaction.UserTransaction;
+import java.nio.file.Path;
+import java.util.List;
+import java.util.function.Consumer;
+import org.springframework.beans.factory.ListableBeanFactory;
+import org.springframework.beans.factory.ObjectProvider;
+import org.springframework.beans.factory.config.BeanFactoryPostProcessor;
+import org.springframework.boot.autoconfigure.AutoConfiguration;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnBooleanProperty;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
+import org.springframework.boot.context.properties.EnableConfigurationProperties;
+import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Configuration;
+import org.springframework.context.annotation.Import;
+import org.springframework.context.annotation.Primary;
+import org.springframework.core.env.Environment;
+import org.springframework.transaction.PlatformTransactionManager;
+import org.springframework.transaction.jta.JtaTransactionManager;
+import org.springframework.util.StringUtils;
+import org.springframework.util.function.SingletonSupplier;
+
+/** Configures JTA with Triumvir as its log, unless {@code spring.jta.enabled} is false. */
+@AutoConfiguration(
+        beforeName = {
+            "org.springframework.boot.transaction.jta.autoconfigure.JtaAutoConfiguration",
+            "org.springframework.boot.autoconfigure.transaction.jta.JtaAutoConfiguration"
+        })
+@ConditionalOnBooleanProperty(name = "spring.jta.enabled", matchIfMissing = true)
+@EnableConfigurationProperties(TriumvirProperties.class)
+@Import({JdbcConfiguration.class, JmsConfiguration.class, JpaConfiguration.class, HealthReport.Registrar.class})
+public final class TriumvirAutoConfiguration {
+    TriumvirAutoConfiguration() {}
+
+    /** A setting that needs an optional library. */
+    interface Extra extends Consumer<Triumvir.Builder> {}
+
+    /** Runs before Boot binds the properties. */
+    @Bean
+    static BeanFactoryPostProcessor triumvirSettingsCheck(Environment environment) {
+        return beans -> Settings.read(environment);
+    }
+
+    @Bean
+    @ConditionalOnMissingBean
+    Triumvir triumvir(TriumvirProperties properties, Environment environment, ObjectProvider<Extra> extras) {
+        try {
+            Triumvir.Builder builder = Triumvir.builder()
+                    .applicationName(Settings.applicationName(environment))
+                    .replicas(properties.replicas())
+                    .commitTimeout(properties.commitTimeout())
+                    .recoveryDelay(properties.recovery().delay())
+                    .scanInterval(properties.recovery().scanInterval())
+                    .owedInterval(properties.recovery().owedInterval())
+                    .enlister(Narayana::enlist);
+            if (StringUtils.hasText(properties.tls())) {
+                builder.tls(Path.of(properties.tls()));
+            }
+            if (StringUtils.hasText(properties.instanceName())) {
+                builder.instanceName(properties.instanceName());
+            }
+            extras.forEach(extra -> extra.accept(builder));
+            return builder.build();
+        } catch (IllegalArgumentException e) {
+            throw new SetupException(e.getMessage(), "Correct the settings below triumvir.");
+        }
+    }
+
+    @Bean
+    @Primary
+    @ConditionalOnMissingBean(name = "transactionManager")
+    JtaTransactionManager transactionManager(ListableBeanFactory beans) {
+        JtaTransactionManager manager = new TriumvirTransactionManager();
+        BootVersions.customize(manager, beans);
+        return manager;
+    }
+
+    @Bean
+    TransactionManager jtaTransactionManager() {
+        return Narayana.manager();
+    }
+
+    @Bean
+    UserTransaction jtaUserTransaction() {
+        return Narayana.userTransaction();
+    }
+
+    @Bean
+    TransactionSynchronizationRegistry jtaSynchronizationRegistry() {
+        return Narayana.registry();
+    }
+
+    @Bean
+    EnlistmentCheck.Rule<PlatformTransactionManager> triumvirTransactionManagerRule() {
+        return new EnlistmentCheck.Rule<>(
+                PlatformTransactionManager.class, Narayana::isBehind, "Remove it: the starter has a transaction manager.");
+    }
+
+    @Bean
+    EnlistmentCheck triumvirEnlistmentCheck(
+            ListableBeanFactory beans, List<EnlistmentCheck.Rule<?>> rules, TriumvirProperties properties) {
+        return new EnlistmentCheck(beans, rules, properties.nonXaBeans());
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(MeterRegistry.class)
+    static class Metrics {
+        @Bean
+        TriumvirMetrics triumvirMetrics(ObjectProvider<Triumvir> provider) {
+            SingletonSupplier<Triumvir> triumvir = SingletonSupplier.of(provider::getObject);
+            return new TriumvirMetrics(() -> triumvir.obtain().status());
+        }
+
+        @Bean
+        Extra triumvirListener(TriumvirMetrics metrics) {
+            return builder -> builder.listener(metrics);
+        }
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(Tracer.class)
+    static class Tracing {
+        @Bean
+        Extra triumvirTraceParent(ObjectProvider<Tracer> tracer) {
+            return builder -> builder.traceparent(
+                    new TraceParent(SingletonSupplier.of(() -> tracer.getIfUnique(() -> Tracer.NOOP))));
+        }
+    }
+}
