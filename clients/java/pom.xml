@@ -18,6 +18,8 @@
   </licenses>
 
   <modules>
+    <module>triumvir-junit</module>
+    <module>test-servers</module>
     <module>triumvir-xa</module>
     <module>triumvir-spring-boot-starter</module>
   </modules>

@@ -1,0 +1,47 @@
+package dev.triumvir.junit.internal;
+
+import java.io.IOException;
+import java.io.UncheckedIOException;
+import java.lang.ProcessBuilder.Redirect;
+import java.nio.file.Files;
+import java.nio.file.Path;
+
+/** A temporary directory that is deleted when it is closed, or when this JVM dies. */
+public final class Scratch implements AutoCloseable {
+    /** Only this JVM holds the other end of the standard input. A dying server may still write: hence the second try. */
+    private static final String GUARD = "trap '' HUP INT TERM; read -r line || sleep 1; rm -rf \"$0\" || { sleep 3; rm -rf \"$0\"; }";
+
+    private final Path path;
+    private final Process guard;
+
+    /** Creates a directory whose name contains {@code name}. */
+    public Scratch(String name) {
+        try {
+            path = Files.createTempDirectory("triumvir-" + name + "-");
+            guard = new ProcessBuilder("sh", "-c", GUARD, path.toString())
+                    .redirectErrorStream(true)
+                    .redirectOutput(Redirect.DISCARD)
+                    .start();
+        } catch (IOException e) {
+            throw new UncheckedIOException(e);
+        }
+    }
+
+    /** Returns the directory. */
+    public Path path() {
+        return path;
+    }
+
+    @Override
+    public void close() {
+        if (!guard.isAlive()) {
+            return;
+        }
+        try (var input = guard.getOutputStream()) {
+            input.write('\n');
+        } catch (IOException e) {
+            throw new UncheckedIOException(e);
+        }
+        guard.onExit().join();
+    }
+}
