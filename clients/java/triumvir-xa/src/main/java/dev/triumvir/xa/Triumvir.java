@@ -1,135 +1,321 @@
 package dev.triumvir.xa;
 
+import java.net.InetAddress;
+import java.net.UnknownHostException;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.Base64;
+import java.util.Collections;
+import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.Optional;
+import java.util.Objects;
 import java.util.function.Supplier;
 import javax.sql.XADataSource;
 
-/** Commits and recovers XA transactions, with a Triumvir cluster as their log. */
-@SuppressWarnings("DoNotCallSuggester")
+/**
+ * Commits and recovers XA transactions, with a Triumvir cluster as their log. An application has one, for all its threads.
+ *
+ * <p>Narayana remains the JTA transaction manager, without a log and without recovery. The Spring Boot starter sets that up.
+ * Without Spring, do this before anything else uses Narayana:
+ *
+ * <pre>{@code
+ * System.setProperty("CoreEnvironmentBean.nodeIdentifier", "triumvir"); // the same in all instances
+ * System.setProperty("CoreEnvironmentBean.processImplementationClassName",
+ *         "com.arjuna.ats.internal.arjuna.utils.UuidProcessId");
+ * System.setProperty("CoordinatorEnvironmentBean.transactionStatusManagerEnable", "false");
+ * System.setProperty("ObjectStoreEnvironmentBean.objectStoreType",
+ *         "com.arjuna.ats.internal.arjuna.objectstore.VolatileStore");
+ * TransactionManager manager = com.arjuna.ats.jta.TransactionManager.transactionManager();
+ *
+ * Triumvir triumvir = Triumvir.builder()
+ *         .replicas("tv1:7501,tv2:7501,tv3:7501")
+ *         .applicationName("shop")
+ *         .enlister(part -> manager.getTransaction() != null && manager.getTransaction().enlistResource(part))
+ *         .build();
+ * XAConnection orders = triumvir.wrap("orders", ordersSource).getXAConnection();
+ * XAConnection stock = triumvir.wrap("stock", stockSource).getXAConnection();
+ *
+ * manager.begin();
+ * if (!manager.getTransaction().enlistResource(orders.getXAResource())      // a pool does this for you
+ *         || !manager.getTransaction().enlistResource(stock.getXAResource())) {
+ *     manager.rollback();
+ *     throw new IllegalStateException("cannot enlist; Narayana has logged why");
+ * }
+ * orders.getConnection().createStatement().execute("insert into orders values (1)");
+ * stock.getConnection().createStatement().execute("update stock set n = n - 1");
+ * triumvir.publish("events", "orders.created", Map.of("order", 1));
+ * manager.commit();
+ * }</pre>
+ *
+ * <p>If the commit returns, all of the work is committed. After a {@code RollbackException}, none is. A {@code
+ * HeuristicMixedException} means that the outcome is <em>unknown</em>: it is all or none, and recovery finishes it. {@link
+ * TriumvirException#find} gives the reason and the id.
+ */
 public final class Triumvir implements AutoCloseable {
-    private Triumvir() {}
+    private final Coordinator coordinator;
+    private final Enlister enlister;
+
+    private Triumvir(Coordinator coordinator, Enlister enlister) {
+        this.coordinator = coordinator;
+        this.enlister = enlister;
+    }
 
     /** Begins the settings. */
     public static Builder builder() {
         return new Builder();
     }
 
-    /** Wraps a data source, and starts its recovery. Give the result to the pool. */
+    /**
+     * Wraps a data source, and starts its recovery. Give the result to the pool. For JMS, see {@link TriumvirJms}.
+     *
+     * <p>Recovery connects without arguments, so set user and password in the data source. After a timeout or a failure, the
+     * physical connection is closed: the pool must listen for connection events, or ask {@code isClosed} before it lends one.
+     *
+     * @param name 1 to 32 letters, digits, {@code _}, {@code .} and {@code -}, the same in all instances. Recovery finds
+     *     branches by it, so change it only when none is prepared
+     * @throws IllegalArgumentException if the name is wrong or taken
+     */
     public XADataSource wrap(String name, XADataSource source) {
-        throw new UnsupportedOperationException();
+        if (Objects.requireNonNull(source, "source") instanceof WrappedDataSource) {
+            throw new IllegalArgumentException(source + " is wrapped already");
+        }
+        return new WrappedDataSource(coordinator, coordinator.register(name, null, () -> SqlLink.open(source)), source);
     }
 
-    /** Publishes a message through an adapter if the current transaction commits. */
+    /**
+     * Publishes a message through the adapter of a broker, if and only if the current transaction commits.
+     *
+     * @param to the topic, subject, queue or exchange
+     * @param data text and {@code byte[]} are published as they are, and the other values of {@link #add} as JSON
+     */
     public void publish(String participant, String to, Object data) {
-        throw new UnsupportedOperationException();
+        publish(participant, to, data, Map.of());
     }
 
-    /** Publishes a message with headers. */
+    /** Publishes a message with headers. For a key or a partition, use {@link #add}. */
     public void publish(String participant, String to, Object data, Map<String, String> headers) {
-        throw new UnsupportedOperationException();
+        var message = new LinkedHashMap<String, Object>();
+        message.put("to", Objects.requireNonNull(to, "to"));
+        if (data instanceof byte[] bytes) {
+            message.put("base64", Base64.getEncoder().encodeToString(bytes));
+        } else {
+            message.put("data", Objects.requireNonNull(data, "data"));
+        }
+        if (!headers.isEmpty()) {
+            message.put("headers", headers);
+        }
+        add(participant, Map.of("publish", List.of(message)));
     }
 
-    /** Calls a service with try, confirm and cancel when the current transaction commits. */
+    /**
+     * Lets a service try this request when the current transaction commits. If it refuses, everything rolls back.
+     *
+     * @param request a value as for {@link #add}. A transaction has one request for each service
+     */
     public void call(String participant, Object request) {
-        throw new UnsupportedOperationException();
+        add(participant, Collections.singletonMap("request", request));
     }
 
-    /** Adds any part of the HTTP API to the current transaction. */
+    /**
+     * Adds a part to the current transaction, with the fields of the HTTP API. A second {@code publish}, {@code sql} or {@code
+     * operations} for a participant is appended to the first.
+     *
+     * @param part its values are maps, collections, text, finite numbers, booleans, null, enums, UUIDs and the dates and times
+     *     of {@code java.time}. They are copied
+     * @throws IllegalArgumentException if the name is wrong, or a value has no exact form in JSON
+     * @throws IllegalStateException if the thread has no active transaction
+     */
     public void add(String participant, Map<String, ?> part) {
-        throw new UnsupportedOperationException();
+        Map<String, Object> checked = Parts.checked(participant, part);
+        current().add(participant, checked);
     }
 
-    /** The id of the current transaction. */
+    /**
+     * The id of the current transaction. Store it to ask {@link #abort} after a crash. The cluster then decides the transaction,
+     * even if that has only one resource.
+     *
+     * @throws IllegalStateException if the thread has no active transaction
+     */
     public String transactionId() {
-        throw new UnsupportedOperationException();
+        return current().revealId();
     }
 
-    /** Aborts a transaction unless it is committed, and says which it is. */
+    /**
+     * Aborts a transaction unless it is committed, and says which of the two it is. That settles an unknown outcome.
+     *
+     * @return {@link Outcome#UNKNOWN} if the cluster does not answer in time, or the outcome has expired. The log says which
+     * @throws IllegalArgumentException if the text is no id
+     */
     public Outcome abort(String transactionId) {
-        throw new UnsupportedOperationException();
+        String id = Ids.checked(transactionId);
+        Cluster.Decision decision = coordinator.cluster.abort(id, "");
+        if (decision.outcome() == Outcome.UNKNOWN) {
+            Log.warn("the outcome of " + id + " is unknown: " + decision.reason());
+        }
+        return decision.outcome();
     }
 
     /** A snapshot for health checks. It does no I/O. */
     public Status status() {
-        return new Status(Optional.empty(), 0, List.of());
+        return coordinator.status();
     }
 
-    /** Sends the last confirmations, and stops recovery. */
+    /** Sends the last confirmations, and stops recovery. Close the pools first. It waits at most for the commit timeout. */
     @Override
-    public void close() {}
+    public void close() {
+        coordinator.close();
+    }
 
-    /** The settings. */
-    @SuppressWarnings("UnusedVariable")
+    Coordinator coordinator() {
+        return coordinator;
+    }
+
+    private Transaction current() {
+        if (enlister == null) {
+            throw new IllegalStateException("this call needs the setting enlister");
+        }
+        var probe = new Front.Probe(coordinator);
+        try {
+            if (enlister.enlist(probe) && probe.transaction() != null) {
+                return probe.transaction();
+            }
+        } catch (Exception e) {
+            throw new IllegalStateException("cannot join the transaction: " + Log.describe(e), e);
+        }
+        throw new IllegalStateException("this call needs an active transaction, and the thread has none");
+    }
+
+    /** The settings. Replicas and the application's name are required. */
     public static final class Builder {
+        private static final Duration DURATION_MAX = Duration.ofDays(1);
+
+        private List<String> replicas = List.of();
+        private Path tls;
+        private String applicationName;
+        private String instanceName;
+        private Duration commitTimeout = Duration.ofSeconds(10);
+        private Duration recoveryDelay = Duration.ofSeconds(3);
+        private Duration scanInterval = Duration.ofSeconds(1);
+        private Duration owedInterval = Duration.ofSeconds(10);
+        private Enlister enlister;
+        private Listener listener = new Listener() {};
+        private Supplier<String> traceparent = () -> null;
+        private Rule broken;
+
         private Builder() {}
 
         /** The HTTP addresses of all replicas, as {@code HOST:PORT}. */
         public Builder replicas(List<String> replicas) {
+            this.replicas = List.copyOf(replicas);
             return this;
         }
 
         /** The same, separated by commas. */
         public Builder replicas(String replicas) {
-            return this;
+            return replicas(List.of(replicas.split(",", -1)));
         }
 
-        /** The directory with {@code ca.crt}, {@code tls.crt} and {@code tls.key}. */
+        /**
+         * Turns on mTLS, unless the directory is null. It has {@code ca.crt}, {@code tls.crt} and {@code tls.key}, as {@code
+         * triumvir cert} writes them. New connections use renewed files.
+         */
         public Builder tls(Path directory) {
+            tls = directory;
             return this;
         }
 
-        /** The same in all instances of the application. Required. */
+        /** The same in all instances of the application. It is part of the names of its resources in the cluster. */
         public Builder applicationName(String name) {
+            applicationName = name;
             return this;
         }
 
         /** Names this instance in the console. Default: host name and process id. */
         public Builder instanceName(String name) {
+            instanceName = name;
             return this;
         }
 
-        /** How long a commit waits for the cluster. Default: 10 seconds. */
+        /** How long a commit, or another call, waits for the cluster. Default: 10 seconds. */
         public Builder commitTimeout(Duration timeout) {
+            commitTimeout = checked("commitTimeout", timeout);
             return this;
         }
 
         /** How long recovery leaves a prepared branch to its owner. Default: 3 seconds. */
         public Builder recoveryDelay(Duration delay) {
+            recoveryDelay = checked("recoveryDelay", delay);
             return this;
         }
 
         /** How often each resource is scanned. Default: 1 second. */
         public Builder scanInterval(Duration interval) {
+            scanInterval = checked("scanInterval", interval);
             return this;
         }
 
         /** How often recovery asks for the commits that a resource has not confirmed. Default: 10 seconds. */
         public Builder owedInterval(Duration interval) {
+            owedInterval = checked("owedInterval", interval);
             return this;
         }
 
-        /** Needed for parts for adapters. */
+        /** Needed for parts for adapters, and for {@link Triumvir#transactionId}. */
         public Builder enlister(Enlister enlister) {
+            this.enlister = Objects.requireNonNull(enlister, "enlister");
             return this;
         }
 
         /** Receives events for metrics. */
         public Builder listener(Listener listener) {
+            this.listener = Objects.requireNonNull(listener, "listener");
             return this;
         }
 
-        /** Supplies the W3C {@code traceparent} of the committing thread, or null. */
+        /** Supplies the W3C {@code traceparent} of the committing thread, or null. The commit appears below that span. */
         public Builder traceparent(Supplier<String> traceparent) {
+            this.traceparent = Objects.requireNonNull(traceparent, "traceparent");
             return this;
         }
 
-        /** Checks the settings. It does not wait for the cluster. */
+        /** For tests. */
+        Builder breaking(Rule rule) {
+            broken = rule;
+            return this;
+        }
+
+        /**
+         * Checks the settings, and connects in the background.
+         *
+         * @throws IllegalArgumentException if a setting is missing or wrong
+         */
         public Triumvir build() {
-            return new Triumvir();
+            if (applicationName == null || applicationName.isBlank()) {
+                throw new IllegalArgumentException("applicationName: set it, to the same name in all instances");
+            }
+            var addresses = new Replicas(replicas, tls == null ? null : new Tls(tls));
+            String instance = instanceName == null || instanceName.isBlank() ? defaultInstanceName() : instanceName;
+            var settings = new Settings(applicationName, Log.clean(instance), commitTimeout, recoveryDelay, scanInterval,
+                    owedInterval, listener, traceparent, broken);
+            return new Triumvir(new Coordinator(settings, addresses), enlister);
+        }
+
+        private static Duration checked(String setting, Duration value) {
+            if (value == null || value.compareTo(Duration.ofMillis(1)) < 0 || value.compareTo(DURATION_MAX) > 0) {
+                throw new IllegalArgumentException(setting + ": " + value + " is not between a millisecond and a day");
+            }
+            return value;
+        }
+
+        private static String defaultInstanceName() {
+            String host = System.getenv("HOSTNAME");
+            try {
+                host = host == null ? InetAddress.getLocalHost().getHostName() : host;
+            } catch (UnknownHostException e) {
+                host = "unknown-host";
+            }
+            return host + ":" + ProcessHandle.current().pid();
         }
     }
 }

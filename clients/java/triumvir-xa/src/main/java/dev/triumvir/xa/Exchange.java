@@ -1,0 +1,117 @@
+package dev.triumvir.xa;
+
+import dev.triumvir.xa.HttpConnection.Response;
+import dev.triumvir.xa.Replicas.Replica;
+import java.io.IOException;
+import java.time.Duration;
+import java.util.Set;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.TimeUnit;
+import java.util.function.BooleanSupplier;
+
+/** One request. It goes to one replica after another until the answer is final. That is safe: all calls are idempotent. */
+final class Exchange {
+    /** The code of the error that a participant is down. Nobody waits for it with locks. */
+    static final String PARTICIPANT_DOWN = "TV0057";
+    /** With these statuses below 500, a gateway says that it has given up waiting or is busy. */
+    private static final Set<Integer> GATEWAY_FAILURES = Set.of(408, 429, 499);
+
+    private static final long PAUSE_MILLIS_MIN = 20;
+    private static final long PAUSE_MILLIS_MAX = 400;
+    /** One replica gets this share of the time, so that one that hangs leaves time for the others. */
+    private static final int SHARES = 4;
+
+    private final Replicas replicas;
+    private final String path;
+    private final byte[] body;
+    private final String sign;
+    private final String traceparent;
+    private boolean isInDoubt;
+
+    /**
+     * A GET if the body is null, else a POST.
+     *
+     * @param sign a field that tells a replica's success from that of a gateway, or null
+     */
+    Exchange(Replicas replicas, String path, Object body, String sign, String traceparent) {
+        this.replicas = replicas;
+        this.path = path;
+        this.body = body == null ? null : Json.write(body);
+        this.sign = sign;
+        this.traceparent = traceparent;
+    }
+
+    /** Whether the request may have been applied. A refusal says nothing about the attempts before it. */
+    boolean isInDoubt() {
+        return isInDoubt;
+    }
+
+    /**
+     * Returns a replica's final answer, which may be an error. An interrupt does not end the wait.
+     *
+     * @param isCancelled asked after each round over all replicas
+     * @throws IOException if there is no such answer in time
+     */
+    Response run(Duration timeout, BooleanSupplier isCancelled) throws IOException {
+        long deadline = System.nanoTime() + timeout.toNanos();
+        long pause = PAUSE_MILLIS_MIN;
+        for (int attempts = 1; ; attempts++) {
+            Replica replica = replicas.current();
+            String reason;
+            try {
+                long nanos = Math.min(deadline - System.nanoTime(), timeout.toNanos() / SHARES);
+                Response response = attempt(replica, (int) Math.max(1, TimeUnit.NANOSECONDS.toMillis(nanos)));
+                Json document = response.document();
+                if (!document.is("retry", "same-request") || document.is("code", PARTICIPANT_DOWN)) {
+                    if (document.is("leader", false)) {
+                        replicas.seekLeader(replica);
+                    }
+                    return response;
+                }
+                reason = explain(document);
+            } catch (IOException e) {
+                replica.wasSilent();
+                reason = Log.describe(e);
+            }
+            replicas.leave(replica);
+            boolean endsRound = attempts % replicas.count() == 0;
+            if (endsRound && !isCancelled.getAsBoolean()) {
+                Worker.sleep(ThreadLocalRandom.current().nextLong(pause / 2, pause));
+                pause = Math.min(2 * pause, PAUSE_MILLIS_MAX);
+            }
+            if (System.nanoTime() - deadline >= 0 || (endsRound && isCancelled.getAsBoolean())) {
+                throw new IOException("no replica could answer in time; the last was " + replica + ": " + reason);
+            }
+        }
+    }
+
+    private Response attempt(Replica replica, int timeoutMillis) throws IOException {
+        HttpConnection connection = replica.borrow(timeoutMillis);
+        boolean wasInDoubt = isInDoubt;
+        // A replica that crashes, or a gateway that gives up, may have forwarded the request.
+        isInDoubt = true;
+        Response response;
+        try {
+            response = connection.send(path, body, traceparent, timeoutMillis);
+        } finally {
+            replica.giveBack(connection);
+        }
+        int status = response.status();
+        Json document = response.document();
+        String expected = status < 300 ? sign : "retry";
+        if (document != null && (expected == null || document.has(expected))) {
+            isInDoubt = wasInDoubt || !document.is("applied", "not-applied");
+            return response;
+        }
+        if (status >= 300 && status < 500 && !GATEWAY_FAILURES.contains(status)) {
+            isInDoubt = wasInDoubt;
+        }
+        throw new IOException("status " + status + " without a document of Triumvir: is this the HTTP port of a replica?");
+    }
+
+    /** The message of an error: what has happened, and what to do. */
+    static String explain(Json problem) {
+        return "%s: %s (%s). Next: %s"
+                .formatted(problem.text("title"), problem.text("detail"), problem.text("code"), problem.text("next"));
+    }
+}

@@ -1,0 +1,84 @@
+package dev.triumvir.xa;
+
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicReference;
+import javax.transaction.xa.XAException;
+
+/** The front of one connection. It has one branch at a time. */
+final class Member extends Front {
+    final Resource resource;
+    final Link link;
+
+    private final Runnable destroy;
+    private final AtomicBoolean isDestroyed = new AtomicBoolean();
+    private final AtomicReference<Transaction> transaction = new AtomicReference<>();
+    /** What the driver was told last. Artemis asks its broker each time. */
+    private volatile int driverTimeoutSeconds;
+
+    /** {@code destroy} closes the link, and tells its pool. */
+    Member(Coordinator coordinator, Resource resource, Link link, Runnable destroy) {
+        super(coordinator);
+        this.resource = resource;
+        this.link = link;
+        this.destroy = destroy;
+    }
+
+    /** Null if the connection has no branch. */
+    Transaction transaction() {
+        return transaction.get();
+    }
+
+    // Narayana retries a start that fails with XAER_RMERR, so none does.
+    @Override
+    void join(Transaction joined, int flags) throws XAException {
+        if (transaction.get() == joined) {
+            return;
+        }
+        if (link.isBroker() && coordinator.settings.keeps(Rule.NO_RECEIVE_WHILE_SILENT)) {
+            String trouble = coordinator.ids.trouble().orElse(null);
+            if (trouble != null) {
+                String reason = this + " joins no transaction while the cluster is silent, because each rollback would count"
+                        + " as a delivery: " + trouble;
+                throw Failures.refusal(XAException.XAER_RMFAIL, reason, true);
+            }
+        }
+        if (!transaction.compareAndSet(null, joined)) {
+            throw Failures.refusal(XAException.XAER_PROTO, this + " is in use by another transaction", false);
+        }
+        Branch branch = null;
+        try {
+            branch = joined.add(this);
+            if (joined.timeoutSeconds != driverTimeoutSeconds) {
+                driverTimeoutSeconds = joined.timeoutSeconds;
+                Log.quietly(() -> link.setTransactionTimeout(joined.timeoutSeconds));
+            }
+            link.driver().start(branch.id, coordinator.settings.keeps(Rule.OWN_BRANCH) ? TMNOFLAGS : flags);
+        } catch (XAException | RuntimeException e) {
+            // An application that overlooks the failure must not work outside the transaction.
+            destroy();
+            joined.remove(branch);
+            release();
+            String reason = "cannot start a branch at " + resource.name() + ": " + Log.describe(e);
+            throw Failures.of(
+                    XAException.XAER_RMFAIL,
+                    new TriumvirException(reason, null, Outcome.ROLLED_BACK, Failures.isTransient(e), e));
+        }
+    }
+
+    /** The branch has ended, or is left to recovery. */
+    void release() {
+        transaction.set(null);
+    }
+
+    /** Nobody uses this connection again. */
+    void destroy() {
+        if (!isDestroyed.getAndSet(true)) {
+            destroy.run();
+        }
+    }
+
+    @Override
+    public String toString() {
+        return "the connection to " + resource.name();
+    }
+}

@@ -1,0 +1,229 @@
+package dev.triumvir.xa;
+
+import dev.triumvir.xa.Cluster.Decision;
+import java.sql.SQLException;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import javax.transaction.xa.XAException;
+
+/** The branches and parts of one transaction, and its commit. After {@link #seal}, only one thread touches them. */
+final class Transaction {
+    final int timeoutSeconds;
+
+    private final Coordinator coordinator;
+    private final Settings settings;
+    private final String cluster;
+    private final String id;
+    private final List<Branch> branches = new ArrayList<>();
+    private final Parts parts = new Parts();
+    private int started;
+    private boolean isSealed;
+    /** Whether the application knows the id. It may ask the cluster for the outcome, so the cluster must decide it. */
+    private boolean isIdKnown;
+
+    private boolean isTwoPhase;
+    private volatile String mistake;
+
+    Transaction(Coordinator coordinator, int timeoutSeconds) {
+        this.coordinator = coordinator;
+        this.timeoutSeconds = timeoutSeconds;
+        settings = coordinator.settings;
+        cluster = coordinator.ids.clusterId();
+        id = coordinator.ids.next();
+    }
+
+    synchronized Branch add(Member member) {
+        checkOpen();
+        if (started == BranchId.BRANCHES_MAX) {
+            throw new IllegalStateException("a transaction has at most " + started + " connections");
+        }
+        String number = Integer.toString(started++, 36);
+        var branch = new Branch(member, new BranchId(id, cluster, member.resource.outsideName(), number, member.link.id()));
+        branches.add(branch);
+        return branch;
+    }
+
+    /** Takes back a branch that could not start. */
+    synchronized void remove(Branch branch) {
+        if (!isSealed) {
+            branches.remove(branch);
+        }
+    }
+
+    synchronized void add(String participant, Map<String, Object> part) {
+        checkOpen();
+        parts.add(participant, part);
+    }
+
+    synchronized String revealId() {
+        checkOpen();
+        isIdKnown = true;
+        return id;
+    }
+
+    /** From now on, the transaction can only roll back. */
+    void doom(String reason) {
+        if (mistake == null) {
+            mistake = reason;
+        }
+    }
+
+    private void checkOpen() {
+        if (isSealed) {
+            throw new IllegalStateException("the transaction has ended, perhaps by its timeout");
+        }
+    }
+
+    private synchronized List<Branch> seal() {
+        isSealed = true;
+        return List.copyOf(branches);
+    }
+
+    void rollback() {
+        complete(Outcome.ROLLED_BACK, () -> branches.forEach(Branch::cancel));
+    }
+
+    /** Narayana takes only XA_RB* for a rollback, and XAER_RMFAIL for an unknown outcome. */
+    void commit() throws XAException {
+        coordinator.committing.add(id);
+        try {
+            complete(Outcome.COMMITTED, this::runProtocol);
+        } catch (TriumvirException e) {
+            int code = e.outcome() == Outcome.ROLLED_BACK ? XAException.XA_RBROLLBACK : XAException.XAER_RMFAIL;
+            throw Failures.of(settings.keeps(Rule.ONE_PHASE) || !(e.getCause() instanceof XAException xa) ? code : xa.errorCode, e);
+        } finally {
+            coordinator.committing.remove(id);
+        }
+    }
+
+    /** Runs the steps to their end, also in a thread that was interrupted: some drivers would give up at once. */
+    private void complete(Outcome intended, Runnable steps) {
+        List<Branch> all = seal();
+        long start = System.nanoTime();
+        boolean wasInterrupted = Thread.interrupted();
+        Outcome outcome = Outcome.UNKNOWN;
+        try {
+            steps.run();
+            outcome = intended;
+        } catch (TriumvirException e) {
+            outcome = e.outcome();
+            throw e;
+        } catch (RuntimeException | Error e) {
+            // Narayana would report an unchecked exception as a commit.
+            throw new TriumvirException("the outcome is unknown: " + Log.describe(e), isTwoPhase ? id : null, outcome, false, e);
+        } finally {
+            if (outcome == Outcome.UNKNOWN) {
+                branches.forEach(Branch::abandon);
+            }
+            all.forEach(branch -> branch.member.release());
+            Outcome told = outcome;
+            settings.tell(listener -> listener.completed(told, isTwoPhase, Duration.ofNanos(System.nanoTime() - start)));
+            if (wasInterrupted) {
+                Thread.currentThread().interrupt();
+            }
+        }
+    }
+
+    private void runProtocol() {
+        if (mistake != null) {
+            throw rollBack(mistake, false, null);
+        }
+        for (Branch branch : branches) {
+            try {
+                branch.end();
+            } catch (SQLException | XAException | RuntimeException e) {
+                throw rollBack("cannot commit at " + branch.name() + ": " + Log.describe(e), Failures.isTransient(e), e);
+            }
+        }
+        boolean needsCluster = isIdKnown || !parts.all().isEmpty();
+        for (Branch branch : List.copyOf(branches)) {
+            // All others have only read.
+            if (!needsCluster && branches.size() == 1 && branches.get(0) == branch) {
+                commitInOnePhase(branch);
+                return;
+            }
+            prepare(branch);
+        }
+        if (!branches.isEmpty() || !parts.all().isEmpty()) {
+            decide();
+        }
+    }
+
+    /** The cluster knows nothing of this transaction, so its errors have no id to ask for. */
+    private void commitInOnePhase(Branch branch) {
+        try {
+            branch.commitInOnePhase();
+        } catch (XAException | RuntimeException e) {
+            String reason = "the commit at " + branch.name() + " has failed";
+            if (Failures.isRollback(e)) {
+                branch.abandon();
+                throw new TriumvirException(reason + ": " + Log.describe(e), null, Outcome.ROLLED_BACK, Failures.isTransient(e), e);
+            }
+            throw new TriumvirException(
+                    reason + ", and only its data can tell the outcome: " + Log.describe(e), null, Outcome.UNKNOWN, false, e);
+        }
+    }
+
+    private void prepare(Branch branch) {
+        checkCluster();
+        if (settings.keeps(Rule.SCAN_FIRST) && !branch.member.resource.awaitFirstScan()) {
+            String error = branch.member.resource.status().error().orElse("");
+            throw rollBack("nothing is prepared at " + branch.name() + " until recovery has scanned it: " + error, true, null);
+        }
+        isTwoPhase = true;
+        try {
+            if (!branch.prepare()) {
+                branches.remove(branch);
+            }
+        } catch (XAException | RuntimeException e) {
+            throw rollBack("cannot prepare at " + branch.name() + ": " + Log.describe(e), Failures.isTransient(e), e);
+        }
+    }
+
+    /** Recovery finds only branches with the id of the cluster. */
+    private void checkCluster() {
+        if (cluster.equals(Ids.NO_CLUSTER) || !cluster.equals(coordinator.ids.clusterId())) {
+            String trouble = coordinator.ids.trouble().map(text -> ": " + text).orElse("");
+            throw rollBack("the transaction began before this instance had reached the cluster" + trouble, true, null);
+        }
+    }
+
+    private void decide() {
+        checkCluster();
+        isTwoPhase = true;
+        Set<String> resources = new LinkedHashSet<>();
+        branches.forEach(branch -> resources.add(branch.id.resource()));
+        Decision decision = coordinator.cluster.commit(
+                id, settings.keeps(Rule.KEEP_UNTIL_CONFIRMED) ? resources : Set.of(branches.get(0).id.resource()), parts.all());
+        if (decision.outcome() == Outcome.UNKNOWN && settings.keeps(Rule.CLUSTER_DECIDES)) {
+            String reason = "the outcome is unknown, and recovery will finish the branches: " + decision.reason();
+            throw new TriumvirException(reason, id, Outcome.UNKNOWN, false, null);
+        }
+        if (decision.outcome() != Outcome.COMMITTED) {
+            throw rollBack(decision.reason(), decision.isTransient(), null);
+        }
+        boolean isComplete = true;
+        for (Branch branch : branches) {
+            if (!branch.commit()) {
+                isComplete = false;
+                if (settings.keeps(Rule.CONFIRM_ONLY_OK)) {
+                    resources.remove(branch.id.resource());
+                }
+            }
+        }
+        resources.forEach(resource -> coordinator.confirmations.add(resource, id));
+        if (!isComplete && !settings.keeps(Rule.COMMITTED_IS_SUCCESS)) {
+            throw new TriumvirException("a branch has failed", id, Outcome.ROLLED_BACK, true, null);
+        }
+    }
+
+    /** Allowed only while no commit request can have been applied, or after the cluster has answered aborted. */
+    private TriumvirException rollBack(String reason, boolean isTransient, Exception cause) {
+        branches.forEach(Branch::rollback);
+        return new TriumvirException("rolled back: " + reason, id, Outcome.ROLLED_BACK, isTransient, cause);
+    }
+}
