@@ -25,8 +25,9 @@ abstract class Front implements XAResource {
         if (other instanceof Front front) {
             return front.coordinator == coordinator;
         }
-        // A pool may have wrapped the other one. Then it passes the question on. A probe does not ask back.
-        return other != null && !(this instanceof Probe) && other.isSameRM(new Probe(coordinator));
+        // A pool may have wrapped the other one. Then it passes the question on. The probe of such a question does not ask back.
+        boolean isQuestion = this instanceof Probe probe && probe.transaction == null;
+        return other != null && !isQuestion && other.isSameRM(new Probe(coordinator));
     }
 
     @Override
