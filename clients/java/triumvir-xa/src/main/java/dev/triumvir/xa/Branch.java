@@ -55,7 +55,8 @@ final class Branch {
             driver.commit(id, false);
             return true;
         } catch (XAException | RuntimeException e) {
-            Log.warn(id.transaction() + " is committed, but its branch at " + name() + " is left to recovery: " + Log.describe(e));
+            Log.warn(id.transaction() + " is committed, but its branch at " + name() + " is left to recovery: "
+                    + Log.describe(e));
             abandon();
             return false;
         }
@@ -68,21 +69,23 @@ final class Branch {
         try {
             driver.rollback(id);
         } catch (XAException | RuntimeException e) {
-            Log.info("closing " + member + ", because the rollback of " + id.transaction() + " has failed: " + Log.describe(e));
+            Log.info("closing " + member + ", because the rollback of " + id.transaction() + " has failed: "
+                    + Log.describe(e));
             abandon();
         }
     }
 
     /**
-     * Rolls back a branch whose commit has not begun. Another thread than its owner comes for the timeout. The owner may still
-     * be working, and after a rollback its next statement would commit by itself.
+     * Rolls back a branch whose commit has not begun. Another thread than its owner comes for the timeout. The owner
+     * may still be working, and after a rollback its next statement would commit by itself.
      */
     void cancel() {
         if (Thread.currentThread().equals(owner) || !settings.keeps(Rule.TIMEOUT_CLOSES)) {
             rollback();
             return;
         }
-        Log.warn("closing " + member + ", because " + id.transaction() + " has timed out, or was rolled back by another thread");
+        Log.warn("closing " + member + ", because " + id.transaction()
+                + " has timed out, or was rolled back by another thread");
         Log.quietly(member.link::cancel);
         member.destroy();
         if (member.link.isBroker()) {

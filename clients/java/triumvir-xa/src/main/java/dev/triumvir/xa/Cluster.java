@@ -81,7 +81,8 @@ final class Cluster {
     /** Aborts a transaction unless it is committed. */
     Decision abort(String id, String reason) {
         try {
-            Response response = send(new Exchange(replicas, "/v1/transactions/" + id + "/abort", Map.of(), "outcome", null), false);
+            Response response =
+                    send(new Exchange(replicas, "/v1/transactions/" + id + "/abort", Map.of(), "outcome", null), false);
             return switch (response.status()) {
                 case 200 -> Decision.rolledBack(reason, true);
                 case 409 -> Decision.COMMITTED;
@@ -120,7 +121,8 @@ final class Cluster {
 
     /** Asks for the verdicts, by id. The cluster aborts what has no record. */
     Json resolve(String resource, List<String> ids) throws IOException {
-        return call(resource, "resolve", Map.of("ids", ids, "decide", true), "verdicts").object("verdicts");
+        return call(resource, "resolve", Map.of("ids", ids, "decide", true), "verdicts")
+                .object("verdicts");
     }
 
     /** Tells the console about a scan. {@code error} may be null. */

@@ -8,7 +8,10 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.atomic.AtomicInteger;
 
-/** Sends confirmations in batches. One that is lost does no harm: recovery finds the commit owed, and its branches absent. */
+/**
+ * Sends confirmations in batches. One that is lost does no harm: recovery finds the commit owed, and its branches
+ * absent.
+ */
 final class Confirmations {
     private static final Duration INTERVAL = Duration.ofMillis(200);
 

@@ -25,7 +25,9 @@ final class Coordinator {
     /** The ids of the transactions that a thread is committing. This instance's recovery leaves them alone. */
     final Set<String> committing = ConcurrentHashMap.newKeySet();
 
-    /** The transactions whose completion has not begun, by the global id that the transaction manager has given them. */
+    /**
+     * The transactions whose completion has not begun, by the global id that the transaction manager has given them.
+     */
     private final Map<String, Transaction> open = new ConcurrentHashMap<>();
 
     private final List<Resource> resources = new CopyOnWriteArrayList<>();
@@ -46,8 +48,9 @@ final class Coordinator {
             throw new IllegalStateException("Triumvir is closed");
         }
         if (name == null || !NAME.matcher(name).matches()) {
-            throw new IllegalArgumentException(Log.clean("'" + name + "'") + " is not the name of a resource, which has 1 to 32"
-                    + " letters, digits, '_', '.' and '-', and begins with a letter or digit");
+            throw new IllegalArgumentException(
+                    Log.clean("'" + name + "'") + " is not the name of a resource, which has 1 to 32"
+                            + " letters, digits, '_', '.' and '-', and begins with a letter or digit");
         }
         if (resources.stream().anyMatch(resource -> resource.name().equals(name))) {
             throw new IllegalArgumentException("two resources have the name " + name);
@@ -86,7 +89,8 @@ final class Coordinator {
                 throw Failures.refusal(XAException.XAER_PROTO, "two threads have begun the transaction at once", false);
             }
         } else {
-            throw Failures.refusal(XAException.XA_RBTIMEOUT, "the transaction has ended, perhaps by its timeout", false);
+            throw Failures.refusal(
+                    XAException.XA_RBTIMEOUT, "the transaction has ended, perhaps by its timeout", false);
         }
     }
 
@@ -105,7 +109,10 @@ final class Coordinator {
     }
 
     Status status() {
-        return new Status(ids.trouble(), confirmations.count(), resources.stream().map(Resource::status).toList());
+        return new Status(
+                ids.trouble(),
+                confirmations.count(),
+                resources.stream().map(Resource::status).toList());
     }
 
     synchronized void close() {

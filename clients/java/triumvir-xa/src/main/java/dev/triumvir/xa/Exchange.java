@@ -9,7 +9,9 @@ import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 import java.util.function.BooleanSupplier;
 
-/** One request. It goes to one replica after another until the answer is final. That is safe: all calls are idempotent. */
+/**
+ * One request. It goes to one replica after another until the answer is final. That is safe: all calls are idempotent.
+ */
 final class Exchange {
     /** The code of the error that a participant is down. Nobody waits for it with locks. */
     static final String PARTICIPANT_DOWN = "TV0057";
@@ -54,12 +56,14 @@ final class Exchange {
      */
     Response run(Duration timeout, BooleanSupplier isCancelled) throws IOException {
         long deadline = System.nanoTime() + timeout.toNanos();
+        long share = timeout.toNanos() / SHARES;
         long pause = PAUSE_MILLIS_MIN;
         for (int attempts = 1; ; attempts++) {
             Replica replica = replicas.current();
             String reason;
             try {
-                long nanos = Math.min(deadline - System.nanoTime(), timeout.toNanos() / SHARES);
+                // The last attempt may pass the deadline a little: cut short, it would put the outcome in doubt.
+                long nanos = Math.max(share / SHARES, Math.min(share, deadline - System.nanoTime()));
                 Response response = attempt(replica, (int) Math.max(1, TimeUnit.NANOSECONDS.toMillis(nanos)));
                 Json document = response.document();
                 if (!document.is("retry", "same-request") || document.is("code", PARTICIPANT_DOWN)) {
@@ -106,7 +110,8 @@ final class Exchange {
         if (status >= 300 && status < 500 && !GATEWAY_FAILURES.contains(status)) {
             isInDoubt = wasInDoubt;
         }
-        throw new IOException("status " + status + " without a document of Triumvir: is this the HTTP port of a replica?");
+        throw new IOException(
+                "status " + status + " without a document of Triumvir: is this the HTTP port of a replica?");
     }
 
     /** The message of an error: what has happened, and what to do. */

@@ -27,7 +27,9 @@ final class Failures {
 
     /** Whether the error of a commit in one phase says that the branch is rolled back. */
     static boolean isRollback(Exception error) {
-        return (error instanceof XAException xa && xa.errorCode >= XAException.XA_RBBASE && xa.errorCode <= XAException.XA_RBEND)
+        return (error instanceof XAException xa
+                        && xa.errorCode >= XAException.XA_RBBASE
+                        && xa.errorCode <= XAException.XA_RBEND)
                 // PostgreSQL's driver reports a serialization failure as XAER_RMFAIL.
                 || isConflict(error);
     }

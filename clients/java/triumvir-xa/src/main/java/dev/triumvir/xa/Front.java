@@ -5,8 +5,8 @@ import javax.transaction.xa.XAResource;
 import javax.transaction.xa.Xid;
 
 /**
- * A resource as the transaction manager sees it. All fronts of one {@link Triumvir} claim to be one resource manager. So the
- * transaction manager logs nothing, and calls a single commit in one phase, which runs the whole protocol.
+ * A resource as the transaction manager sees it. All fronts of one {@link Triumvir} claim to be one resource manager.
+ * So the transaction manager logs nothing, and calls a single commit in one phase, which runs the whole protocol.
  */
 abstract class Front implements XAResource {
     final Coordinator coordinator;
@@ -25,7 +25,8 @@ abstract class Front implements XAResource {
         if (other instanceof Front front) {
             return front.coordinator == coordinator;
         }
-        // A pool may have wrapped the other one. Then it passes the question on. The probe of such a question does not ask back.
+        // A pool may have wrapped the other one. Then it passes the question on. The probe of such a question does not
+        // ask back.
         boolean isQuestion = this instanceof Probe probe && probe.transaction == null;
         return other != null && !isQuestion && other.isSameRM(new Probe(coordinator));
     }
@@ -51,14 +52,18 @@ abstract class Front implements XAResource {
         rollback(outer);
         throw Failures.refusal(
                 XAException.XA_RBPROTO,
-                "the transaction has a resource that is not wrapped by this Triumvir, and nothing would recover it. Wrap each"
-                        + " XADataSource and XAConnectionFactory, and leave the manager's one-phase optimisation on",
+                "the transaction has a resource that is not wrapped by this Triumvir, and nothing would recover it."
+                    + " Wrap each XADataSource and XAConnectionFactory, and leave the manager's one-phase optimisation"
+                    + " on",
                 false);
     }
 
     @Override
     public final void commit(Xid outer, boolean onePhase) throws XAException {
-        coordinator.remove(outer).orElseThrow(() -> new XAException(XAException.XAER_NOTA)).commit();
+        coordinator
+                .remove(outer)
+                .orElseThrow(() -> new XAException(XAException.XAER_NOTA))
+                .commit();
     }
 
     /** Once the commit has begun, the transaction is not found, so a timeout does nothing. */

@@ -17,8 +17,9 @@ import java.util.concurrent.TimeUnit;
 /**
  * One HTTP/1.1 connection, used by one thread at a time.
  *
- * <p>The JDK's clients do not fit. {@code HttpURLConnection} sends a POST again by itself, so a refused connection does not
- * prove that no commit request has left. {@code java.net.http} hands each request between threads, which costs CPU time.
+ * <p>The JDK's clients do not fit. {@code HttpURLConnection} keeps five idle connections, and sends a POST again by
+ * itself, so a refused connection does not prove that no commit request has left. {@code java.net.http} hands each
+ * request between threads, which costs several times the CPU time.
  */
 final class HttpConnection {
     private static final int BODY_MAX = 64 << 20;
@@ -95,7 +96,8 @@ final class HttpConnection {
     }
 
     private byte[] request(String path, byte[] body, String traceparent) {
-        var head = new StringBuilder(256).append(body == null ? "GET " : "POST ").append(path);
+        var head =
+                new StringBuilder(256).append(body == null ? "GET " : "POST ").append(path);
         head.append(" HTTP/1.1\r\nhost: ").append(authority);
         if (traceparent != null) {
             head.append("\r\ntraceparent: ").append(traceparent);
@@ -103,7 +105,9 @@ final class HttpConnection {
         if (body == null) {
             return head.append("\r\n\r\n").toString().getBytes(ISO_8859_1);
         }
-        head.append("\r\ncontent-type: application/json\r\ncontent-length: ").append(body.length).append("\r\n\r\n");
+        head.append("\r\ncontent-type: application/json\r\ncontent-length: ")
+                .append(body.length)
+                .append("\r\n\r\n");
         byte[] request = Arrays.copyOf(head.toString().getBytes(ISO_8859_1), head.length() + body.length);
         System.arraycopy(body, 0, request, head.length(), body.length);
         return request;
@@ -136,7 +140,8 @@ final class HttpConnection {
         for (String header = line(); !header.isEmpty(); header = line()) {
             String lower = header.toLowerCase(Locale.ROOT);
             if (lower.startsWith("content-length:")) {
-                length = Integer.parseInt(lower.substring("content-length:".length()).trim());
+                length = Integer.parseInt(
+                        lower.substring("content-length:".length()).trim());
             }
             isChunked |= lower.startsWith("transfer-encoding:") && lower.contains("chunked");
             staysOpen &= !(lower.startsWith("connection:") && lower.contains("close"));

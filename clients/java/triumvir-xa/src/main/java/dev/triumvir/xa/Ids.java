@@ -11,7 +11,10 @@ import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import java.util.regex.Pattern;
 
-/** Generates the ids of transactions. It reads the cluster's id and time in the background: this machine's clock may be wrong. */
+/**
+ * Generates the ids of transactions. It reads the cluster's id and time in the background: this machine's clock may be
+ * wrong.
+ */
 final class Ids {
     /** In place of the cluster's id, until that is known. Such a branch is never prepared. */
     static final String NO_CLUSTER = "-";
@@ -54,7 +57,10 @@ final class Ids {
         return worker;
     }
 
-    /** The first characters of the cluster's id, or {@link #NO_CLUSTER}. Only just after the start does it wait for them. */
+    /**
+     * The first characters of the cluster's id, or {@link #NO_CLUSTER}. Only just after the start does it wait for
+     * them.
+     */
     String clusterId() {
         Worker.await(firstReading, startDeadline);
         return reading.cluster();

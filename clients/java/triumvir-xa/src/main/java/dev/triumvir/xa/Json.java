@@ -17,8 +17,9 @@ import java.util.Map;
 /** A JSON object. A field that is missing, or has another type, reads as empty. */
 record Json(Map<?, ?> fields) {
     static final Json EMPTY = new Json(Map.of());
-    private static final JsonFactory FACTORY =
-            JsonFactory.builder().disable(JsonFactory.Feature.CANONICALIZE_FIELD_NAMES).build();
+    private static final JsonFactory FACTORY = JsonFactory.builder()
+            .disable(JsonFactory.Feature.CANONICALIZE_FIELD_NAMES)
+            .build();
 
     boolean has(String name) {
         return fields.containsKey(name);

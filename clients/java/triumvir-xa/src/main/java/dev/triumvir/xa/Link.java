@@ -32,6 +32,11 @@ interface Link {
     /** Ends the connection with this {@link #id}, if the server lets nobody else finish its branch until then. */
     default void evict(String id) throws SQLException {}
 
+    /** Whether the server is a standby, whose scans leave out branches that are prepared. */
+    default boolean isStandby() throws SQLException {
+        return false;
+    }
+
     /** Throws if the branch has lost work, and the driver would not say so. */
     default void checkIntact() throws SQLException {}
 
@@ -56,6 +61,10 @@ interface Link {
     /** How an operator ends the branch. The verb is COMMIT or ROLLBACK. */
     default String statement(String verb, BranchId branch) {
         return "use the resource's own tools to %s the Xid with format %d, global id %s and qualifier %s"
-                .formatted(verb.equals("COMMIT") ? "commit" : "roll back", BranchId.FORMAT, branch.transaction(), branch.qualifier());
+                .formatted(
+                        verb.equals("COMMIT") ? "commit" : "roll back",
+                        BranchId.FORMAT,
+                        branch.transaction(),
+                        branch.qualifier());
     }
 }

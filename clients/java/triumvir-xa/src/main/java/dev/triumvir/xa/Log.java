@@ -47,7 +47,9 @@ final class Log {
         for (int depth = 0; cause != null && depth < CAUSES_MAX; depth++, cause = cause.getCause()) {
             String message = cause.getMessage();
             if (message == null) {
-                message = cause instanceof XAException xa ? "XA error " + xa.errorCode : cause.getClass().getName();
+                message = cause instanceof XAException xa
+                        ? "XA error " + xa.errorCode
+                        : cause.getClass().getName();
             }
             if (text.indexOf(message) < 0) {
                 text.append(text.isEmpty() ? "" : ": ").append(message);

@@ -9,8 +9,8 @@ import javax.sql.XAConnection;
 /**
  * A connection to MariaDB or MySQL.
  *
- * <p>MySQL detaches a branch when it is prepared. MariaDB does so only when the connection has ended. While it ends, XA COMMIT
- * from elsewhere can answer OK, commit nothing, and hide the branch until the server restarts.
+ * <p>MySQL detaches a branch when it is prepared. MariaDB does so only when the connection has ended. While it ends, XA
+ * COMMIT from elsewhere can answer OK, commit nothing, and hide the branch until the server restarts.
  */
 final class MariaDbLink extends SqlLink {
     /** Both times are those of the statement's start, so the difference is the same until the server restarts. */
@@ -24,7 +24,9 @@ final class MariaDbLink extends SqlLink {
     private static final long PAUSE_MILLIS = 20;
 
     private final Call cancel = driverMethod("org.mariadb.jdbc.Connection", "cancelCurrentQuery");
-    /** The connection's number, and when the server has started: after a restart, another connection has that number. */
+    /**
+     * The connection's number, and when the server has started: after a restart, another connection has that number.
+     */
     private final String id;
 
     MariaDbLink(XAConnection xa, Connection handle, boolean isMariaDb) throws SQLException {
@@ -33,7 +35,8 @@ final class MariaDbLink extends SqlLink {
     }
 
     private static String identify(Connection handle) throws SQLException {
-        try (Statement statement = handle.createStatement(); ResultSet row = statement.executeQuery(IDENTIFY)) {
+        try (Statement statement = handle.createStatement();
+                ResultSet row = statement.executeQuery(IDENTIFY)) {
             if (!row.next()) {
                 throw new SQLException("MariaDB does not show its uptime");
             }

@@ -37,8 +37,9 @@ final class Member extends Front {
         if (link.isBroker() && coordinator.settings.keeps(Rule.NO_RECEIVE_WHILE_SILENT)) {
             String trouble = coordinator.ids.trouble().orElse(null);
             if (trouble != null) {
-                String reason = this + " joins no transaction while the cluster is silent, because each rollback would count"
-                        + " as a delivery: " + trouble;
+                String reason =
+                        this + " joins no transaction while the cluster is silent, because each rollback would count"
+                                + " as a delivery: " + trouble;
                 throw Failures.refusal(XAException.XAER_RMFAIL, reason, true);
             }
         }
@@ -73,7 +74,12 @@ final class Member extends Front {
     /** Nobody uses this connection again. */
     void destroy() {
         if (!isDestroyed.getAndSet(true)) {
+            // Narayana interrupts a slow timeout, and some drivers would then stop closing.
+            boolean wasInterrupted = Thread.interrupted();
             destroy.run();
+            if (wasInterrupted) {
+                Thread.currentThread().interrupt();
+            }
         }
     }
 

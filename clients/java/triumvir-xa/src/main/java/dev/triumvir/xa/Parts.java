@@ -18,8 +18,8 @@ import java.util.regex.Pattern;
 final class Parts {
     private static final Pattern NAME = Pattern.compile("[a-z0-9-]{1,40}");
     private static final Set<String> APPENDED = Set.of("publish", "sql", "operations");
-    private static final Set<Class<?>> PLAIN = Set.of(
-            String.class, Boolean.class, Byte.class, Short.class, Integer.class, Long.class, BigInteger.class);
+    private static final Set<Class<?>> PLAIN =
+            Set.of(String.class, Boolean.class, Byte.class, Short.class, Integer.class, Long.class, BigInteger.class);
     private static final int DEPTH_MAX = 100;
     private static final int SCALE_MAX = 9999;
 
@@ -51,7 +51,8 @@ final class Parts {
                 both.addAll(second);
                 after.put(field, both);
             } else {
-                throw new IllegalStateException("the part for " + participant + " has the field '" + field + "' already");
+                throw new IllegalStateException(
+                        "the part for " + participant + " has the field '" + field + "' already");
             }
         });
         byParticipant.put(participant, after);
@@ -93,7 +94,7 @@ final class Parts {
         } else if (value instanceof Enum<?> constant) {
             return constant.name();
         }
-        throw new IllegalArgumentException("a part cannot hold this " + value.getClass().getTypeName()
-                + " exactly: convert it to text, a finite number, a Map or a List");
+        throw new IllegalArgumentException("a part cannot hold this "
+                + value.getClass().getTypeName() + " exactly: convert it to text, a finite number, a Map or a List");
     }
 }

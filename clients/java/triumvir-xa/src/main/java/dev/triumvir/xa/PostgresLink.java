@@ -1,6 +1,7 @@
 package dev.triumvir.xa;
 
 import java.sql.Connection;
+import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.Base64;
@@ -29,6 +30,14 @@ final class PostgresLink extends SqlLink {
     public void cancel() throws ReflectiveOperationException {
         if (cancel != null) {
             cancel.run();
+        }
+    }
+
+    @Override
+    public boolean isStandby() throws SQLException {
+        try (Statement statement = handle.createStatement();
+                ResultSet row = statement.executeQuery("select pg_is_in_recovery()")) {
+            return !row.next() || row.getBoolean(1);
         }
     }
 
@@ -73,7 +82,7 @@ final class PostgresLink extends SqlLink {
     @Override
     public String statement(String verb, BranchId branch) {
         Base64.Encoder base64 = Base64.getEncoder();
-        return verb + " PREPARED '" + BranchId.FORMAT + "_" + base64.encodeToString(branch.getGlobalTransactionId()) + "_"
-                + base64.encodeToString(branch.getBranchQualifier()) + "'";
+        return verb + " PREPARED '" + BranchId.FORMAT + "_" + base64.encodeToString(branch.getGlobalTransactionId())
+                + "_" + base64.encodeToString(branch.getBranchQualifier()) + "'";
     }
 }

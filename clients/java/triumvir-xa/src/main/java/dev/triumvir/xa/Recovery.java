@@ -42,6 +42,7 @@ final class Recovery {
     private final Callable<Link> connect;
 
     private Link link;
+    private boolean isStandby;
     /** The cluster whose branches this round looks at. */
     private String clusterId;
 
@@ -74,7 +75,7 @@ final class Recovery {
             // What was owed before a scan began, and is not in it, is committed. The other order would prove nothing.
             Set<String> owed = askForOwed();
             boolean isComplete = scan();
-            if (owed != null && (isComplete || !settings.keeps(Rule.OWED_THEN_SCAN))) {
+            if (owed != null && ((isComplete && !isStandby) || !settings.keeps(Rule.OWED_THEN_SCAN))) {
                 confirmAbsent(owed);
             }
             if (isComplete) {
@@ -110,7 +111,9 @@ final class Recovery {
     /** Null if it is not time for that, or the cluster does not answer: the scan takes place anyway. */
     private Set<String> askForOwed() {
         String name = resource.outsideName();
-        if (name == null || System.nanoTime() - owedDue < 0 || coordinator.ids.trouble().isPresent()) {
+        if (name == null
+                || System.nanoTime() - owedDue < 0
+                || coordinator.ids.trouble().isPresent()) {
             return null;
         }
         try {
@@ -129,17 +132,21 @@ final class Recovery {
         try {
             if (link == null) {
                 link = connect.call();
-                Log.quietly(() -> link.setNetworkTimeout(settings.commitTimeout().multipliedBy(2)));
+                Log.quietly(
+                        () -> link.setNetworkTimeout(settings.commitTimeout().multipliedBy(2)));
                 resource.locate(link);
+                isStandby = true;
             }
+            // Before the list: a standby can be promoted between the two, but a primary must restart to become one.
+            isStandby = isStandby && link.isStandby();
             for (BranchId branch = resource.nextUnprepared(); branch != null; branch = resource.nextUnprepared()) {
                 Xid xid = branch;
                 Log.quietly(() -> link.driver().rollback(xid));
             }
             Xid[] all = link.driver().recover(XAResource.TMSTARTRSCAN | XAResource.TMENDRSCAN);
             for (Xid xid : all == null ? new Xid[0] : all) {
-                BranchId.of(xid).filter(this::isOurs).ifPresent(branch -> found
-                        .computeIfAbsent(new Key(branch.resource(), branch.transaction()), key -> new ArrayList<>())
+                BranchId.of(xid).filter(this::isOurs).ifPresent(branch -> found.computeIfAbsent(
+                                new Key(branch.resource(), branch.transaction()), key -> new ArrayList<>())
                         .add(new Listed(branch, xid)));
             }
         } catch (Exception e) {
@@ -162,7 +169,9 @@ final class Recovery {
                 || !settings.keeps(Rule.OWN_XIDS);
     }
 
-    /** Confirms for instances that have died before they could. Living ones get until the next time to do it themselves. */
+    /**
+     * Confirms for instances that have died before they could. Living ones get until the next time to do it themselves.
+     */
     private void confirmAbsent(Set<String> owed) throws IOException {
         String name = resource.outsideName();
         List<String> absent = owed.stream()
@@ -188,7 +197,8 @@ final class Recovery {
         });
         verdicts.values().retainAll(Set.of("commit", "rollback"));
         verdicts.keySet().removeIf(key -> !evictOwners(key));
-        if (verdicts.keySet().stream().anyMatch(key -> !prepared.get(key).get(0).branch().connection().isEmpty())) {
+        if (verdicts.keySet().stream()
+                .anyMatch(key -> !prepared.get(key).get(0).branch().connection().isEmpty())) {
             Worker.sleep(EVICTED_MILLIS);
         }
         Map<String, List<String>> committed = new HashMap<>();
@@ -196,7 +206,9 @@ final class Recovery {
             Key key = verdict.getKey();
             Outcome outcome = verdict.getValue().equals("commit") ? Outcome.COMMITTED : Outcome.ROLLED_BACK;
             if (finish(key, outcome) && outcome == Outcome.COMMITTED) {
-                committed.computeIfAbsent(key.resource(), name -> new ArrayList<>()).add(key.id());
+                committed
+                        .computeIfAbsent(key.resource(), name -> new ArrayList<>())
+                        .add(key.id());
             }
         }
         for (var ids : committed.entrySet()) {
@@ -204,7 +216,10 @@ final class Recovery {
         }
     }
 
-    /** Asks about the transactions whose owners have had their time. The others of more than 1,000 wait for the next round. */
+    /**
+     * Asks about the transactions whose owners have had their time. The others of more than 1,000 wait for the next
+     * round.
+     */
     private Map<Key, String> resolveDue() throws IOException {
         Map<String, List<String>> due = prepared.keySet().stream()
                 .filter(key -> untilDue(key) <= 0 && !coordinator.committing.contains(key.id()))
@@ -215,7 +230,8 @@ final class Recovery {
         for (var ids : due.entrySet()) {
             Json answer = timed(() -> cluster.resolve(ids.getKey(), ids.getValue()));
             for (String id : ids.getValue()) {
-                verdicts.put(new Key(ids.getKey(), id), settings.keeps(Rule.RESOLVE_FIRST) ? answer.text(id) : "rollback");
+                verdicts.put(
+                        new Key(ids.getKey(), id), settings.keeps(Rule.RESOLVE_FIRST) ? answer.text(id) : "rollback");
             }
         }
         return verdicts;
@@ -278,7 +294,8 @@ final class Recovery {
             if (settings.keeps(Rule.RECORD_HEURISTIC)) {
                 confirm(key.resource(), List.of(key.id()), false, how);
             }
-            Log.error(key.id() + " is " + (commits ? "committed" : "aborted") + ", but " + key.resource() + " reports: " + how);
+            Log.error(key.id() + " is " + (commits ? "committed" : "aborted") + ", but " + key.resource() + " reports: "
+                    + how);
             settings.tell(listener -> listener.heuristic(resource.name(), key.id()));
             against.forEach(xid -> Log.quietly(() -> link.driver().forget(xid)));
         }
@@ -286,7 +303,9 @@ final class Recovery {
         return how == null;
     }
 
-    /** Null if the error is no heuristic outcome. XA_RB* is none: MariaDB answers so for a branch that has only read. */
+    /**
+     * Null if the error is no heuristic outcome. XA_RB* is none: MariaDB answers so for a branch that has only read.
+     */
     private static String heuristic(Exception error) {
         return switch (error instanceof XAException xa ? xa.errorCode : 0) {
             case XAException.XA_HEURCOM -> "heuristic commit";
@@ -313,7 +332,9 @@ final class Recovery {
                 .toList();
         if (stuck.put(key, statements) == null) {
             Log.error(key.id() + " at " + key.resource() + " needs an operator, because "
-                    + (verdict.equals("lost") ? "the cluster has lost its outcome" : "it is confirmed, but still prepared")
+                    + (verdict.equals("lost")
+                            ? "the cluster has lost its outcome"
+                            : "it is confirmed, but still prepared")
                     + ": " + statements);
         }
     }
@@ -327,7 +348,8 @@ final class Recovery {
 
     private void publish() {
         int count = prepared.values().stream().mapToInt(List::size).sum();
-        resource.roundEnded(error, count, stuck.keySet().stream().map(Key::id).distinct().toList());
+        resource.roundEnded(
+                error, count, stuck.keySet().stream().map(Key::id).distinct().toList());
     }
 
     private void report() throws IOException {
@@ -335,8 +357,10 @@ final class Recovery {
         if (name == null || clusterId.equals(Ids.NO_CLUSTER)) {
             return;
         }
-        List<Map<String, String>> statements =
-                stuck.values().stream().flatMap(List::stream).limit(STUCK_REPORTED_MAX).toList();
+        List<Map<String, String>> statements = stuck.values().stream()
+                .flatMap(List::stream)
+                .limit(STUCK_REPORTED_MAX)
+                .toList();
         timed(() -> {
             cluster.report(name, error, statements);
             return null;
@@ -367,7 +391,9 @@ final class Recovery {
     }
 
     private long untilDue(Key key) {
-        return since.getOrDefault(key, clock()) - clock() + settings.recoveryDelay().toNanos();
+        return since.getOrDefault(key, clock())
+                - clock()
+                + settings.recoveryDelay().toNanos();
     }
 
     private Duration pause() {

@@ -75,7 +75,9 @@ final class Resource {
         }
     }
 
-    /** Whether a scan has ever succeeded. If none has, it waits for the one under way, and for one that begins later. */
+    /**
+     * Whether a scan has ever succeeded. If none has, it waits for the one under way, and for one that begins later.
+     */
     boolean awaitFirstScan() {
         long deadline = System.nanoTime() + settings.commitTimeout().toNanos();
         for (int scans = 0; scans < 2 && lastScan == null; scans++) {

@@ -31,14 +31,15 @@ class SqlLink implements Link {
             String product = server.getDatabaseProductName();
             return switch (product) {
                 case "PostgreSQL" -> new PostgresLink(xa, handle);
-                case "MariaDB", "MySQL" -> new MariaDbLink(
-                        xa, handle, (product + server.getDatabaseProductVersion()).contains("MariaDB"));
-                case "Apache Derby" -> new SqlLink(xa, handle) {
-                    @Override
-                    public void setTransactionTimeout(int seconds) {
-                        // Derby's timer would roll back a prepared branch, too.
-                    }
-                };
+                case "MariaDB", "MySQL" ->
+                    new MariaDbLink(xa, handle, (product + server.getDatabaseProductVersion()).contains("MariaDB"));
+                case "Apache Derby" ->
+                    new SqlLink(xa, handle) {
+                        @Override
+                        public void setTransactionTimeout(int seconds) {
+                            // Derby's timer would roll back a prepared branch, too.
+                        }
+                    };
                 default -> new SqlLink(xa, handle);
             };
         } catch (SQLException | RuntimeException e) {
@@ -56,7 +57,8 @@ class SqlLink implements Link {
     public String location() throws SQLException {
         DatabaseMetaData server = handle.getMetaData();
         // Parameters and passwords change while the server stays the same.
-        String url = String.valueOf(server.getURL()).replaceFirst("(?s)[?;].*", "").replaceFirst(".*@", "");
+        String url =
+                String.valueOf(server.getURL()).replaceFirst("(?s)[?;].*", "").replaceFirst(".*@", "");
         // MySQL's driver appends the client's host.
         String user = String.valueOf(server.getUserName()).replaceFirst("@[^@]*$", "");
         return url + "\n" + handle.getCatalog() + "\n" + user;
@@ -73,14 +75,17 @@ class SqlLink implements Link {
         handle.setNetworkTimeout(Runnable::run, (int) Math.min(Integer.MAX_VALUE, timeout.toMillis()));
     }
 
-    /** A method of the connection class of a driver, which this package does not depend on. Null with another driver. */
+    /**
+     * A method of the connection class of a driver, which this package does not depend on. Null with another driver.
+     */
     final Call driverMethod(String type, String name) {
         try {
             Class<?> found = Class.forName(type, false, handle.getClass().getClassLoader());
             Object connection = handle.unwrap(found);
             Method method = found.getMethod(name);
             return () -> method.invoke(connection);
-        } catch (ReflectiveOperationException | SQLException e) {
+        } catch (ReflectiveOperationException | SQLException | IllegalArgumentException e) {
+            // The last is how MySQL's driver refuses to unwrap a class.
             return null;
         }
     }

@@ -19,7 +19,8 @@ public record Status(Optional<String> clusterError, int unconfirmed, List<Resour
 
     /** Whether the cluster answers, and the last scan of each resource has succeeded. */
     public boolean isHealthy() {
-        return clusterError.isEmpty() && resources.stream().allMatch(resource -> resource.error().isEmpty());
+        return clusterError.isEmpty()
+                && resources.stream().allMatch(resource -> resource.error().isEmpty());
     }
 
     /**

@@ -50,8 +50,10 @@ final class Tls {
             factory = load();
         } catch (IOException | GeneralSecurityException | IllegalArgumentException e) {
             String reason = e instanceof NoSuchFileException ? e.getMessage() + " is missing" : Log.describe(e);
-            throw new IllegalArgumentException("tls: " + directory
-                    + " must have ca.crt, tls.crt and tls.key, as `triumvir cert` writes them: " + reason, e);
+            throw new IllegalArgumentException(
+                    "tls: " + directory + " must have ca.crt, tls.crt and tls.key, as `triumvir cert` writes them: "
+                            + reason,
+                    e);
         }
     }
 
@@ -113,8 +115,9 @@ final class Tls {
 
     private Certificate[] certificates(String file) throws IOException, GeneralSecurityException {
         try (InputStream in = Files.newInputStream(directory.resolve(file))) {
-            Certificate[] found =
-                    CertificateFactory.getInstance("X.509").generateCertificates(in).toArray(new Certificate[0]);
+            Certificate[] found = CertificateFactory.getInstance("X.509")
+                    .generateCertificates(in)
+                    .toArray(new Certificate[0]);
             if (found.length == 0) {
                 throw new GeneralSecurityException(file + " has no certificate");
             }
@@ -132,11 +135,12 @@ final class Tls {
         PrivateKey key = KeyFactory.getInstance(algorithm)
                 .generatePrivate(new PKCS8EncodedKeySpec(pem.group(1) == null ? der : pkcs8(der, publicKey)));
 
-        var signature = Signature.getInstance(switch (algorithm) {
-            case "EC" -> "SHA256withECDSA";
-            case "RSA" -> "SHA256withRSA";
-            default -> algorithm;
-        });
+        var signature = Signature.getInstance(
+                switch (algorithm) {
+                    case "EC" -> "SHA256withECDSA";
+                    case "RSA" -> "SHA256withRSA";
+                    default -> algorithm;
+                });
         signature.initSign(key);
         signature.update((byte) 0);
         byte[] signed = signature.sign();
@@ -148,7 +152,10 @@ final class Tls {
         return key;
     }
 
-    /** Java reads only PKCS #8, and cert-manager writes PKCS #1 or SEC 1. They lack the algorithm, which the public key has. */
+    /**
+     * Java reads only PKCS #8, and cert-manager writes PKCS #1 or SEC 1. They lack the algorithm, which the public key
+     * has.
+     */
     private static byte[] pkcs8(byte[] key, PublicKey publicKey) {
         byte[] info = publicKey.getEncoded();
         int algorithm = 2 + (info[1] < 0 ? info[1] & 0x7f : 0);

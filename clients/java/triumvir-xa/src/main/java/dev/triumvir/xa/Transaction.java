@@ -42,7 +42,8 @@ final class Transaction {
             throw new IllegalStateException("a transaction has at most " + started + " connections");
         }
         String number = Integer.toString(started++, 36);
-        var branch = new Branch(member, new BranchId(id, cluster, member.resource.outsideName(), number, member.link.id()));
+        var branch =
+                new Branch(member, new BranchId(id, cluster, member.resource.outsideName(), number, member.link.id()));
         branches.add(branch);
         return branch;
     }
@@ -94,7 +95,9 @@ final class Transaction {
             complete(Outcome.COMMITTED, this::runProtocol);
         } catch (TriumvirException e) {
             int code = e.outcome() == Outcome.ROLLED_BACK ? XAException.XA_RBROLLBACK : XAException.XAER_RMFAIL;
-            throw Failures.of(settings.keeps(Rule.ONE_PHASE) || !(e.getCause() instanceof XAException xa) ? code : xa.errorCode, e);
+            throw Failures.of(
+                    settings.keeps(Rule.ONE_PHASE) || !(e.getCause() instanceof XAException xa) ? code : xa.errorCode,
+                    e);
         } finally {
             coordinator.committing.remove(id);
         }
@@ -114,14 +117,16 @@ final class Transaction {
             throw e;
         } catch (RuntimeException | Error e) {
             // Narayana would report an unchecked exception as a commit.
-            throw new TriumvirException("the outcome is unknown: " + Log.describe(e), isTwoPhase ? id : null, outcome, false, e);
+            throw new TriumvirException(
+                    "the outcome is unknown: " + Log.describe(e), isTwoPhase ? id : null, outcome, false, e);
         } finally {
             if (outcome == Outcome.UNKNOWN) {
                 branches.forEach(Branch::abandon);
             }
             all.forEach(branch -> branch.member.release());
             Outcome told = outcome;
-            settings.tell(listener -> listener.completed(told, isTwoPhase, Duration.ofNanos(System.nanoTime() - start)));
+            settings.tell(
+                    listener -> listener.completed(told, isTwoPhase, Duration.ofNanos(System.nanoTime() - start)));
             if (wasInterrupted) {
                 Thread.currentThread().interrupt();
             }
@@ -136,7 +141,8 @@ final class Transaction {
             try {
                 branch.end();
             } catch (SQLException | XAException | RuntimeException e) {
-                throw rollBack("cannot commit at " + branch.name() + ": " + Log.describe(e), Failures.isTransient(e), e);
+                throw rollBack(
+                        "cannot commit at " + branch.name() + ": " + Log.describe(e), Failures.isTransient(e), e);
             }
         }
         boolean needsCluster = isIdKnown || !parts.all().isEmpty();
@@ -161,10 +167,15 @@ final class Transaction {
             String reason = "the commit at " + branch.name() + " has failed";
             if (Failures.isRollback(e)) {
                 branch.abandon();
-                throw new TriumvirException(reason + ": " + Log.describe(e), null, Outcome.ROLLED_BACK, Failures.isTransient(e), e);
+                throw new TriumvirException(
+                        reason + ": " + Log.describe(e), null, Outcome.ROLLED_BACK, Failures.isTransient(e), e);
             }
             throw new TriumvirException(
-                    reason + ", and only its data can tell the outcome: " + Log.describe(e), null, Outcome.UNKNOWN, false, e);
+                    reason + ", and only its data can tell the outcome: " + Log.describe(e),
+                    null,
+                    Outcome.UNKNOWN,
+                    false,
+                    e);
         }
     }
 
@@ -172,7 +183,8 @@ final class Transaction {
         checkCluster();
         if (settings.keeps(Rule.SCAN_FIRST) && !branch.member.resource.awaitFirstScan()) {
             String error = branch.member.resource.status().error().orElse("");
-            throw rollBack("nothing is prepared at " + branch.name() + " until recovery has scanned it: " + error, true, null);
+            throw rollBack(
+                    "nothing is prepared at " + branch.name() + " until recovery has scanned it: " + error, true, null);
         }
         isTwoPhase = true;
         try {
@@ -198,7 +210,11 @@ final class Transaction {
         Set<String> resources = new LinkedHashSet<>();
         branches.forEach(branch -> resources.add(branch.id.resource()));
         Decision decision = coordinator.cluster.commit(
-                id, settings.keeps(Rule.KEEP_UNTIL_CONFIRMED) ? resources : Set.of(branches.get(0).id.resource()), parts.all());
+                id,
+                settings.keeps(Rule.KEEP_UNTIL_CONFIRMED)
+                        ? resources
+                        : Set.of(branches.get(0).id.resource()),
+                parts.all());
         if (decision.outcome() == Outcome.UNKNOWN && settings.keeps(Rule.CLUSTER_DECIDES)) {
             String reason = "the outcome is unknown, and recovery will finish the branches: " + decision.reason();
             throw new TriumvirException(reason, id, Outcome.UNKNOWN, false, null);

@@ -14,10 +14,11 @@ import java.util.function.Supplier;
 import javax.sql.XADataSource;
 
 /**
- * Commits and recovers XA transactions, with a Triumvir cluster as their log. An application has one, for all its threads.
+ * Commits and recovers XA transactions, with a Triumvir cluster as their log. An application has one, for all its
+ * threads.
  *
- * <p>Narayana remains the JTA transaction manager, without a log and without recovery. The Spring Boot starter sets that up.
- * Without Spring, do this before anything else uses Narayana:
+ * <p>Narayana remains the JTA transaction manager, without a log and without recovery. The Spring Boot starter sets
+ * that up. Without Spring, do this before anything else uses Narayana:
  *
  * <pre>{@code
  * System.setProperty("CoreEnvironmentBean.nodeIdentifier", "triumvir"); // the same in all instances
@@ -48,9 +49,9 @@ import javax.sql.XADataSource;
  * manager.commit();
  * }</pre>
  *
- * <p>If the commit returns, all of the work is committed. After a {@code RollbackException}, none is. A {@code
- * HeuristicMixedException} means that the outcome is <em>unknown</em>: it is all or none, and recovery finishes it. {@link
- * TriumvirException#find} gives the reason and the id.
+ * <p>If the commit returns, all of the work is committed. After a {@code RollbackException}, none is. A
+ * {@code HeuristicMixedException} means that the outcome is <em>unknown</em>: it is all or none, and recovery finishes
+ * it. {@link TriumvirException#find} gives the reason and the id.
  */
 public final class Triumvir implements AutoCloseable {
     private final Coordinator coordinator;
@@ -69,11 +70,12 @@ public final class Triumvir implements AutoCloseable {
     /**
      * Wraps a data source, and starts its recovery. Give the result to the pool. For JMS, see {@link TriumvirJms}.
      *
-     * <p>Recovery connects without arguments, so set user and password in the data source. After a timeout or a failure, the
-     * physical connection is closed: the pool must listen for connection events, or ask {@code isClosed} before it lends one.
+     * <p>Recovery connects without arguments, so set user and password in the data source. After a timeout or a
+     * failure, the physical connection is closed: the pool must listen for connection events, or ask {@code isClosed}
+     * before it lends one.
      *
-     * @param name 1 to 32 letters, digits, {@code _}, {@code .} and {@code -}, the same in all instances. Recovery finds
-     *     branches by it, so change it only when none is prepared
+     * @param name 1 to 32 letters, digits, {@code _}, {@code .} and {@code -}, the same in all instances. Recovery
+     *     finds branches by it, so change it only when none is prepared
      * @throws IllegalArgumentException if the name is wrong or taken
      */
     public XADataSource wrap(String name, XADataSource source) {
@@ -118,11 +120,11 @@ public final class Triumvir implements AutoCloseable {
     }
 
     /**
-     * Adds a part to the current transaction, with the fields of the HTTP API. A second {@code publish}, {@code sql} or {@code
-     * operations} for a participant is appended to the first.
+     * Adds a part to the current transaction, with the fields of the HTTP API. A second {@code publish}, {@code sql} or
+     * {@code operations} for a participant is appended to the first.
      *
-     * @param part its values are maps, collections, text, finite numbers, booleans, null, enums, UUIDs and the dates and times
-     *     of {@code java.time}. They are copied
+     * @param part its values are maps, collections, text, finite numbers, booleans, null, enums, UUIDs and the dates
+     *     and times of {@code java.time}. They are copied
      * @throws IllegalArgumentException if the name is wrong, or a value has no exact form in JSON
      * @throws IllegalStateException if the thread has no active transaction
      */
@@ -132,8 +134,8 @@ public final class Triumvir implements AutoCloseable {
     }
 
     /**
-     * The id of the current transaction. Store it to ask {@link #abort} after a crash. The cluster then decides the transaction,
-     * even if that has only one resource.
+     * The id of the current transaction. Store it to ask {@link #abort} after a crash. The cluster then decides the
+     * transaction, even if that has only one resource.
      *
      * @throws IllegalStateException if the thread has no active transaction
      */
@@ -144,7 +146,8 @@ public final class Triumvir implements AutoCloseable {
     /**
      * Aborts a transaction unless it is committed, and says which of the two it is. That settles an unknown outcome.
      *
-     * @return {@link Outcome#UNKNOWN} if the cluster does not answer in time, or the outcome has expired. The log says which
+     * @return {@link Outcome#UNKNOWN} if the cluster does not answer in time, or the outcome has expired. The log says
+     *     which
      * @throws IllegalArgumentException if the text is no id
      */
     public Outcome abort(String transactionId) {
@@ -161,7 +164,9 @@ public final class Triumvir implements AutoCloseable {
         return coordinator.status();
     }
 
-    /** Sends the last confirmations, and stops recovery. Close the pools first. It waits at most for the commit timeout. */
+    /**
+     * Sends the last confirmations, and stops recovery. Close the pools first. It waits at most for the commit timeout.
+     */
     @Override
     public void close() {
         coordinator.close();
@@ -217,8 +222,8 @@ public final class Triumvir implements AutoCloseable {
         }
 
         /**
-         * Turns on mTLS, unless the directory is null. It has {@code ca.crt}, {@code tls.crt} and {@code tls.key}, as {@code
-         * triumvir cert} writes them. New connections use renewed files.
+         * Turns on mTLS, unless the directory is null. It has {@code ca.crt}, {@code tls.crt} and {@code tls.key}, as
+         * {@code triumvir cert} writes them. New connections use renewed files.
          */
         public Builder tls(Path directory) {
             tls = directory;
@@ -273,7 +278,9 @@ public final class Triumvir implements AutoCloseable {
             return this;
         }
 
-        /** Supplies the W3C {@code traceparent} of the committing thread, or null. The commit appears below that span. */
+        /**
+         * Supplies the W3C {@code traceparent} of the committing thread, or null. The commit appears below that span.
+         */
         public Builder traceparent(Supplier<String> traceparent) {
             this.traceparent = Objects.requireNonNull(traceparent, "traceparent");
             return this;
@@ -296,8 +303,16 @@ public final class Triumvir implements AutoCloseable {
             }
             var addresses = new Replicas(replicas, tls == null ? null : new Tls(tls));
             String instance = instanceName == null || instanceName.isBlank() ? defaultInstanceName() : instanceName;
-            var settings = new Settings(applicationName, Log.clean(instance), commitTimeout, recoveryDelay, scanInterval,
-                    owedInterval, listener, traceparent, broken);
+            var settings = new Settings(
+                    applicationName,
+                    Log.clean(instance),
+                    commitTimeout,
+                    recoveryDelay,
+                    scanInterval,
+                    owedInterval,
+                    listener,
+                    traceparent,
+                    broken);
             return new Triumvir(new Coordinator(settings, addresses), enlister);
         }
 

@@ -30,12 +30,22 @@ import javax.transaction.xa.XAResource;
 public final class TriumvirJms {
     /** A wrapper has those of these interfaces that the provider's object has. */
     private static final List<Class<?>> TYPES = List.of(
-            ConnectionFactory.class, QueueConnectionFactory.class, TopicConnectionFactory.class,
-            XAConnectionFactory.class, XAQueueConnectionFactory.class, XATopicConnectionFactory.class,
-            QueueConnection.class, TopicConnection.class,
-            XAConnection.class, XAQueueConnection.class, XATopicConnection.class,
-            QueueSession.class, TopicSession.class,
-            XASession.class, XAQueueSession.class, XATopicSession.class,
+            ConnectionFactory.class,
+            QueueConnectionFactory.class,
+            TopicConnectionFactory.class,
+            XAConnectionFactory.class,
+            XAQueueConnectionFactory.class,
+            XATopicConnectionFactory.class,
+            QueueConnection.class,
+            TopicConnection.class,
+            XAConnection.class,
+            XAQueueConnection.class,
+            XATopicConnection.class,
+            QueueSession.class,
+            TopicSession.class,
+            XASession.class,
+            XAQueueSession.class,
+            XATopicSession.class,
             XAJMSContext.class);
 
     private final Coordinator coordinator;
@@ -51,8 +61,8 @@ public final class TriumvirJms {
     /**
      * Wraps a factory of ActiveMQ Classic or Artemis, and starts its recovery. Give the result to the pool.
      *
-     * <p>Recovery connects without arguments, so set user and password in the factory. After a timeout or a failure, the whole
-     * connection is closed, and its {@code ExceptionListener} is called.
+     * <p>Recovery connects without arguments, so set user and password in the factory. After a timeout or a failure,
+     * the whole connection is closed, and its {@code ExceptionListener} is called.
      *
      * @param name as for {@link Triumvir#wrap}
      * @throws IllegalArgumentException if the name is wrong or taken, or the factory does not tell its broker's URL
@@ -72,7 +82,8 @@ public final class TriumvirJms {
      *
      * @param address any text that is the same in all instances, and differs for another broker
      */
-    public static XAConnectionFactory wrap(Triumvir triumvir, String name, String address, XAConnectionFactory factory) {
+    public static XAConnectionFactory wrap(
+            Triumvir triumvir, String name, String address, XAConnectionFactory factory) {
         Objects.requireNonNull(factory, "factory");
         if (address == null || address.isBlank()) {
             throw new IllegalArgumentException("the address of the broker " + name + " is empty");
@@ -84,7 +95,8 @@ public final class TriumvirJms {
 
     private static Optional<String> property(Object factory, String getter) {
         try {
-            return Optional.ofNullable(factory.getClass().getMethod(getter).invoke(factory)).map(Object::toString);
+            return Optional.ofNullable(factory.getClass().getMethod(getter).invoke(factory))
+                    .map(Object::toString);
         } catch (ReflectiveOperationException e) {
             return Optional.empty();
         }
@@ -102,19 +114,27 @@ public final class TriumvirJms {
 
     /** Wraps a factory, a connection, a context, or a session of the connection {@code parent}. */
     private Object wrapper(Object target, Object parent) {
-        Member member = target instanceof XASession session ? member(session.getXAResource(), (AutoCloseable) parent)
-                : target instanceof XAJMSContext context ? member(context.getXAResource(), context)
-                : null;
-        Class<?>[] types = TYPES.stream().filter(type -> type.isInstance(target)).toArray(Class<?>[]::new);
-        return Proxies.of("Triumvir wrapper of " + resource.name(), (self, method, arguments) -> {
-            String name = method.getName();
-            if (name.equals("getXAResource")) {
-                return member;
-            }
-            Object result = Proxies.forward(target, method, arguments);
-            boolean isXa = result instanceof XAConnection || result instanceof XASession || result instanceof XAJMSContext;
-            return result == target ? self : isXa && name.startsWith("create") ? wrapper(result, target) : result;
-        }, types);
+        Member member = target instanceof XASession session
+                ? member(session.getXAResource(), (AutoCloseable) parent)
+                : target instanceof XAJMSContext context ? member(context.getXAResource(), context) : null;
+        Class<?>[] types =
+                TYPES.stream().filter(type -> type.isInstance(target)).toArray(Class<?>[]::new);
+        return Proxies.of(
+                "Triumvir wrapper of " + resource.name(),
+                (self, method, arguments) -> {
+                    String name = method.getName();
+                    if (name.equals("getXAResource")) {
+                        return member;
+                    }
+                    Object result = Proxies.forward(target, method, arguments);
+                    boolean isXa = result instanceof XAConnection
+                            || result instanceof XASession
+                            || result instanceof XAJMSContext;
+                    return result == target
+                            ? self
+                            : isXa && name.startsWith("create") ? wrapper(result, target) : result;
+                },
+                types);
     }
 
     private Member member(XAResource driver, AutoCloseable connection) {
@@ -129,14 +149,17 @@ public final class TriumvirJms {
             return true;
         }
 
-        /** A session alone would wait for the end of its branch. A pool learns from the listener that the connection is gone. */
+        /**
+         * A session alone would wait for the end of its branch. A pool learns from the listener that the connection is
+         * gone.
+         */
         @Override
         public void destroy() {
             ExceptionListener listener = listener();
             Log.quietly(connection::close);
             if (listener != null) {
-                Log.quietly(() -> listener.onException(
-                        new JMSException("Triumvir has closed the connection, because a transaction has timed out or failed")));
+                Log.quietly(() -> listener.onException(new JMSException(
+                        "Triumvir has closed the connection, because a transaction has timed out or failed")));
             }
         }
 

@@ -28,7 +28,8 @@ final class Worker {
             try {
                 pause = step.get();
             } catch (RuntimeException | Error e) {
-                Log.error(thread.getName() + " has failed, and goes on: " + e.getClass().getName() + ": " + Log.describe(e));
+                Log.error(thread.getName() + " has failed, and goes on: "
+                        + e.getClass().getName() + ": " + Log.describe(e));
             }
             try {
                 if (wakeUps.tryAcquire(pause.toNanos(), TimeUnit.NANOSECONDS)) {

@@ -85,25 +85,31 @@ final class WrappedConnection implements XAConnection {
     }
 
     private void failed(SQLException error) {
-        listeners.forEach(listener -> Log.quietly(() -> listener.connectionErrorOccurred(new ConnectionEvent(this, error))));
+        listeners.forEach(
+                listener -> Log.quietly(() -> listener.connectionErrorOccurred(new ConnectionEvent(this, error))));
     }
 
     private SQLException closedError() {
-        return new SQLException(member + " is closed, perhaps because its transaction has timed out or failed", "08003");
+        return new SQLException(
+                member + " is closed, perhaps because its transaction has timed out or failed", "08003");
     }
 
     /** The transaction rolls back, also if the application catches this error. */
     private void refuseInBranch(String what) throws SQLException {
         Transaction transaction = member.transaction();
         if (transaction != null) {
-            String mistake = what + " on " + member + " inside a distributed transaction: only the transaction manager ends it";
+            String mistake =
+                    what + " on " + member + " inside a distributed transaction: only the transaction manager ends it";
             transaction.doom(mistake);
             throw new SQLException(mistake, "2D000");
         }
     }
 
     private void checkSql(Object[] arguments) throws SQLException {
-        if (member.transaction() != null && arguments != null && arguments[0] instanceof String sql && link.endsTransaction(sql)) {
+        if (member.transaction() != null
+                && arguments != null
+                && arguments[0] instanceof String sql
+                && link.endsTransaction(sql)) {
             refuseInBranch("COMMIT or ROLLBACK");
         }
     }
@@ -139,13 +145,18 @@ final class WrappedConnection implements XAConnection {
         }
 
         private Object guard(Statement statement, Object connection) {
-            return Proxies.of("a statement of " + member, (self, method, arguments) -> {
-                String name = method.getName();
-                if (name.startsWith("execute") || name.equals("addBatch")) {
-                    checkSql(arguments);
-                }
-                return name.equals("getConnection") ? connection : Proxies.forward(statement, method, arguments);
-            }, Statement.class);
+            return Proxies.of(
+                    "a statement of " + member,
+                    (self, method, arguments) -> {
+                        String name = method.getName();
+                        if (name.startsWith("execute") || name.equals("addBatch")) {
+                            checkSql(arguments);
+                        }
+                        return name.equals("getConnection")
+                                ? connection
+                                : Proxies.forward(statement, method, arguments);
+                    },
+                    Statement.class);
         }
 
         private void giveBack() throws SQLException {
