@@ -144,6 +144,9 @@
     <!-- Also runs the tests with the tag "long". -->
     <profile>
       <id>long</id>
+      <modules>
+        <module>boot3-tests</module>
+      </modules>
       <properties>
         <tests.excluded/>
       </properties>

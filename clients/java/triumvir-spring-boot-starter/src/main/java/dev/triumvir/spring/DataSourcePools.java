@@ -21,7 +21,7 @@ import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
 /** Puts Triumvir's wrapper around a driver's data source, and an Agroal pool around that. */
 final class DataSourcePools implements XADataSourceWrapper {
     private static final Log LOG = LogFactory.getLog(DataSourcePools.class);
-    private static final Duration PING_AFTER = Duration.ofMillis(500);
+    static final Duration PING_AFTER = Duration.ofMillis(500);
     private static final int PING_SECONDS = 5;
     private static final Duration CLOSE_IDLE_AFTER = Duration.ofMinutes(10);
 

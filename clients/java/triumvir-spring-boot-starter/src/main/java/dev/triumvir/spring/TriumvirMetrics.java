@@ -8,19 +8,20 @@ import io.micrometer.core.instrument.Gauge;
 import io.micrometer.core.instrument.MeterRegistry;
 import io.micrometer.core.instrument.Timer;
 import io.micrometer.core.instrument.binder.MeterBinder;
-import io.micrometer.core.instrument.composite.CompositeMeterRegistry;
 import java.time.Duration;
 import java.util.EnumMap;
+import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.function.Supplier;
 import java.util.function.ToIntFunction;
 
-/** The meters {@code triumvir.xa.*}. The registry comes later, because its other binders need the data sources. */
+/** The meters {@code triumvir.xa.*}. A registry comes later, because its other binders need the data sources. */
 final class TriumvirMetrics implements Listener, MeterBinder {
-    private final CompositeMeterRegistry meters = new CompositeMeterRegistry();
-    private final Map<Outcome, Timer> onePhase = timers("1");
-    private final Map<Outcome, Timer> twoPhases = timers("2");
+    private record Meters(MeterRegistry registry, Map<Outcome, Timer> onePhase, Map<Outcome, Timer> twoPhases) {}
+
+    private final List<Meters> bound = new CopyOnWriteArrayList<>();
     private final Supplier<Status> status;
 
     TriumvirMetrics(Supplier<Status> status) {
@@ -29,7 +30,7 @@ final class TriumvirMetrics implements Listener, MeterBinder {
 
     @Override
     public void bindTo(MeterRegistry registry) {
-        meters.add(registry);
+        bound.add(new Meters(registry, timers(registry, "1"), timers(registry, "2")));
         gauge(registry, "healthy", "1 if the cluster and all resources answer", now -> now.isHealthy() ? 1 : 0);
         gauge(registry, "unconfirmed", "Confirmations that wait to be sent to the cluster", Status::unconfirmed);
         gauge(registry, "prepared", "Prepared branches that the last scans have left", sum(Status.Resource::prepared));
@@ -38,43 +39,44 @@ final class TriumvirMetrics implements Listener, MeterBinder {
 
     @Override
     public void completed(Outcome outcome, boolean twoPhase, Duration duration) {
-        (twoPhase ? twoPhases : onePhase).get(outcome).record(duration);
+        for (Meters meters : bound) {
+            (twoPhase ? meters.twoPhases() : meters.onePhase()).get(outcome).record(duration);
+        }
     }
 
     @Override
     public void recovered(String resource, Outcome outcome) {
-        Counter.builder("triumvir.xa.recovered")
+        increment(Counter.builder("triumvir.xa.recovered")
                 .description("Branches that recovery has finished")
-                .tags("resource", resource, "outcome", tag(outcome))
-                .register(meters)
-                .increment();
+                .tags("resource", resource, "outcome", tag(outcome)));
     }
 
     @Override
     public void heuristic(String resource, String transactionId) {
-        Counter.builder("triumvir.xa.heuristic")
+        increment(Counter.builder("triumvir.xa.heuristic")
                 .description("Branches that a resource has ended against the decision")
-                .tag("resource", resource)
-                .register(meters)
-                .increment();
+                .tag("resource", resource));
     }
 
-    private Map<Outcome, Timer> timers(String phases) {
-        Map<Outcome, Timer> timers = new EnumMap<>(Outcome.class);
-        for (Outcome outcome : Outcome.values()) {
-            Timer timer = Timer.builder("triumvir.xa.completions")
-                    .description("Commits and rollbacks")
-                    .tags("outcome", tag(outcome), "phases", phases)
-                    .register(meters);
-            timers.put(outcome, timer);
-        }
-        return timers;
+    private void increment(Counter.Builder counter) {
+        bound.forEach(meters -> counter.register(meters.registry()).increment());
     }
 
     private void gauge(MeterRegistry registry, String name, String description, ToIntFunction<Status> value) {
         Gauge.builder("triumvir.xa." + name, () -> value.applyAsInt(status.get()))
                 .description(description)
                 .register(registry);
+    }
+
+    private static Map<Outcome, Timer> timers(MeterRegistry registry, String phases) {
+        Map<Outcome, Timer> timers = new EnumMap<>(Outcome.class);
+        for (Outcome outcome : Outcome.values()) {
+            Timer.Builder timer = Timer.builder("triumvir.xa.completions")
+                    .description("Commits and rollbacks")
+                    .tags("outcome", tag(outcome), "phases", phases);
+            timers.put(outcome, timer.register(registry));
+        }
+        return timers;
     }
 
     private static ToIntFunction<Status> sum(ToIntFunction<Status.Resource> value) {

@@ -1,0 +1,152 @@
+package dev.triumvir.spring;
+
+import static dev.triumvir.spring.Servers.having;
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+import static org.assertj.core.api.Assertions.catchThrowable;
+
+import dev.triumvir.junit.internal.Await;
+import dev.triumvir.servers.Broker;
+import dev.triumvir.spring.Shop.Cancelled;
+import jakarta.jms.ConnectionFactory;
+import jakarta.transaction.Status;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.CountDownLatch;
+import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.Nested;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.TestInstance;
+import org.springframework.beans.factory.annotation.Qualifier;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jms.JmsException;
+import org.springframework.jms.annotation.JmsListener;
+import org.springframework.jms.config.JmsListenerEndpointRegistry;
+import org.springframework.jms.core.JmsTemplate;
+import org.springframework.transaction.UnexpectedRollbackException;
+import org.springframework.transaction.annotation.Transactional;
+
+/** JMS beside two databases, with the connection factories that Boot creates. */
+class MessagesTest {
+    @Nested
+    class Classic extends Cases {
+        Classic() {
+            super(Servers.classic(), Shop.Library.CLASSIC, "spring.activemq.broker-url");
+        }
+    }
+
+    @Nested
+    class Artemis extends Cases {
+        Artemis() {
+            super(Servers.artemis(), Shop.Library.ARTEMIS, "spring.artemis.broker-url");
+        }
+    }
+
+    /** Fails at the first delivery of each message, after all its work. */
+    static class Listener {
+        private final Set<String> seen = ConcurrentHashMap.newKeySet();
+        private final JdbcTemplate orders;
+        private final JdbcTemplate stock;
+        private final JmsTemplate jms;
+
+        Listener(JdbcTemplate orders, @Qualifier("stock") JdbcTemplate stock, JmsTemplate jms) {
+            this.orders = orders;
+            this.stock = stock;
+            this.jms = jms;
+        }
+
+        @JmsListener(destination = "orders")
+        @Transactional
+        public void place(String order) {
+            orders.update("insert into orders values (?)", Integer.parseInt(order));
+            stock.update("insert into stock values (?)", Integer.parseInt(order));
+            jms.convertAndSend("placed", order);
+            if (seen.add(order)) {
+                throw new Cancelled();
+            }
+        }
+    }
+
+    @TestInstance(TestInstance.Lifecycle.PER_CLASS)
+    abstract static class Cases {
+        private final Broker broker;
+        private final Shop.Builder builder;
+        private Shop shop;
+        private JmsTemplate jms;
+
+        Cases(Broker broker, Shop.Library library, String urlSetting) {
+            this.broker = broker;
+            builder = Shop.builder().with(library).set(urlSetting, broker.url());
+        }
+
+        @BeforeAll
+        void start() {
+            shop = builder.with(Listener.class).set("spring.jms.listener.auto-startup", false).start();
+            jms = shop.context.getBean(JmsTemplate.class);
+        }
+
+        @AfterAll
+        void stop() {
+            shop.close();
+        }
+
+        @Test
+        void aMessageIsSentOnlyWithItsCommit() throws Exception {
+            int number = Servers.nextNumber();
+            assertThatThrownBy(() -> shop.transactions.required(() -> {
+                        jms.convertAndSend("sent", "cancelled");
+                        shop.transactions.requiresNew(() -> jms.convertAndSend("sent", "inner"));
+                        throw new Cancelled();
+                    }))
+                    .isInstanceOf(Cancelled.class);
+            shop.transactions.required(() -> {
+                shop.place(number);
+                jms.convertAndSend("sent", "placed");
+            });
+            assertThat(having(number)).hasSize(2);
+            assertThat(broker.drain("sent")).containsExactly("inner", "placed");
+        }
+
+        @Test
+        void aListenerReceivesWorksAndSendsOnce() throws Exception {
+            int number = Servers.nextNumber();
+            JmsListenerEndpointRegistry listeners = shop.context.getBean(JmsListenerEndpointRegistry.class);
+            listeners.getListenerContainers().forEach(container -> container.start());
+            broker.send("orders", String.valueOf(number));
+            Await.until("the second delivery", () -> having(number).size() == 2);
+            CountDownLatch stopped = new CountDownLatch(1);
+            listeners.stop(stopped::countDown);
+            stopped.await();
+            assertThat(broker.drain("placed")).containsExactly(String.valueOf(number));
+            assertThat(broker.drain("orders")).isEmpty();
+            assertThat(broker.prepared()).isEmpty();
+        }
+
+        @Test
+        void theNonXaFactoryOfBootStaysOutside() throws Exception {
+            JmsTemplate plain =
+                    new JmsTemplate(shop.context.getBean("nonXaJmsConnectionFactory", ConnectionFactory.class));
+            assertThatThrownBy(() -> shop.transactions.required(() -> {
+                        plain.convertAndSend("plain", "anyway");
+                        throw new Cancelled();
+                    }))
+                    .isInstanceOf(Cancelled.class);
+            assertThat(broker.drain("plain")).containsExactly("anyway");
+        }
+
+        @Test
+        void nothingIsSentAfterTheTimeoutAndThePoolRecovers() throws Exception {
+            assertThatThrownBy(() -> shop.transactions.withinOneSecond(() -> {
+                        // On a starved machine, the timeout can come first.
+                        Throwable unused = catchThrowable(() -> jms.convertAndSend("late", "before"));
+                        Await.until("the timeout", () -> Narayana.manager().getStatus() == Status.STATUS_ROLLEDBACK);
+                        assertThatThrownBy(() -> jms.convertAndSend("late", "after"))
+                                .isInstanceOf(JmsException.class);
+                    }))
+                    .isInstanceOf(UnexpectedRollbackException.class);
+            shop.transactions.required(() -> jms.convertAndSend("late", "next"));
+            assertThat(broker.drain("late")).containsExactly("next");
+        }
+    }
+}

@@ -1,0 +1,116 @@
+package dev.triumvir.spring;
+
+import static dev.triumvir.spring.Servers.having;
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.catchThrowableOfType;
+
+import brave.Tracing;
+import brave.handler.SpanHandler;
+import dev.triumvir.junit.LocalCluster;
+import dev.triumvir.junit.internal.Await;
+import io.micrometer.core.instrument.Counter;
+import io.micrometer.tracing.ScopedSpan;
+import io.micrometer.tracing.Tracer;
+import io.micrometer.tracing.brave.bridge.BraveCurrentTraceContext;
+import io.micrometer.tracing.brave.bridge.BraveTracer;
+import java.util.List;
+import java.util.Map;
+import org.junit.jupiter.api.Test;
+import org.springframework.context.annotation.Bean;
+import org.springframework.transaction.HeuristicCompletionException;
+
+/** Health, metrics, traces, and a cluster that does not answer. */
+class OperationsTest {
+    static class Traces {
+        @Bean
+        Tracing tracing() {
+            return Tracing.newBuilder().addSpanHandler(new SpanHandler() {}).build();
+        }
+
+        @Bean
+        Tracer tracer(Tracing tracing) {
+            return new BraveTracer(tracing.tracer(), new BraveCurrentTraceContext(tracing.currentTraceContext()));
+        }
+    }
+
+    @Test
+    void aCommitShowsInTheTraceAndTheMetrics() {
+        try (Shop shop = Shop.builder()
+                .with(Traces.class)
+                .set("triumvir.datasources.stock.max-pool-size", 7)
+                .start()) {
+            ScopedSpan span = shop.context.getBean(Tracer.class).startScopedSpan("request");
+            shop.transactions.required(() -> {
+                shop.place(Servers.nextNumber());
+                shop.triumvir().add("cache", Map.of("operations", List.of(Map.of("get", Map.of("key", "any")))));
+            });
+            span.end();
+            Await.until("the cluster's spans", () -> Servers.TRACES.stream()
+                    .anyMatch(sent -> sent.contains(span.context().traceId())
+                            && sent.contains(span.context().spanId())));
+
+            assertThat(completions(shop, "committed", "2")).isOne();
+            assertThat(completions(shop, "committed", "1")).isZero();
+            assertThat(shop.meters().get("jdbc.connections.max").tag("name", "stock").gauge().value())
+                    .isEqualTo(7);
+            Await.until("health", () -> shop.health("status.code").equals("UP"));
+            assertThat(shop.health("details['resources'].toString()")).asString().contains("db@", "stock@");
+        }
+    }
+
+    @Test
+    void whileTheClusterIsSilentOneDatabaseCommitsAndTwoAreUnknown() throws Exception {
+        int alone = Servers.nextNumber();
+        int number = Servers.nextNumber();
+        try (LocalCluster cluster = LocalCluster.builder().build().start();
+                Shop shop = Shop.builder()
+                        .unset("triumvir.tls")
+                        .set("triumvir.replicas", cluster.replicas())
+                        .set("triumvir.commit-timeout", "1s")
+                        .set("triumvir.recovery.delay", "200ms")
+                        .set("triumvir.recovery.scan-interval", "200ms")
+                        .start()) {
+            UnknownOutcomeException unknown = catchThrowableOfType(
+                    UnknownOutcomeException.class,
+                    () -> shop.transactions.required(() -> {
+                        shop.place(number);
+                        cluster.replica(1).pause();
+                    }));
+            String id = unknown.transactionId().orElseThrow();
+            assertThat(unknown).hasMessageContaining(id);
+            assertThat(unknown.getOutcomeState()).isEqualTo(HeuristicCompletionException.STATE_UNKNOWN);
+            assertThat(completions(shop, "unknown", "2")).isOne();
+
+            Await.until("bad health", () -> shop.health("status.code").equals("DOWN"));
+            assertThat(shop.meters().get("triumvir.xa.healthy").gauge().value()).isZero();
+            shop.transactions.required(() -> shop.orders.update("insert into orders values (?)", alone));
+            assertThat(having(alone)).containsExactly("orders");
+
+            cluster.replica(1).resume();
+            Await.until("recovery", () -> recovered(shop) == 2);
+            // On a starved machine, the question can take more than its second.
+            Await.until("the outcome that the rows show", () -> switch (shop.triumvir().abort(id)) {
+                case COMMITTED -> having(number).size() == 2;
+                case ROLLED_BACK -> having(number).isEmpty();
+                case UNKNOWN -> false;
+            });
+            assertThat(Servers.orders().prepared("orders")).isEmpty();
+            assertThat(Servers.stock().prepared("stock")).isEmpty();
+            Await.until("health", () -> shop.health("status.code").equals("UP"));
+        }
+    }
+
+    private static long completions(Shop shop, String outcome, String phases) {
+        return shop.meters()
+                .get("triumvir.xa.completions")
+                .tags("outcome", outcome, "phases", phases)
+                .timer()
+                .count();
+    }
+
+    private static double recovered(Shop shop) {
+        return shop.meters().find("triumvir.xa.recovered").counters().stream()
+                .mapToDouble(Counter::count)
+                .sum();
+    }
+}
