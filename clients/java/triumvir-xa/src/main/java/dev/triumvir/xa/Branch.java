@@ -13,6 +13,7 @@ final class Branch {
     private final Settings settings;
     private final XAResource driver;
     private boolean isEnded;
+    private boolean mayBePrepared;
 
     Branch(Member member, BranchId id) {
         this.member = member;
@@ -25,16 +26,24 @@ final class Branch {
         return member.resource.name();
     }
 
-    void end() throws SQLException, XAException {
+    void checkIntact() throws SQLException {
         if (settings.keeps(Rule.NOT_FAILED)) {
             member.link.checkIntact();
         }
+    }
+
+    void end() throws XAException {
         isEnded = true;
         driver.end(id, XAResource.TMSUCCESS);
     }
 
-    /** Returns false if the branch has only read, and is over. */
-    boolean prepare() throws XAException {
+    /**
+     * Returns false if the branch has only read, and is over. Nothing comes between the two steps: in Derby and
+     * Artemis, a branch that has only ended outlives its connection, and no scan lists it.
+     */
+    boolean endAndPrepare() throws XAException {
+        end();
+        mayBePrepared = true;
         return member.link.prepare(id);
     }
 
@@ -72,6 +81,9 @@ final class Branch {
             Log.info("closing " + member + ", because the rollback of " + id.transaction() + " has failed: "
                     + Log.describe(e));
             abandon();
+            if (!mayBePrepared) {
+                member.resource.rollBackUnprepared(id);
+            }
         }
     }
 

@@ -18,6 +18,7 @@ final class Cluster {
     /** So many ids fit into one request. */
     static final int IDS_MAX = 1000;
 
+    private static final long SILENCE_POLL_MILLIS = 20;
     private static final Pattern TRACEPARENT = Pattern.compile("[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}");
 
     /** What the cluster says about a commit request. The reason is empty after a commit. */
@@ -49,6 +50,15 @@ final class Cluster {
     /** Why the last call got no answer, unless a later one has got one. */
     Optional<String> silence() {
         return Optional.ofNullable(silence.get());
+    }
+
+    /** Waits until a call of recovery is answered, at most for the commit timeout. Returns the silence if none is. */
+    Optional<String> awaitEndOfSilence() {
+        long deadline = System.nanoTime() + settings.commitTimeout().toNanos();
+        while (silence.get() != null && System.nanoTime() - deadline < 0) {
+            Worker.sleep(SILENCE_POLL_MILLIS);
+        }
+        return silence();
     }
 
     Decision commit(String id, Collection<String> outside, Collection<Map<String, Object>> parts) {

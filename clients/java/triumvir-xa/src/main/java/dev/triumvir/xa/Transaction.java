@@ -1,12 +1,12 @@
 package dev.triumvir.xa;
 
 import dev.triumvir.xa.Cluster.Decision;
-import java.sql.SQLException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
 import javax.transaction.xa.XAException;
 
@@ -137,14 +137,7 @@ final class Transaction {
         if (mistake != null) {
             throw rollBack(mistake, false, null);
         }
-        for (Branch branch : branches) {
-            try {
-                branch.end();
-            } catch (SQLException | XAException | RuntimeException e) {
-                throw rollBack(
-                        "cannot commit at " + branch.name() + ": " + Log.describe(e), Failures.isTransient(e), e);
-            }
-        }
+        branches.forEach(branch -> attempt("commit", branch, branch::checkIntact));
         boolean needsCluster = isIdKnown || !parts.all().isEmpty();
         for (Branch branch : List.copyOf(branches)) {
             // All others have only read.
@@ -161,6 +154,7 @@ final class Transaction {
 
     /** The cluster knows nothing of this transaction, so its errors have no id to ask for. */
     private void commitInOnePhase(Branch branch) {
+        attempt("commit", branch, branch::end);
         try {
             branch.commitInOnePhase();
         } catch (XAException | RuntimeException e) {
@@ -180,32 +174,48 @@ final class Transaction {
     }
 
     private void prepare(Branch branch) {
-        checkCluster();
+        awaitCluster();
         if (settings.keeps(Rule.SCAN_FIRST) && !branch.member.resource.awaitFirstScan()) {
             String error = branch.member.resource.status().error().orElse("");
             throw rollBack(
                     "nothing is prepared at " + branch.name() + " until recovery has scanned it: " + error, true, null);
         }
         isTwoPhase = true;
-        try {
-            if (!branch.prepare()) {
+        attempt("prepare", branch, () -> {
+            if (!branch.endAndPrepare()) {
                 branches.remove(branch);
             }
-        } catch (XAException | RuntimeException e) {
-            throw rollBack("cannot prepare at " + branch.name() + ": " + Log.describe(e), Failures.isTransient(e), e);
-        }
+        });
     }
 
-    /** Recovery finds only branches with the id of the cluster. */
-    private void checkCluster() {
+    /** Before the first prepare. Branches that are prepared during an outage would keep their locks until it ends. */
+    private void awaitCluster() {
+        if (isTwoPhase) {
+            return;
+        }
+        // Recovery finds only branches with the id of the cluster.
         if (cluster.equals(Ids.NO_CLUSTER) || !cluster.equals(coordinator.ids.clusterId())) {
             String trouble = coordinator.ids.trouble().map(text -> ": " + text).orElse("");
             throw rollBack("the transaction began before this instance had reached the cluster" + trouble, true, null);
         }
+        Optional<String> silence = branches.isEmpty() ? Optional.empty() : coordinator.cluster.awaitEndOfSilence();
+        if (silence.isPresent()) {
+            throw rollBack("nothing is prepared while the cluster is silent: " + silence.get(), true, null);
+        }
+    }
+
+    /** Runs a step before the decision, and rolls back if it fails. */
+    private void attempt(String verb, Branch branch, Log.Step step) {
+        try {
+            step.run();
+        } catch (Exception e) {
+            throw rollBack(
+                    "cannot " + verb + " at " + branch.name() + ": " + Log.describe(e), Failures.isTransient(e), e);
+        }
     }
 
     private void decide() {
-        checkCluster();
+        awaitCluster();
         isTwoPhase = true;
         Set<String> resources = new LinkedHashSet<>();
         branches.forEach(branch -> resources.add(branch.id.resource()));

@@ -151,6 +151,21 @@ class BrokerTest extends Scenario {
         assertThat(next(broker).getBody(String.class)).isEqualTo("a");
     }
 
+    @Test
+    void rule7AFailedRollbackGivesBackTheMessage() throws Exception {
+        Broker broker = Shared.broker("artemis");
+        broker.send(in, "a");
+        XASession session =
+                session(wrap(start(owner()), broker, new Faults().failOnce("rollback", XAException.XAER_RMFAIL)));
+
+        transact(() -> {
+            receive(session);
+            MANAGER.setRollbackOnly();
+        });
+
+        assertThat(next(broker).getBody(String.class)).isEqualTo("a");
+    }
+
     @ParameterizedTest
     @ValueSource(strings = {"classic", "artemis"})
     void rule8AfterATimeoutNothingIsSentAndTheMessageReturns(String kind) throws Exception {

@@ -15,6 +15,7 @@ import java.util.Map;
 import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.stream.Stream;
+import javax.sql.XADataSource;
 import javax.transaction.xa.XAException;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
@@ -60,29 +61,52 @@ class ClusterTest extends Scenario {
     }
 
     @Test
-    void aClusterThatHangsLeavesTheOutcomeUnknown() throws Exception {
+    void aClusterThatHangsLeavesOneOutcomeUnknownAndThenNothingIsPrepared() throws Exception {
         LocalCluster cluster = closing(LocalCluster.builder().build().start());
         Triumvir triumvir = start(owner(cluster.replicas()).commitTimeout(SHORT));
-        Session orders = connect(triumvir, orders());
-        Session stock = connect(triumvir, stock());
-        awaitHealthy(triumvir);
-
-        cluster.replica(1).pause();
-        // So long a request blocks its write.
-        Told told = transact(() -> {
-            orders.put("a");
-            stock.put("a");
-            triumvir.add("store", Map.of("request", "x".repeat(12 << 20)));
+        Faults faults = new Faults().on("prepare", (real, arguments) -> {
+            cluster.replica(1).pause();
+            return real.call();
         });
+        XADataSource ordersSource = wrap(triumvir, orders(), faults);
+        XADataSource stockSource = wrap(triumvir, stock());
+        Session orders = connect(orders(), ordersSource);
+        Session stock = connect(stock(), stockSource);
+
+        // On a slow machine, the short timeout can make the cluster seem silent before it is paused.
+        Told told = null;
+        while (faults.count("prepare") == 0) {
+            awaitHealthy(triumvir);
+            told = transact(() -> {
+                orders.put("a");
+                stock.put("a");
+                // So long a request blocks its write.
+                triumvir.add("store", Map.of("request", "x".repeat(12 << 20)));
+            });
+        }
+        Told next = put("b", connect(orders(), ordersSource), connect(stock(), stockSource));
 
         assertThat(told.outcome()).isEqualTo(UNKNOWN);
         assertThat(orders.sql().isClosed()).isTrue();
+        assertThat(next.outcome()).isEqualTo(ROLLED_BACK);
+        assertThat(next.reason()).hasMessageContaining("silent");
         assertThat(orders().prepared()).hasSize(1);
-        assertThat(triumvir.status().clusterError()).isPresent();
         cluster.replica(1).resume();
         recover(survivor(cluster.replicas()), orders(), stock());
         assertThat(orders().items()).isEmpty();
         assertThat(stock().items()).isEmpty();
+    }
+
+    @Test
+    void aRefusedConnectionLeavesNoDoubt() throws Exception {
+        LocalCluster cluster = closing(LocalCluster.builder().build().start());
+        cluster.replica(1).kill();
+        Coordinator coordinator =
+                start(owner(cluster.replicas()).commitTimeout(SHORT)).coordinator();
+
+        Cluster.Decision decision = coordinator.cluster.commit(coordinator.ids.next(), List.of("db"), List.of());
+
+        assertThat(decision.outcome()).isEqualTo(ROLLED_BACK);
     }
 
     @Test
