@@ -1,0 +1,197 @@
+"""Runs one Spring Boot application with Triumvir's, Narayana's and Atomikos's starter.
+
+    python3 benches/java/compare.py --binary target/release/triumvir
+
+Needs Java 17, Maven and PostgreSQL. Each transaction inserts a row in one server, and updates a
+row in another. Every log is fsynced. The tables go to stdout, and each single run to stderr.
+"""
+
+import argparse
+import itertools
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from statistics import median
+
+from servers import HERE, Instance, Lab, Postgres, Run, start_cluster, wait_until
+
+STARTERS = ["triumvir", "narayana", "narayana-agroal", "atomikos"]
+THREADS = [1, 16, 64]
+
+
+class Contender:
+    """A starter, with its own database in each server, and an instance that is never killed."""
+
+    def __init__(self, lab: Lab, starter: str, orders: Postgres, stock: Postgres, replicas: str):
+        self.lab, self.starter, self.orders, self.stock = lab, starter, orders, stock
+        self.database = starter.replace("-", "_")
+        for server in orders, stock:
+            server.sql("postgres", f"create database {self.database}")
+        orders.sql(self.database, "create table orders (id bigserial primary key, item int)")
+        stock.sql(
+            self.database,
+            "create table stock (item int primary key, sold bigint);"
+            "insert into stock select generate_series(0, 9999), 0; analyze stock",
+        )
+        self.settings = {
+            "shop.orders": orders.jdbc(self.database),
+            "shop.stock": stock.jdbc(self.database),
+            "shop.replicas": replicas,
+        }
+        self.numbers = itertools.count(1)
+        self.survivor = self.instance()
+        self.runs: dict[int, list[Run]] = {threads: [] for threads in THREADS}
+        self.kills: list[float | None] = []
+
+    def instance(self) -> Instance:
+        name = f"{self.starter}-{next(self.numbers)}"
+        return Instance(self.lab, self.starter, name, self.settings)
+
+    def placed(self) -> int:
+        return int(self.orders.sql(self.database, "select count(*) from orders"))
+
+    def audit(self) -> None:
+        sold = int(self.stock.sql(self.database, "select sum(sold) from stock"))
+        if sold != self.placed():
+            raise RuntimeError(f"{self.starter}: {self.placed()} orders, but {sold} items sold")
+
+    def prepared(self) -> int:
+        count = "select count(*) from pg_prepared_xacts where database = current_database()"
+        return sum(int(server.sql(self.database, count)) for server in (self.orders, self.stock))
+
+    def kill_with_prepared_work(self) -> float:
+        """Kills another instance for good, and returns when it did its last step."""
+        victim = self.instance()
+        victim.run(16, 1)
+        before = self.placed()
+        victim.begin(16, 3600)
+        wait_until("orders", lambda: self.placed() > before + 100)
+        while True:
+            victim.process.send_signal(signal.SIGSTOP)
+            stopped = time.monotonic()
+            time.sleep(0.2)  # The servers finish the statements that they have received.
+            if branches := self.prepared():
+                victim.process.kill()
+                note(f"{self.starter}: killed with {branches} prepared branches")
+                return stopped
+            victim.process.send_signal(signal.SIGCONT)
+            time.sleep(0.2)
+
+    def await_free_locks(self, killed: float, limit: float) -> None:
+        while self.prepared():
+            waited = time.monotonic() - killed
+            if waited > limit:
+                note(f"{self.starter}: {self.prepared()} branches are still prepared")
+                self.kills.append(None)
+                return
+            time.sleep(0.05 if waited < 10 else 1)
+        self.kills.append(time.monotonic() - killed)
+        note(f"{self.starter}: all locks are free after {self.kills[-1]:.1f} s")
+        self.audit()
+
+    def figure(self, threads: int, name: str) -> float:
+        return median(getattr(run, name) for run in self.runs[threads])
+
+
+def note(text: str) -> None:
+    print(text, file=sys.stderr, flush=True)
+
+
+def build(starter: str) -> None:
+    note(f"{starter}: building")
+    shutil.rmtree(HERE / "shop" / "target" / starter, ignore_errors=True)
+    maven = ["mvn", "-B", "-q", "-Dstyle.color=never", "-Dquick", "-Dmaven.test.skip", f"-Dstarter={starter}"]
+    subprocess.run([*maven, "-pl", "shop", "-am", "package"], cwd=HERE, check=True, stdout=sys.stderr)
+
+
+def measure(contenders: list[Contender], args: argparse.Namespace) -> None:
+    for contender in contenders:
+        for threads in reversed(THREADS):
+            contender.survivor.run(threads, args.warm_up / len(THREADS))
+    for number in range(args.rounds):
+        first = number % len(contenders)
+        for threads in THREADS:
+            for contender in contenders[first:] + contenders[:first]:
+                run = contender.survivor.run(threads, args.seconds)
+                contender.runs[threads].append(run)
+                note(f"{contender.starter}, {threads} threads: {run}")
+    for contender in contenders:
+        contender.audit()
+
+
+def kill(contenders: list[Contender], args: argparse.Namespace) -> None:
+    """Kills again as long as the locks come free. The long waits run side by side."""
+
+    def watch(contender: Contender, killed: float) -> None:
+        contender.await_free_locks(killed, args.wait)
+
+    with ThreadPoolExecutor(len(contenders)) as threads:
+        watches = [threads.submit(watch, one, one.kill_with_prepared_work()) for one in contenders]
+        for contender, first in zip(contenders, watches):
+            first.result()
+            while contender.kills[-1] is not None and len(contender.kills) < args.rounds:
+                watch(contender, contender.kill_with_prepared_work())
+
+
+def report(contenders: list[Contender], wait: float) -> None:
+    print("| | 1 thread: median, p99 | 16 threads | 64 threads | locks of a killed instance |")
+    print("|---|---|---|---|---|")
+    for one in contenders:
+        cells = [f"{one.figure(1, 'median_millis'):.2f} ms, {one.figure(1, 'p99_millis'):.2f} ms"]
+        for threads in THREADS[1:]:
+            rates = [run.rate for run in one.runs[threads]]
+            cells.append(f"{median(rates):,.0f}/s ({min(rates):,.0f} to {max(rates):,.0f})")
+        if None in one.kills:
+            cells.append(f"still held after {wait:.0f} s")
+        else:
+            cells.append(f"free after {min(one.kills):.1f} to {max(one.kills):.1f} s")
+        print(f"| {one.starter} | {' | '.join(cells)} |")
+    ours, *peers = contenders
+    if ours.starter == "triumvir" and peers:
+        best = min(peer.figure(1, "median_millis") for peer in peers)
+        print(f"\nLatency at 1 thread: {ours.figure(1, 'median_millis') / best:.2f} of the best peer's")
+        for threads in THREADS[1:]:
+            best = max(peer.figure(threads, "rate") for peer in peers)
+            print(f"Rate at {threads} threads: {ours.figure(threads, 'rate') / best:.2f} of the best peer's")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    option = parser.add_argument
+    option("--binary", default="triumvir", help="an optimised build")
+    option("--starters", nargs="+", choices=STARTERS, default=STARTERS)
+    option("--rounds", type=int, default=5)
+    option("--seconds", type=float, default=5, help="of each run")
+    option("--warm-up", type=float, default=45, help="seconds for each starter")
+    option("--wait", type=float, default=330, help="seconds for locks; Atomikos's timeout is 300")
+    option("--data", help="where to create the temporary directory; on a real disk")
+    option("--first-port", type=int, default=22400, help="of 11")
+    option("--no-build", action="store_true")
+    args = parser.parse_args()
+    binary = shutil.which(args.binary) or parser.error(f"{args.binary} is not a program")
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+
+    for starter in [] if args.no_build else args.starters:
+        build(starter)
+    directory = Path(tempfile.mkdtemp(prefix="triumvir-java-", dir=args.data)).resolve()
+    directory.chmod(0o755)
+    note(f"The logs are in {directory}, which stays after a failure.")
+    with Lab(directory, args.first_port) as lab:
+        servers = Postgres(lab, "orders"), Postgres(lab, "stock")
+        replicas = start_cluster(lab, str(Path(binary).resolve()))
+        contenders = [Contender(lab, starter, *servers, replicas) for starter in args.starters]
+        measure(contenders, args)
+        kill(contenders, args)
+        report(contenders, args.wait)
+    shutil.rmtree(directory)
+
+
+if __name__ == "__main__":
+    main()
