@@ -40,6 +40,16 @@ class SqlLink implements Link {
                             // Derby's timer would roll back a prepared branch, too.
                         }
                     };
+                case "H2" ->
+                    new SqlLink(xa, handle) {
+                        /** H2's close rolls back a prepared branch, unless the session has ended before. */
+                        @Override
+                        public void destroy() {
+                            Call session = driverMethod("org.h2.jdbc.JdbcConnection", "getSession");
+                            Log.quietly(() -> ((AutoCloseable) session.run()).close());
+                            super.destroy();
+                        }
+                    };
                 default -> new SqlLink(xa, handle);
             };
         } catch (SQLException | RuntimeException e) {

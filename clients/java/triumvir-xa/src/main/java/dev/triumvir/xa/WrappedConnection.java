@@ -58,9 +58,15 @@ final class WrappedConnection implements XAConnection {
 
     @Override
     public void close() throws SQLException {
-        if (!isClosed) {
-            isClosed = true;
+        if (isClosed) {
+            return;
+        }
+        isClosed = true;
+        if (member.transaction() == null) {
             link.xa.close();
+        } else {
+            // A pool that shuts down does not wait for a commit, and the branch may be prepared.
+            link.destroy();
         }
     }
 

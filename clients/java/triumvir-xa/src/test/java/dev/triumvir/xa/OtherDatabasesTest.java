@@ -4,16 +4,38 @@ import static org.assertj.core.api.Assertions.assertThat;
 
 import dev.triumvir.junit.internal.Await;
 import dev.triumvir.servers.Derby;
+import dev.triumvir.servers.H2;
 import dev.triumvir.servers.MySql;
+import javax.sql.XADataSource;
 import javax.transaction.xa.XAException;
 import javax.transaction.xa.XAResource;
 import javax.transaction.xa.Xid;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 
-@Tag("long")
 class OtherDatabasesTest extends Scenario {
     @Test
+    void closingAConnectionToH2KeepsItsPreparedBranch() throws Exception {
+        var store = new Store("h2-" + number, Shared.create(closing(H2.start()), "stock"), "stock");
+        Triumvir triumvir = start(owner());
+        Faults faults = new Faults().fail("commit", XAException.XAER_RMFAIL);
+        XADataSource source = wrap(triumvir, store, faults);
+        Session orders = connect(triumvir, orders());
+        put("closed by rule 7", connect(store, source), orders);
+        Session pooled = connect(store, source);
+        faults.on("commit", (real, arguments) -> {
+            pooled.xa().close();
+            return real.call();
+        });
+        put("closed by the pool", pooled, orders);
+
+        recover(survivor(), store);
+
+        assertThat(store.items()).containsExactly("closed by rule 7", "closed by the pool");
+    }
+
+    @Test
+    @Tag("long")
     void mySqlNeedsNoKill() throws Exception {
         var store = new Store("mysql" + number, Shared.create(closing(MySql.start()), "stock"), "stock");
         Triumvir triumvir = start(owner());
@@ -32,6 +54,7 @@ class OtherDatabasesTest extends Scenario {
     }
 
     @Test
+    @Tag("long")
     void derbyIsNotToldTheTimeoutBecauseItWouldRollBackPreparedWork() throws Exception {
         var store = new Store("derby" + number, Shared.create(closing(Derby.start()), "stock"), "stock");
         Triumvir triumvir = start(owner());
