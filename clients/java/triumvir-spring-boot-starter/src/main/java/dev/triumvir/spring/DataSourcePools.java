@@ -22,6 +22,7 @@ import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
 final class DataSourcePools implements XADataSourceWrapper {
     private static final Log LOG = LogFactory.getLog(DataSourcePools.class);
     static final Duration PING_AFTER = Duration.ofMillis(500);
+    private static final String CONNECTION_EXCEPTION = "08";
     private static final int PING_SECONDS = 5;
     private static final Duration CLOSE_IDLE_AFTER = Duration.ofMinutes(10);
 
@@ -52,6 +53,7 @@ final class DataSourcePools implements XADataSourceWrapper {
                 .reapTimeout(CLOSE_IDLE_AFTER)
                 .validateOnBorrow(true)
                 .connectionValidator(DataSourcePools::isUsable)
+                .exceptionSorter(error -> String.valueOf(error.getSQLState()).startsWith(CONNECTION_EXCEPTION))
                 .recoveryEnable(false)
                 .transactionIntegration(
                         new NarayanaTransactionIntegration(Narayana.manager(), Narayana.registry(), name));
@@ -93,9 +95,10 @@ final class DataSourcePools implements XADataSourceWrapper {
             LOG.warn("Pool " + name + ": " + message);
         }
 
+        /** Agroal reports these while it discards a connection that has failed. */
         @Override
         public void onWarning(Throwable error) {
-            onWarning(error.toString());
+            LOG.debug("Pool " + name + ": " + error);
         }
     }
 }

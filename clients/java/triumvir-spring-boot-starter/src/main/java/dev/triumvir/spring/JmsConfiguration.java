@@ -17,6 +17,8 @@ import org.springframework.jms.config.AbstractJmsListenerContainerFactory;
 import org.springframework.jms.config.DefaultJmsListenerContainerFactory;
 import org.springframework.jms.connection.DelegatingConnectionFactory;
 import org.springframework.jms.core.JmsTemplate;
+import org.springframework.jms.listener.AbstractMessageListenerContainer;
+import org.springframework.jms.listener.DefaultMessageListenerContainer;
 
 /** The beans for JMS. Boot passes its own connection factory to the wrapper. */
 @Configuration(proxyBeanMethods = false)
@@ -58,6 +60,15 @@ class JmsConfiguration {
                         + "with the XA connection factory. Leave its cache level alone.");
     }
 
+    @Bean
+    EnlistmentCheck.Rule<?> triumvirListenerContainerRule() {
+        return new EnlistmentCheck.Rule<>(
+                AbstractMessageListenerContainer.class,
+                JmsConfiguration::receivesInTransaction,
+                "Use a DefaultMessageListenerContainer with the XA connection factory and the transaction manager. "
+                        + "Leave its cache level alone.");
+    }
+
     /** A {@code CachingConnectionFactory} does not: the pool enlists a session only when it lends it. */
     private static boolean enlists(Object factory) {
         if (factory instanceof DelegatingConnectionFactory delegating) {
@@ -66,15 +77,16 @@ class JmsConfiguration {
         return factory != null && (factory instanceof Pool || enlists(AopProxyUtils.getSingletonTarget(factory)));
     }
 
-    private static boolean receivesInTransaction(Object factory) {
-        if (!(factory instanceof DefaultJmsListenerContainerFactory)) {
+    /** Takes a listener container, or a factory of them. They lack getters, but have the same fields. */
+    private static boolean receivesInTransaction(Object bean) {
+        if (!(bean instanceof DefaultJmsListenerContainerFactory || bean instanceof DefaultMessageListenerContainer)) {
             return false;
         }
-        // The factory has no getters.
-        DirectFieldAccessor fields = new DirectFieldAccessor(factory);
+        DirectFieldAccessor fields = new DirectFieldAccessor(bean);
         boolean cachesSessions = (fields.getPropertyValue("cacheLevel") instanceof Integer level
                         && (level == CACHE_SESSION || level == CACHE_CONSUMER))
-                || (fields.getPropertyValue("cacheLevelName") instanceof String name
+                || (bean instanceof DefaultJmsListenerContainerFactory
+                        && fields.getPropertyValue("cacheLevelName") instanceof String name
                         && name.matches("CACHE_(SESSION|CONSUMER)"));
         return !cachesSessions
                 && enlists(fields.getPropertyValue("connectionFactory"))

@@ -5,6 +5,7 @@ import io.agroal.api.AgroalDataSource;
 import java.sql.SQLException;
 import java.util.LinkedHashMap;
 import java.util.Map;
+import javax.sql.CommonDataSource;
 import javax.sql.DataSource;
 import javax.sql.XADataSource;
 import org.springframework.beans.BeanUtils;
@@ -39,13 +40,14 @@ final class NamedDataSources implements ImportBeanDefinitionRegistrar {
 
     @Override
     public void registerBeanDefinitions(AnnotationMetadata metadata, BeanDefinitionRegistry registry) {
-        // Boot creates its data source only if there is no other default candidate.
-        boolean bootHasOne = environment.containsProperty("spring.datasource.url")
+        // Boot creates its data source only if there is no default candidate, so ours must not hide it.
+        boolean hasOther = environment.containsProperty("spring.datasource.url")
                 || environment.containsProperty("spring.datasource.xa.data-source-class-name")
-                || BootVersions.hasJdbcConnectionDetails(beans);
+                || BootVersions.hasJdbcConnectionDetails(beans)
+                || beans.getBeanNamesForType(CommonDataSource.class, true, false).length > 0;
         Settings.read(environment).datasources().forEach((name, database) -> {
             RootBeanDefinition source = new RootBeanDefinition(AgroalDataSource.class, () -> pool(name, database));
-            source.setDefaultCandidate(!bootHasOne);
+            source.setDefaultCandidate(!hasOther);
             source.setDependsOn(JdbcConfiguration.POOLS);
             register(registry, name + "DataSource", name, source);
 

@@ -83,17 +83,17 @@ public final class TriumvirAutoConfiguration {
     }
 
     @Bean
-    TransactionManager jtaTransactionManager() {
+    TransactionManager triumvirJtaManager() {
         return Narayana.manager();
     }
 
     @Bean
-    UserTransaction jtaUserTransaction() {
+    UserTransaction triumvirUserTransaction() {
         return Narayana.userTransaction();
     }
 
     @Bean
-    TransactionSynchronizationRegistry jtaSynchronizationRegistry() {
+    TransactionSynchronizationRegistry triumvirSynchronizationRegistry() {
         return Narayana.registry();
     }
 

@@ -2,11 +2,12 @@ package dev.triumvir.spring;
 
 import static dev.triumvir.spring.Servers.having;
 import static org.assertj.core.api.Assertions.assertThat;
-import static org.assertj.core.api.Assertions.catchThrowableOfType;
+import static org.assertj.core.api.Assertions.catchThrowable;
 
 import brave.Tracing;
 import brave.handler.SpanHandler;
 import dev.triumvir.junit.LocalCluster;
+import dev.triumvir.junit.Node;
 import dev.triumvir.junit.internal.Await;
 import io.micrometer.core.instrument.Counter;
 import io.micrometer.tracing.ScopedSpan;
@@ -18,6 +19,7 @@ import java.util.Map;
 import org.junit.jupiter.api.Test;
 import org.springframework.context.annotation.Bean;
 import org.springframework.transaction.HeuristicCompletionException;
+import org.springframework.transaction.UnexpectedRollbackException;
 
 /** Health, metrics, traces, and a cluster that does not answer. */
 class OperationsTest {
@@ -70,12 +72,7 @@ class OperationsTest {
                         .set("triumvir.recovery.delay", "200ms")
                         .set("triumvir.recovery.scan-interval", "200ms")
                         .start()) {
-            UnknownOutcomeException unknown = catchThrowableOfType(
-                    UnknownOutcomeException.class,
-                    () -> shop.transactions.required(() -> {
-                        shop.place(number);
-                        cluster.replica(1).pause();
-                    }));
+            UnknownOutcomeException unknown = loseTheAnswer(shop, cluster.replica(1), number);
             String id = unknown.transactionId().orElseThrow();
             assertThat(unknown).hasMessageContaining(id);
             assertThat(unknown.getOutcomeState()).isEqualTo(HeuristicCompletionException.STATE_UNKNOWN);
@@ -97,6 +94,22 @@ class OperationsTest {
             assertThat(Servers.orders().prepared("orders")).isEmpty();
             assertThat(Servers.stock().prepared("stock")).isEmpty();
             Await.until("health", () -> shop.health("status.code").equals("UP"));
+        }
+    }
+
+    /** On a starved machine, the silence can be noticed before the first prepare. That is a rollback. */
+    private static UnknownOutcomeException loseTheAnswer(Shop shop, Node replica, int number) {
+        while (true) {
+            Throwable error = catchThrowable(() -> shop.transactions.required(() -> {
+                shop.place(number);
+                replica.pause();
+            }));
+            if (error instanceof UnknownOutcomeException unknown) {
+                return unknown;
+            }
+            assertThat(error).isInstanceOf(UnexpectedRollbackException.class);
+            replica.resume();
+            Await.until("health", () -> shop.triumvir().status().isHealthy());
         }
     }
 

@@ -120,6 +120,22 @@ class SetupTest {
             factory.setCacheLevel(DefaultMessageListenerContainer.CACHE_CONSUMER);
             return factory;
         }
+
+        @Bean
+        DefaultMessageListenerContainer localContainer(ConnectionFactory broker) {
+            DefaultMessageListenerContainer container = new DefaultMessageListenerContainer();
+            container.setConnectionFactory(broker);
+            container.setDestinationName("unused");
+            container.setAutoStartup(false);
+            return container;
+        }
+
+        @Bean
+        DefaultMessageListenerContainer goodContainer(ConnectionFactory broker, JtaTransactionManager manager) {
+            DefaultMessageListenerContainer container = localContainer(broker);
+            container.setTransactionManager(manager);
+            return container;
+        }
     }
 
     @Test
@@ -139,7 +155,8 @@ class SetupTest {
                         "plainBroker",
                         "cachedBroker",
                         "localListeners",
-                        "cachedListeners");
+                        "cachedListeners",
+                        "localContainer");
         builder.set("triumvir.non-xa-beans", names).run().close();
     }
 
@@ -202,6 +219,22 @@ class SetupTest {
                     .isEqualTo(240);
         }
         assertThatThrownBy(source::getConnection).hasMessageContaining("closed");
+    }
+
+    static class OneOwnBean {
+        @Bean
+        DataSource own(XADataSourceWrapper wrapper) throws Exception {
+            return wrapper.wrapDataSource(Servers.orders().xaDataSource("orders"));
+        }
+    }
+
+    @Test
+    void aNamedDataSourceDoesNotHideTheApplicationsOwn() throws SQLException {
+        int number = Servers.nextNumber();
+        try (Shop shop = Shop.builder().unset("spring.datasource").with(OneOwnBean.class).start()) {
+            shop.transactions.required(() -> shop.place(number));
+            assertThat(having(number)).hasSize(2);
+        }
     }
 
     @Test

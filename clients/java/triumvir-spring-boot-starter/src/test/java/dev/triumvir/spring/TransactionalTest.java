@@ -28,15 +28,20 @@ import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
-import org.junit.jupiter.params.provider.ValueSource;
+import org.junit.jupiter.params.provider.CsvSource;
 import org.springframework.dao.DataAccessException;
 import org.springframework.dao.DuplicateKeyException;
 import org.springframework.jdbc.core.ConnectionCallback;
 import org.springframework.orm.jpa.SharedEntityManagerCreator;
+import org.springframework.transaction.InvalidIsolationLevelException;
+import org.springframework.transaction.NestedTransactionNotSupportedException;
+import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.UnexpectedRollbackException;
 import org.springframework.transaction.interceptor.TransactionAspectSupport;
+import org.springframework.transaction.jta.JtaTransactionManager;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
+import org.springframework.transaction.support.TransactionTemplate;
 
 /** {@code @Transactional} over PostgreSQL, MariaDB and a participant, with a cluster that requires mTLS. */
 class TransactionalTest {
@@ -149,6 +154,16 @@ class TransactionalTest {
     }
 
     @Test
+    void nestingAndIsolationLevelsAreRefused() {
+        TransactionTemplate template = new TransactionTemplate(shop.context.getBean(JtaTransactionManager.class));
+        template.setPropagationBehavior(TransactionDefinition.PROPAGATION_NESTED);
+        assertThatThrownBy(() -> shop.transactions.required(() -> template.execute(status -> null)))
+                .isInstanceOf(NestedTransactionNotSupportedException.class);
+        template.setIsolationLevel(TransactionDefinition.ISOLATION_SERIALIZABLE);
+        assertThatThrownBy(() -> template.execute(status -> null)).isInstanceOf(InvalidIsolationLevelException.class);
+    }
+
+    @Test
     void rollbackOnlyOfTheOutermostMethodIsSilent() throws SQLException {
         shop.transactions.required(() -> {
             shop.place(number);
@@ -228,14 +243,17 @@ class TransactionalTest {
     }
 
     @ParameterizedTest
-    @ValueSource(strings = {"orders", "stock"})
-    void theTimeoutEndsTheWaitForALock(String name) throws SQLException {
+    @CsvSource({"orders, orders", "stock, orders", "stock, stock"})
+    void theTimeoutEndsTheWaitForALock(String name, String enlistedFirst) throws SQLException {
         Database server = name.equals("orders") ? Servers.orders() : Servers.stock();
         try (Connection holder = server.connect(name);
                 Statement statement = holder.createStatement()) {
             holder.setAutoCommit(false);
             statement.execute("insert into " + name + " values (" + number + ")");
-            assertThatThrownBy(() -> shop.transactions.withinOneSecond(() -> shop.place(number)))
+            assertThatThrownBy(() -> shop.transactions.withinOneSecond(() -> {
+                        (enlistedFirst.equals("orders") ? shop.orders : shop.stock).execute("select 1");
+                        shop.place(number);
+                    }))
                     .isInstanceOf(DataAccessException.class);
             holder.rollback();
         }
