@@ -105,7 +105,7 @@ def note(text: str) -> None:
 def build(starter: str) -> None:
     note(f"{starter}: building")
     shutil.rmtree(HERE / "shop" / "target" / starter, ignore_errors=True)
-    maven = ["mvn", "-B", "-q", "-Dstyle.color=never", "-Dquick", "-Dmaven.test.skip", f"-Dstarter={starter}"]
+    maven = ["mvn", "-B", "-q", "-Dquick", "-Dmaven.test.skip", f"-Dstarter={starter}"]
     subprocess.run([*maven, "-pl", "shop", "-am", "package"], cwd=HERE, check=True, stdout=sys.stderr)
 
 
@@ -154,16 +154,15 @@ def report(contenders: list[Contender], wait: float) -> None:
     ours, *peers = contenders
     if ours.starter == "triumvir" and peers:
         best = min(peer.figure(1, "median_millis") for peer in peers)
-        print(f"\nLatency at 1 thread: {ours.figure(1, 'median_millis') / best:.2f} of the best peer's")
+        print("\nTriumvir, divided by the best peer:")
+        print(f"latency at 1 thread: {ours.figure(1, 'median_millis') / best:.2f}")
         for threads in THREADS[1:]:
             best = max(peer.figure(threads, "rate") for peer in peers)
-            print(f"Rate at {threads} threads: {ours.figure(threads, 'rate') / best:.2f} of the best peer's")
+            print(f"rate at {threads} threads: {ours.figure(threads, 'rate') / best:.2f}")
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     option = parser.add_argument
     option("--binary", default="triumvir", help="an optimised build")
     option("--starters", nargs="+", choices=STARTERS, default=STARTERS)

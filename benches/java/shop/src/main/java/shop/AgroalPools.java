@@ -16,7 +16,9 @@ import org.springframework.context.annotation.Configuration;
 class AgroalPools {
     @Bean
     XADataSourceWrapper agroal(
-            TransactionManager manager, TransactionSynchronizationRegistry registry, XAResourceRecoveryRegistry recovery) {
+            TransactionManager manager,
+            TransactionSynchronizationRegistry registry,
+            XAResourceRecoveryRegistry recovery) {
         return source -> {
             PGXADataSource postgres = (PGXADataSource) source;
             String name = "port" + postgres.getPortNumbers()[0];
@@ -24,7 +26,8 @@ class AgroalPools {
             configuration
                     .connectionPoolConfiguration()
                     .maxSize(65)
-                    .transactionIntegration(new NarayanaTransactionIntegration(manager, registry, name, false, recovery))
+                    .transactionIntegration(
+                            new NarayanaTransactionIntegration(manager, registry, name, false, recovery))
                     .connectionFactoryConfiguration()
                     .connectionProviderClass(PGXADataSource.class)
                     .jdbcUrl(postgres.getUrl())

@@ -19,7 +19,10 @@ final class AgroalBridge {
     static AgroalDataSource pool(
             XADataSource source, AgroalDataSourceConfigurationSupplier configuration, AgroalDataSourceListener listener)
             throws SQLException {
-        configuration.connectionPoolConfiguration().connectionFactoryConfiguration().connectionProviderClass(Next.class);
+        configuration
+                .connectionPoolConfiguration()
+                .connectionFactoryConfiguration()
+                .connectionProviderClass(Next.class);
         NEXT.set(source);
         try {
             return AgroalDataSource.from(configuration, listener);

@@ -48,7 +48,7 @@ class JmsConfiguration {
         return new EnlistmentCheck.Rule<>(
                 ConnectionFactory.class,
                 JmsConfiguration::enlists,
-                "Let Boot create it, or return XAConnectionFactoryWrapper.wrapConnectionFactory(...), without a cache.");
+                "Let Boot create it, or return XAConnectionFactoryWrapper.wrapConnectionFactory(...), with no cache.");
     }
 
     @Bean

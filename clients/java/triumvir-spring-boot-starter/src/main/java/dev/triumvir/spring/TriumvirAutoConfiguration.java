@@ -100,7 +100,7 @@ public final class TriumvirAutoConfiguration {
     @Bean
     EnlistmentCheck.Rule<PlatformTransactionManager> triumvirTransactionManagerRule() {
         return new EnlistmentCheck.Rule<>(
-                PlatformTransactionManager.class, Narayana::isBehind, "Remove it: the starter has a transaction manager.");
+                PlatformTransactionManager.class, Narayana::isBehind, "Remove it: the starter brings its own.");
     }
 
     @Bean

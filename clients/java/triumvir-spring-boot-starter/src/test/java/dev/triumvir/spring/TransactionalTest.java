@@ -56,7 +56,8 @@ class TransactionalTest {
     @BeforeAll
     static void start() {
         shop = Shop.builder().with(Shop.Library.HIBERNATE).set("triumvir.pool.max-size", 3).start();
-        entities = SharedEntityManagerCreator.createSharedEntityManager(shop.context.getBean(EntityManagerFactory.class));
+        EntityManagerFactory factory = shop.context.getBean(EntityManagerFactory.class);
+        entities = SharedEntityManagerCreator.createSharedEntityManager(factory);
     }
 
     @AfterAll
