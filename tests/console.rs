@@ -4,6 +4,7 @@ mod commits;
 mod concerns;
 mod copies;
 mod desktop;
+mod outside;
 
 use anyhow::{Context as _, ensure};
 use reqwest::header::{HOST, ORIGIN};

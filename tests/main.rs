@@ -25,6 +25,7 @@ mod membership;
 mod memory;
 mod messages;
 mod operations;
+mod outside;
 mod participants;
 mod partitions;
 mod patterns;

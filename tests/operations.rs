@@ -113,6 +113,12 @@ async fn every_metric_of_alerts_and_dashboard_exists() -> anyhow::Result<()> {
     let txn = draw_txn();
     shop.prepare_both(txn).await?;
     shop.commit(txn).await?;
+    let scan = triumvir_wire::v1::ResolveRequest {
+        name: "db".to_owned(),
+        scan: Some(Default::default()),
+        ..Default::default()
+    };
+    shop.system.client.outside().resolve(scan).await?;
     // A refused call, because refusals are counted from the first one on.
     let refused = shop.system.run(&["cluster", "promote", "9"]).await?;
     refused.expect_error(5, "TV0038", Some("not-applied"))?;

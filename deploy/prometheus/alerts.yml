@@ -67,6 +67,27 @@ groups:
         annotations:
           summary: "The participant {{ $labels.participant }} is not connected to any replica; what is prepared there stays locked"
           runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirparticipantdown
+      - alert: TriumvirOutsideOwed
+        expr: max by (resource) (triumvir_outside_oldest_owed_seconds) > 60
+        for: 30s
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.resource }} has not confirmed a commit for more than a minute, and may hold its locks"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumviroutsideowed
+      - alert: TriumvirOutsideUnscanned
+        expr: max by (resource) (triumvir_outside_unscanned_seconds) > 300
+        for: 30s
+        labels: { severity: ticket }
+        annotations:
+          summary: "No instance of its application has scanned {{ $labels.resource }} for five minutes"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumviroutsideunscanned
+      - alert: TriumvirOutsideNeedsOperator
+        expr: max by (resource) (triumvir_outside_needs_operator) > 0
+        for: 30s
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.resource }} has stuck branches or heuristic outcomes"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumviroutsideneedsoperator
       - alert: TriumvirNoStandby
         # The gauge is NaN for a participant with a data directory.
         expr: max by (participant) (triumvir_participant_standbys) == 0

@@ -341,3 +341,38 @@ tests:
             exp_annotations:
               summary: "No backup of the cluster's state was saved lately"
               runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirnobackup
+
+  - name: an outside resource is in trouble, and the former leader no longer reports it
+    interval: 15s
+    input_series:
+      - { series: 'triumvir_outside_oldest_owed_seconds{instance="tv1", resource="db@1"}', values: 'NaN+0x8' }
+      - { series: 'triumvir_outside_oldest_owed_seconds{instance="tv2", resource="db@1"}', values: '61x8' }
+      - { series: 'triumvir_outside_oldest_owed_seconds{instance="tv2", resource="jms@1"}', values: '60x8' }
+      - { series: 'triumvir_outside_unscanned_seconds{instance="tv1", resource="db@1"}', values: 'NaN+0x8' }
+      - { series: 'triumvir_outside_unscanned_seconds{instance="tv2", resource="db@1"}', values: '301x8' }
+      - { series: 'triumvir_outside_unscanned_seconds{instance="tv2", resource="jms@1"}', values: '300x8' }
+      - { series: 'triumvir_outside_needs_operator{instance="tv1", resource="db@1"}', values: 'NaN+0x8' }
+      - { series: 'triumvir_outside_needs_operator{instance="tv2", resource="db@1"}', values: '1x8' }
+      - { series: 'triumvir_outside_needs_operator{instance="tv2", resource="jms@1"}', values: '0x8' }
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: TriumvirOutsideOwed
+        exp_alerts:
+          - exp_labels: { severity: page, resource: db@1 }
+            exp_annotations:
+              summary: 'db@1 has not confirmed a commit for more than a minute, and may hold its locks'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumviroutsideowed
+      - eval_time: 1m
+        alertname: TriumvirOutsideUnscanned
+        exp_alerts:
+          - exp_labels: { severity: ticket, resource: db@1 }
+            exp_annotations:
+              summary: 'No instance of its application has scanned db@1 for five minutes'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumviroutsideunscanned
+      - eval_time: 1m
+        alertname: TriumvirOutsideNeedsOperator
+        exp_alerts:
+          - exp_labels: { severity: page, resource: db@1 }
+            exp_annotations:
+              summary: 'db@1 has stuck branches or heuristic outcomes'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumviroutsideneedsoperator

@@ -55,6 +55,9 @@ pub(crate) enum Command {
     /// Run, drain or remove a participant, or finish its transactions by hand
     #[command(subcommand)]
     Participant(ParticipantCommand),
+    /// Show the databases and brokers of Java applications, or give one up
+    #[command(subcommand)]
+    Outside(command::outside::OutsideCommand),
     /// Commit a transaction across several participants
     #[command(after_help = format!("{}\n\n{}", spec::HELP, command::commit::HELP))]
     Commit(command::commit::Args),

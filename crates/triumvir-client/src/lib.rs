@@ -46,6 +46,7 @@ mod members;
 mod message;
 mod operation;
 mod outcome;
+mod outside;
 mod participants;
 mod replicas;
 mod results;
@@ -70,6 +71,7 @@ pub use operation::{
     prepared_pieces, put, request, sql,
 };
 pub use outcome::{EndedOtherwise, Outcome, OutcomeReport};
+pub use outside::Outside;
 pub use participants::ParticipantRef;
 pub use results::{Committed, Results, ResultsError};
 pub use transact::{Attempt, TransactError};

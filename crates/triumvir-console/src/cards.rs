@@ -2,6 +2,7 @@
 
 mod concerns;
 pub(crate) mod copies;
+pub(crate) mod outside;
 mod work;
 
 use std::time::Duration;
@@ -119,6 +120,7 @@ pub(crate) fn all(look: &Look) -> Vec<Card> {
     cards.extend(concerns::all(look));
     cards.extend(work::otherwise(look));
     cards.extend(work::for_a_person(look));
+    cards.extend(outside::all(look));
     cards.extend(
         look.participants
             .iter()

@@ -9,6 +9,7 @@ use std::time::SystemTime;
 use triumvir_client::{Failure, ListResponse, StatusResponse};
 use triumvir_terminal::{concerns, last_hour, view};
 use triumvir_wire::copies::CopiesView;
+use triumvir_wire::outside::OutsideView;
 use triumvir_wire::v1::{Latency, Loss, Minute, RefusedCertificate};
 
 pub(crate) use self::members::{Participant, Replica, ReplicaState};
@@ -26,6 +27,7 @@ pub(crate) struct Look {
     pub(crate) participants: Vec<Participant>,
     /// The holders and standbys, also of names that have never registered.
     pub(crate) copies: Vec<CopiesView>,
+    pub(crate) outside: Vec<OutsideView>,
     /// Whether a leader can get decisions stored by a majority.
     pub(crate) commits: bool,
     /// Why not, in the words of a replica.
@@ -68,6 +70,7 @@ impl Look {
             replicas: members::replicas(&answers, best),
             participants: members::participants(&statuses, best),
             copies: concerns::copies(best),
+            outside: Vec::new(),
             commits: leader.is_some(),
             unready: best.map_or(String::new(), |best| best.unready.clone()),
             waiting: Vec::new(),

@@ -181,9 +181,13 @@ impl Overview {
             let (tone, state) = participant_state(participant);
             (tone, participant.name.clone(), state)
         });
+        let outside = look.outside.iter().map(|resource| {
+            let (tone, state) = cards::outside::state(resource);
+            (tone, resource.name.clone(), state)
+        });
         Self {
             frame: frame.titled(&card.heading),
-            members: replicas.chain(participants).collect(),
+            members: replicas.chain(participants).chain(outside).collect(),
             card,
             also: cards,
             activity: Activity::new(look),
@@ -237,7 +241,8 @@ impl<'a> Members<'a> {
             .first()
             .and_then(|away| cards::participant_away(look, away).todo);
         if tone == Tone::Good {
-            card = cards::copies::all(look).next().unwrap_or(card);
+            let mut others = cards::outside::all(look).chain(cards::copies::all(look));
+            card = others.next().unwrap_or(card);
         }
         Self {
             frame: frame.titled(&card.heading),

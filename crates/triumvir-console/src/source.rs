@@ -79,8 +79,10 @@ impl Source {
     /// Asks all processes at once.
     pub(crate) async fn look(&self) -> Look {
         let client = self.client();
-        let (replicas, open) = tokio::join!(client.status(), client.list(false, LISTED, None));
+        let (open, outside) = (client.list(false, LISTED, None), client.outside().list());
+        let (replicas, open, outside) = tokio::join!(client.status(), open, outside);
         let mut look = Look::new(replicas, self.supervised);
+        look.outside = outside.into_iter().flatten().map(Into::into).collect();
         self.learn(&look);
         let present = look.participants.iter().filter(|one| one.is_connected());
         let asked = present.map(|one| self.prepared(&one.name, &one.address));

@@ -7,6 +7,7 @@ mod journals;
 mod lineage;
 mod losses;
 mod lost;
+mod outside;
 mod registry;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -17,6 +18,7 @@ pub use effect::Effect;
 pub use lineage::{ClusterId, Lineage, LogMark, Stretch};
 pub use losses::{Loss, Losses};
 pub use lost::Past;
+pub use outside::{ClaimStep, Note, Outside, OutsideResource, Verdict};
 pub use registry::{Registration, RegistrationRefused};
 
 use crate::{
@@ -51,6 +53,7 @@ pub struct Decisions {
     drains: BTreeMap<Arc<str>, Drain>,
     losses: Losses,
     past: Past,
+    outside: Outside,
     lineage: Option<Lineage>,
     /// Set by the last record that a replica applies, so no snapshot has it.
     went_back: bool,
@@ -157,13 +160,10 @@ impl Decisions {
                     nonce,
                 }
             }
-            Record::Register(register) => {
-                let nonce = register.nonce;
-                Effect::Registered {
-                    nonce,
-                    result: self.apply_register(register),
-                }
-            }
+            Record::Register(register) => Effect::Registered {
+                nonce: register.nonce,
+                result: self.apply_register(register),
+            },
             Record::Remove { participant } => self.apply_remove(participant),
             Record::EndedOtherwise {
                 txn,
@@ -199,6 +199,7 @@ impl Decisions {
             Record::Found(cluster) => self.apply_found(index, cluster),
             Record::Compare { name, mark } => self.apply_compare(name, mark),
             Record::Confirmed(numbers) => self.apply_confirmed(&numbers),
+            Record::Outside(record) => self.apply_outside(record),
         }
     }
 
@@ -241,7 +242,7 @@ impl Decisions {
         let forgotten = state == RecordState::Forgotten && self.rules.abort_forgotten();
         if state == RecordState::Absent || forgotten {
             let (outcome, reason) = (Decision::Abort, Some(reason));
-            self.ended.insert(
+            self.end(
                 txn,
                 Ended {
                     digest,
@@ -276,7 +277,7 @@ impl Decisions {
             if outcome == Decision::Commit {
                 self.commits.add(txn);
             }
-            self.ended.insert(
+            self.end(
                 txn,
                 Ended {
                     digest,
@@ -288,6 +289,11 @@ impl Decisions {
         Effect::Transaction(txn)
     }
 
+    fn end(&mut self, txn: TxnId, ended: Ended) {
+        self.ended.insert(txn, ended);
+        self.outside.on_ended(txn, ended);
+    }
+
     fn apply_horizon(&mut self, horizon: Horizon) -> Effect {
         let waits = self.rules.horizon_waits() && self.open.range(..=horizon.0).next().is_some();
         if horizon <= self.horizon || waits {
@@ -297,6 +303,7 @@ impl Decisions {
         self.ended = self.ended.split_off(&horizon.0.after());
         self.commits.forget(horizon);
         self.forget_past();
+        self.forget_outside(horizon);
         let open = &self.open;
         self.ended_otherwise
             .retain(|txn, _| !horizon.covers(*txn) || open.contains_key(txn));
@@ -340,6 +347,8 @@ impl Decisions {
         } else if let Some(ended) = self.ended.get(&txn) {
             RecordState::Ended(ended)
         } else if let Some(ended) = self.past.outcomes.get(&txn) {
+            RecordState::Ended(ended)
+        } else if let Some(ended) = self.outside.kept.get(&txn) {
             RecordState::Ended(ended)
         } else if self.horizon.covers(txn) {
             RecordState::Forgotten

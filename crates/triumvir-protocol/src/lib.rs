@@ -69,6 +69,7 @@
 //! ```
 
 mod ballot;
+mod claim;
 mod coordinator;
 mod decisions;
 mod horizon;
@@ -83,13 +84,15 @@ mod terms;
 pub mod invariants;
 
 pub use ballot::{Accepted, Ballot, Decision};
+pub use claim::{Claim, Confirmation, OutsideRecord};
 pub use coordinator::{
     AbortCause, Caller, Coordinator, CoordinatorOutputs, CoordinatorTimer, Limits, Milestone,
     Phase, Reply, Submission,
 };
 pub use decisions::{
-    ClusterId, Commits, Decisions, Drain, Effect, Ended, EndedOtherwise, Lineage, LogMark, Loss,
-    Losses, Open, Past, RecordState, Registration, RegistrationRefused, Stretch,
+    ClaimStep, ClusterId, Commits, Decisions, Drain, Effect, Ended, EndedOtherwise, Lineage,
+    LogMark, Loss, Losses, Note, Open, Outside, OutsideResource, Past, RecordState, Registration,
+    RegistrationRefused, Stretch, Verdict,
 };
 pub use horizon::{Horizon, HorizonNotice};
 pub use id::{DiskId, Epoch, Incarnation, ParticipantId, ReplicaId, TxnId};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::{
     Ballot, ClusterId, Decision, Digest, DiskId, Horizon, Incarnation, LogMark, Loss,
-    ParticipantId, ReplicaId, Terms, TxnId,
+    OutsideRecord, ParticipantId, ReplicaId, Terms, TxnId,
 };
 
 /// One change of the replicated state. docs/internals/protocol.md, "The coordinator's records", lists the
@@ -125,6 +125,8 @@ pub enum Record {
     /// The journals of these participants, which are in databases, have reached these numbers. A journal with a lower
     /// one is an old copy.
     Confirmed(Arc<[(ParticipantId, u64)]>),
+    /// A change at resources that the caller prepares and commits by itself.
+    Outside(OutsideRecord),
 }
 
 /// A transaction that has failed, and why.

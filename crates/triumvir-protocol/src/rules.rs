@@ -171,6 +171,16 @@ rules! {
     loud_while_committing,
     /// 37: a journal is accepted although its number is below the one that the cluster knows.
     ignore_journal_number,
+    /// 38: participants are asked to vote although the log does not name the outside resources.
+    begin_unclaimed,
+    /// 39: an outside resource commits, and owes, what has a record but no decision.
+    commit_undecided,
+    /// 40: the horizon forgets a commit that an outside resource has not confirmed.
+    forget_owed,
+    /// 41: an outside resource rolls back a transaction that has no record.
+    rollback_unrecorded,
+    /// 42: an outside resource rolls back a transaction from before a restore, whose outcome is not known.
+    lost_rolled_back,
 }
 
 #[cfg(feature = "mutants")]

@@ -29,6 +29,7 @@ use crate::judge::Judge;
 use crate::loss::lose_cluster;
 use crate::network::{Network, NodeId, set_running};
 use crate::node::{Node, Program, advance, runtime};
+use crate::outside::Application;
 use crate::post::{Post, Weather};
 use crate::setup::{add_spare, programs};
 use crate::trace::Trace;
@@ -52,6 +53,8 @@ pub(crate) struct Settings {
     pub(crate) rate: u32,
     /// Whether the participants' disks confirm what they have not stored.
     pub(crate) lies: bool,
+    /// Whether recovery at outside resources scans before it asks what is owed.
+    pub(crate) scans_first: bool,
     /// An empty folder.
     pub(crate) folder: PathBuf,
 }
@@ -104,7 +107,9 @@ pub(crate) fn simulate(settings: &Settings, trace: &Trace) -> anyhow::Result<Str
     cluster.loses_all = faults.iter().any(|fault| fault.kind == Kind::LostCluster);
     let began = Arc::new(AtomicBool::new(false));
     let (access, twins) = (cluster.access(), cluster.twins()?);
-    let clients = run_clients(settings.clone(), access, twins, began.clone());
+    let outside = Arc::new(cluster.application(settings.scans_first)?);
+    let applications = (twins, outside.clone());
+    let clients = run_clients(settings.clone(), access, applications, began.clone());
     let clients = cluster.clients.spawn(clients);
     let is_ready = || began.load(Ordering::Relaxed);
     cluster.run_until("the cluster is ready", is_ready)?;
@@ -123,14 +128,16 @@ pub(crate) fn simulate(settings: &Settings, trace: &Trace) -> anyhow::Result<Str
     cluster.rest()?;
     let (history, twins) = cluster.clients.block_on(clients)??;
     twins.judge(&cluster.lost)?;
-    verdict::judge(history, &cluster.lost)
+    let committed = outside.judge(|name| cluster.lost.contains(name), cluster.loses_all)?;
+    let verdict = verdict::judge(history, &cluster.lost)?;
+    Ok(format!("{verdict}; {committed} committed outside"))
 }
 
 /// The clients.
 async fn run_clients(
     settings: Settings,
     access: Access,
-    mut twins: Twins,
+    (mut twins, outside): (Twins, Arc<Application>),
     began: Arc<AtomicBool>,
 ) -> anyhow::Result<(History, Twins)> {
     let (seed, time) = (settings.seed, settings.time);
@@ -141,10 +148,12 @@ async fn run_clients(
         }
     };
     began.store(true, Ordering::Relaxed);
-    let (history, ()) = tokio::join!(
+    let (history, (), recovered) = tokio::join!(
         watch.run(&settings.folder),
-        twins.send(seed, time, settings.rate / 2)
+        twins.send(seed, time, settings.rate / 2),
+        outside.run(seed, time, settings.rate / 2)
     );
+    recovered?;
     twins.read().await?;
     Ok((history?, twins))
 }
@@ -228,6 +237,17 @@ impl Cluster {
             Program::Replica(_) => None,
         });
         Ok(Twins::new(clients, participants.collect(), !self.loses_all))
+    }
+
+    /// An application with outside resources.
+    fn application(&self, scans_first: bool) -> anyhow::Result<Application> {
+        let client = Client::builder().replicas(self.access().replicas).build()?;
+        let participant = self.nodes.iter().find_map(|node| match &node.program {
+            Program::Participant(config) => Some((config.name.clone(), config.listen.to_string())),
+            Program::Replica(_) => None,
+        });
+        let participant = participant.context("there is no participant")?;
+        Ok(Application::new(client, participant, scans_first))
     }
 
     fn tick(&mut self) -> anyhow::Result<()> {

@@ -17,6 +17,7 @@ mod moody;
 mod network;
 mod node;
 mod operator;
+mod outside;
 mod post;
 mod runner;
 mod setup;
@@ -44,6 +45,8 @@ const STUCK: Duration = Duration::from_secs(120);
 
 /// The rule that is broken when the disks of participants confirm what they have not stored.
 const FORCE: &str = "force";
+/// The rule that is broken when recovery at an outside resource scans before it asks what is owed.
+const SCAN_FIRST: &str = "scan_first";
 
 /// Simulate clusters, and judge what they do
 #[derive(Parser)]
@@ -106,7 +109,7 @@ impl Scenario {
 
 /// The rules that can be broken.
 fn rules() -> impl Iterator<Item = &'static str> {
-    Rules::NAMES.iter().copied().chain([FORCE])
+    Rules::NAMES.iter().copied().chain([FORCE, SCAN_FIRST])
 }
 
 fn main() -> anyhow::Result<()> {
@@ -144,9 +147,14 @@ fn one(seed: u64, args: &Args) -> bool {
         time: Duration::from_secs(scenario.seconds),
         rate: scenario.rate,
         lies: scenario.broken.as_deref() == Some(FORCE),
+        scans_first: scenario.broken.as_deref() == Some(SCAN_FIRST),
         folder: folder.clone(),
     };
-    if let Some(rule) = scenario.broken.as_ref().filter(|_| !settings.lies) {
+    if let Some(rule) = scenario
+        .broken
+        .as_deref()
+        .filter(|rule| Rules::NAMES.contains(rule))
+    {
         break_rule(rule);
     }
     thread::spawn(|| {

@@ -43,3 +43,24 @@ fn each_rule_about_clusters_that_go_back_is_needed() {
         assert!(simulate(seed.expect(rule), &[]).status.success(), "{rule}");
     }
 }
+
+#[cfg(feature = "mutants")]
+#[test]
+fn each_rule_about_outside_resources_is_needed() {
+    for rule in [
+        "begin_unclaimed",
+        "commit_undecided",
+        "forget_owed",
+        "rollback_unrecorded",
+        "lost_rolled_back",
+        "scan_first",
+    ] {
+        let is_noticed = |seed| {
+            let output = simulate(seed, &[&format!("--break={rule}")]);
+            let said = String::from_utf8_lossy(&output.stdout);
+            said.contains("outside resources disagree") || said.contains("needs an operator")
+        };
+        let seed = (1..200).find(|seed| is_noticed(*seed));
+        assert!(simulate(seed.expect(rule), &[]).status.success(), "{rule}");
+    }
+}

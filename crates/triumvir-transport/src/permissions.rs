@@ -36,6 +36,14 @@ const TABLE: &[(&str, &[Role])] = &[
     ("/triumvir.v1.Transactions/List", &[Operator]),
     ("/triumvir.v1.Transactions/Watch", &[Operator]),
 
+    // A client only for the names in its certificate.
+    ("/triumvir.v1.Outside/Commit", &[Client, Operator]),
+    ("/triumvir.v1.Outside/Confirm", &[Client, Operator]),
+    ("/triumvir.v1.Outside/Resolve", &[Client, Operator]),
+    ("/triumvir.v1.Outside/Owed", &[Client, Operator]),
+    ("/triumvir.v1.Outside/List", &[Operator]),
+    ("/triumvir.v1.Outside/Forget", &[Operator]),
+
     // Each participant only under its own name.
     ("/triumvir.v1.Participants/Register", &[Participant]),
     ("/triumvir.v1.Participants/Session", &[Participant]),
@@ -96,6 +104,11 @@ const TABLE: &[(&str, &[Role])] = &[
     ("POST /v1/transactions/{id}/abort", &[Client, Operator]),
     ("POST /v1/holds", &[Client, Operator]),
     ("DELETE /v1/holds/{id}", &[Client, Operator]),
+    ("POST /v1/outside/{name}/confirm", &[Client, Operator]),
+    ("POST /v1/outside/{name}/resolve", &[Client, Operator]),
+    ("GET /v1/outside/{name}/owed", &[Client, Operator]),
+    ("GET /v1/outside", &[Operator]),
+    ("DELETE /v1/outside/{name}", &[Operator]),
     ("GET /v1/cluster", EVERYBODY),
     ("GET /v1/openapi.json", EVERYBODY),
     ("GET /metrics", EVERYBODY),

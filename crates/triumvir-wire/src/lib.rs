@@ -15,6 +15,7 @@ pub mod ids;
 pub mod limits;
 mod memory_budget;
 pub mod message;
+pub mod outside;
 mod random_state;
 pub mod status;
 pub mod stored;

@@ -11,6 +11,7 @@ use crate::WireError;
 mod branch;
 mod decisions;
 mod losses;
+mod outside;
 mod records;
 
 pub use branch::{decode_branch, encode_branch};

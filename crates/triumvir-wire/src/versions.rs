@@ -58,7 +58,7 @@ impl From<Versions> for v1::VersionRange {
 /// level is raised, each replica can go back to the version before.
 #[must_use]
 pub fn feature_level_max() -> u32 {
-    JOURNAL_LEVEL + u32::from(is_successor())
+    OUTSIDE_LEVEL + u32::from(is_successor())
 }
 
 /// The feature level since which the log has records of failed transactions.
@@ -78,6 +78,9 @@ pub const LOSS_LEVEL: u32 = 4;
 
 /// The feature level since which the log has the numbers of journals in databases. Below it, they cannot register.
 pub const JOURNAL_LEVEL: u32 = 5;
+
+/// The feature level since which the log has records about outside resources.
+pub const OUTSIDE_LEVEL: u32 = 6;
 
 /// Whether this process plays the next version of itself: one protocol version and one feature level more.
 /// Process tests upgrade a cluster to it.

@@ -200,6 +200,8 @@ struct BranchView {
     session: bool,
     /// An operator has removed the participant.
     removed: bool,
+    /// It is an outside resource, which has no session.
+    outside: bool,
     /// Whether the transaction waits for the participant.
     awaited: bool,
     /// How the participant ended its part, if that differs from the decision.
@@ -251,6 +253,7 @@ impl Description {
             state: branch.state.clone(),
             session: branch.session,
             removed: branch.removed,
+            outside: triumvir_wire::outside::is_outside(branch),
             awaited: branch.awaited,
             ended_otherwise: Some(branch.ended_otherwise.clone()).filter(|how| !how.is_empty()),
         });
@@ -298,6 +301,7 @@ impl Description {
             for branch in &self.branches {
                 let session = match branch {
                     BranchView { removed: true, .. } => "removed",
+                    BranchView { outside: true, .. } => "outside",
                     BranchView { session: true, .. } => "up",
                     BranchView { .. } => "down",
                 };

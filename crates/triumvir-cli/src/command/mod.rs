@@ -22,6 +22,7 @@ pub(crate) mod list;
 pub(crate) mod lookup;
 pub(crate) mod members;
 mod moment;
+pub(crate) mod outside;
 pub(crate) mod participant;
 pub(crate) mod prepared;
 pub(crate) mod removal;

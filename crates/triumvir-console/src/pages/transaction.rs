@@ -7,6 +7,7 @@ use triumvir_client::{State, TransactionDescription, TxnId};
 use triumvir_terminal::view;
 use triumvir_wire::document::prepared::NOT_PREPARED;
 use triumvir_wire::message::branch_text;
+use triumvir_wire::outside::is_outside;
 use triumvir_wire::v1::{Branch, Decision, EventKind, WaitingSession};
 
 use super::Frame;
@@ -246,6 +247,7 @@ fn branches(
     let committed = is_decided(described, Decision::Commit);
     let row = |branch: &Branch| {
         let (tone, state) = match branch {
+            _ if is_outside(branch) => outside_state(branch),
             Branch { removed: true, .. } => (Tone::None, "removed".to_owned()),
             Branch {
                 awaited: true,
@@ -267,6 +269,7 @@ fn branches(
             state,
             note: match branch.state.as_str() {
                 // The state says it.
+                _ if is_outside(branch) => "an outside resource".to_owned(),
                 "committed" | "aborted" => String::new(),
                 state => branch_text(state).to_owned(),
             },
@@ -287,6 +290,15 @@ fn branches(
         }
     }
     rows
+}
+
+fn outside_state(branch: &Branch) -> (Tone, String) {
+    let tone = match branch.state.as_str() {
+        "confirmed" => Tone::Good,
+        "ended-otherwise" => Tone::Bad,
+        _ => Tone::Wait,
+    };
+    (tone, branch.state.replace('-', " "))
 }
 
 fn choices(
@@ -337,7 +349,7 @@ fn choices(
     let away = described
         .branches
         .iter()
-        .filter(|one| one.awaited && !one.session && !one.removed);
+        .filter(|one| one.awaited && !one.session && !one.removed && !is_outside(one));
     choices.extend(away.map(|branch| {
         let name = &branch.participant;
         let heading = format!("The machine of {name} is lost");

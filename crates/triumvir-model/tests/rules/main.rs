@@ -5,6 +5,7 @@
 mod batches;
 mod copies;
 mod mutants;
+mod outside;
 mod restore;
 mod testdata;
 

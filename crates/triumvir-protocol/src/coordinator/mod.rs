@@ -7,6 +7,7 @@ mod counts;
 mod horizon;
 mod in_flight;
 mod outputs;
+mod outside;
 mod removal;
 
 use std::collections::{BTreeMap, BTreeSet};

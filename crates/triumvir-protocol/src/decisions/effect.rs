@@ -43,6 +43,8 @@ pub enum Effect {
     Founded(ClusterId),
     /// The log lacks what this participant has seen of it: the cluster has gone back, and must stop.
     WentBack(Arc<str>),
+    /// A record about outside resources was applied. It has committed this transaction, if one is named.
+    Outside(Option<TxnId>),
     /// The record changed nothing, and no caller waits for it.
     Nothing,
 }

@@ -37,14 +37,10 @@ impl Decisions {
             // A YES voter also takes part in the decision of the others, so their outcome is not known.
             let open = std::mem::take(&mut self.open).into_iter();
             let decided = open.filter(|(_, open)| record_decides(open.terms.mode, &open.voters));
-            self.ended.extend(decided.map(|(txn, open)| {
-                let ended = Ended {
-                    digest: Some(open.terms.digest),
-                    outcome: Decision::Commit,
-                    reason: None,
-                };
-                (txn, ended)
-            }));
+            for (txn, open) in decided {
+                self.end(txn, Ended::committed(open.terms.digest));
+            }
+            self.outside.lose_undecided();
             self.open_votes.clear();
         }
         self.commits.lose();

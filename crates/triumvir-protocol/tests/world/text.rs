@@ -161,6 +161,7 @@ impl World {
             Record::Close => "CLOSE".into(),
             Record::Found(_) => "FOUND".into(),
             Record::Confirmed(_) => "CONFIRMED".into(),
+            Record::Outside(_) => "OUTSIDE".into(),
             Record::Compare { name, .. } => format!("COMPARE {name}"),
             Record::EndedOtherwise { participant, .. } => {
                 format!("ENDED-OTHERWISE {participant}")

@@ -96,6 +96,8 @@ pub struct Config {
     /// The maximum number of open records: records of transactions that some participant has not
     /// confirmed yet. At most half of them may wait for the same participant.
     pub open_max: usize,
+    /// The maximum number of commits that one outside resource has not confirmed.
+    pub owed_max: usize,
     /// The maximum number of participants of one transaction, up to 64.
     pub participants_max: usize,
     /// The maximum size of one participant's payload, in bytes.
@@ -188,6 +190,7 @@ impl Default for Config {
             future_max: Duration::from_secs(300),
             inflight_max: 4096,
             open_max: 100_000,
+            owed_max: 100_000,
             participants_max: limits::PARTICIPANTS_MAX,
             payload_max_bytes: limits::PAYLOAD_BYTES_MAX,
             request_max_bytes: limits::REQUEST_BYTES_MAX,
@@ -296,6 +299,7 @@ impl Config {
             ("outcomes_max", self.outcomes_max),
             ("inflight_max", self.inflight_max),
             ("open_max", self.open_max),
+            ("owed_max", self.owed_max),
             ("participants_max", self.participants_max),
             ("history_max", self.history_max),
             ("session_queue_max", self.session_queue_max),

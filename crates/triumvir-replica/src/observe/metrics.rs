@@ -1,4 +1,4 @@
-//! The replica's metrics, and the log lines about transactions. `concerns.rs` has a few more metrics.
+//! The replica's metrics, and the log lines about transactions. `concerns.rs` and `outside.rs` have more metrics.
 
 use std::sync::{LazyLock, OnceLock};
 use std::time::{Duration, Instant};
@@ -66,6 +66,7 @@ fn try_install() -> Option<PrometheusHandle> {
         Ok(()) => {
             describe();
             super::concerns::describe_metrics();
+            super::outside::describe_metrics();
             Some(recorder.handle())
         }
         Err(error) => {

@@ -8,4 +8,5 @@ pub(crate) mod health;
 pub(crate) mod history;
 pub(crate) mod latency;
 pub(crate) mod metrics;
+pub(crate) mod outside;
 pub(crate) mod trace;

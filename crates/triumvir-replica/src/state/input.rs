@@ -15,6 +15,7 @@ use triumvir_protocol::{
 use triumvir_replication::ReplicatedLog;
 use triumvir_wire::{Charge, Failure, v1};
 
+use crate::state::outside::OutsideCall;
 use crate::state::trace_parent::TraceParent;
 
 /// The answer to a client's call about one transaction.
@@ -331,6 +332,8 @@ pub(crate) enum Input {
     Started(ReplicatedLog),
     /// A client wants to commit.
     Commit(CommitCall),
+    /// A call about outside resources.
+    Outside(Box<OutsideCall>),
     /// A client asks for an outcome.
     Outcome {
         txn: TxnId,

@@ -4,6 +4,7 @@
 pub(crate) mod handle;
 pub(crate) mod health;
 pub(crate) mod input;
+pub(crate) mod outside;
 pub(crate) mod peer_addresses;
 pub(crate) mod peer_channels;
 pub(crate) mod start_counters;

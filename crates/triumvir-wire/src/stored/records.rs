@@ -80,13 +80,7 @@ impl From<&Record> for v1::Record {
                 txn,
                 participant,
                 how,
-            } => {
-                let stored = record::EndedOtherwise {
-                    participant: participant.0,
-                    how: how.to_string(),
-                };
-                (Some(*txn), Kind::EndedOtherwise(stored))
-            }
+            } => (Some(*txn), ended_otherwise(*participant, how)),
             Record::FeatureLevel(level) => (None, Kind::FeatureLevel(*level)),
             Record::Audit(entry) => (None, Kind::Audit(entry.into())),
             Record::Failed(failed) => (None, Kind::Failed(failed.into())),
@@ -102,6 +96,7 @@ impl From<&Record> for v1::Record {
             Record::Found(cluster) => (None, Kind::Found(ids::number_bytes(cluster.0))),
             Record::Compare { name, mark } => (None, compare(name, *mark)),
             Record::Confirmed(numbers) => (None, confirmed(numbers)),
+            Record::Outside(record) => (None, Kind::Outside(record.into())),
         };
         Self {
             txn: txn.map(ids::txn_bytes).unwrap_or_default(),
@@ -113,6 +108,11 @@ impl From<&Record> for v1::Record {
 fn activate(replica: ReplicaId, nonce: u64) -> Kind {
     let replica = replica.0;
     Kind::Activate(record::Activate { replica, nonce })
+}
+
+fn ended_otherwise(ParticipantId(participant): ParticipantId, how: &str) -> Kind {
+    let how = how.to_owned();
+    Kind::EndedOtherwise(record::EndedOtherwise { participant, how })
 }
 
 fn drain(name: &str, drained: bool) -> Kind {
@@ -223,6 +223,7 @@ impl TryFrom<v1::Record> for Record {
                 mark: (&set("compare.mark", mark)?).try_into()?,
             },
             Kind::Confirmed(confirmed) => journals(&confirmed.journals),
+            Kind::Outside(record) => Self::Outside(record.try_into()?),
         })
     }
 }

@@ -6,6 +6,7 @@ use triumvir_protocol::{
     Digest, DiskId, Effect, Failed, Horizon, Incarnation, Mode, NoReason, ParticipantId,
     ParticipantKind, Record, Register, ReplicaId, Rules, Terms, TxnId,
 };
+use triumvir_protocol::{Claim, Confirmation, OutsideRecord};
 use triumvir_wire::stored::{
     StoredError, decode_branch, decode_decisions, decode_records, encode_branch, encode_decisions,
     encode_records,
@@ -156,6 +157,35 @@ fn confirmed() -> (Record, Decisions) {
     (record, state)
 }
 
+/// The records that feature level 6 has brought, and the state after them.
+fn outside() -> (Vec<Record>, Decisions) {
+    let txn = |number: u64| TxnId::at_millis(5000 + number);
+    let claim = |number, alone| OutsideRecord::Claim {
+        txn: txn(number),
+        claim: Claim::new(["a", "b", "c", "d", "e"].map(Into::into).into(), None),
+        alone,
+    };
+    let confirm = |name: &str, how| OutsideRecord::Confirm {
+        name: name.into(),
+        txns: [txn(1), txn(2)].into(),
+        how,
+    };
+    let records = [
+        claim(1, true),
+        claim(2, false),
+        confirm("a", Confirmation::Committed),
+        confirm("b", Confirmation::Absent),
+        confirm("c", Confirmation::Otherwise("by hand".into())),
+        OutsideRecord::Forget("d".into()),
+    ];
+    let (records, mut state) = (records.map(Record::Outside), state());
+    for record in records.clone() {
+        state.apply(106, record);
+    }
+    assert_eq!(state.outside().kept.len(), 1);
+    (records.into(), state)
+}
+
 /// A branch in every state.
 fn branches() -> Vec<Branch> {
     let age = TxnId::at_millis(5);
@@ -209,7 +239,13 @@ fn state() -> Decisions {
 
 #[test]
 fn records_are_read_back() {
-    let records = [records(), founded().0.into(), vec![confirmed().0]].concat();
+    let records = [
+        records(),
+        founded().0.into(),
+        vec![confirmed().0],
+        outside().0,
+    ]
+    .concat();
     let bytes = encode_records(&records);
     assert_eq!(decode_records(&*bytes).unwrap(), records);
 }
@@ -222,7 +258,7 @@ fn the_replicated_state_is_read_back() {
     assert!(matches!(state.apply(31, drain()), Effect::Drain(_)));
     let bytes = encode_decisions(&state);
     assert_eq!(decode_decisions(&*bytes, Rules::default()).unwrap(), state);
-    for state in [restored().1, founded().1, confirmed().1] {
+    for state in [restored().1, founded().1, confirmed().1, outside().1] {
         let bytes = encode_decisions(&state);
         assert_eq!(decode_decisions(&*bytes, Rules::default()).unwrap(), state);
     }
@@ -292,6 +328,8 @@ fn the_formats_are_fixed() {
         format!("level-4-state {}", hex(encode_decisions(&founded().1))),
         format!("level-5 {}", hex(encode_records(&[confirmed().0]))),
         format!("level-5-state {}", hex(encode_decisions(&confirmed().1))),
+        format!("level-6 {}", hex(encode_records(&outside().0))),
+        format!("level-6-state {}", hex(encode_decisions(&outside().1))),
     ];
     lines.extend(
         branches()

@@ -90,8 +90,11 @@ impl Checked {
         failure
     }
 
-    /// Looks up the participants by name.
-    pub(super) fn resolve(&self, directory: &Directory) -> Result<Resolved, Failure> {
+    /// Looks up the participants by name. `None` if there are none.
+    pub(super) fn resolve(&self, directory: &Directory) -> Result<Option<Resolved>, Failure> {
+        if self.parts.is_empty() {
+            return Ok(None);
+        }
         let find = |(name, payload): &(String, Payload)| match directory.id(name) {
             Some(id) => {
                 let kind = directory.kind(name).map_or("", |kind| &*kind.name);
@@ -113,7 +116,7 @@ impl Checked {
             payloads: parts.into_iter().collect(),
             age: self.age,
         };
-        Ok(Resolved { submission, order })
+        Ok(Some(Resolved { submission, order }))
     }
 }
 
@@ -133,9 +136,6 @@ pub(super) fn check_not_ahead(
 }
 
 fn parts(parts: &[v1::Part], config: &Config) -> Result<Vec<(String, Payload)>, Failure> {
-    if parts.is_empty() {
-        return Err(Failure::from(Code::NoParticipants));
-    }
     if parts.len() > config.participants_max {
         let detail = format!("more than {}", config.participants_max);
         return Err(Failure::new(Code::TooManyParticipants, detail));
@@ -197,7 +197,6 @@ mod tests {
         assert!(check(vec![part("a", 1), part("b", 100)]).is_ok());
         let many = ["a", "b", "c", "d"].map(|name| part(name, 1)).to_vec();
         let wrong = [
-            (vec![], Code::NoParticipants),
             (vec![part("a", 1), part("a", 1)], Code::ParticipantTwice),
             (many, Code::TooManyParticipants),
             (vec![part("a", 101)], Code::PayloadTooLarge),

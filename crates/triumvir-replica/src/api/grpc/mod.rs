@@ -15,6 +15,7 @@ mod holds;
 mod losses;
 mod lost;
 mod members;
+mod outside;
 mod participant_removal;
 mod participants;
 mod registration;

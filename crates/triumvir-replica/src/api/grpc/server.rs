@@ -13,6 +13,7 @@ use triumvir_transport::{Listener, Permissions, Protocol};
 use triumvir_wire::status::add_oversize_code;
 use triumvir_wire::v1::cluster_server::ClusterServer;
 use triumvir_wire::v1::copies_server::CopiesServer;
+use triumvir_wire::v1::outside_server::OutsideServer;
 use triumvir_wire::v1::participants_server::ParticipantsServer;
 use triumvir_wire::v1::replication_server::ReplicationServer;
 use triumvir_wire::v1::transactions_server::TransactionsServer;
@@ -52,6 +53,9 @@ pub(crate) fn serve(
     let transactions = TransactionsServer::new(TransactionsService::new(shared.clone()))
         .max_decoding_message_size(limits::REQUEST_BYTES_MAX * 2)
         .max_encoding_message_size(limits::RESPONSE_BYTES_MAX);
+    let outside = OutsideServer::new(TransactionsService::new(shared.clone()))
+        .max_decoding_message_size(limits::REQUEST_BYTES_MAX * 2)
+        .max_encoding_message_size(limits::RESPONSE_BYTES_MAX);
     let participants = ParticipantsServer::new(ParticipantsService::new(shared.clone()))
         .max_decoding_message_size(limits::FRAME_BYTES_MAX)
         .max_encoding_message_size(limits::FRAME_BYTES_MAX);
@@ -77,6 +81,7 @@ pub(crate) fn serve(
             .add_service(health_service)
             .add_service(reflection)
             .add_service(transactions)
+            .add_service(outside)
             .add_service(participants)
             .add_service(copies)
             .add_service(cluster)

@@ -1,23 +1,25 @@
 //! The gRPC service `Transactions`, which applications call.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use prost::Message as _;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status};
 use tracing::Instrument as _;
-use triumvir_protocol::TxnId;
+use triumvir_protocol::{Claim, ParticipantId, TxnId};
 use triumvir_transport::{Origin, Role};
 use triumvir_wire::status::LEADER_METADATA;
 use triumvir_wire::v1::transactions_client::TransactionsClient;
 use triumvir_wire::v1::transactions_server::Transactions;
 use triumvir_wire::{Code, Failure, ids, limits, v1};
 
-use super::commit::{Checked, check_not_ahead};
+use super::commit::{Checked, Resolved, check_not_ahead};
 use super::forward::{Call, Leader, status};
 use super::{answer, commit_many, watch};
 use crate::state::handle::Shared;
 use crate::state::input::{Answered, CommitCall, Input, ListQuery};
+use crate::state::outside::{ClaimCall, OutsideCall};
 
 /// The default and the maximum length of a list.
 const LIST_DEFAULT: usize = 100;
@@ -34,7 +36,7 @@ impl TransactionsService {
         Self { shared }
     }
 
-    fn call<M>(&self, request: &Request<M>, unanswered: Code) -> Call {
+    pub(super) fn call<M>(&self, request: &Request<M>, unanswered: Code) -> Call {
         Call::new(
             request.metadata(),
             self.shared.config.call_timeout,
@@ -50,10 +52,23 @@ impl TransactionsService {
     pub(crate) async fn commit(
         &self,
         call: Call,
+        request: v1::CommitRequest,
+    ) -> Result<v1::CommitResponse, Failure> {
+        self.commit_with(call, request, &BTreeSet::new()).await
+    }
+
+    /// Commits `request`, whose caller has also prepared the transaction at the resources in `outside`.
+    pub(super) async fn commit_with(
+        &self,
+        call: Call,
         mut request: v1::CommitRequest,
+        outside: &BTreeSet<Arc<str>>,
     ) -> Result<v1::CommitResponse, Failure> {
         let shared = &*self.shared;
         let checked = Checked::new(&mut request, &shared.config, &shared.clock)?;
+        if request.parts.is_empty() && outside.is_empty() {
+            return Err(Failure::from(Code::NoParticipants));
+        }
         let leads = shared.view.borrow().leading.is_some();
         if shared.shutdown.is_draining() && !leads && !call.is_forwarded() {
             return Err(Failure::from(Code::Draining));
@@ -64,39 +79,68 @@ impl TransactionsService {
             return Err(Failure::from(Code::MemoryBudget));
         }
         let (request, checked, client) = (&request, &checked, call.origin.limited_client());
-        let local = || async move {
-            let directory = shared.view().directory;
-            let resolved = match checked.resolve(&directory) {
-                Ok(resolved) => resolved,
-                Err(failure) => return Some(Err(failure)),
-            };
-            let (submission, applied) = (resolved.submission, checked.applied);
-            let trace = checked.trace;
-            let client = client.map(Into::into);
-            let answered = shared
-                .ask(|reply| {
-                    Input::Commit(CommitCall {
-                        submission,
-                        own_id: checked.own_id,
-                        applied,
-                        trace,
-                        client,
-                        reply,
-                    })
-                })
-                .await?;
-            let response = answer::commit(&directory, checked.txn, &resolved.order, answered);
-            Some(response.map_err(|failure| checked.in_use(&directory, failure)))
-        };
+        let local = || async move { self.commit_here(checked, outside, client).await.transpose() };
         let remote = |leader: Leader| async move {
-            let forwarded = leader.request(request.clone());
-            Self::client(&leader)
-                .commit(forwarded)
-                .await
-                .map(Response::into_inner)
+            let request = request.clone();
+            let answer = if outside.is_empty() {
+                Self::client(&leader).commit(leader.request(request)).await
+            } else {
+                let forwarded = leader.request(v1::OutsideCommitRequest {
+                    request: Some(request),
+                    outside: outside.iter().map(ToString::to_string).collect(),
+                });
+                super::outside::client(&leader).commit(forwarded).await
+            };
+            answer.map(Response::into_inner)
         };
         let span = tracing::debug_span!("commit", txn = %checked.txn);
         call.at_leader(shared, local, remote).instrument(span).await
+    }
+
+    /// `None` if this replica has stopped leading.
+    async fn commit_here(
+        &self,
+        checked: &Checked,
+        outside: &BTreeSet<Arc<str>>,
+        client: Option<&str>,
+    ) -> Result<Option<v1::CommitResponse>, Failure> {
+        let (txn, directory) = (checked.txn, self.shared.view().directory);
+        let mut resolved = checked.resolve(&directory)?;
+        let respond = |order: &[ParticipantId], answered| {
+            let response = answer::commit(&directory, txn, order, answered);
+            response.map_err(|failure| checked.in_use(&directory, failure))
+        };
+        if !outside.is_empty() {
+            let terms = resolved.as_mut().map(|one| &mut one.submission.terms);
+            let claim = Claim::new(outside.clone(), terms);
+            let terms = resolved.as_ref().map(|one| one.submission.terms.clone());
+            let claim = |reply| {
+                OutsideCall::Claim(ClaimCall {
+                    txn,
+                    claim,
+                    terms,
+                    reply,
+                })
+            };
+            match self.ask_outside(claim).await.transpose()? {
+                None => return Ok(None),
+                Some(Some(answered)) => return respond(&[], answered).map(Some),
+                Some(None) => {}
+            }
+        }
+        let Resolved { submission, order } = resolved.ok_or(Code::NoParticipants)?;
+        let commit = |reply| {
+            Input::Commit(CommitCall {
+                submission,
+                own_id: checked.own_id,
+                applied: checked.applied,
+                trace: checked.trace,
+                client: client.map(Into::into),
+                reply,
+            })
+        };
+        let answered = self.shared.ask(commit).await;
+        answered.map(|one| respond(&order, one)).transpose()
     }
 
     /// Streams the outcomes that the leader broadcasts from now on.
@@ -246,14 +290,14 @@ impl TransactionsService {
     }
 
     /// Checks the id of a transaction that a client asks about.
-    fn txn(&self, bytes: &[u8]) -> Result<TxnId, Failure> {
+    pub(super) fn txn(&self, bytes: &[u8]) -> Result<TxnId, Failure> {
         let txn = ids::txn("txn", bytes)?;
         check_not_ahead(txn, &self.shared.config, &self.shared.clock)?;
         Ok(txn)
     }
 
     /// Builds the gRPC response. If this replica does not lead, the response names the leader.
-    fn answer<T>(&self, result: Result<T, Failure>) -> Result<Response<T>, Status> {
+    pub(super) fn answer<T>(&self, result: Result<T, Failure>) -> Result<Response<T>, Status> {
         let message = result.map_err(|failure| status(&self.shared, failure))?;
         let mut response = Response::new(message);
         let leader = self.shared.leader_address();

@@ -5,6 +5,7 @@ mod answers;
 mod cluster;
 mod holds;
 mod host;
+mod outside;
 mod problem;
 mod requests;
 mod routes;

@@ -51,7 +51,9 @@ struct Commit<'a> {
     wait: Option<Wait>,
     first_attempt: Option<String>,
     #[serde(borrow)]
-    parts: Vec<Object<'a>>,
+    parts: Option<Vec<Object<'a>>>,
+    #[serde(default)]
+    outside: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -113,13 +115,16 @@ pub(super) fn event_id(text: &str) -> Result<TxnId, Problem> {
     }
 }
 
-/// Converts a commit to the gRPC request.
-pub(super) fn commit(txn: TxnId, body: &[u8]) -> Result<v1::CommitRequest, Problem> {
+/// Converts a commit to the gRPC request, and the names of its outside resources.
+pub(super) fn commit(txn: TxnId, body: &[u8]) -> Result<(v1::CommitRequest, Vec<String>), Problem> {
     let read: Commit<'_> =
         serde_json::from_slice(body).map_err(|error| Problem::malformed(error.to_string()))?;
     let first_attempt = read.first_attempt.as_deref();
     let first_attempt = first_attempt.map(|id| self::txn("first_attempt", id));
-    let parts = read.parts.into_iter().enumerate();
+    if read.parts.is_none() && read.outside.is_empty() {
+        return Err(Problem::malformed("missing field `parts`"));
+    }
+    let parts = read.parts.into_iter().flatten().enumerate();
     let parts = parts.map(|(at, object)| part(at, object));
     let mode = match read.mode {
         Some(Mode::TwoPhase) => v1::Mode::TwoPhase,
@@ -129,7 +134,7 @@ pub(super) fn commit(txn: TxnId, body: &[u8]) -> Result<v1::CommitRequest, Probl
         Some(Wait::Decided) => v1::Wait::Decided,
         Some(Wait::Applied) | None => v1::Wait::Applied,
     };
-    Ok(v1::CommitRequest {
+    let request = v1::CommitRequest {
         txn: ids::txn_bytes(txn),
         first_attempt: first_attempt
             .transpose()?
@@ -140,7 +145,8 @@ pub(super) fn commit(txn: TxnId, body: &[u8]) -> Result<v1::CommitRequest, Probl
         wait: wait.into(),
         trace_parent: String::new(),
         own_id: false,
-    })
+    };
+    Ok((request, read.outside))
 }
 
 /// Converts one part: `at` names the participant, the other fields are its payload. The payload is sent in

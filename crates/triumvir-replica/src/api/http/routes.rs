@@ -15,7 +15,7 @@ use triumvir_transport::Origin;
 use super::problem::{self, Problem};
 use super::server::HttpCaller;
 use super::transactions::{self, Api};
-use super::{cluster, holds, host, watch};
+use super::{cluster, holds, host, outside, watch};
 use crate::observe::health;
 use crate::state::handle::Shared;
 
@@ -54,6 +54,11 @@ fn api_routes(shared: Arc<Shared>) -> Router {
         .route("/v1/openapi.json", get(openapi))
         .route("/v1/holds", post(holds::hold))
         .route("/v1/holds/{id}", delete(holds::end))
+        .route("/v1/outside", get(outside::list))
+        .route("/v1/outside/{name}", delete(outside::forget))
+        .route("/v1/outside/{name}/confirm", post(outside::confirm))
+        .route("/v1/outside/{name}/resolve", post(outside::resolve))
+        .route("/v1/outside/{name}/owed", get(outside::owed))
         .with_state(Api::new(shared))
 }
 

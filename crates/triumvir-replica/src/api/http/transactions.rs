@@ -139,13 +139,18 @@ pub(super) async fn commit(
 ) -> Result<impl IntoResponse, Problem> {
     let txn = requests::txn("id", &id)?;
     let body = api.body(&headers, body).await?;
-    let mut request = requests::commit(txn, &body)?;
+    let (mut request, outside) = requests::commit(txn, &body)?;
     let trace_parent = headers
         .get("traceparent")
         .and_then(|value| value.to_str().ok());
     request.trace_parent = trace_parent.unwrap_or_default().to_owned();
     let call = api.call(origin, Code::OutcomeUnknown);
-    answers::committed(api.service.commit(call, request).await?, api.leads())
+    let request = v1::OutsideCommitRequest {
+        request: Some(request),
+        outside,
+    };
+    let response = api.service.commit_outside(call, request).await?;
+    answers::committed(response, api.leads())
 }
 
 pub(super) async fn abort(

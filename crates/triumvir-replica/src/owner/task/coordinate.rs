@@ -126,7 +126,7 @@ impl Owner {
         }
     }
 
-    fn note(&mut self, txn: TxnId, milestone: Milestone) {
+    pub(super) fn note(&mut self, txn: TxnId, milestone: Milestone) {
         if self.history.get(txn).is_none()
             && let RecordState::Open(open) = self.decisions.record_state(txn)
         {
@@ -154,6 +154,7 @@ impl Owner {
             if outcome == Decision::Abort {
                 let (parts, cx) = &mut self.parts();
                 parts.failures.note(cx, txn, cause.as_ref());
+                self.withdraw_claim(txn, cause.as_ref());
             }
             self.broadcast_outcome(txn, outcome, cause);
         }

@@ -6,6 +6,7 @@ use tokio::sync::{mpsc, oneshot};
 use triumvir_protocol::{
     Horizon, ParticipantId, Record, RecordState, Reply, Submission, Terms, TxnId,
 };
+use triumvir_replication::ReplicatedLog;
 use triumvir_wire::versions::Versions;
 use triumvir_wire::{Code, ids, v1};
 
@@ -31,12 +32,9 @@ impl Owner {
             return;
         };
         match input {
-            Input::Started(log) => {
-                self.election.watch(&log);
-                self.log = Some(log);
-                self.reconsider_role();
-            }
+            Input::Started(log) => self.on_started(log),
             Input::Commit(call) => self.on_commit(call),
+            Input::Outside(call) => self.on_outside(*call),
             Input::Outcome { txn, decide, reply } => self.on_outcome(txn, decide, reply),
             Input::Abort { txn, tell, reply } => self.on_abort(txn, tell, reply),
             Input::EndedOtherwise {
@@ -98,6 +96,12 @@ impl Owner {
             Input::Drain => {}
             Input::EndSessions => cx.sessions.close_all(Code::Draining, STOPPING),
         }
+    }
+
+    fn on_started(&mut self, log: ReplicatedLog) {
+        self.election.watch(&log);
+        self.log = Some(log);
+        self.reconsider_role();
     }
 
     fn on_report(&mut self, participant: ParticipantId, serial: u64, report: Report) {
@@ -328,7 +332,7 @@ impl Owner {
     }
 
     /// Whether the log has a record of `txn`, or the coordinator has it in flight.
-    fn is_known(&self, txn: TxnId) -> bool {
+    pub(super) fn is_known(&self, txn: TxnId) -> bool {
         let Role::Leading(leading) = &self.role else {
             return false;
         };

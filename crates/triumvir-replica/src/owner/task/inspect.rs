@@ -11,7 +11,7 @@ use triumvir_wire::{ids, message, v1};
 
 use super::Owner;
 use crate::observe::history::BranchProgress;
-use crate::observe::{causes, concerns, metrics};
+use crate::observe::{causes, concerns, metrics, outside};
 use crate::owner::parts::{away, drains, failures};
 use crate::owner::role::Role;
 use crate::owner::timeline::timeline;
@@ -134,7 +134,13 @@ impl Owner {
         let mut branches = branches.iter().map(branch).collect();
         let is_up = |id| self.sessions.is_up(id);
         concerns::mark_lost(&self.decisions, &self.directory, txn, &mut branches, is_up);
+        branches.extend(self.outside_branches(txn));
         branches
+    }
+
+    fn outside_branches(&self, txn: TxnId) -> Vec<v1::Branch> {
+        let is_committed = self.phase(txn) == Some(Phase::Committed);
+        outside::branches(&self.decisions, txn, is_committed)
     }
 
     /// The participants that `txn` waits for.
@@ -216,6 +222,7 @@ impl Owner {
             }
         };
         let outcome = self.outcome(txn);
+        let outside = self.outside_branches(txn);
         v1::TransactionSummary {
             txn: ids::txn_bytes(txn),
             state: self.state(txn, phase).into(),
@@ -224,6 +231,7 @@ impl Owner {
             participants: participants
                 .into_iter()
                 .map(|id| self.directory.name(id))
+                .chain(outside.iter().map(|branch| branch.participant.clone()))
                 .collect(),
             waiting_for: self
                 .waiting_for(txn)
@@ -231,6 +239,7 @@ impl Owner {
                 .map(|id| self.directory.name(id))
                 .collect(),
             ended_otherwise: self.decisions.ended_otherwise().contains_key(&txn)
+                || outside.iter().any(|one| !one.ended_otherwise.is_empty())
                 || concerns::is_lost(&self.decisions, txn),
             latency_micros: self.history.get(txn).and_then(|entry| entry.latency_micros),
         }

@@ -185,6 +185,7 @@ impl Owner {
         self.callers.clear();
         self.limited_clients.clear();
         self.parts.drop_calls();
+        self.outside.waiting.clear();
     }
 
     /// A proposed batch was applied or failed.

@@ -5,6 +5,7 @@ mod coordinate;
 mod inputs;
 mod inspect;
 mod lead;
+mod outside;
 mod records;
 
 use std::collections::HashMap;
@@ -74,6 +75,7 @@ pub(crate) struct Owner {
     /// The client of each transaction in progress whose certificate names the participants that it may use.
     limited_clients: HashMap<TxnId, Arc<str>>,
     parts: OwnerParts,
+    outside: outside::Outside,
     memory: Memory,
     sessions: Sessions,
     history: History,
@@ -120,6 +122,7 @@ impl Owner {
             callers: Callers::new(config.applied_wait),
             limited_clients: HashMap::new(),
             parts: OwnerParts::default(),
+            outside: outside::Outside::default(),
             sessions: Sessions::new(memory.clone()),
             memory: Memory::new(memory),
             history: History::new(config.history_max),
@@ -328,6 +331,7 @@ impl Owner {
         self.parts.registrations.forget_cancelled(&self.decisions);
         if self.ticks.is_multiple_of(4) {
             self.update_metrics();
+            self.update_outside_metrics();
             let (parts, cx) = &mut self.parts();
             parts.failures.record(cx);
         }

@@ -112,21 +112,8 @@ impl Owner {
         let effect = self.decisions.apply(index, record);
         self.observe(index);
         match effect {
-            Effect::Transaction(txn) => {
-                if let RecordState::Open(open) = self.decisions.record_state(txn)
-                    && self.role.epoch().is_some()
-                {
-                    self.history.replace_terms(txn, &open.terms);
-                }
-                self.coordinate(|coordinator, decisions, out| {
-                    coordinator.on_applied(decisions, txn, out);
-                });
-                self.tidy_timers(txn);
-                self.broadcast_applied_outcome(txn);
-                self.answer_applied(txn);
-                let (parts, cx) = &mut self.parts();
-                parts.abort_notices.on_applied(cx, txn);
-            }
+            Effect::Transaction(txn) => self.on_transaction_applied(txn),
+            Effect::Outside(committed) => self.on_outside_applied(committed),
             Effect::Horizon(_) => {
                 self.coordinate(|coordinator, decisions, out| {
                     coordinator.on_horizon(decisions, out)
@@ -162,6 +149,23 @@ impl Owner {
             Effect::Nothing => {}
         }
         Ok(())
+    }
+
+    /// A record of `txn` was applied.
+    pub(super) fn on_transaction_applied(&mut self, txn: TxnId) {
+        if let RecordState::Open(open) = self.decisions.record_state(txn)
+            && self.role.epoch().is_some()
+        {
+            self.history.replace_terms(txn, &open.terms);
+        }
+        self.coordinate(|coordinator, decisions, out| {
+            coordinator.on_applied(decisions, txn, out);
+        });
+        self.tidy_timers(txn);
+        self.broadcast_applied_outcome(txn);
+        self.answer_applied(txn);
+        let (parts, cx) = &mut self.parts();
+        parts.abort_notices.on_applied(cx, txn);
     }
 
     fn on_registered(&mut self, participant: ParticipantId, incarnation: Incarnation) {

@@ -1,0 +1,348 @@
+//! The gRPC service `Outside`: the cluster as the log of resources at which the caller prepares and commits by itself.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures::future::join_all;
+use tokio::sync::oneshot;
+use tonic::transport::Channel;
+use tonic::{Request, Response, Status};
+use triumvir_protocol::{Confirmation, OutsideRecord, Record, TxnId, Verdict};
+use triumvir_wire::v1::outside_client::OutsideClient;
+use triumvir_wire::v1::outside_server::Outside;
+use triumvir_wire::versions::OUTSIDE_LEVEL;
+use triumvir_wire::{Code, Failure, ids, limits, v1};
+
+use super::TransactionsService;
+use super::forward::{Call, Leader};
+use crate::state::input::Input;
+use crate::state::outside::OutsideCall;
+
+const NAME_MAX: usize = 64;
+const IDS_MAX: usize = 1000;
+const STUCK_MAX: usize = 100;
+
+pub(super) fn client(leader: &Leader) -> OutsideClient<Channel> {
+    OutsideClient::new(leader.channel.clone()).max_decoding_message_size(limits::RESPONSE_BYTES_MAX)
+}
+
+impl TransactionsService {
+    /// Commits a transaction that is prepared at the resources in `request.outside`.
+    pub(crate) async fn commit_outside(
+        &self,
+        call: Call,
+        request: v1::OutsideCommitRequest,
+    ) -> Result<v1::CommitResponse, Failure> {
+        let (commit, max) = (request.request, self.shared.config.participants_max);
+        let Some(commit) = commit.filter(|commit| !commit.txn.is_empty()) else {
+            let detail = "`request.txn` must be the id under which the work is prepared";
+            return Err(Failure::new(Code::Malformed, detail));
+        };
+        if request.outside.len() > max {
+            let detail = format!("more than {max} outside resources");
+            return Err(Failure::new(Code::TooManyParticipants, detail));
+        }
+        let (directory, mut names) = (self.shared.view().directory, BTreeSet::new());
+        for name in &request.outside {
+            if directory.id(name).is_some() {
+                let detail = format!("{name:?} is a participant, not an outside resource");
+                return Err(Failure::new(Code::Malformed, detail));
+            }
+            if !names.insert(self.outside_name(&call, name)?) {
+                return Err(Failure::new(Code::ParticipantTwice, format!("{name:?}")));
+            }
+        }
+        self.commit_with(call, commit, &names).await
+    }
+
+    pub(crate) async fn confirm(
+        &self,
+        call: Call,
+        request: v1::ConfirmRequest,
+    ) -> Result<v1::ConfirmResponse, Failure> {
+        let name = &self.outside_name(&call, &request.name)?;
+        let how = match plain(&request.otherwise) {
+            how if !how.is_empty() => Confirmation::Otherwise(how.into()),
+            _ if request.absent => Confirmation::Absent,
+            _ => Confirmation::Committed,
+        };
+        let record = OutsideRecord::Confirm {
+            name: name.clone(),
+            txns: self.txns(&request.txns)?,
+            how,
+        };
+        let (request, record) = (&request, &record);
+        let local = || async move {
+            let recorded = self.record_outside(name, record.clone()).await?;
+            Some(recorded.map(|_| v1::ConfirmResponse {}))
+        };
+        let remote = |leader: Leader| async move {
+            let answer = client(&leader)
+                .confirm(leader.request(request.clone()))
+                .await;
+            answer.map(Response::into_inner)
+        };
+        call.at_leader(&self.shared, local, remote).await
+    }
+
+    pub(crate) async fn resolve(
+        &self,
+        call: Call,
+        mut request: v1::ResolveRequest,
+    ) -> Result<v1::ResolveResponse, Failure> {
+        let name = &self.outside_name(&call, &request.name)?;
+        let txns = &self.txns(&request.txns)?;
+        request.scan = request.scan.map(checked).transpose()?;
+        let request = &request;
+        let ask = |scan| {
+            self.ask_outside(|reply| OutsideCall::Resolve {
+                name: name.clone(),
+                txns: txns.clone(),
+                scan,
+                reply,
+            })
+        };
+        let local = || async move {
+            let mut verdicts = ask(request.scan.clone()).await?;
+            if request.decide && verdicts.contains(&Verdict::NoRecord) {
+                let all = txns.iter().zip(&verdicts);
+                let unrecorded = all.filter(|(_, verdict)| **verdict == Verdict::NoRecord);
+                let decide = |txn, reply| Input::Outcome {
+                    txn,
+                    decide: true,
+                    reply,
+                };
+                let decide = |(&txn, _)| self.shared.ask(move |reply| decide(txn, reply));
+                // Only the log counts. So the answers are not needed.
+                join_all(unrecorded.map(decide)).await;
+                verdicts = ask(None).await?;
+            }
+            let verdicts = verdicts
+                .into_iter()
+                .map(|one| verdict(one).into())
+                .collect();
+            Some(Ok(v1::ResolveResponse { verdicts }))
+        };
+        let remote = |leader: Leader| async move {
+            let answer = client(&leader)
+                .resolve(leader.request(request.clone()))
+                .await;
+            answer.map(Response::into_inner)
+        };
+        call.at_leader(&self.shared, local, remote).await
+    }
+
+    pub(crate) async fn owed(
+        &self,
+        call: Call,
+        request: v1::OwedRequest,
+    ) -> Result<v1::OwedResponse, Failure> {
+        let name = &self.outside_name(&call, &request.name)?;
+        let after = ids::optional_txn("after", &request.after)?;
+        let limit = match request.limit as usize {
+            0 => IDS_MAX,
+            limit => limit.min(IDS_MAX),
+        };
+        let request = &request;
+        let local = || async move {
+            let ask = |reply| OutsideCall::Owed {
+                name: name.clone(),
+                after,
+                limit: limit + 1,
+                reply,
+            };
+            let owed = self.ask_outside(ask).await?;
+            Some(Ok(v1::OwedResponse {
+                more: owed.len() > limit,
+                txns: owed.into_iter().take(limit).map(ids::txn_bytes).collect(),
+            }))
+        };
+        let remote = |leader: Leader| async move {
+            let answer = client(&leader).owed(leader.request(request.clone())).await;
+            answer.map(Response::into_inner)
+        };
+        call.at_leader(&self.shared, local, remote).await
+    }
+
+    pub(crate) async fn list_outside(
+        &self,
+        call: Call,
+    ) -> Result<v1::ListOutsideResponse, Failure> {
+        if self.shared.view.borrow().feature_level < OUTSIDE_LEVEL {
+            return Ok(v1::ListOutsideResponse::default());
+        }
+        let local = || async move {
+            let resources = self
+                .ask_outside(|reply| OutsideCall::List { reply })
+                .await?;
+            Some(Ok(v1::ListOutsideResponse { resources }))
+        };
+        let remote = |leader: Leader| async move {
+            let forwarded = leader.request(v1::ListOutsideRequest {});
+            let answer = client(&leader).list(forwarded).await;
+            answer.map(Response::into_inner)
+        };
+        call.at_leader(&self.shared, local, remote).await
+    }
+
+    pub(crate) async fn forget(
+        &self,
+        call: Call,
+        request: v1::ForgetRequest,
+    ) -> Result<v1::ForgetResponse, Failure> {
+        let (name, request) = (&self.outside_name(&call, &request.name)?, &request);
+        let local = || async move {
+            let record = OutsideRecord::Forget(name.clone());
+            let owed = self.record_outside(name, record).await?;
+            Some(owed.map(|owed| v1::ForgetResponse { owed: owed as u64 }))
+        };
+        let remote = |leader: Leader| async move {
+            let answer = client(&leader)
+                .forget(leader.request(request.clone()))
+                .await;
+            answer.map(Response::into_inner)
+        };
+        let call = call.audited(format!("forget the outside resource {name}"));
+        call.at_leader(&self.shared, local, remote).await
+    }
+
+    pub(super) async fn ask_outside<T>(
+        &self,
+        call: impl FnOnce(oneshot::Sender<T>) -> OutsideCall,
+    ) -> Option<T> {
+        let input = |reply| Input::Outside(Box::new(call(reply)));
+        self.shared.ask(input).await
+    }
+
+    async fn record_outside(
+        &self,
+        name: &Arc<str>,
+        record: OutsideRecord,
+    ) -> Option<Result<usize, Failure>> {
+        let name = name.clone();
+        self.ask_outside(|reply| OutsideCall::Record {
+            name,
+            record,
+            reply,
+        })
+        .await
+    }
+
+    /// Checks that this is a name, that the caller may use it, and that the cluster has outside resources.
+    fn outside_name(&self, call: &Call, name: &str) -> Result<Arc<str>, Failure> {
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "_.@-".contains(c);
+        let begins_well = name.starts_with(|c: char| c.is_ascii_alphanumeric());
+        if !begins_well || name.len() > NAME_MAX || !name.chars().all(is_allowed) {
+            let detail = format!(
+                "the name of an outside resource has 1 to {NAME_MAX} of A-Z a-z 0-9 _ . @ -, and begins with a letter or \
+                 a digit: {:?}",
+                Record::cut(name)
+            );
+            return Err(Failure::new(Code::Malformed, detail));
+        }
+        if call.origin.limited_client().is_some()
+            && let Some(caller) = call.origin.identity()
+        {
+            caller.check_use(name.split_once('@').map_or(name, |(before, _)| before))?;
+        }
+        if self.shared.view.borrow().feature_level < OUTSIDE_LEVEL {
+            self.shared.level_wanted.notify_one();
+            let detail = format!(
+                "outside resources need feature level {OUTSIDE_LEVEL}: all replicas must be upgraded, and answer once"
+            );
+            return Err(Failure::new(Code::NoLeader, detail));
+        }
+        Ok(name.into())
+    }
+
+    fn txns(&self, txns: &[bytes::Bytes]) -> Result<Arc<[TxnId]>, Failure> {
+        if txns.len() > IDS_MAX {
+            let detail = format!("more than {IDS_MAX} ids");
+            return Err(Failure::new(Code::Malformed, detail));
+        }
+        txns.iter().map(|txn| self.txn(txn)).collect()
+    }
+}
+
+fn verdict(verdict: Verdict) -> v1::OutsideVerdict {
+    match verdict {
+        Verdict::Commit => v1::OutsideVerdict::Commit,
+        Verdict::Rollback => v1::OutsideVerdict::Rollback,
+        Verdict::Wait | Verdict::NoRecord => v1::OutsideVerdict::Wait,
+        Verdict::Confirmed => v1::OutsideVerdict::Confirmed,
+        Verdict::Lost => v1::OutsideVerdict::Lost,
+    }
+}
+
+/// A text that is short, and safe in a terminal.
+fn plain(text: &str) -> String {
+    Record::cut(text).replace(char::is_control, " ")
+}
+
+fn checked(scan: v1::OutsideScan) -> Result<v1::OutsideScan, Failure> {
+    let stuck = |one: &v1::StuckBranch| {
+        Ok::<_, Failure>(v1::StuckBranch {
+            // A copy, so that it does not keep the whole request in memory.
+            txn: ids::txn_bytes(ids::txn("stuck.txn", &one.txn)?),
+            commit: plain(&one.commit),
+            rollback: plain(&one.rollback),
+        })
+    };
+    let stuck = scan.stuck.iter().take(STUCK_MAX).map(stuck);
+    Ok(v1::OutsideScan {
+        instance: plain(&scan.instance),
+        error: plain(&scan.error),
+        stuck: stuck.collect::<Result<_, _>>()?,
+    })
+}
+
+#[tonic::async_trait]
+impl Outside for TransactionsService {
+    async fn commit(
+        &self,
+        request: Request<v1::OutsideCommitRequest>,
+    ) -> Result<Response<v1::CommitResponse>, Status> {
+        let call = self.call(&request, Code::OutcomeUnknown);
+        self.answer(self.commit_outside(call, request.into_inner()).await)
+    }
+
+    async fn confirm(
+        &self,
+        request: Request<v1::ConfirmRequest>,
+    ) -> Result<Response<v1::ConfirmResponse>, Status> {
+        let call = self.call(&request, Code::NoAnswer);
+        self.answer(Self::confirm(self, call, request.into_inner()).await)
+    }
+
+    async fn resolve(
+        &self,
+        request: Request<v1::ResolveRequest>,
+    ) -> Result<Response<v1::ResolveResponse>, Status> {
+        let call = self.call(&request, Code::NoAnswer);
+        self.answer(Self::resolve(self, call, request.into_inner()).await)
+    }
+
+    async fn owed(
+        &self,
+        request: Request<v1::OwedRequest>,
+    ) -> Result<Response<v1::OwedResponse>, Status> {
+        let call = self.call(&request, Code::NoAnswer);
+        self.answer(Self::owed(self, call, request.into_inner()).await)
+    }
+
+    async fn list(
+        &self,
+        request: Request<v1::ListOutsideRequest>,
+    ) -> Result<Response<v1::ListOutsideResponse>, Status> {
+        let call = self.call(&request, Code::NoAnswer);
+        self.answer(self.list_outside(call).await)
+    }
+
+    async fn forget(
+        &self,
+        request: Request<v1::ForgetRequest>,
+    ) -> Result<Response<v1::ForgetResponse>, Status> {
+        let call = self.call(&request, Code::NoAnswer);
+        self.answer(Self::forget(self, call, request.into_inner()).await)
+    }
+}

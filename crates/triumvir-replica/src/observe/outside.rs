@@ -1,0 +1,190 @@
+//! What operators see of outside resources: what they owe, and who scans them. Only the leader hears of scans, and
+//! keeps them in memory.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use metrics::{describe_gauge, gauge};
+use triumvir_protocol::{Coordinator, Decisions, OutsideResource, TxnId, Verdict};
+use triumvir_wire::{ids, v1};
+
+/// How many outside resources a cluster knows at once.
+pub(crate) const RESOURCES_MAX: usize = 1024;
+const INSTANCES_MAX: usize = 256;
+const LISTED_MAX: usize = 100;
+/// An instance that reports nothing for this time is gone.
+const INSTANCE_KEPT: Duration = Duration::from_secs(30);
+/// The same for a resource about which the log has nothing.
+const RESOURCE_KEPT: Duration = Duration::from_secs(3600);
+
+const OWED: &str = "triumvir_outside_owed";
+const OLDEST: &str = "triumvir_outside_oldest_owed_seconds";
+const UNSCANNED: &str = "triumvir_outside_unscanned_seconds";
+const OPERATOR: &str = "triumvir_outside_needs_operator";
+
+pub(super) fn describe_metrics() {
+    describe_gauge!(OWED, "Commits that the outside resource has not confirmed");
+    describe_gauge!(OLDEST, "Age of the oldest of these commits");
+    describe_gauge!(UNSCANNED, "Time since an instance has scanned it");
+    describe_gauge!(
+        OPERATOR,
+        "Its stuck branches, and its heuristic outcomes of the last day"
+    );
+}
+
+/// The scans that instances have reported to this leader.
+#[derive(Default)]
+pub(crate) struct Scans {
+    resources: BTreeMap<Arc<str>, Scanned>,
+    /// The resources that have gauges, and since when.
+    measured: BTreeMap<String, Instant>,
+}
+
+struct Scanned {
+    reported: Instant,
+    succeeded: Option<Instant>,
+    instances: BTreeMap<String, (Instant, String)>,
+    /// As the last scan without an error has found them.
+    stuck: Vec<v1::StuckBranch>,
+}
+
+impl Scans {
+    pub(crate) fn hear(&mut self, name: &Arc<str>, scan: v1::OutsideScan) {
+        if self.resources.len() >= RESOURCES_MAX && !self.resources.contains_key(name) {
+            return;
+        }
+        let now = Instant::now();
+        let scanned = self.resources.entry(name.clone()).or_insert(Scanned {
+            reported: now,
+            succeeded: None,
+            instances: BTreeMap::new(),
+            stuck: Vec::new(),
+        });
+        scanned.reported = now;
+        if scan.error.is_empty() {
+            (scanned.succeeded, scanned.stuck) = (Some(now), scan.stuck);
+        }
+        let instances = &mut scanned.instances;
+        if instances.len() < INSTANCES_MAX || instances.contains_key(&scan.instance) {
+            instances.insert(scan.instance, (now, scan.error));
+        }
+    }
+
+    pub(crate) fn forget(&mut self, name: &str) {
+        self.resources.remove(name);
+    }
+
+    /// Every resource that is in use. None unless this replica leads.
+    pub(crate) fn list(
+        &mut self,
+        decisions: &Decisions,
+        coordinator: Option<&Coordinator>,
+        now_millis: u64,
+    ) -> Vec<v1::OutsideStatus> {
+        let Some(coordinator) = coordinator else {
+            self.resources.clear();
+            return Vec::new();
+        };
+        self.resources.retain(|_, scanned| {
+            let instances = &mut scanned.instances;
+            instances.retain(|_, (at, _)| at.elapsed() < INSTANCE_KEPT);
+            scanned.reported.elapsed() < RESOURCE_KEPT
+        });
+        let recorded = &decisions.outside().resources;
+        let used = recorded.iter().filter(|(_, one)| !one.forgotten);
+        let names = used.map(|(name, _)| name).chain(self.resources.keys());
+        let status = |name: &Arc<str>| {
+            let mut owed = coordinator.owed(decisions, name, None).peekable();
+            let oldest = owed.peek().copied();
+            let status = v1::OutsideStatus {
+                name: name.to_string(),
+                owed: owed.count() as u64,
+                oldest_owed: oldest.map(ids::txn_bytes).unwrap_or_default(),
+                oldest_owed_millis: oldest.map_or(0, |txn| now_millis.saturating_sub(txn.millis())),
+                ended_otherwise: recorded.get(name).map(otherwise).unwrap_or_default(),
+                ..v1::OutsideStatus::default()
+            };
+            match self.resources.get(name) {
+                Some(scanned) => scanned.add_to(status),
+                None => status,
+            }
+        };
+        let names: BTreeSet<_> = names.collect();
+        names.into_iter().map(status).collect()
+    }
+
+    /// Sets the gauges of `resources`, and those of all others to NaN, so that no alert fires for them.
+    pub(crate) fn update_metrics(&mut self, resources: &[v1::OutsideStatus], now_millis: u64) {
+        let set = |name: &str, values: [f64; 4]| {
+            for (gauge, value) in [OWED, OLDEST, UNSCANNED, OPERATOR].into_iter().zip(values) {
+                gauge!(gauge, "resource" => name.to_owned()).set(value);
+            }
+        };
+        let mut before = std::mem::take(&mut self.measured);
+        for one in resources {
+            let since = before.remove(&one.name).unwrap_or_else(Instant::now);
+            let unscanned = one.scanned_millis_ago.map(Duration::from_millis);
+            let ended = one.ended_otherwise.iter();
+            let ended = ended.filter_map(|ended| ids::txn("txn", &ended.txn).ok());
+            let recent = ended.filter(|txn| now_millis.saturating_sub(txn.millis()) < 86_400_000);
+            let values = [
+                one.owed as f64,
+                one.oldest_owed_millis as f64 / 1e3,
+                unscanned.unwrap_or(since.elapsed()).as_secs_f64(),
+                (one.stuck.len() + recent.count()) as f64,
+            ];
+            set(&one.name, values);
+            self.measured.insert(one.name.clone(), since);
+        }
+        before.keys().for_each(|name| set(name, [f64::NAN; 4]));
+    }
+}
+
+impl Scanned {
+    fn add_to(&self, status: v1::OutsideStatus) -> v1::OutsideStatus {
+        let errors = self.instances.values().map(|(_, error)| error);
+        let millis = |at: Instant| u64::try_from(at.elapsed().as_millis()).ok();
+        v1::OutsideStatus {
+            instances: self.instances.keys().cloned().collect(),
+            scanned_millis_ago: self.succeeded.and_then(millis),
+            error: errors.max().cloned().unwrap_or_default(),
+            stuck: self.stuck.clone(),
+            ..status
+        }
+    }
+}
+
+fn otherwise(resource: &OutsideResource) -> Vec<v1::OutsideOtherwise> {
+    let latest = resource.notes.iter().rev();
+    let latest = latest.filter(|(_, note)| !note.otherwise.is_empty());
+    let wire = latest.map(|(txn, note)| v1::OutsideOtherwise {
+        txn: ids::txn_bytes(*txn),
+        how: note.otherwise.to_string(),
+    });
+    wire.take(LISTED_MAX).collect()
+}
+
+/// The branches of `txn` at outside resources, as far as the log still has them. `is_committed` is as in
+/// [`Decisions::verdict`].
+pub(crate) fn branches(decisions: &Decisions, txn: TxnId, is_committed: bool) -> Vec<v1::Branch> {
+    let branch = |(name, resource): (&Arc<str>, &OutsideResource)| {
+        let otherwise = resource.otherwise(txn);
+        let state = match decisions.verdict(name, txn, is_committed) {
+            _ if otherwise.is_some() => "ended-otherwise",
+            Verdict::Commit => "owed",
+            Verdict::Confirmed => "confirmed",
+            _ if resource.unconfirmed.contains(&txn) => "prepared",
+            _ => return None,
+        };
+        Some(v1::Branch {
+            participant: name.to_string(),
+            state: state.to_owned(),
+            awaited: state == "owed",
+            ended_otherwise: otherwise.unwrap_or_default().to_owned(),
+            ..v1::Branch::default()
+        })
+    };
+    let all = decisions.outside().resources.iter();
+    all.filter_map(branch).collect()
+}

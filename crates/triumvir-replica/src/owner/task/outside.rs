@@ -1,0 +1,182 @@
+//! Answers the calls about outside resources. docs/internals/protocol.md, *Outside resources*, has the rules.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use tokio::sync::oneshot;
+use triumvir_protocol::{
+    AbortCause, AbortReason, ClaimStep, Decision, Milestone, OutsideRecord, Record, RecordState,
+    Reply, TxnId,
+};
+use triumvir_wire::{Code, Failure, v1};
+
+use super::Owner;
+use crate::observe::outside::{RESOURCES_MAX, Scans};
+use crate::owner::parts::away;
+use crate::state::input::Answered;
+use crate::state::outside::{ClaimCall, OutsideCall};
+
+/// The state of one leadership.
+#[derive(Default)]
+pub(super) struct Outside {
+    /// One caller for each record that is proposed. A leader's records are applied in the order in which it proposes them.
+    pub(super) waiting: VecDeque<Waiting>,
+    scans: Scans,
+}
+
+pub(super) enum Waiting {
+    Claim(ClaimCall),
+    Record(oneshot::Sender<Result<usize, Failure>>, usize),
+}
+
+impl Owner {
+    pub(super) fn on_outside(&mut self, call: OutsideCall) {
+        // A dropped `reply` tells the caller that this replica does not lead.
+        let Some(coordinator) = self.role.coordinator() else {
+            return;
+        };
+        let decisions = &self.decisions;
+        match call {
+            OutsideCall::Claim(call) => self.on_claim(call),
+            OutsideCall::Record {
+                name,
+                record,
+                reply,
+            } => {
+                let mut owed = 0;
+                if matches!(record, OutsideRecord::Forget(_)) {
+                    owed = coordinator.owed(decisions, &name, None).count();
+                    self.outside.scans.forget(&name);
+                } else if let Err(failure) = self.check_room(&[name]) {
+                    return drop(reply.send(Err(failure)));
+                }
+                self.propose_outside(record, Waiting::Record(reply, owed));
+            }
+            OutsideCall::Resolve {
+                name,
+                txns,
+                scan,
+                reply,
+            } => {
+                let verdict = |txn: &TxnId| coordinator.verdict(decisions, &name, *txn);
+                let _ = reply.send(txns.iter().map(verdict).collect());
+                if let Some(scan) = scan {
+                    self.outside.scans.hear(&name, scan);
+                }
+            }
+            OutsideCall::Owed {
+                name,
+                after,
+                limit,
+                reply,
+            } => {
+                let owed = coordinator.owed(decisions, &name, after);
+                let _ = reply.send(owed.take(limit).collect());
+            }
+            OutsideCall::List { reply } => drop(reply.send(self.list_outside())),
+        }
+    }
+
+    fn list_outside(&mut self) -> Vec<v1::OutsideStatus> {
+        let (coordinator, now) = (self.role.coordinator(), self.clock.millis());
+        self.outside.scans.list(&self.decisions, coordinator, now)
+    }
+
+    pub(super) fn update_outside_metrics(&mut self) {
+        let (resources, now) = (self.list_outside(), self.clock.millis());
+        self.outside.scans.update_metrics(&resources, now);
+    }
+
+    fn propose_outside(&mut self, record: OutsideRecord, waiting: Waiting) {
+        self.outside.waiting.push_back(waiting);
+        self.proposals.extend([Record::Outside(record)]);
+    }
+
+    fn on_claim(&mut self, call: ClaimCall) {
+        let (txn, alone) = (call.txn, call.terms.is_none());
+        let answer = match self.decisions.claim_step(txn, &call.claim, alone) {
+            ClaimStep::Begin => Ok(None),
+            ClaimStep::Reply(reply) => Ok(Some(Answered::Reply(reply))),
+            ClaimStep::Propose => match self.claim_refusal(&call) {
+                Ok(None) => {
+                    if alone && self.history.get(txn).is_none() {
+                        self.activity.accepted(txn);
+                        self.note(txn, Milestone::Begun);
+                        self.note(txn, Milestone::Prepared);
+                    }
+                    let claim = call.claim.clone();
+                    let record = OutsideRecord::Claim { txn, claim, alone };
+                    return self.propose_outside(record, Waiting::Claim(call));
+                }
+                refusal => refusal,
+            },
+        };
+        let _ = call.reply.send(answer);
+    }
+
+    fn claim_refusal(&self, call: &ClaimCall) -> Result<Option<Answered>, Failure> {
+        if self.is_draining() {
+            return Ok(Some(Answered::Draining));
+        }
+        if self.is_known(call.txn) {
+            return Ok(Some(Answered::Reply(Reply::Contested)));
+        }
+        self.check_room(&call.claim.names)?;
+        let (resources, max) = (&self.decisions.outside().resources, self.config.owed_max);
+        for name in call.claim.names.iter() {
+            if resources.get(name).map_or(0, |one| one.unconfirmed.len()) >= max {
+                let detail = format!("{name} owes {max} commits: see `triumvir outside list`");
+                return Err(Failure::new(Code::TooManyOpen, detail));
+            }
+        }
+        let away =
+            |terms| away::refuse_if_away(&self.config, &self.decisions, &self.sessions, terms);
+        Ok(call.terms.as_ref().and_then(away))
+    }
+
+    /// Refuses one more record while too many wait, and new names while too many are known.
+    fn check_room(&self, names: &[Arc<str>]) -> Result<(), Failure> {
+        let resources = &self.decisions.outside().resources;
+        let new = names.iter().filter(|name| !resources.contains_key(*name));
+        let new = new.count();
+        if new > 0 && resources.len() + new > RESOURCES_MAX {
+            let detail = format!("the cluster knows {RESOURCES_MAX} outside resources already");
+            return Err(Failure::new(Code::TooManyOpen, detail));
+        }
+        match self.outside.waiting.len() < self.config.inflight_max {
+            true => Ok(()),
+            false => Err(Failure::from(Code::Busy)),
+        }
+    }
+
+    /// A record about outside resources was applied. It has committed the transaction `committed`.
+    pub(super) fn on_outside_applied(&mut self, committed: Option<TxnId>) {
+        if let Some(txn) = committed {
+            if self.role.epoch().is_some() {
+                self.note(txn, Milestone::Recorded);
+                self.note(txn, Milestone::Decided(Decision::Commit, None));
+            }
+            self.on_transaction_applied(txn);
+        }
+        match self.outside.waiting.pop_front() {
+            Some(Waiting::Claim(call)) => self.on_claim(call),
+            Some(Waiting::Record(reply, owed)) => drop(reply.send(Ok(owed))),
+            None => {}
+        }
+    }
+
+    /// A NO needs no record. But a claim would then count against `owed_max` until the horizon passes it.
+    pub(super) fn withdraw_claim(&mut self, txn: TxnId, cause: Option<&AbortCause>) {
+        if let Some(AbortCause::No(by, _)) = cause
+            && self.decisions.outside().claims.contains_key(&txn)
+            && self.decisions.record_state(txn) == RecordState::Absent
+        {
+            let (digest, reason) = (None, AbortReason::Reported(*by));
+            self.proposals.extend([Record::Abort {
+                txn,
+                digest,
+                reason,
+            }]);
+        }
+    }
+}
