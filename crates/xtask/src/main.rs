@@ -12,6 +12,7 @@ mod earlier;
 mod engine;
 mod image;
 mod jars;
+mod java;
 mod model;
 mod process;
 mod python;

@@ -8,7 +8,7 @@ use crate::process::{self, run};
 use crate::scratch::Scratch;
 use crate::servers::{self, Servers};
 use crate::steps::Steps;
-use crate::{build, chaos_mutants, model, simulate, tools};
+use crate::{build, chaos_mutants, java, model, simulate, tools};
 
 /// The process tests read the path of the binary from this variable.
 const BINARY: &str = "TRIUMVIR_BIN";
@@ -37,7 +37,7 @@ const TOO_OLD: &str = "test(only_old_versions)";
 #[derive(clap::Args, Default)]
 pub(crate) struct Args {
     /// Run only the tests whose name contains this text, long ones too. Those with containers: `containers`. The
-    /// one with an API server: `kubernetes::`
+    /// one with an API server: `kubernetes::`. Those of the Java packages: `clients/java`
     filter: Option<String>,
     /// Run the rest, which takes hours: every broken rule, new seeds, long chaos, other versions of servers, containers
     #[arg(long, conflicts_with_all = ["filter", "servers"])]
@@ -88,10 +88,25 @@ impl Tests {
         let model = model::begin_short();
         steps.run("tests", || run(&mut self.of("all()")));
         self.with_mysql(FEW_OF_MARIADB, steps);
+        steps.run("Java", || run(&mut self.java()));
         let documentation = || run(&mut build::cargo(&["test", "--doc", "--quiet"]));
         steps.run("examples in documentation", documentation);
         steps.run("simulator, fixed seeds", simulate::fixed_seeds);
         steps.run("the rest of the model", || model::end(model?));
+    }
+
+    fn java(&self) -> Command {
+        let mut maven = java::verify(&self.binary);
+        if let Some(scratch) = &self.scratch {
+            scratch.serve(&mut maven);
+        }
+        maven
+    }
+
+    fn with_all_of_java(&self, steps: &mut Steps) {
+        steps.run("Java, long", || {
+            run(self.java().arg("-Plong").env(MYSQL, servers::mysql()?))
+        });
     }
 
     fn with_mysql(&self, set: &str, steps: &mut Steps) {
@@ -108,6 +123,7 @@ impl Tests {
         });
         self.with_containers(steps);
         self.with_kubernetes(steps);
+        self.with_all_of_java(steps);
         steps.run("simulator, new seeds", simulate::new_seeds);
         steps.run("chaos with broken rules", chaos_mutants::check_usual);
         self.with_mysql(OF_MARIADB, steps);
@@ -135,6 +151,7 @@ impl Tests {
 
     fn named(&self, steps: &mut Steps, filter: &str) {
         match filter {
+            "clients/java" => self.with_all_of_java(steps),
             _ if filter.starts_with("containers") => self.with_containers(steps),
             _ if filter.starts_with("kubernetes::") => self.with_kubernetes(steps),
             _ => steps.run(filter, || run(&mut self.of(USUAL))),

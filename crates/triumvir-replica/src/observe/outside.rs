@@ -95,11 +95,14 @@ impl Scans {
         let used = recorded.iter().filter(|(_, one)| !one.forgotten);
         let names = used.map(|(name, _)| name).chain(self.resources.keys());
         let status = |name: &Arc<str>| {
-            let mut owed = coordinator.owed(decisions, name, None).peekable();
-            let oldest = owed.peek().copied();
+            let oldest = coordinator.owed(decisions, name, None).next();
+            // It includes the few that are being decided. To leave them out would take long when many are owed.
+            let owed = oldest
+                .and(recorded.get(name))
+                .map(|one| one.unconfirmed.len());
             let status = v1::OutsideStatus {
                 name: name.to_string(),
-                owed: owed.count() as u64,
+                owed: owed.unwrap_or(0) as u64,
                 oldest_owed: oldest.map(ids::txn_bytes).unwrap_or_default(),
                 oldest_owed_millis: oldest.map_or(0, |txn| now_millis.saturating_sub(txn.millis())),
                 ended_otherwise: recorded.get(name).map(otherwise).unwrap_or_default(),

@@ -7,6 +7,7 @@ use triumvir_protocol::{Claim, OutsideRecord, Terms, TxnId, Verdict};
 use triumvir_wire::{Failure, v1};
 
 use super::input::Answered;
+use super::trace_parent::TraceParent;
 
 /// One call. Its content is checked already.
 #[derive(Debug)]
@@ -43,6 +44,8 @@ pub(crate) struct ClaimCall {
     pub(crate) claim: Claim,
     /// `None` if the transaction has no participants.
     pub(crate) terms: Option<Terms>,
+    /// The caller's span, if it is sampled.
+    pub(crate) trace: Option<TraceParent>,
     /// `Ok(None)`: the participants may be asked now.
     pub(crate) reply: oneshot::Sender<Result<Option<Answered>, Failure>>,
 }

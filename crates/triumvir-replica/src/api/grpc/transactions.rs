@@ -119,6 +119,7 @@ impl TransactionsService {
                     txn,
                     claim,
                     terms,
+                    trace: checked.trace,
                     reply,
                 })
             };

@@ -103,6 +103,9 @@ impl Owner {
                         self.activity.accepted(txn);
                         self.note(txn, Milestone::Begun);
                         self.note(txn, Milestone::Prepared);
+                        if let Some(trace) = call.trace {
+                            self.history.set_trace(txn, trace);
+                        }
                     }
                     let claim = call.claim.clone();
                     let record = OutsideRecord::Claim { txn, claim, alone };
