@@ -14,8 +14,6 @@ import io.micrometer.tracing.ScopedSpan;
 import io.micrometer.tracing.Tracer;
 import io.micrometer.tracing.brave.bridge.BraveCurrentTraceContext;
 import io.micrometer.tracing.brave.bridge.BraveTracer;
-import java.util.List;
-import java.util.Map;
 import org.junit.jupiter.api.Test;
 import org.springframework.context.annotation.Bean;
 import org.springframework.transaction.HeuristicCompletionException;
@@ -42,10 +40,7 @@ class OperationsTest {
                 .set("triumvir.datasources.stock.max-pool-size", 7)
                 .start()) {
             ScopedSpan span = shop.context.getBean(Tracer.class).startScopedSpan("request");
-            shop.transactions.required(() -> {
-                shop.place(Servers.nextNumber());
-                shop.triumvir().add("cache", Map.of("operations", List.of(Map.of("get", Map.of("key", "any")))));
-            });
+            shop.transactions.required(() -> shop.place(Servers.nextNumber()));
             span.end();
             Await.until("the cluster's spans", () -> Servers.TRACES.stream()
                     .anyMatch(sent -> sent.contains(span.context().traceId())
