@@ -22,6 +22,7 @@
     <module>test-servers</module>
     <module>triumvir-xa</module>
     <module>triumvir-spring-boot-starter</module>
+    <module>crash-tests</module>
   </modules>
 
   <properties>

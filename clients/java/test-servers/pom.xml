@@ -74,7 +74,7 @@
     <dependency>
       <groupId>com.h2database</groupId>
       <artifactId>h2</artifactId>
-      <version>2.4.240</version>
+      <version>2.5.252</version>
       <scope>provided</scope>
     </dependency>
     <dependency>

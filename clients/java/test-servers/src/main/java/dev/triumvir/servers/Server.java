@@ -69,6 +69,11 @@ public abstract class Server implements AutoCloseable {
         }
     }
 
+    /** Shuts the server down with SIGTERM, and waits for its end. */
+    public final void stop() {
+        child.stop("TERM");
+    }
+
     /** Kills the server if it runs, starts it with its data, and waits until it serves clients. */
     public final void restart() {
         kill();

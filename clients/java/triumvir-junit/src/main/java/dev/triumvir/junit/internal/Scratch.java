@@ -14,10 +14,12 @@ public final class Scratch implements AutoCloseable {
     private final Path path;
     private final Process guard;
 
-    /** Creates a directory whose name contains {@code name}. */
+    /** Creates a directory whose name contains {@code name}, below TMPDIR if that is set. */
     public Scratch(String name) {
         try {
-            path = Files.createTempDirectory("triumvir-" + name + "-");
+            String named = System.getenv().getOrDefault("TMPDIR", "");
+            Path parent = Path.of(named.isEmpty() ? System.getProperty("java.io.tmpdir") : named);
+            path = Files.createTempDirectory(parent.toAbsolutePath(), "triumvir-" + name + "-");
             guard = new ProcessBuilder("sh", "-c", GUARD, path.toString())
                     .redirectErrorStream(true)
                     .redirectOutput(Redirect.DISCARD)

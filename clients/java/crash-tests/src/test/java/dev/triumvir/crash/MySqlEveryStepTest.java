@@ -1,0 +1,15 @@
+package dev.triumvir.crash;
+
+import dev.triumvir.servers.Database;
+import dev.triumvir.servers.MySql;
+import java.util.List;
+import java.util.function.Supplier;
+import org.junit.jupiter.api.Tag;
+
+@Tag("long")
+class MySqlEveryStepTest extends EveryStep {
+    @Override
+    List<Supplier<Database>> databases() {
+        return List.of(MySql::start);
+    }
+}

@@ -1,0 +1,106 @@
+package dev.triumvir.crash.app;
+
+import java.lang.reflect.InvocationTargetException;
+import java.lang.reflect.Method;
+import java.lang.reflect.Proxy;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.locks.LockSupport;
+import javax.transaction.xa.XAResource;
+import org.springframework.transaction.support.TransactionSynchronization;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
+
+/**
+ * Stops transactions at the steps of their commit. It sees these between Triumvir's wrappers and the drivers.
+ *
+ * <p>An order is {@code NAME}, or {@code NAME POD STEP}: the first time that this pod reaches this step, it prints {@code ##
+ * stopped ATTEMPT}, and waits for the file {@code proceed}. At its end each attempt prints what Spring has told it.
+ */
+final class Steps {
+    private static final String POD = System.getProperty("pod");
+    private static final Set<String> STOPPED = ConcurrentHashMap.newKeySet();
+    private static final AtomicInteger ATTEMPTS = new AtomicInteger();
+    private static final ThreadLocal<Attempt> CURRENT = new ThreadLocal<>();
+
+    private Steps() {}
+
+    private static final class Attempt implements TransactionSynchronization {
+        final String order;
+        final String name;
+        int prepared;
+        int committed;
+
+        Attempt(String order) {
+            this.order = order;
+            this.name = order.split(" ", 2)[0] + "/" + POD + "/" + ATTEMPTS.incrementAndGet();
+        }
+
+        @Override
+        public void afterCompletion(int status) {
+            CURRENT.remove();
+            String told = status == STATUS_COMMITTED ? "committed" : status == STATUS_ROLLED_BACK ? "rolled-back" : "unknown";
+            System.out.println("## " + told + " " + name);
+        }
+    }
+
+    /** Returns a name that no other attempt has: {@code ORDER/POD/NUMBER}. */
+    static String begin(String order) {
+        var attempt = new Attempt(order);
+        TransactionSynchronizationManager.registerSynchronization(attempt);
+        CURRENT.set(attempt);
+        return attempt.name;
+    }
+
+    static void reach(String step) {
+        Attempt attempt = CURRENT.get();
+        if (attempt.order.endsWith(" " + POD + " " + step) && STOPPED.add(attempt.order)) {
+            System.out.println("## stopped " + attempt.name);
+            while (!Files.exists(Path.of("proceed"))) {
+                LockSupport.parkNanos(100_000_000);
+            }
+        }
+    }
+
+    /** Returns a proxy whose XA connections and sessions lead to observed resources. */
+    static <T> T observe(Class<T> type, Object target) {
+        return type.cast(Proxy.newProxyInstance(Steps.class.getClassLoader(), new Class<?>[] {type}, (self, method, arguments) -> {
+            if (method.getName().equals("equals")) {
+                return self == arguments[0];
+            }
+            if (type == XAResource.class && CURRENT.get() != null) {
+                return step(CURRENT.get(), target, method, arguments);
+            }
+            Object result = forward(target, method, arguments);
+            Class<?> returned = method.getReturnType();
+            return returned.isInterface() && returned.getSimpleName().startsWith("XA") ? observe(returned, result) : result;
+        }));
+    }
+
+    private static Object step(Attempt attempt, Object resource, Method method, Object[] arguments) throws Throwable {
+        boolean prepares = method.getName().equals("prepare");
+        boolean commits = method.getName().equals("commit");
+        if (prepares && attempt.prepared == 0) {
+            reach("ended");
+        } else if (commits && attempt.committed == 0) {
+            reach("decided");
+        }
+        Object result = forward(resource, method, arguments);
+        if (prepares) {
+            reach("prepared-" + ++attempt.prepared);
+        } else if (commits) {
+            reach("committed-" + ++attempt.committed);
+        }
+        return result;
+    }
+
+    private static Object forward(Object target, Method method, Object[] arguments) throws Throwable {
+        try {
+            return method.invoke(target, arguments);
+        } catch (InvocationTargetException e) {
+            throw e.getCause();
+        }
+    }
+}
