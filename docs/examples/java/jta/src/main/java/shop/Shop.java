@@ -72,7 +72,8 @@ public final class Shop {
 
     private static PGXADataSource database(String name) {
         var source = new PGXADataSource();
-        source.setUrl("jdbc:postgresql://%s:%s/%s".formatted(variable("PGHOST", "localhost"), variable("PGPORT", "5432"), name));
+        source.setUrl("jdbc:postgresql://%s:%s/%s"
+                .formatted(variable("PGHOST", "localhost"), variable("PGPORT", "5432"), name));
         source.setUser(variable("PGUSER", System.getProperty("user.name")));
         return source;
     }

@@ -38,6 +38,7 @@ class ShopTest {
         shop.placeOrder(1, "book");
         assertThatThrownBy(() -> shop.placeOrder(2, "book")).hasMessage("book is out of stock");
 
-        assertThat(orders.queryForList("select number from placed_orders", Integer.class)).containsExactly(1);
+        assertThat(orders.queryForList("select number from placed_orders", Integer.class))
+                .containsExactly(1);
     }
 }

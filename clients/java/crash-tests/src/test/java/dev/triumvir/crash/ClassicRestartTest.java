@@ -17,8 +17,8 @@ import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 
 /**
- * Two bugs of ActiveMQ Classic, shown without any transaction manager. If a newer broker fails these tests, it has fixed
- * them: update docs/use/java-resources.md.
+ * Two bugs of ActiveMQ Classic, shown without any transaction manager. If a newer broker fails these tests, it has
+ * fixed them: update docs/use/java-resources.md.
  */
 class ClassicRestartTest {
     private interface Work {
@@ -30,7 +30,8 @@ class ClassicRestartTest {
     void aRecoveredReceiveHidesALaterMessageUntilTheIndexIsRebuilt() throws Exception {
         try (var broker = Classic.start()) {
             broker.send("in", "first");
-            Xid branch = prepare(broker, "receive", session -> session.createConsumer(session.createQueue("in")).receive());
+            Xid branch = prepare(broker, "receive", session -> session.createConsumer(session.createQueue("in"))
+                    .receive());
             broker.restart();
             commit(broker, branch);
             // After a kill before the next checkpoint, the replay of the journal would correct the count.
@@ -70,7 +71,8 @@ class ClassicRestartTest {
         commitLocally(broker, send("b"));
         commit(broker, second);
         // Messages from the store can follow those from the cache, and so the end of the first drain.
-        return Stream.concat(broker.drain("out").stream(), broker.drain("out").stream()).toList();
+        return Stream.concat(broker.drain("out").stream(), broker.drain("out").stream())
+                .toList();
     }
 
     private static Work send(String text) {

@@ -39,7 +39,8 @@ class ClusterFaultsTest {
                 var shop = new Shop("late", servers)) {
             shop.stopAtEveryStep().process().kill();
             String answer = servers.cluster().run("--timeout", "2m", "commit", "--at", "keys", "put:later=x");
-            String later = ID.matcher(answer).results().findFirst().orElseThrow().group();
+            String later =
+                    ID.matcher(answer).results().findFirst().orElseThrow().group();
             Await.until("the horizon", () -> hasExpired(servers.cluster(), later));
             shop.start("survivor", 2).awaitReady();
             shop.audit();
@@ -80,7 +81,8 @@ class ClusterFaultsTest {
     }
 
     private static void awaitCommits(Pod pod) {
-        int count = pod.attempts("committed").size() + ThreadLocalRandom.current().nextInt(1, 20);
+        int count =
+                pod.attempts("committed").size() + ThreadLocalRandom.current().nextInt(1, 20);
         pod.process().await(count + " commits", () -> pod.attempts("committed").size() >= count);
     }
 }

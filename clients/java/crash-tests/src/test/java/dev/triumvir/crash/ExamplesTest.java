@@ -42,7 +42,8 @@ class ExamplesTest {
 
             run(postgres, ".", "mvn -f clients/java install -DskipTests");
             assertThat(directory.resolve("repository/dev/triumvir").toFile().list())
-                    .containsExactlyInAnyOrder("triumvir-parent", "triumvir-xa", "triumvir-spring-boot-starter", "triumvir-junit");
+                    .containsExactlyInAnyOrder(
+                            "triumvir-parent", "triumvir-xa", "triumvir-spring-boot-starter", "triumvir-junit");
 
             assertThat(run(postgres, "examples/spring-boot", "mvn package")).contains("Tests run: 1, Failures: 0");
             run(postgres, "examples/spring-boot", "java -jar target/shop-1.jar 6 book");
@@ -53,7 +54,8 @@ class ExamplesTest {
             assertThatThrownBy(() -> run(postgres, "examples/jta", "mvn compile exec:java -Dexec.args='9 pen'"))
                     .hasMessageContaining("pen is out of stock");
 
-            assertThat(postgres.query("orders", "select number from placed_orders order by 1")).containsExactly("6", "7");
+            assertThat(postgres.query("orders", "select number from placed_orders order by 1"))
+                    .containsExactly("6", "7");
             assertThat(postgres.query("stock", "select in_stock from items")).containsExactly("8");
             assertThat(postgres.prepared("orders")).isEmpty();
             assertThat(postgres.prepared("stock")).isEmpty();

@@ -48,7 +48,8 @@ class InfinispanTest {
         database = context.getBean(JdbcTemplate.class);
         transaction = context.getBean(TransactionTemplate.class);
         database.execute("create table names (name varchar(20))");
-        caches = new DefaultCacheManager(new GlobalConfigurationBuilder().nonClusteredDefault().build());
+        caches = new DefaultCacheManager(
+                new GlobalConfigurationBuilder().nonClusteredDefault().build());
     }
 
     @AfterAll

@@ -15,7 +15,8 @@ record Pod(String name, Path directory, Child process) {
     static Pod start(String name, Path parent, List<String> settings) throws IOException {
         Path directory = Files.createDirectories(parent.resolve(name));
         var command = new ArrayList<>(Programs.java());
-        command.addAll(List.of("-Dpod=" + name, "-cp", System.getProperty("java.class.path"), Application.class.getName()));
+        command.addAll(
+                List.of("-Dpod=" + name, "-cp", System.getProperty("java.class.path"), Application.class.getName()));
         settings.forEach(setting -> command.add("--" + setting));
         return new Pod(name, directory, Child.start(command, directory.resolve(name + ".log")));
     }

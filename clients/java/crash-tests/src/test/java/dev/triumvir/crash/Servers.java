@@ -11,8 +11,9 @@ import java.util.concurrent.CompletableFuture;
 import java.util.function.Supplier;
 import java.util.stream.Stream;
 
-/** A cluster with the participant {@code keys}, both brokers, and databases. The first database must not block readers. */
-record Servers(LocalCluster cluster, Broker classic, Broker artemis, List<Database> databases) implements AutoCloseable {
+/** A cluster with the participant {@code keys}, both brokers, and databases. The first must not block readers. */
+record Servers(LocalCluster cluster, Broker classic, Broker artemis, List<Database> databases)
+        implements AutoCloseable {
     /** Starts them side by side. */
     static Servers start(LocalCluster.Builder cluster, List<Supplier<Database>> databases) {
         var classic = begin(Classic::startWithoutCache);

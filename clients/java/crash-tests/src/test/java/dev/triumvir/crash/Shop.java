@@ -43,7 +43,8 @@ final class Shop implements AutoCloseable {
     Shop(String name, Servers servers) throws Exception {
         this.name = name;
         this.servers = servers;
-        directory = Files.createTempDirectory(Files.createDirectories(Path.of("target/pods").toAbsolutePath()), name);
+        directory = Files.createTempDirectory(
+                Files.createDirectories(Path.of("target/pods").toAbsolutePath()), name);
         steps = Step.all(servers.resources().size());
         for (Database database : servers.databases()) {
             database.create(name);
@@ -95,7 +96,9 @@ final class Shop implements AutoCloseable {
     /** Sends so many orders through each broker. */
     void order(int count) throws Exception {
         for (Broker broker : servers.brokers()) {
-            var names = IntStream.range(orders.size(), orders.size() + count).mapToObj(number -> broker + ":" + number).toList();
+            var names = IntStream.range(orders.size(), orders.size() + count)
+                    .mapToObj(number -> broker + ":" + number)
+                    .toList();
             broker.send(name + ".in", names.toArray(String[]::new));
             orders.addAll(names);
         }
@@ -118,19 +121,24 @@ final class Shop implements AutoCloseable {
         pod.process().await("all steps", () -> pod.attempts("stopped").size() == stepOfOrder.size());
         pod.attempts("stopped").forEach(attempt -> stopped.put(attempt, stepOfOrder.get(orderOf(attempt))));
         int expected = stopped.values().stream().mapToInt(Step::prepared).sum();
-        await(expected + " prepared branches", () -> prepared().values().stream().mapToInt(n -> n).sum() == expected);
+        await(
+                expected + " prepared branches",
+                () -> prepared().values().stream().mapToInt(n -> n).sum() == expected);
         return pod;
     }
 
     /** Returns the attempts that were stopped after the decision. */
     List<String> decided() {
-        return stopped.keySet().stream().filter(attempt -> stopped.get(attempt).decided()).toList();
+        return stopped.keySet().stream()
+                .filter(attempt -> stopped.get(attempt).decided())
+                .toList();
     }
 
     /** Returns the attempts that were stopped before the decision, with something prepared. */
     List<String> inDoubt() {
         return stopped.keySet().stream()
-                .filter(attempt -> !stopped.get(attempt).decided() && stopped.get(attempt).prepared() > 0)
+                .filter(attempt ->
+                        !stopped.get(attempt).decided() && stopped.get(attempt).prepared() > 0)
                 .toList();
     }
 
@@ -168,7 +176,9 @@ final class Shop implements AutoCloseable {
 
     /** Waits until all orders are done, shuts the pods down, and checks that each order took effect exactly once. */
     void audit() throws Exception {
-        await("all orders", () -> committed().stream().map(Shop::orderOf).toList().containsAll(orders));
+        await(
+                "all orders",
+                () -> committed().stream().map(Shop::orderOf).toList().containsAll(orders));
         awaitRecovery();
         pods.parallelStream().forEach(pod -> pod.process().stop("TERM"));
         assertThat(prepared()).isEmpty();
@@ -183,11 +193,18 @@ final class Shop implements AutoCloseable {
                     .containsExactlyInAnyOrderElementsOf(committed);
         }
         for (Broker broker : servers.brokers()) {
-            assertThat(broker.drain(name + ".out")).as("sent to %s", broker).containsExactlyInAnyOrderElementsOf(committed);
+            assertThat(broker.drain(name + ".out"))
+                    .as("sent to %s", broker)
+                    .containsExactlyInAnyOrderElementsOf(committed);
             assertThat(broker.drain(name + ".in")).as("left in %s", broker).isEmpty();
-            assertThat(broker.drain(broker.deadLetterQueue())).as("dead letters in %s", broker).isEmpty();
+            assertThat(broker.drain(broker.deadLetterQueue()))
+                    .as("dead letters in %s", broker)
+                    .isEmpty();
         }
-        assertThat(keys()).containsExactlyInAnyOrderElementsOf(committed.stream().filter(one -> one.startsWith("artemis:")).toList());
+        assertThat(keys())
+                .containsExactlyInAnyOrderElementsOf(committed.stream()
+                        .filter(one -> one.startsWith("artemis:"))
+                        .toList());
 
         assertThat(committed).containsAll(decided());
         for (Pod pod : pods) {
@@ -199,7 +216,11 @@ final class Shop implements AutoCloseable {
 
     private List<String> keys() {
         String all = servers.cluster().run("--timeout", "2m", "kv", "scan", "--at", "keys", "--prefix", name + "/");
-        return Pattern.compile("(?<=" + name + "/)\\S+").matcher(all).results().map(MatchResult::group).toList();
+        return Pattern.compile("(?<=" + name + "/)\\S+")
+                .matcher(all)
+                .results()
+                .map(MatchResult::group)
+                .toList();
     }
 
     private void await(String what, Callable<Boolean> condition) throws Exception {

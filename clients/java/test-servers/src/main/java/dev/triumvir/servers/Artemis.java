@@ -56,7 +56,10 @@ public final class Artemis extends Broker {
             var config = new ConfigurationImpl();
             config.setBrokerInstance(new File("."));
             config.setJournalType(JournalType.NIO).setJournalFileSize(1 << 20).setJournalBufferTimeout_NIO(100_000);
-            config.setMaxDiskUsage(-1).setJMXManagementEnabled(false).setCriticalAnalyzer(false).setSecurityEnabled(false);
+            config.setMaxDiskUsage(-1)
+                    .setJMXManagementEnabled(false)
+                    .setCriticalAnalyzer(false)
+                    .setSecurityEnabled(false);
             var settings = new AddressSettings().setAutoDeleteQueues(false).setAutoDeleteAddresses(false);
             config.addAddressSetting("#", settings.setDeadLetterAddress(SimpleString.of(DEAD_LETTERS)));
             config.addQueueConfiguration(QueueConfiguration.of(DEAD_LETTERS).setRoutingType(RoutingType.ANYCAST));

@@ -19,8 +19,8 @@ public final class H2 extends Database {
 
     @Override
     List<String> command() {
-        var command = new ArrayList<>(
-                Programs.java("org.h2.tools.Server", "-tcp", "-tcpPort", port(), "-baseDir", directory(), "-ifNotExists"));
+        var command = new ArrayList<>(Programs.java(
+                "org.h2.tools.Server", "-tcp", "-tcpPort", port(), "-baseDir", directory(), "-ifNotExists"));
         command.add(1, "-Dh2.bindAddress=127.0.0.1");
         return command;
     }

@@ -33,7 +33,8 @@ public final class MariaDb extends Database {
     @Override
     List<String> command() {
         var server = program("mariadbd");
-        server.addAll(List.of("--bind-address=127.0.0.1", "--port=" + port(), "--socket=socket", "--max-connections=300"));
+        server.addAll(
+                List.of("--bind-address=127.0.0.1", "--port=" + port(), "--socket=socket", "--max-connections=300"));
         server.addAll(options);
         return server;
     }
@@ -43,7 +44,8 @@ public final class MariaDb extends Database {
         String program = Programs.find(name, "TRIUMVIR_TEST_MARIADB", Stream.of(Path.of("/usr/sbin")));
         var command = new ArrayList<>(List.of(program, "--no-defaults"));
         command.addAll(List.of("--datadir=" + directory().resolve("data"), "--tmpdir=" + directory()));
-        command.addAll(List.of("--innodb-buffer-pool-size=16M", "--innodb-log-file-size=4M", "--innodb-flush-method=nosync"));
+        command.addAll(
+                List.of("--innodb-buffer-pool-size=16M", "--innodb-log-file-size=4M", "--innodb-flush-method=nosync"));
         if (Programs.ROOT) {
             command.add("--user=root");
         }

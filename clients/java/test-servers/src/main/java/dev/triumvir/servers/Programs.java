@@ -28,7 +28,11 @@ public final class Programs {
     /** Returns the command that runs a main class with this module's dependencies, whatever the test's own are. */
     static List<String> java(String main, Object... arguments) {
         try (InputStream jars = Programs.class.getResourceAsStream("/servers.classpath")) {
-            Path own = Path.of(Programs.class.getProtectionDomain().getCodeSource().getLocation().toURI());
+            Path own = Path.of(Programs.class
+                    .getProtectionDomain()
+                    .getCodeSource()
+                    .getLocation()
+                    .toURI());
             String path = own + File.pathSeparator + new String(jars.readAllBytes(), StandardCharsets.UTF_8).strip();
             var command = new ArrayList<>(java());
             command.addAll(List.of("-cp", path, main));
@@ -44,7 +48,8 @@ public final class Programs {
     /** Looks in the directory that the variable names. If it is not set, looks in {@code usual}, then in PATH. */
     static String find(String program, String variable, Stream<Path> usual) {
         String named = System.getenv(variable);
-        Stream<Path> path = Arrays.stream(System.getenv("PATH").split(File.pathSeparator)).map(Path::of);
+        Stream<Path> path =
+                Arrays.stream(System.getenv("PATH").split(File.pathSeparator)).map(Path::of);
         return (named == null ? Stream.concat(usual, path) : Stream.of(Path.of(named)))
                 .map(directory -> directory.resolve(program).toAbsolutePath())
                 .filter(Files::isExecutable)

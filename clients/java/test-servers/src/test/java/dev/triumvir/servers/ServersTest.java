@@ -14,7 +14,7 @@ import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
 
-/** Each server keeps its data when it is killed, and leaves no files. The tests of other modules use them all the time. */
+/** Each server keeps its data when it is killed, and leaves no files. */
 @Tag("long")
 class ServersTest {
     static Stream<Supplier<Database>> databases() {

@@ -23,7 +23,8 @@ final class Binary {
                 .map(directory -> Path.of(directory, "triumvir").toAbsolutePath())
                 .filter(Binary::isProgram)
                 .findFirst()
-                .orElseThrow(() -> new IllegalStateException("triumvir is not in PATH: install it, or set TRIUMVIR_BIN"));
+                .orElseThrow(
+                        () -> new IllegalStateException("triumvir is not in PATH: install it, or set TRIUMVIR_BIN"));
     }
 
     private static boolean isProgram(Path path) {

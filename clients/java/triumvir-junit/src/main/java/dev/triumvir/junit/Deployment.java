@@ -52,7 +52,8 @@ final class Deployment implements AutoCloseable {
         for (int id = 1; id <= plan.replicas(); id++) {
             ports.add(new Ports(id, reserve(), reserve(), reserve()));
         }
-        String members = ports.stream().map(own -> own.id() + "=" + own.grpc().address()).collect(joining(","));
+        String members =
+                ports.stream().map(own -> own.id() + "=" + own.grpc().address()).collect(joining(","));
         if (plan.tls()) {
             var init = command("cert", "init", "certs", "--replicas", members, "--clients", "test");
             plan.participants().keySet().forEach(name -> init.addAll(List.of("--participants", name)));
@@ -137,7 +138,8 @@ final class Deployment implements AutoCloseable {
     void awaitReady() {
         List<Node> running = replicas.stream().filter(Node::isRunning).toList();
         for (Node replica : running) {
-            replica.child().await(replica + " to be ready", () -> !get(replica, "/readyz").isEmpty());
+            replica.child().await(replica + " to be ready", () -> !get(replica, "/readyz")
+                    .isEmpty());
             participants.forEach((name, participant) -> {
                 if (participant.isRunning()) {
                     String session = "triumvir_participant_session_up{participant=\"" + name + "\"} 1";
@@ -152,7 +154,10 @@ final class Deployment implements AutoCloseable {
         Await.until("a leader", () -> {
             var leaders = new ArrayList<Node>();
             for (Node replica : replicas) {
-                if (replica.isRunning() && reports(replica, "triumvir_raft_leader " + portsOf(replica).id())) {
+                if (replica.isRunning()
+                        && reports(
+                                replica,
+                                "triumvir_raft_leader " + portsOf(replica).id())) {
                     leaders.add(replica);
                 }
             }
@@ -173,7 +178,8 @@ final class Deployment implements AutoCloseable {
     /** Throws unless the answer is a success. */
     private String get(Node replica, String path) throws IOException {
         String address = portsOf(replica).metrics().address();
-        URLConnection connection = URI.create("http://" + address + path).toURL().openConnection(Proxy.NO_PROXY);
+        URLConnection connection =
+                URI.create("http://" + address + path).toURL().openConnection(Proxy.NO_PROXY);
         connection.setConnectTimeout(PROBE_TIMEOUT_MILLIS);
         connection.setReadTimeout(PROBE_TIMEOUT_MILLIS);
         try (var body = connection.getInputStream()) {

@@ -117,7 +117,7 @@ public final class LocalCluster
     }
 
     /**
-     * Runs a command of the binary as an operator of this cluster, such as {@code run("kv", "get", "--at", "stock", "book")}.
+     * Runs a command of the binary as an operator, such as {@code run("kv", "get", "--at", "stock", "book")}.
      *
      * @return its standard output and standard error
      * @throws IllegalStateException if its exit status is not 0

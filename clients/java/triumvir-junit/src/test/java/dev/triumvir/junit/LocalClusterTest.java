@@ -45,7 +45,8 @@ class LocalClusterTest {
         assertNotSame(second, cluster.leader());
         second.resume();
         cluster.awaitReady();
-        assertTrue(cluster.run("--timeout", "2m", "kv", "get", "--at", "stock", "book").contains("seven"));
+        assertTrue(cluster.run("--timeout", "2m", "kv", "get", "--at", "stock", "book")
+                .contains("seven"));
     }
 
     @Test
@@ -58,7 +59,9 @@ class LocalClusterTest {
     void mistakesAreNamed() {
         LocalCluster wrong = LocalCluster.builder().flags("--no-such-flag").build();
         assertTrue(assertThrows(AssertionError.class, wrong::start).getMessage().contains("--no-such-flag"));
-        assertTrue(assertThrows(IllegalStateException.class, wrong::replicas).getMessage().contains("start()"));
+        assertTrue(assertThrows(IllegalStateException.class, wrong::replicas)
+                .getMessage()
+                .contains("start()"));
         for (var environment : List.of(Map.of("PATH", "/nowhere"), Map.of("TRIUMVIR_BIN", "/nowhere"))) {
             var error = assertThrows(IllegalStateException.class, () -> Binary.find(environment));
             assertTrue(error.getMessage().contains("TRIUMVIR_BIN"));
@@ -84,7 +87,9 @@ class LocalClusterTest {
         }
         // A zombie has no command.
         Await.until("the replica's end", () -> replica.info().command().isEmpty());
-        Await.until("the directory's end", () -> !Files.exists(certificate.getParent().getParent()));
+        Await.until(
+                "the directory's end",
+                () -> !Files.exists(certificate.getParent().getParent()));
     }
 
     static final class Doomed {

@@ -23,7 +23,7 @@ import org.springframework.jms.core.JmsTemplate;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.annotation.Transactional;
 
-/** Receives orders from two brokers. Each adds a row to every database and a message to both brokers: nothing is idempotent. */
+/** Each order from either broker adds a row to every database, and a message to both brokers. Nothing is idempotent. */
 @Configuration(proxyBeanMethods = false)
 @EnableAutoConfiguration
 @EnableJms
@@ -41,7 +41,8 @@ public class Application {
 
     @Bean
     ConnectionFactory artemis(XAConnectionFactoryWrapper xa, @Value("${shop.artemis}") String url) throws Exception {
-        var factory = new org.apache.activemq.artemis.jms.client.ActiveMQXAConnectionFactory(url + "?consumerWindowSize=0");
+        var factory =
+                new org.apache.activemq.artemis.jms.client.ActiveMQXAConnectionFactory(url + "?consumerWindowSize=0");
         return xa.wrapConnectionFactory(Steps.observe(XAConnectionFactory.class, factory));
     }
 
@@ -57,7 +58,8 @@ public class Application {
         return listeners(broker, manager);
     }
 
-    private static DefaultJmsListenerContainerFactory listeners(ConnectionFactory broker, PlatformTransactionManager manager) {
+    private static DefaultJmsListenerContainerFactory listeners(
+            ConnectionFactory broker, PlatformTransactionManager manager) {
         var listeners = new DefaultJmsListenerContainerFactory();
         listeners.setConnectionFactory(broker);
         listeners.setTransactionManager(manager);
@@ -66,9 +68,15 @@ public class Application {
     }
 
     @Bean
-    Orders orders(ListableBeanFactory beans, List<ConnectionFactory> brokers, Triumvir triumvir, @Value("${shop.name}") String shop) {
+    Orders orders(
+            ListableBeanFactory beans,
+            List<ConnectionFactory> brokers,
+            Triumvir triumvir,
+            @Value("${shop.name}") String shop) {
         List<JmsTemplate> senders = brokers.stream().map(JmsTemplate::new).toList();
-        List<JdbcTemplate> databases = beans.getBeansOfType(DataSource.class).values().stream().map(JdbcTemplate::new).toList();
+        List<JdbcTemplate> databases = beans.getBeansOfType(DataSource.class).values().stream()
+                .map(JdbcTemplate::new)
+                .toList();
         return new Orders(databases, senders, triumvir, shop);
     }
 

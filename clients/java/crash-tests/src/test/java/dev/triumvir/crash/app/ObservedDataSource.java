@@ -25,7 +25,8 @@ public final class ObservedDataSource implements XADataSource {
             derby.setDatabaseName(address.getPath().substring(1));
             driver = derby;
         } else {
-            Class<?> type = ClassUtils.resolveClassName(DatabaseDriver.fromJdbcUrl(url).getXaDataSourceClassName(), null);
+            Class<?> type =
+                    ClassUtils.resolveClassName(DatabaseDriver.fromJdbcUrl(url).getXaDataSourceClassName(), null);
             driver = (XADataSource) BeanUtils.instantiateClass(type);
             new BeanWrapperImpl(driver).setPropertyValue("url", url);
         }

@@ -16,8 +16,8 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
 /**
  * Stops transactions at the steps of their commit. It sees these between Triumvir's wrappers and the drivers.
  *
- * <p>An order is {@code NAME}, or {@code NAME POD STEP}: the first time that this pod reaches this step, it prints {@code ##
- * stopped ATTEMPT}, and waits for the file {@code proceed}. At its end each attempt prints what Spring has told it.
+ * <p>An order is {@code NAME}, or {@code NAME POD STEP}: the first time that this pod reaches this step, it prints
+ * {@code ## stopped ATTEMPT}, and waits for the file {@code proceed}. Each attempt prints what Spring has told it.
  */
 final class Steps {
     private static final String POD = System.getProperty("pod");
@@ -41,7 +41,8 @@ final class Steps {
         @Override
         public void afterCompletion(int status) {
             CURRENT.remove();
-            String told = status == STATUS_COMMITTED ? "committed" : status == STATUS_ROLLED_BACK ? "rolled-back" : "unknown";
+            String told =
+                    status == STATUS_COMMITTED ? "committed" : status == STATUS_ROLLED_BACK ? "rolled-back" : "unknown";
             System.out.println("## " + told + " " + name);
         }
     }
@@ -66,17 +67,20 @@ final class Steps {
 
     /** Returns a proxy whose XA connections and sessions lead to observed resources. */
     static <T> T observe(Class<T> type, Object target) {
-        return type.cast(Proxy.newProxyInstance(Steps.class.getClassLoader(), new Class<?>[] {type}, (self, method, arguments) -> {
-            if (method.getName().equals("equals")) {
-                return self == arguments[0];
-            }
-            if (type == XAResource.class && CURRENT.get() != null) {
-                return step(CURRENT.get(), target, method, arguments);
-            }
-            Object result = forward(target, method, arguments);
-            Class<?> returned = method.getReturnType();
-            return returned.isInterface() && returned.getSimpleName().startsWith("XA") ? observe(returned, result) : result;
-        }));
+        return type.cast(Proxy.newProxyInstance(
+                Steps.class.getClassLoader(), new Class<?>[] {type}, (self, method, arguments) -> {
+                    if (method.getName().equals("equals")) {
+                        return self == arguments[0];
+                    }
+                    if (type == XAResource.class && CURRENT.get() != null) {
+                        return step(CURRENT.get(), target, method, arguments);
+                    }
+                    Object result = forward(target, method, arguments);
+                    Class<?> returned = method.getReturnType();
+                    return returned.isInterface() && returned.getSimpleName().startsWith("XA")
+                            ? observe(returned, result)
+                            : result;
+                }));
     }
 
     private static Object step(Attempt attempt, Object resource, Method method, Object[] arguments) throws Throwable {

@@ -42,7 +42,8 @@ public final class Child {
         guarded.addAll(command);
         var builder = builder(guarded, log.getParent()).redirectErrorStream(true);
         try {
-            return new Child(builder.redirectOutput(Redirect.appendTo(log.toFile())).start(), log);
+            return new Child(
+                    builder.redirectOutput(Redirect.appendTo(log.toFile())).start(), log);
         } catch (IOException e) {
             throw new UncheckedIOException(e);
         }
@@ -55,7 +56,8 @@ public final class Child {
      */
     public static String run(List<String> command, Path directory) {
         try {
-            Process process = builder(command, directory).redirectErrorStream(true).start();
+            Process process =
+                    builder(command, directory).redirectErrorStream(true).start();
             process.getOutputStream().close();
             String output = new String(process.getInputStream().readAllBytes(), UTF_8);
             int status = process.onExit().join().exitValue();

@@ -10,8 +10,8 @@ import java.util.concurrent.ThreadLocalRandom;
 /**
  * A TCP port on 127.0.0.1 that stays reserved while its server restarts.
  *
- * <p>It lies below the ephemeral range, so no outgoing connection takes it. The UDP port of the same number stays bound,
- * so no other test takes it, even in another process.
+ * <p>It lies below the ephemeral range, so no outgoing connection takes it. The UDP port of the same number stays
+ * bound, so no other test takes it, even in another process.
  */
 public final class Port implements AutoCloseable {
     /** The address of all servers. */

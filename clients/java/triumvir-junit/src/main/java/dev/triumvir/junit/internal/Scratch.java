@@ -8,8 +8,9 @@ import java.nio.file.Path;
 
 /** A temporary directory that is deleted when it is closed, or when this JVM dies. */
 public final class Scratch implements AutoCloseable {
-    /** Only this JVM holds the other end of the standard input. A dying server may still write: hence the second try. */
-    private static final String GUARD = "trap '' HUP INT TERM; read -r line || sleep 1; rm -rf \"$0\" || { sleep 3; rm -rf \"$0\"; }";
+    /** Only this JVM holds the other end of the standard input. A dying server may still write, so it tries twice. */
+    private static final String GUARD =
+            "trap '' HUP INT TERM; read -r line || sleep 1; rm -rf \"$0\" || { sleep 3; rm -rf \"$0\"; }";
 
     private final Path path;
     private final Process guard;
