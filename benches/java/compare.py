@@ -95,7 +95,7 @@ class Contender:
         self.audit()
 
     def figure(self, threads: int, name: str) -> float:
-        return median(getattr(run, name) for run in self.runs[threads])
+        return median(float(getattr(run, name)) for run in self.runs[threads])
 
 
 def note(text: str) -> None:
@@ -149,7 +149,8 @@ def report(contenders: list[Contender], wait: float) -> None:
         if None in one.kills:
             cells.append(f"still held after {wait:.0f} s")
         else:
-            cells.append(f"free after {min(one.kills):.1f} to {max(one.kills):.1f} s")
+            times = [waited for waited in one.kills if waited is not None]
+            cells.append(f"free after {min(times):.1f} to {max(times):.1f} s")
         print(f"| {one.starter} | {' | '.join(cells)} |")
     ours, *peers = contenders
     if ours.starter == "triumvir" and peers:

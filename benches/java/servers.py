@@ -42,11 +42,20 @@ class Lab(ExitStack):
         home.mkdir(exist_ok=True)
         return home
 
-    def start(self, name: str, command: list, last=signal.SIGKILL, **pipes) -> subprocess.Popen:
+    def start(
+        self, name: str, command: list[str], last: int = signal.SIGKILL, piped: bool = False
+    ) -> "subprocess.Popen[str]":
         log = self.enter_context((self.home(name) / "output.log").open("a"))
         clean = {key: value for key, value in os.environ.items() if not key.startswith("TRIUMVIR_")}
-        streams = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log} | pipes
-        process = subprocess.Popen(command, cwd=self.home(name), env=clean, text=True, **streams)
+        process = subprocess.Popen(
+            command,
+            cwd=self.home(name),
+            env=clean,
+            text=True,
+            stdin=subprocess.PIPE if piped else subprocess.DEVNULL,
+            stdout=subprocess.PIPE if piped else log,
+            stderr=log,
+        )
         self.callback(process.wait)
         self.callback(process.send_signal, last)
         return process
@@ -124,13 +133,13 @@ class Instance:
         settings = settings | {"spring.profiles.active": starter, "shop.instance": name}
         java += [f"--{key}={value}" for key, value in settings.items()]
         self.log = lab.home(name) / "output.log"
-        self.process = lab.start(name, java, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        self.process = lab.start(name, java, piped=True)
         self.results: queue.Queue[str] = queue.Queue()
         threading.Thread(target=self.read, daemon=True).start()
 
     def read(self) -> None:
         with self.log.open("a", buffering=1) as log:
-            for line in self.process.stdout:
+            for line in self.process.stdout or ():
                 (self.results.put if line.startswith("result ") else log.write)(line)
         self.results.put("")
 
