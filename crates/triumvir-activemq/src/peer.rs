@@ -22,6 +22,8 @@ use crate::wire::{Heard, Wire, describe};
 
 /// How many links stay open. More than there are messages in flight, because a closed link gets no answers.
 const LINKS_MAX: usize = 512;
+/// How often a link is asked for while the answer says nothing.
+const ATTACHES_MAX: u64 = 4;
 
 #[derive(Debug)]
 pub(crate) struct Peer {
@@ -95,13 +97,20 @@ impl Peer {
             true => target.address(format!("{kind}://{name}")),
             false => target.address(name),
         };
-        self.clock += 1;
-        let link = Sender::builder().name(format!("triumvir-{}", self.clock));
-        let attached = link.target(target.build()).attach(&mut self.session).await;
-        attached.map_err(|error| match error {
-            SenderAttachError::RemoteClosedWithError(error) => NoLink::Refused(error),
-            error => NoLink::Lost(self.heard().explain(error)),
-        })
+        let (target, last) = (target.build(), self.clock + ATTACHES_MAX);
+        loop {
+            self.clock += 1;
+            let link = Sender::builder().name(format!("triumvir-{}", self.clock));
+            match link.target(target.clone()).attach(&mut self.session).await {
+                Ok(sender) => return Ok(sender),
+                Err(SenderAttachError::RemoteClosedWithError(error)) => {
+                    return Err(NoLink::Refused(error));
+                }
+                // The library sometimes reports a refusal like this, without the broker's reason.
+                Err(SenderAttachError::IllegalState) if self.clock < last => {}
+                Err(error) => return Err(NoLink::Lost(self.heard().explain(error))),
+            }
+        }
     }
 
     /// The link to a destination. It stays open until many others were used.

@@ -141,7 +141,11 @@ impl Connection for KafkaConnection {
 
     async fn accepts(&self, record: &Record) -> Result<Route, BrokerError> {
         let name = &record.to;
-        let topic = self.topic(name, Duration::ZERO).await?;
+        let mut topic = self.topic(name, Duration::ZERO).await?;
+        // That may answer a question from before the topic was changed. A refusal needs a later one.
+        if topic.limits().check(record).is_err() {
+            topic = self.topic(name, Duration::ZERO).await?;
+        }
         self.check_receipt_topic(Duration::ZERO).await?;
         self.check_rights(name, &topic).await?;
         // Any earlier end will do, so the leaders are asked only once.

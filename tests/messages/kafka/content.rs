@@ -102,8 +102,17 @@ async fn keys_go_where_java_puts_them(shop: &mut Shop) -> anyhow::Result<()> {
         .await?;
     let leaders = json!({"do": "leaders", "topic": "keys"});
     shop.judge.wait_answer(leaders, |all| all[6] == 1).await?;
-    shop.publish(publish("keys", "6").key("any").partition(6))
-        .await?;
+    // While the broker takes more than a second to answer, the adapter goes by the partitions that it knows.
+    let probe = async || match shop
+        .publish(publish("keys", "6").key("any").partition(6))
+        .await
+    {
+        Err(error) if error.to_string().contains("has no partition 6") => {
+            Ok(Err(error.to_string()))
+        }
+        published => published.map(Ok),
+    };
+    triumvir_tests::wait("the new partitions to be used", probe).await?;
     let mut keyed = Vec::new();
     for length in 0..24_u8 {
         let key: Vec<u8> = (0..length)
