@@ -35,6 +35,7 @@
     <assertj.version>3.27.7</assertj.version>
     <awaitility.version>4.3.0</awaitility.version>
     <junit.version>5.14.5</junit.version>
+    <kafka.version>4.4.0</kafka.version>
     <narayana.version>7.3.4.Final</narayana.version>
     <spring-boot.version>4.2.0</spring-boot.version>
   </properties>

@@ -6,12 +6,14 @@ import dev.triumvir.junit.internal.Scratch;
 import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.nio.file.Path;
+import java.util.ArrayList;
 import java.util.List;
 
 /** A server in a process of its own, with a port on 127.0.0.1 and a temporary directory. Neither outlives the JVM. */
 public abstract class Server implements AutoCloseable {
     private final String name;
     private final Port port = Port.reserve();
+    private final List<Port> otherPorts = new ArrayList<>();
     private final Scratch scratch;
     private volatile Child child;
 
@@ -46,6 +48,13 @@ public abstract class Server implements AutoCloseable {
     /** Returns the signal that ends the server for good. */
     String lastSignal() {
         return "KILL";
+    }
+
+    /** Reserves a further port until the server is closed. */
+    final Port anotherPort() {
+        Port other = Port.reserve();
+        otherPorts.add(other);
+        return other;
     }
 
     final Path directory() {
@@ -105,6 +114,7 @@ public abstract class Server implements AutoCloseable {
             child.stop(lastSignal());
         }
         port.close();
+        otherPorts.forEach(Port::close);
         scratch.close();
     }
 
