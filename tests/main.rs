@@ -34,6 +34,7 @@ mod python;
 mod recovery;
 mod released;
 mod removal;
+mod sagas;
 mod security;
 mod service;
 mod upgrade;

@@ -19,7 +19,12 @@ impl Application {
     }
 
     /// Retries while there is no leader, or no answer. Returns the status and the body.
-    async fn call(&self, method: Method, path: &str, body: Value) -> anyhow::Result<(u16, Value)> {
+    pub(crate) async fn call(
+        &self,
+        method: Method,
+        path: &str,
+        body: Value,
+    ) -> anyhow::Result<(u16, Value)> {
         let probe = async || {
             let request =
                 reqwest::Client::new().request(method.clone(), format!("{}/{path}", self.0));
@@ -43,7 +48,7 @@ impl Application {
         Ok(answer)
     }
 
-    async fn commit(&self, txn: TxnId, body: Value) -> anyhow::Result<(u16, Value)> {
+    pub(crate) async fn commit(&self, txn: TxnId, body: Value) -> anyhow::Result<(u16, Value)> {
         let path = format!("transactions/{txn}/commit");
         self.call(Method::POST, &path, body).await
     }

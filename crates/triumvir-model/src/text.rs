@@ -118,6 +118,7 @@ impl Bounds {
             Record::Found(_) => "FOUND".into(),
             Record::Confirmed(_) => "CONFIRMED".into(),
             Record::Outside(_) => "OUTSIDE".into(),
+            Record::Saga(..) => "SAGA".into(),
             Record::Compare { name, .. } => format!("COMPARE {name}"),
             Record::EndedOtherwise { participant, .. } => {
                 format!("ENDED-OTHERWISE {participant}")

@@ -71,6 +71,8 @@ pub(crate) enum Input {
         requests: Vec<(TxnId, Digest, Request)>,
         /// Transactions whose client waits until the commit is applied.
         awaited: Vec<TxnId>,
+        /// Transactions whose saga waits until the commit is confirmed.
+        urgent: Vec<TxnId>,
         /// Transactions whose client may not use this participant.
         forbidden: Vec<(TxnId, Refusal)>,
     },

@@ -364,10 +364,13 @@ async fn take(
     }
     let horizon = frame.horizon.map(TryInto::try_into).transpose();
     let horizon = horizon.map_err(|error: triumvir_wire::WireError| End::Refused(error.into()))?;
-    let awaited = frame.messages.iter().filter(|message| message.awaited);
-    let awaited = awaited
-        .filter_map(|message| ids::txn("txn", &message.txn).ok())
-        .collect();
+    let marked = |is_marked: fn(&v1::CoordinatorMessage) -> bool| {
+        let marked = frame.messages.iter().filter(|message| is_marked(message));
+        marked
+            .filter_map(|message| ids::txn("txn", &message.txn).ok())
+            .collect()
+    };
+    let (awaited, urgent) = (marked(|one| one.awaited), marked(|one| one.urgent));
     let forbidden = frame.messages.iter().filter_map(|message| {
         let refusal = refusal(&message.client, &context.config.name)?;
         Some((ids::txn("txn", &message.txn).ok()?, refusal))
@@ -382,6 +385,7 @@ async fn take(
         horizon,
         requests,
         awaited,
+        urgent,
         forbidden,
     };
     context.inbox.send(input).await.map_err(|_| End::Stopping)

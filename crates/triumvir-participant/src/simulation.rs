@@ -80,6 +80,7 @@ impl Detour {
                         horizon,
                         requests,
                         awaited: Vec::new(),
+                        urgent: Vec::new(),
                         forbidden: Vec::new(),
                     };
                     let owner = owner.clone();

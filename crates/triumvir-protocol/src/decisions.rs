@@ -9,6 +9,7 @@ mod losses;
 mod lost;
 mod outside;
 mod registry;
+mod sagas;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -21,6 +22,7 @@ pub use lost::Past;
 pub use outside::{ClaimStep, Note, Outside, OutsideResource, Verdict};
 pub use registry::{Registration, RegistrationRefused};
 
+use crate::sagas::Sagas;
 use crate::{
     AbortReason, Accepted, AuditEntry, Ballot, Decision, Digest, Epoch, Failed, Horizon,
     HorizonNotice, ParticipantId, Record, ReplicaId, Rules, Terms, TxnId,
@@ -54,6 +56,7 @@ pub struct Decisions {
     losses: Losses,
     past: Past,
     outside: Outside,
+    sagas: Sagas,
     lineage: Option<Lineage>,
     /// Set by the last record that a replica applies, so no snapshot has it.
     went_back: bool,
@@ -200,10 +203,12 @@ impl Decisions {
             Record::Compare { name, mark } => self.apply_compare(name, mark),
             Record::Confirmed(numbers) => self.apply_confirmed(&numbers),
             Record::Outside(record) => self.apply_outside(record),
+            Record::Saga(now, record) => self.apply_saga(now, record),
         }
     }
 
     fn apply_ended_otherwise(&mut self, txn: TxnId, by: ParticipantId, how: Arc<str>) -> Effect {
+        self.doubt_sagas_at(txn, by, &how);
         if self.record_state(txn) != RecordState::Forgotten {
             let parts = self.ended_otherwise.entry(txn).or_default();
             parts.entry(by).or_insert(how);
@@ -217,6 +222,7 @@ impl Decisions {
         terms: Terms,
         voters: Arc<[ParticipantId]>,
     ) -> Effect {
+        self.require_result(txn, terms.digest);
         if self.record_state(txn) == RecordState::Absent {
             let accepted = Accepted {
                 ballot: Ballot::ZERO,
@@ -276,6 +282,7 @@ impl Decisions {
             let digest = Some(open.terms.digest);
             if outcome == Decision::Commit {
                 self.commits.add(txn);
+                self.doubt_sagas_at_removed(txn, &open.voters);
             }
             self.end(
                 txn,
@@ -292,6 +299,7 @@ impl Decisions {
     fn end(&mut self, txn: TxnId, ended: Ended) {
         self.ended.insert(txn, ended);
         self.outside.on_ended(txn, ended);
+        self.on_bound_ended(txn, ended);
     }
 
     fn apply_horizon(&mut self, horizon: Horizon) -> Effect {
@@ -304,6 +312,7 @@ impl Decisions {
         self.commits.forget(horizon);
         self.forget_past();
         self.forget_outside(horizon);
+        self.release_forgotten();
         let open = &self.open;
         self.ended_otherwise
             .retain(|txn, _| !horizon.covers(*txn) || open.contains_key(txn));

@@ -82,6 +82,7 @@ mod rules;
 mod terms;
 
 pub mod invariants;
+pub mod sagas;
 
 pub use ballot::{Accepted, Ballot, Decision};
 pub use claim::{Claim, Confirmation, OutsideRecord};

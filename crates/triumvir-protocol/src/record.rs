@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use crate::sagas::SagaRecord;
 use crate::{
     Ballot, ClusterId, Decision, Digest, DiskId, Horizon, Incarnation, LogMark, Loss,
     OutsideRecord, ParticipantId, ReplicaId, Terms, TxnId,
@@ -127,6 +128,8 @@ pub enum Record {
     Confirmed(Arc<[(ParticipantId, u64)]>),
     /// A change at resources that the caller prepares and commits by itself.
     Outside(OutsideRecord),
+    /// A change of sagas, with the cluster's time in milliseconds since the Unix epoch.
+    Saga(u64, SagaRecord),
 }
 
 /// A transaction that has failed, and why.

@@ -3,6 +3,7 @@
 //! on. The core with one broken rule is called a *mutant*. Tests refer to mutants by the numbers
 //! below. Number 25 belonged to a rule that no longer exists. Rule 27 (an identity belongs to one
 //! disk) has no switch. The conditions 1 to 4 are those of *Non-blocking* in docs/internals/protocol.md.
+//! The numbers with an S are those of docs/internals/sagas.md.
 
 macro_rules! rules {
     ($($(#[$doc:meta])* $name:ident,)*) => {
@@ -181,6 +182,48 @@ rules! {
     rollback_unrecorded,
     /// 42: an outside resource rolls back a transaction from before a restore, whose outcome is not known.
     lost_rolled_back,
+    /// S1: an attempt commits although the log has no result for its content.
+    commit_without_result,
+    /// S2: an attempt is released without aborting its id.
+    release_unfenced,
+    /// S2: an attempt is released although it has a record.
+    release_open,
+    /// S3: a saga moves at PreCommit.
+    move_at_pre_commit,
+    /// S3: a saga moves before the outside resources have confirmed the commit.
+    move_unconfirmed,
+    /// S4: a saga goes on waiting for an id that has expired.
+    attempt_outlives_horizon,
+    /// S5: a commit without parts covers every content under its id.
+    result_covers_all,
+    /// S6: an error undoes the saga.
+    error_undoes,
+    /// S7: every attempt has the same time.
+    fixed_timeout,
+    /// S7: the leader takes an attempt back during its vote.
+    release_during_vote,
+    /// S8: cancel and time limit do not wait for the answer of a call.
+    undo_during_call,
+    /// S9: a call is retried for ever.
+    call_for_ever,
+    /// S10: a cancel undoes a saga after its pivot.
+    undo_after_pivot,
+    /// S11: a saga goes on where it needs an operator.
+    never_stuck,
+    /// S12: a signal is dropped unless the saga is at its wait.
+    early_signal_lost,
+    /// S13: a second start begins an open saga anew.
+    start_again,
+    /// S13: a start takes the name from an undecided one, without aborting its transaction.
+    start_unfenced,
+    /// S14: a worker gets a step that it has not named.
+    claim_any_step,
+    /// S15: skip ends the current step, whichever it names.
+    skip_any_step,
+    /// S16: sagas go on after a restore.
+    restored_saga_runs,
+    /// S16: an operator resumes a saga before the restore is closed.
+    resume_before_close,
 }
 
 #[cfg(feature = "mutants")]

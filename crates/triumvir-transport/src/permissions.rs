@@ -44,6 +44,17 @@ const TABLE: &[(&str, &[Role])] = &[
     ("/triumvir.v1.Outside/List", &[Operator]),
     ("/triumvir.v1.Outside/Forget", &[Operator]),
 
+    // A client only for the kinds in its certificate: `saga.KIND`, and for the last three `worker.KIND`.
+    ("/triumvir.v1.Sagas/List", &[Operator]),
+    ("/triumvir.v1.Sagas/Resolve", &[Operator]),
+    ("/triumvir.v1.Sagas/Start", &[Client, Operator]),
+    ("/triumvir.v1.Sagas/Describe", &[Client, Operator]),
+    ("/triumvir.v1.Sagas/Signal", &[Client, Operator]),
+    ("/triumvir.v1.Sagas/Cancel", &[Client, Operator]),
+    ("/triumvir.v1.Sagas/Claim", &[Client, Operator]),
+    ("/triumvir.v1.Sagas/Commit", &[Client, Operator]),
+    ("/triumvir.v1.Sagas/Abort", &[Client, Operator]),
+
     // Each participant only under its own name.
     ("/triumvir.v1.Participants/Register", &[Participant]),
     ("/triumvir.v1.Participants/Session", &[Participant]),
@@ -109,6 +120,14 @@ const TABLE: &[(&str, &[Role])] = &[
     ("GET /v1/outside/{name}/owed", &[Client, Operator]),
     ("GET /v1/outside", &[Operator]),
     ("DELETE /v1/outside/{name}", &[Operator]),
+    ("GET /v1/sagas", &[Operator]),
+    ("PUT /v1/sagas/{kind}/{key}", &[Client, Operator]),
+    ("GET /v1/sagas/{kind}/{key}", &[Client, Operator]),
+    ("POST /v1/sagas/{kind}/{key}/signals/{signal}", &[Client, Operator]),
+    ("POST /v1/sagas/{kind}/{key}/cancel", &[Client, Operator]),
+    ("POST /v1/sagas/{kind}/{key}/retry", &[Operator]),
+    ("POST /v1/sagas/{kind}/{key}/skip", &[Operator]),
+    ("POST /v1/claims/{kind}", &[Client, Operator]),
     ("GET /v1/cluster", EVERYBODY),
     ("GET /v1/openapi.json", EVERYBODY),
     ("GET /metrics", EVERYBODY),

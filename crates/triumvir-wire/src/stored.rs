@@ -13,6 +13,8 @@ mod decisions;
 mod losses;
 mod outside;
 mod records;
+mod saga_records;
+mod sagas;
 
 pub use branch::{decode_branch, encode_branch};
 pub use decisions::{decode_decisions, encode_decisions};

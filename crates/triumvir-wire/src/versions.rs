@@ -58,7 +58,7 @@ impl From<Versions> for v1::VersionRange {
 /// level is raised, each replica can go back to the version before.
 #[must_use]
 pub fn feature_level_max() -> u32 {
-    OUTSIDE_LEVEL + u32::from(is_successor())
+    SAGA_LEVEL + u32::from(is_successor())
 }
 
 /// The feature level since which the log has records of failed transactions.
@@ -81,6 +81,9 @@ pub const JOURNAL_LEVEL: u32 = 5;
 
 /// The feature level since which the log has records about outside resources.
 pub const OUTSIDE_LEVEL: u32 = 6;
+
+/// The feature level since which the log has sagas.
+pub const SAGA_LEVEL: u32 = 7;
 
 /// Whether this process plays the next version of itself: one protocol version and one feature level more.
 /// Process tests upgrade a cluster to it.

@@ -116,6 +116,7 @@ const KEYS: &[Key] = &[
     key("inflight_max", Kind::Number, "N", "The maximum number of transactions that are not decided yet"),
     key("open_max", Kind::Number, "N", "The maximum number of transactions that wait for participants to confirm the outcome"),
     key("owed_max", Kind::Number, "N", "The maximum number of commits that one outside resource, such as a database of a Java application, has not confirmed"),
+    key("sagas_max", Kind::Number, "N", "The maximum number of sagas that have not ended"),
     key("participants_max", Kind::Number, "N", "The maximum number of participants in one transaction, up to 64"),
     key("payload_max_bytes", Kind::Number, "BYTES", "The maximum size of one participant's part of a commit request"),
     key("request_max_bytes", Kind::Number, "BYTES", "The maximum size of a commit request"),

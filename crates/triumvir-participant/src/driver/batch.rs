@@ -81,6 +81,10 @@ impl Batch {
         }
     }
 
+    pub(super) fn hurry(&mut self) {
+        self.urgency = Urgency::Immediate;
+    }
+
     pub(super) fn write(&mut self, write: Write) {
         if !write.can_wait() {
             self.urgency = self.urgency.max(Urgency::Delayed);

@@ -29,10 +29,12 @@ impl Driver {
                 horizon,
                 requests,
                 awaited,
+                urgent,
                 forbidden,
                 since: _,
             } => {
                 self.forbidden.extend(forbidden);
+                urgent.into_iter().for_each(|txn| self.hurry(txn));
                 let branches = self.participant.branches();
                 let in_doubt = |txn: &TxnId| branches.get(txn).is_some_and(Branch::is_in_doubt);
                 let awaited = awaited.into_iter().filter(in_doubt);

@@ -18,7 +18,7 @@ mod timers;
 mod undecided;
 mod watch;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
@@ -79,6 +79,8 @@ pub(crate) struct Driver {
     /// Transactions whose client waits until the commit is applied, each with the replica that will
     /// answer the client.
     awaited: HashMap<TxnId, ReplicaId, RandomState>,
+    /// Transactions whose saga waits for the record of the outcome.
+    urgent: HashSet<TxnId, RandomState>,
     /// Whether an operator has drained this participant. New branches are refused then.
     drained: tokio::sync::watch::Sender<bool>,
     /// Transactions in the frame that is being handled whose client may not use this participant.
@@ -118,6 +120,7 @@ impl Driver {
             joined: Joined::default(),
             seen: Arc::default(),
             awaited: HashMap::default(),
+            urgent: HashSet::default(),
             drained,
             forbidden: HashMap::default(),
             term: None,
@@ -305,6 +308,21 @@ impl Driver {
         self.absorb(out, write);
     }
 
+    /// A saga waits until the commit of `txn` is confirmed. So that record waits for no other.
+    fn hurry(&mut self, txn: TxnId) {
+        match self
+            .participant
+            .branches()
+            .get(&txn)
+            .map(|branch| &branch.state)
+        {
+            Some(BranchState::Committed) => self.batch.hurry(),
+            None
+            | Some(BranchState::Aborted | BranchState::Refused(_) | BranchState::Read { .. }) => {}
+            Some(_) => _ = self.urgent.insert(txn),
+        }
+    }
+
     /// Carries out what a call of the core returned. `write` is the resource's own write, which
     /// goes into the same batch.
     fn absorb(&mut self, out: ParticipantOutputs, write: Option<Write>) {
@@ -323,6 +341,11 @@ impl Driver {
                 self.calls.refused(*txn);
             }
             self.batch.force(force);
+            if let Force::Branch(txn, _) | Force::Forget(txn) = force
+                && self.urgent.remove(txn)
+            {
+                self.hurry(*txn);
+            }
             if let Force::Branch(txn, branch) = force
                 && let BranchState::PreCommitted { .. } = branch.state
                 && self.awaited.contains_key(txn)

@@ -89,6 +89,7 @@ async fn only_branches_with_changes_are_awaited() {
         horizon: None,
         requests: Vec::new(),
         awaited: vec![reader, writing],
+        urgent: Vec::new(),
         forbidden: Vec::new(),
     });
     assert_eq!(driver.awaited.into_keys().collect::<Vec<_>>(), [writing]);
@@ -183,6 +184,7 @@ async fn neither_a_bound_below_a_vote_nor_a_lost_cluster_is_joined() {
         horizon: None,
         requests: vec![(PREPARED, DIGEST, Request::Abort)],
         awaited: Vec::new(),
+        urgent: Vec::new(),
         forbidden: Vec::new(),
     });
     assert_eq!(driver.calls.len(), 0);

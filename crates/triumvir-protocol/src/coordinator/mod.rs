@@ -9,6 +9,7 @@ mod in_flight;
 mod outputs;
 mod outside;
 mod removal;
+mod sagas;
 
 use std::collections::{BTreeMap, BTreeSet};
 

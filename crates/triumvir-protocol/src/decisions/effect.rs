@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::{ClusterId, RegistrationRefused};
+use crate::sagas::Refusal;
 use crate::{AuditEntry, Epoch, Horizon, Incarnation, ParticipantId, ReplicaId, TxnId};
 
 /// What the leader has to react to after a record was applied.
@@ -43,8 +44,10 @@ pub enum Effect {
     Founded(ClusterId),
     /// The log lacks what this participant has seen of it: the cluster has gone back, and must stop.
     WentBack(Arc<str>),
-    /// A record about outside resources was applied. It has committed this transaction, if one is named.
+    /// A record about outside resources was applied. It has ended this transaction, if one is named.
     Outside(Option<TxnId>),
+    /// A record about sagas was applied, or refused. It has ended this transaction, if one is named.
+    Saga(Result<Option<TxnId>, Refusal>),
     /// The record changed nothing, and no caller waits for it.
     Nothing,
 }

@@ -28,6 +28,7 @@ impl Decisions {
     /// Turns the last known state of a lost cluster into the first state of a new one. Every id that the lost cluster
     /// can have used must be at or below `bound`.
     pub fn restore_after_loss(&mut self, bound: Horizon) {
+        self.lose_sagas();
         if std::mem::take(&mut self.went_back) {
             // It may have aborted what it had committed before it went back.
             self.ended

@@ -155,10 +155,14 @@ impl Decisions {
         Effect::Outside(None)
     }
 
-    /// Returns whether this commits the transaction.
+    /// Returns whether this ends the transaction.
     fn apply_claim(&mut self, txn: TxnId, claim: Claim, alone: bool) -> bool {
         if self.record_state(txn) != RecordState::Absent || self.outside.claims.contains_key(&txn) {
             return false;
+        }
+        self.require_result(txn, claim.digest);
+        if self.record_state(txn) != RecordState::Absent {
+            return true;
         }
         for name in claim.names.iter() {
             let resource = self.outside.resources.entry(name.clone()).or_default();
@@ -199,6 +203,10 @@ impl Decisions {
             }
         }
         self.outside.release_if_confirmed(txn);
+        if let Confirmation::Otherwise(how) = how {
+            self.doubt_sagas(txn, name, how);
+        }
+        self.move_sagas(txn);
     }
 
     fn apply_forget(&mut self, name: &Arc<str>) {
@@ -207,6 +215,13 @@ impl Decisions {
         };
         resource.forgotten = true;
         for txn in resource.unconfirmed.clone() {
+            if self.sagas.is_bound(txn) {
+                self.doubt_sagas(
+                    txn,
+                    name,
+                    "it was forgotten, perhaps before it had committed",
+                );
+            }
             self.confirm(name, txn, &Confirmation::Absent);
         }
     }

@@ -98,6 +98,8 @@ pub struct Config {
     pub open_max: usize,
     /// The maximum number of commits that one outside resource has not confirmed.
     pub owed_max: usize,
+    /// The maximum number of sagas that have not ended.
+    pub sagas_max: usize,
     /// The maximum number of participants of one transaction, up to 64.
     pub participants_max: usize,
     /// The maximum size of one participant's payload, in bytes.
@@ -191,6 +193,7 @@ impl Default for Config {
             inflight_max: 4096,
             open_max: 100_000,
             owed_max: 100_000,
+            sagas_max: 100_000,
             participants_max: limits::PARTICIPANTS_MAX,
             payload_max_bytes: limits::PAYLOAD_BYTES_MAX,
             request_max_bytes: limits::REQUEST_BYTES_MAX,
@@ -300,6 +303,7 @@ impl Config {
             ("inflight_max", self.inflight_max),
             ("open_max", self.open_max),
             ("owed_max", self.owed_max),
+            ("sagas_max", self.sagas_max),
             ("participants_max", self.participants_max),
             ("history_max", self.history_max),
             ("session_queue_max", self.session_queue_max),

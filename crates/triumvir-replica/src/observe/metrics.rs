@@ -1,4 +1,4 @@
-//! The replica's metrics, and the log lines about transactions. `concerns.rs` and `outside.rs` have more metrics.
+//! The replica's metrics, and the log lines about transactions. `concerns.rs`, `outside.rs` and `sagas.rs` have more.
 
 use std::sync::{LazyLock, OnceLock};
 use std::time::{Duration, Instant};
@@ -67,6 +67,7 @@ fn try_install() -> Option<PrometheusHandle> {
             describe();
             super::concerns::describe_metrics();
             super::outside::describe_metrics();
+            super::sagas::describe_metrics();
             Some(recorder.handle())
         }
         Err(error) => {

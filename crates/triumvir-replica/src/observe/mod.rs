@@ -9,4 +9,5 @@ pub(crate) mod history;
 pub(crate) mod latency;
 pub(crate) mod metrics;
 pub(crate) mod outside;
+pub(crate) mod sagas;
 pub(crate) mod trace;

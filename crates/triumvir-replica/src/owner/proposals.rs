@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use triumvir_protocol::sagas::SagaRecord;
 use triumvir_protocol::{Decision, ParticipantId, Record};
 use triumvir_replication::{Outcome, ReplicatedLog};
 use triumvir_wire::stored::encode_records;
@@ -22,9 +23,14 @@ pub(super) const RETRY_AFTER: Duration = Duration::from_millis(20);
 /// they can.
 const RETRIES_TAKE_MAX: Duration = Duration::from_secs(1);
 
+/// How many bytes of the sagas' data a batch has at most. One record has far less.
+const DATA_BYTES_MAX: usize = 1 << 20;
+
 /// Records to propose, and batches in flight.
 pub(super) struct Proposals {
     waiting: VecDeque<Record>,
+    /// How many of them need no batch of their own. They wait like deferred `End` records.
+    patient: usize,
     /// The participants of the current hold.
     held_participants: Vec<ParticipantId>,
     /// `PreCommit` records that change something there. They wait until the hold is over.
@@ -64,6 +70,7 @@ impl Proposals {
     pub(super) fn new(config: &Config) -> Self {
         Self {
             waiting: VecDeque::new(),
+            patient: 0,
             held_participants: Vec::new(),
             held: VecDeque::new(),
             deferred_ends: VecDeque::new(),
@@ -97,6 +104,11 @@ impl Proposals {
         }
     }
 
+    /// The record that was added last waits for the next one.
+    pub(super) fn let_last_wait(&mut self) {
+        self.patient += 1;
+    }
+
     /// From now on, proposes no commit at these participants. Returns the number of the next batch: all earlier commits
     /// are in batches with lower numbers.
     pub(super) fn hold(&mut self, participants: Vec<ParticipantId>) -> u64 {
@@ -125,6 +137,7 @@ impl Proposals {
     /// Drops the records that are not proposed yet.
     pub(super) fn clear(&mut self) {
         self.waiting.clear();
+        self.patient = 0;
         self.held_participants.clear();
         self.held.clear();
         self.deferred_ends.clear();
@@ -176,14 +189,31 @@ impl Proposals {
         if !self.refused.is_empty() {
             return self.propose_refused(log, generation).await;
         }
-        let due = !self.waiting.is_empty()
+        let due = self.waiting.len() > self.patient
             || self.deferred_ends.len() >= self.records_max
-            || self.deferred_ends_due && !self.deferred_ends.is_empty();
+            || self.deferred_ends_due && self.deferred_ends.len() + self.waiting.len() > 0;
         if !due || self.inflight.len() >= self.batches_max {
             return;
         }
-        let count = self.waiting.len().min(self.records_max);
-        let room = self.deferred_ends.len().min(self.records_max - count);
+        self.patient = 0;
+        let mut bytes = 0;
+        let fits = |record: &&Record| {
+            bytes += data_bytes(record);
+            bytes <= DATA_BYTES_MAX
+        };
+        let count = self
+            .waiting
+            .iter()
+            .take(self.records_max)
+            .take_while(fits)
+            .count();
+        // An `End` record must not overtake the time that was proposed for it.
+        let room = if count < self.waiting.len() {
+            0
+        } else {
+            self.records_max - count
+        };
+        let room = self.deferred_ends.len().min(room);
         let records = self
             .waiting
             .drain(..count)
@@ -238,6 +268,18 @@ impl Proposals {
             Some(proposed) => proposed,
             None => std::future::pending().await,
         }
+    }
+}
+
+fn data_bytes(record: &Record) -> usize {
+    match record {
+        Record::Saga(
+            _,
+            SagaRecord::Start { input: value, .. }
+            | SagaRecord::Result { value, .. }
+            | SagaRecord::Signal { value, .. },
+        ) => value.len(),
+        _ => 0,
     }
 }
 

@@ -66,6 +66,8 @@ pub(super) struct Outgoing {
     pub(super) request: Request,
     /// Whether a client waits for the effect of the request.
     pub(super) awaited: bool,
+    /// Whether a saga waits for the confirmation of the commit.
+    pub(super) urgent: bool,
     /// With can-commit: the URI in the client's certificate, if it names the participants that the client may
     /// use.
     pub(super) client: Option<Arc<str>>,
@@ -78,6 +80,7 @@ impl From<(TxnId, Digest, Request)> for Outgoing {
             digest,
             request,
             awaited: false,
+            urgent: false,
             client: None,
         }
     }

@@ -16,6 +16,7 @@ use triumvir_replication::ReplicatedLog;
 use triumvir_wire::{Charge, Failure, v1};
 
 use crate::state::outside::OutsideCall;
+use crate::state::sagas::SagaCall;
 use crate::state::trace_parent::TraceParent;
 
 /// The answer to a client's call about one transaction.
@@ -334,6 +335,8 @@ pub(crate) enum Input {
     Commit(CommitCall),
     /// A call about outside resources.
     Outside(Box<OutsideCall>),
+    /// A call about sagas.
+    Saga(Box<SagaCall>),
     /// A client asks for an outcome.
     Outcome {
         txn: TxnId,

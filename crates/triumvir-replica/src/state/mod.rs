@@ -7,6 +7,7 @@ pub(crate) mod input;
 pub(crate) mod outside;
 pub(crate) mod peer_addresses;
 pub(crate) mod peer_channels;
+pub(crate) mod sagas;
 pub(crate) mod start_counters;
 pub(crate) mod trace_parent;
 pub(crate) mod view;

@@ -16,6 +16,7 @@ impl From<(TxnId, Digest, Request)> for v1::CoordinatorMessage {
             digest,
             request,
             awaited: false,
+            urgent: false,
             client: String::new(),
         }
     }

@@ -339,6 +339,19 @@ table! {
         "the cluster has gone back to an earlier state",
         "start the replicas on their newest directories. If those are lost for good, make a new cluster from this \
         directory with `triumvir backup restore` (docs/run/disasters.md)";
+    /// No saga has this name.
+    UnknownSaga = "TV0063", NotFound, NotApplied, stop,
+        "unknown saga", "compare the name with `triumvir saga list --ended`, or start the saga";
+    /// The request does not fit where the saga is.
+    SagaConflict = "TV0064", FailedPrecondition, NotApplied, stop,
+        "the saga's state does not allow this", "`triumvir saga show` says where the saga is";
+    /// A limit on open sagas is reached.
+    TooManySagas = "TV0065", ResourceExhausted, NotApplied, stop,
+        "too many sagas are open",
+        "start the saga later. Find those that do not end with `triumvir saga list`, or raise `sagas_max`";
+    /// The leader was lost during a change of a saga.
+    SagaUnanswered = "TV0066", DeadlineExceeded, Unknown, repeat,
+        "it is not known whether the saga was changed", "retry the call: it is idempotent";
 }
 
 impl Code {

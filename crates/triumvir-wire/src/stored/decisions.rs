@@ -10,7 +10,7 @@ use triumvir_protocol::{
 };
 
 use super::records::{journals, journals_wire};
-use super::{StoredError, decode, losses, numbers, outside, set};
+use super::{StoredError, decode, losses, numbers, outside, sagas, set};
 use crate::message::{accepted, decision, decision_wire};
 use crate::v1::coordinator_state as state;
 use crate::{WireError, ids, v1};
@@ -78,6 +78,7 @@ pub fn encode_decisions(decisions: &Decisions) -> Vec<u8> {
         lineage: decisions.lineage().map(lineage_wire),
         journals: journals_wire(decisions.journals().clone().into_iter()),
         outside: outside::state_wire(decisions.outside()),
+        sagas: sagas::wire(decisions.sagas()),
     };
     stored.encode_to_vec()
 }
@@ -156,6 +157,7 @@ pub fn decode_decisions(bytes: impl Buf, rules: Rules) -> Result<Decisions, Stor
     let decisions = decisions.with_lineage(stored.lineage.map(lineage).transpose()?);
     let decisions = decisions.with_losses(losses::read(&stored.losses, &stored.acknowledged)?);
     let decisions = decisions.with_outside(outside::state(stored.outside.unwrap_or_default())?);
+    let decisions = decisions.with_sagas(sagas::read(stored.sagas.unwrap_or_default())?);
     let Some(past) = stored.past else {
         return Ok(decisions);
     };

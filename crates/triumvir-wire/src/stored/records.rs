@@ -7,7 +7,7 @@ use triumvir_protocol::{
     ParticipantId, Record, Register, ReplicaId,
 };
 
-use super::{StoredError, decode, numbers, set};
+use super::{StoredError, decode, numbers, saga_records, set};
 use crate::message::{ballot, decision, decision_wire, terms_wire};
 use crate::v1::record::{self, Kind};
 use crate::{WireError, ids, v1};
@@ -97,6 +97,7 @@ impl From<&Record> for v1::Record {
             Record::Compare { name, mark } => (None, compare(name, *mark)),
             Record::Confirmed(numbers) => (None, confirmed(numbers)),
             Record::Outside(record) => (None, Kind::Outside(record.into())),
+            Record::Saga(now, record) => (None, Kind::Saga(saga_records::wire(*now, record))),
         };
         Self {
             txn: txn.map(ids::txn_bytes).unwrap_or_default(),
@@ -224,6 +225,7 @@ impl TryFrom<v1::Record> for Record {
             },
             Kind::Confirmed(confirmed) => journals(&confirmed.journals),
             Kind::Outside(record) => Self::Outside(record.try_into()?),
+            Kind::Saga(record) => saga_records::read(record)?,
         })
     }
 }

@@ -1,4 +1,5 @@
 //! Tests of the messages that processes send and store.
 
 mod conversions;
+mod sagas;
 mod stored;

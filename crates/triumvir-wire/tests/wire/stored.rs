@@ -12,6 +12,8 @@ use triumvir_wire::stored::{
     encode_records,
 };
 
+use crate::sagas::level_7;
+
 fn terms(mode: Mode) -> Terms {
     Terms::from_parts(mode, Digest([7; 32]), [1, 2].map(ParticipantId)).unwrap()
 }
@@ -330,6 +332,8 @@ fn the_formats_are_fixed() {
         format!("level-5-state {}", hex(encode_decisions(&confirmed().1))),
         format!("level-6 {}", hex(encode_records(&outside().0))),
         format!("level-6-state {}", hex(encode_decisions(&outside().1))),
+        format!("level-7 {}", hex(encode_records(&level_7().0))),
+        format!("level-7-state {}", hex(encode_decisions(&level_7().1))),
     ];
     lines.extend(
         branches()

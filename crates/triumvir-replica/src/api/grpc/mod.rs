@@ -19,6 +19,7 @@ mod outside;
 mod participant_removal;
 mod participants;
 mod registration;
+mod sagas;
 mod server;
 mod transactions;
 mod watch;

@@ -33,26 +33,37 @@ impl TransactionsService {
         call: Call,
         request: v1::OutsideCommitRequest,
     ) -> Result<v1::CommitResponse, Failure> {
-        let (commit, max) = (request.request, self.shared.config.participants_max);
+        let (commit, names) = self.check_outside(&call, request.request, &request.outside)?;
+        self.commit_with(call, commit, &names, None).await
+    }
+
+    /// Checks that a commit has an id, and the names of its outside resources.
+    pub(super) fn check_outside(
+        &self,
+        call: &Call,
+        commit: Option<v1::CommitRequest>,
+        outside: &[String],
+    ) -> Result<(v1::CommitRequest, BTreeSet<Arc<str>>), Failure> {
+        let max = self.shared.config.participants_max;
         let Some(commit) = commit.filter(|commit| !commit.txn.is_empty()) else {
             let detail = "`request.txn` must be the id under which the work is prepared";
             return Err(Failure::new(Code::Malformed, detail));
         };
-        if request.outside.len() > max {
+        if outside.len() > max {
             let detail = format!("more than {max} outside resources");
             return Err(Failure::new(Code::TooManyParticipants, detail));
         }
         let (directory, mut names) = (self.shared.view().directory, BTreeSet::new());
-        for name in &request.outside {
+        for name in outside {
             if directory.id(name).is_some() {
                 let detail = format!("{name:?} is a participant, not an outside resource");
                 return Err(Failure::new(Code::Malformed, detail));
             }
-            if !names.insert(self.outside_name(&call, name)?) {
+            if !names.insert(self.outside_name(call, name)?) {
                 return Err(Failure::new(Code::ParticipantTwice, format!("{name:?}")));
             }
         }
-        self.commit_with(call, commit, &names).await
+        Ok((commit, names))
     }
 
     pub(crate) async fn confirm(

@@ -16,6 +16,7 @@ use triumvir_wire::v1::copies_server::CopiesServer;
 use triumvir_wire::v1::outside_server::OutsideServer;
 use triumvir_wire::v1::participants_server::ParticipantsServer;
 use triumvir_wire::v1::replication_server::ReplicationServer;
+use triumvir_wire::v1::sagas_server::SagasServer;
 use triumvir_wire::v1::transactions_server::TransactionsServer;
 use triumvir_wire::{DESCRIPTORS, limits};
 
@@ -56,6 +57,9 @@ pub(crate) fn serve(
     let outside = OutsideServer::new(TransactionsService::new(shared.clone()))
         .max_decoding_message_size(limits::REQUEST_BYTES_MAX * 2)
         .max_encoding_message_size(limits::RESPONSE_BYTES_MAX);
+    let sagas = SagasServer::new(TransactionsService::new(shared.clone()))
+        .max_decoding_message_size(limits::REQUEST_BYTES_MAX * 2)
+        .max_encoding_message_size(limits::RESPONSE_BYTES_MAX);
     let participants = ParticipantsServer::new(ParticipantsService::new(shared.clone()))
         .max_decoding_message_size(limits::FRAME_BYTES_MAX)
         .max_encoding_message_size(limits::FRAME_BYTES_MAX);
@@ -82,6 +86,7 @@ pub(crate) fn serve(
             .add_service(reflection)
             .add_service(transactions)
             .add_service(outside)
+            .add_service(sagas)
             .add_service(participants)
             .add_service(copies)
             .add_service(cluster)

@@ -20,6 +20,7 @@ use super::{answer, commit_many, watch};
 use crate::state::handle::Shared;
 use crate::state::input::{Answered, CommitCall, Input, ListQuery};
 use crate::state::outside::{ClaimCall, OutsideCall};
+use crate::state::sagas::{ResultCall, SagaCall};
 
 /// The default and the maximum length of a list.
 const LIST_DEFAULT: usize = 100;
@@ -54,19 +55,22 @@ impl TransactionsService {
         call: Call,
         request: v1::CommitRequest,
     ) -> Result<v1::CommitResponse, Failure> {
-        self.commit_with(call, request, &BTreeSet::new()).await
+        self.commit_with(call, request, &BTreeSet::new(), None)
+            .await
     }
 
-    /// Commits `request`, whose caller has also prepared the transaction at the resources in `outside`.
+    /// Commits `request`, whose caller has also prepared the transaction at the resources in `outside`. An attempt
+    /// of a saga has a `result`.
     pub(super) async fn commit_with(
         &self,
         call: Call,
         mut request: v1::CommitRequest,
         outside: &BTreeSet<Arc<str>>,
+        result: Option<&Arc<str>>,
     ) -> Result<v1::CommitResponse, Failure> {
         let shared = &*self.shared;
         let checked = Checked::new(&mut request, &shared.config, &shared.clock)?;
-        if request.parts.is_empty() && outside.is_empty() {
+        if request.parts.is_empty() && outside.is_empty() && result.is_none() {
             return Err(Failure::from(Code::NoParticipants));
         }
         let leads = shared.view.borrow().leading.is_some();
@@ -78,11 +82,22 @@ impl TransactionsService {
         if !leads && !shared.memory.has_room(0) {
             return Err(Failure::from(Code::MemoryBudget));
         }
-        let (request, checked, client) = (&request, &checked, call.origin.limited_client());
-        let local = || async move { self.commit_here(checked, outside, client).await.transpose() };
+        let (request, checked, origin) = (&request, &checked, &call.origin);
+        let local = || async move {
+            self.commit_here(checked, outside, result, origin)
+                .await
+                .transpose()
+        };
         let remote = |leader: Leader| async move {
             let request = request.clone();
-            let answer = if outside.is_empty() {
+            let answer = if let Some(result) = result {
+                let forwarded = leader.request(v1::CommitStepRequest {
+                    request: Some(request),
+                    outside: outside.iter().map(ToString::to_string).collect(),
+                    result: result.to_string(),
+                });
+                super::sagas::client(&leader).commit(forwarded).await
+            } else if outside.is_empty() {
                 Self::client(&leader).commit(leader.request(request)).await
             } else {
                 let forwarded = leader.request(v1::OutsideCommitRequest {
@@ -102,7 +117,8 @@ impl TransactionsService {
         &self,
         checked: &Checked,
         outside: &BTreeSet<Arc<str>>,
-        client: Option<&str>,
+        result: Option<&Arc<str>>,
+        origin: &Origin,
     ) -> Result<Option<v1::CommitResponse>, Failure> {
         let (txn, directory) = (checked.txn, self.shared.view().directory);
         let mut resolved = checked.resolve(&directory)?;
@@ -110,9 +126,26 @@ impl TransactionsService {
             let response = answer::commit(&directory, txn, order, answered);
             response.map_err(|failure| checked.in_use(&directory, failure))
         };
-        if !outside.is_empty() {
-            let terms = resolved.as_mut().map(|one| &mut one.submission.terms);
-            let claim = Claim::new(outside.clone(), terms);
+        let terms = resolved.as_mut().map(|one| &mut one.submission.terms);
+        let claim = (!outside.is_empty()).then(|| Claim::new(outside.clone(), terms));
+        if let Some(value) = result {
+            let digest = resolved.as_ref().map(|one| one.submission.terms.digest);
+            let result = |reply| {
+                SagaCall::Result(ResultCall {
+                    txn,
+                    digest: digest.or(claim.as_ref().map(|claim| claim.digest)),
+                    value: value.clone(),
+                    origin: origin.clone(),
+                    reply,
+                })
+            };
+            match self.ask_sagas(result).await.transpose()? {
+                None => return Ok(None),
+                Some(Some(answered)) => return respond(&[], answered).map(Some),
+                Some(None) => {}
+            }
+        }
+        if let Some(claim) = claim {
             let terms = resolved.as_ref().map(|one| one.submission.terms.clone());
             let claim = |reply| {
                 OutsideCall::Claim(ClaimCall {
@@ -136,7 +169,7 @@ impl TransactionsService {
                 own_id: checked.own_id,
                 applied: checked.applied,
                 trace: checked.trace,
-                client: client.map(Into::into),
+                client: origin.limited_client().map(Into::into),
                 reply,
             })
         };
@@ -193,27 +226,12 @@ impl TransactionsService {
     pub(crate) async fn abort(
         &self,
         call: Call,
-        mut request: v1::AbortRequest,
+        request: v1::AbortRequest,
     ) -> Result<v1::OutcomeResponse, Failure> {
-        // The owner task gets each participant once, however often it is named.
-        request.participants.sort_unstable();
-        request.participants.dedup();
         let txn = self.txn(&request.txn)?;
         let call = by_operator(call, || format!("abort {txn}"));
         let request = &request;
-        let local = || async move {
-            let directory = self.shared.view().directory;
-            let find = |name: &String| match directory.id(name) {
-                Some(id) => Ok(id),
-                None => Err(Failure::new(Code::UnknownParticipant, format!("{name:?}"))),
-            };
-            let tell = match request.participants.iter().map(find).collect() {
-                Ok(tell) => tell,
-                Err(failure) => return Some(Err(failure)),
-            };
-            self.asked(txn, move |reply| Input::Abort { txn, tell, reply })
-                .await
-        };
+        let local = || self.abort_here(txn, &request.participants);
         let remote = |leader: Leader| async move {
             let forwarded = leader.request(request.clone());
             Self::client(&leader)
@@ -222,6 +240,30 @@ impl TransactionsService {
                 .map(Response::into_inner)
         };
         call.at_leader(&self.shared, local, remote).await
+    }
+
+    /// `None` if this replica has stopped leading.
+    pub(super) async fn abort_here(
+        &self,
+        txn: TxnId,
+        participants: &[String],
+    ) -> Option<Result<v1::OutcomeResponse, Failure>> {
+        let directory = self.shared.view().directory;
+        let find = |name: &String| match directory.id(name) {
+            Some(id) => Ok(id),
+            None => Err(Failure::new(Code::UnknownParticipant, format!("{name:?}"))),
+        };
+        // The owner task gets each participant once, however often it is named.
+        let tell = match BTreeSet::from_iter(participants)
+            .into_iter()
+            .map(find)
+            .collect()
+        {
+            Ok(tell) => tell,
+            Err(failure) => return Some(Err(failure)),
+        };
+        self.asked(txn, move |reply| Input::Abort { txn, tell, reply })
+            .await
     }
 
     async fn asked(
@@ -310,7 +352,7 @@ impl TransactionsService {
 }
 
 /// Records `action` if an operator has made the call. For applications, aborts are part of their normal work.
-fn by_operator(call: Call, action: impl FnOnce() -> String) -> Call {
+pub(super) fn by_operator(call: Call, action: impl FnOnce() -> String) -> Call {
     let role = call.origin.identity().map(|identity| identity.role());
     match role {
         Some(Role::Operator) => call.audited(action()),

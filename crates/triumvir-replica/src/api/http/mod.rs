@@ -9,6 +9,7 @@ mod outside;
 mod problem;
 mod requests;
 mod routes;
+mod sagas;
 mod server;
 mod transactions;
 mod watch;

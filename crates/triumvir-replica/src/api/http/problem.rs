@@ -96,7 +96,9 @@ impl From<Failure> for Problem {
                 (StatusCode::TOO_MANY_REQUESTS, Retry::SameRequest)
             }
             Code::NotPermitted => (StatusCode::FORBIDDEN, Retry::No),
-            Code::UnknownParticipant => (StatusCode::NOT_FOUND, Retry::No),
+            Code::SagaConflict => (StatusCode::CONFLICT, Retry::No),
+            Code::TooManySagas => (StatusCode::TOO_MANY_REQUESTS, Retry::No),
+            Code::UnknownParticipant | Code::UnknownSaga => (StatusCode::NOT_FOUND, Retry::No),
             Code::PayloadTooLarge | Code::RequestTooLarge => {
                 (StatusCode::PAYLOAD_TOO_LARGE, Retry::No)
             }

@@ -4,8 +4,10 @@ use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode, header};
 use bytes::Bytes;
 use serde::Deserialize;
+use serde_json::value::RawValue;
 use triumvir_protocol::TxnId;
 use triumvir_wire::document::Object;
+use triumvir_wire::v1::saga_release::Why;
 use triumvir_wire::{Code, Failure, ids, v1};
 use uuid::Uuid;
 
@@ -15,6 +17,8 @@ use super::problem::{Problem, Retry};
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Begin {
+    /// An id that the caller has already.
+    pub(super) id: Option<String>,
     pub(super) participants: Vec<String>,
 }
 
@@ -23,6 +27,27 @@ pub(super) struct Begin {
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Abort {
     pub(super) participants: Vec<String>,
+    pub(super) step: Option<Release>,
+}
+
+/// Why an attempt of a saga is aborted.
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Release {
+    Refused(String),
+    Error(String),
+    Stuck(String),
+}
+
+impl From<Release> for v1::SagaRelease {
+    fn from(release: Release) -> Self {
+        let why = match release {
+            Release::Refused(why) => Why::Refused(why),
+            Release::Error(why) => Why::Error(why),
+            Release::Stuck(why) => Why::Stuck(why),
+        };
+        Self { why: Some(why) }
+    }
 }
 
 /// The query parameters for a list of transactions.
@@ -54,6 +79,14 @@ struct Commit<'a> {
     parts: Option<Vec<Object<'a>>>,
     #[serde(default)]
     outside: Vec<String>,
+    step: Option<Step>,
+}
+
+/// Marks the commit of a saga's attempt.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Step {
+    result: Box<RawValue>,
 }
 
 #[derive(Deserialize)]
@@ -115,8 +148,11 @@ pub(super) fn event_id(text: &str) -> Result<TxnId, Problem> {
     }
 }
 
-/// Converts a commit to the gRPC request, and the names of its outside resources.
-pub(super) fn commit(txn: TxnId, body: &[u8]) -> Result<(v1::CommitRequest, Vec<String>), Problem> {
+/// Converts a commit to the gRPC request, the names of its outside resources, and the result of its step.
+pub(super) fn commit(
+    txn: TxnId,
+    body: &[u8],
+) -> Result<(v1::CommitRequest, Vec<String>, Option<String>), Problem> {
     let read: Commit<'_> =
         serde_json::from_slice(body).map_err(|error| Problem::malformed(error.to_string()))?;
     let first_attempt = read.first_attempt.as_deref();
@@ -146,7 +182,11 @@ pub(super) fn commit(txn: TxnId, body: &[u8]) -> Result<(v1::CommitRequest, Vec<
         trace_parent: String::new(),
         own_id: false,
     };
-    Ok((request, read.outside))
+    Ok((
+        request,
+        read.outside,
+        read.step.map(|step| step.result.get().into()),
+    ))
 }
 
 /// Converts one part: `at` names the participant, the other fields are its payload. The payload is sent in

@@ -15,7 +15,7 @@ use triumvir_transport::Origin;
 use super::problem::{self, Problem};
 use super::server::HttpCaller;
 use super::transactions::{self, Api};
-use super::{cluster, holds, host, outside, watch};
+use super::{cluster, holds, host, outside, sagas, watch};
 use crate::observe::health;
 use crate::state::handle::Shared;
 
@@ -59,6 +59,19 @@ fn api_routes(shared: Arc<Shared>) -> Router {
         .route("/v1/outside/{name}/confirm", post(outside::confirm))
         .route("/v1/outside/{name}/resolve", post(outside::resolve))
         .route("/v1/outside/{name}/owed", get(outside::owed))
+        .route("/v1/sagas", get(sagas::list))
+        .route(
+            "/v1/sagas/{kind}/{key}",
+            get(sagas::describe).put(sagas::start),
+        )
+        .route(
+            "/v1/sagas/{kind}/{key}/signals/{signal}",
+            post(sagas::signal),
+        )
+        .route("/v1/sagas/{kind}/{key}/cancel", post(sagas::cancel))
+        .route("/v1/sagas/{kind}/{key}/retry", post(sagas::retry))
+        .route("/v1/sagas/{kind}/{key}/skip", post(sagas::skip))
+        .route("/v1/claims/{kind}", post(sagas::claim))
         .with_state(Api::new(shared))
 }
 

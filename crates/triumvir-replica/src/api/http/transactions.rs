@@ -59,7 +59,7 @@ impl Api {
         self.shared.view().directory
     }
 
-    fn leads(&self) -> bool {
+    pub(super) fn leads(&self) -> bool {
         self.shared.view.borrow().leading.is_some()
     }
 
@@ -94,7 +94,10 @@ pub(super) async fn begin(
         let detail = format!("`participants` has more than {max} names");
         return Err(Failure::new(Code::TooManyParticipants, detail).into());
     }
-    let txn = named_ids::with_names(api.shared.clock.new_txn(), &asked.participants);
+    let txn = match &asked.id {
+        Some(id) => requests::txn("id", id)?,
+        None => named_ids::with_names(api.shared.clock.new_txn(), &asked.participants),
+    };
     let directory = api.directory(&asked.participants).await;
     let away = api.away(&asked.participants).await;
     let participant = |name: String| {
@@ -139,17 +142,24 @@ pub(super) async fn commit(
 ) -> Result<impl IntoResponse, Problem> {
     let txn = requests::txn("id", &id)?;
     let body = api.body(&headers, body).await?;
-    let (mut request, outside) = requests::commit(txn, &body)?;
+    let (mut request, outside, result) = requests::commit(txn, &body)?;
     let trace_parent = headers
         .get("traceparent")
         .and_then(|value| value.to_str().ok());
     request.trace_parent = trace_parent.unwrap_or_default().to_owned();
     let call = api.call(origin, Code::OutcomeUnknown);
-    let request = v1::OutsideCommitRequest {
-        request: Some(request),
-        outside,
+    let request = Some(request);
+    let response = if let Some(result) = result {
+        let request = v1::CommitStepRequest {
+            request,
+            outside,
+            result,
+        };
+        api.service.commit_step(call, request).await?
+    } else {
+        let request = v1::OutsideCommitRequest { request, outside };
+        api.service.commit_outside(call, request).await?
     };
-    let response = api.service.commit_outside(call, request).await?;
     answers::committed(response, api.leads())
 }
 
@@ -168,7 +178,14 @@ pub(super) async fn abort(
         participants: asked.participants,
     };
     let call = api.call(origin, Code::OutcomeUnknown);
-    answers::aborted(api.service.abort(call, request).await?)
+    let Some(release) = asked.step else {
+        return answers::aborted(api.service.abort(call, request).await?);
+    };
+    let request = v1::AbortStepRequest {
+        request: Some(request),
+        release: Some(release.into()),
+    };
+    answers::aborted(api.service.abort_step(call, request).await?)
 }
 
 pub(super) async fn describe(

@@ -66,6 +66,10 @@ impl Lineage {
                 OutsideCall::Claim(call) => (call.txn, false),
                 _ => return Some(input),
             },
+            Input::Saga(ref call) => match call.txn() {
+                Some(txn) => (txn, false),
+                None => return Some(input),
+            },
             Input::Abort { txn, .. }
             | Input::Outcome {
                 txn, decide: true, ..
@@ -99,7 +103,8 @@ impl Lineage {
         }
     }
 
-    fn is_confirmed(&self, cx: &Context<'_>) -> bool {
+    /// Whether the participants have shown that the log is no old copy.
+    pub(crate) fn is_confirmed(&self, cx: &Context<'_>) -> bool {
         let mut known = cx.decisions.participants().iter();
         let has_all = known.all(|(id, known)| !known.is_current() || self.confirmed.contains(id));
         let has_waited = self.led_since.is_some_and(|since| since.elapsed() >= WAIT);

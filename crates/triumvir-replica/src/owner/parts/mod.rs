@@ -15,6 +15,7 @@ pub(super) mod lineage;
 pub(super) mod registrations;
 pub(super) mod removals;
 pub(super) mod restores;
+pub(super) mod sagas;
 pub(super) mod unclaimed;
 
 /// All parts of the owner.
@@ -32,6 +33,7 @@ pub(super) struct OwnerParts {
     pub(super) failures: failures::Failures,
     pub(super) away: away::Away,
     pub(super) lineage: lineage::Lineage,
+    pub(super) sagas: sagas::Sagas,
 }
 
 impl OwnerParts {
@@ -47,5 +49,6 @@ impl OwnerParts {
         self.restores.drop_calls();
         self.unclaimed.drop_calls();
         self.lineage.drop_calls();
+        self.sagas = sagas::Sagas::default();
     }
 }

@@ -71,6 +71,7 @@ impl Session {
             bytes += size;
             frame.messages.push(v1::CoordinatorMessage {
                 awaited: outgoing.awaited,
+                urgent: outgoing.urgent,
                 client: client.to_owned(),
                 ..(outgoing.txn, outgoing.digest, outgoing.request).into()
             });

@@ -43,7 +43,7 @@ impl Owner {
             timers,
             milestones,
         } = out;
-        self.proposals.extend(propose);
+        self.propose_timeless(propose);
         for (to, txn, digest, request) in send {
             let commits = matches!(
                 request,
@@ -60,6 +60,7 @@ impl Owner {
             };
             let outgoing = Outgoing {
                 awaited,
+                urgent: commits && self.decisions.sagas().is_bound(txn),
                 client,
                 ..(txn, digest, request).into()
             };
@@ -154,6 +155,7 @@ impl Owner {
             if outcome == Decision::Abort {
                 let (parts, cx) = &mut self.parts();
                 parts.failures.note(cx, txn, cause.as_ref());
+                parts.sagas.on_aborted(cx, txn, cause.as_ref());
                 self.withdraw_claim(txn, cause.as_ref());
             }
             self.broadcast_outcome(txn, outcome, cause);

@@ -35,6 +35,7 @@ impl Owner {
             Input::Started(log) => self.on_started(log),
             Input::Commit(call) => self.on_commit(call),
             Input::Outside(call) => self.on_outside(*call),
+            Input::Saga(call) => parts.sagas.on_call(cx, &mut parts.abort_notices, *call),
             Input::Outcome { txn, decide, reply } => self.on_outcome(txn, decide, reply),
             Input::Abort { txn, tell, reply } => self.on_abort(txn, tell, reply),
             Input::EndedOtherwise {

@@ -163,6 +163,7 @@ impl Owner {
             timers,
         }));
         tracing::info!(%epoch, term, taken_over = self.decisions.open().len(), "leading");
+        self.saga_metrics.skip(self.decisions.sagas());
         self.carry_out(out);
         self.sessions.send_to_all();
     }

@@ -7,6 +7,7 @@ mod inspect;
 mod lead;
 mod outside;
 mod records;
+mod sagas;
 
 use std::collections::HashMap;
 use std::ops::ControlFlow;
@@ -31,6 +32,7 @@ use super::sessions::{FrameHeader, Sessions};
 use crate::observe::activity::Activity;
 use crate::observe::history::History;
 use crate::observe::latency::Latencies;
+use crate::observe::sagas::SagaMetrics;
 use crate::observe::trace::Tracer;
 use crate::state::input::{Input, OutcomeEvent};
 use crate::state::view::{Directory, View};
@@ -81,6 +83,7 @@ pub(crate) struct Owner {
     history: History,
     latencies: Latencies,
     activity: Activity,
+    saga_metrics: SagaMetrics,
     tracer: Tracer,
     directory: Arc<Directory>,
     /// The cluster's members as last published to participants.
@@ -128,6 +131,7 @@ impl Owner {
             history: History::new(config.history_max),
             latencies: Latencies::default(),
             activity: Activity::default(),
+            saga_metrics: SagaMetrics::default(),
             tracer: Tracer::start(config.trace_endpoint.as_deref()),
             directory: Arc::default(),
             replicas: None,
@@ -229,6 +233,7 @@ impl Owner {
             self.proposals.release_deferred_ends();
         }
         self.advance_lineage();
+        self.advance_sagas();
         self.advance_holds();
         if let Some(log) = &self.log {
             let (journals, decisions) = (&self.sessions.journals, &self.decisions);
@@ -314,6 +319,7 @@ impl Owner {
         }
         self.parts.removals.forget_cancelled();
         self.answer_questions();
+        self.on_sagas_tick();
         let (parts, cx) = &mut self.parts();
         parts
             .restores
@@ -332,6 +338,7 @@ impl Owner {
         if self.ticks.is_multiple_of(4) {
             self.update_metrics();
             self.update_outside_metrics();
+            self.update_saga_metrics();
             let (parts, cx) = &mut self.parts();
             parts.failures.record(cx);
         }

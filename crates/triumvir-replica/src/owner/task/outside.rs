@@ -89,7 +89,7 @@ impl Owner {
 
     fn propose_outside(&mut self, record: OutsideRecord, waiting: Waiting) {
         self.outside.waiting.push_back(waiting);
-        self.proposals.extend([Record::Outside(record)]);
+        self.propose_timeless(vec![Record::Outside(record)]);
     }
 
     fn on_claim(&mut self, call: ClaimCall) {
@@ -152,10 +152,10 @@ impl Owner {
         }
     }
 
-    /// A record about outside resources was applied. It has committed the transaction `committed`.
-    pub(super) fn on_outside_applied(&mut self, committed: Option<TxnId>) {
-        if let Some(txn) = committed {
-            if self.role.epoch().is_some() {
+    /// A record about outside resources was applied. It has ended the transaction `ended`.
+    pub(super) fn on_outside_applied(&mut self, ended: Option<TxnId>) {
+        if let Some(txn) = ended {
+            if self.role.epoch().is_some() && self.decisions.outside().kept.contains_key(&txn) {
                 self.note(txn, Milestone::Recorded);
                 self.note(txn, Milestone::Decided(Decision::Commit, None));
             }

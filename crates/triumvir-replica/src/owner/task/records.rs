@@ -113,7 +113,8 @@ impl Owner {
         self.observe(index);
         match effect {
             Effect::Transaction(txn) => self.on_transaction_applied(txn),
-            Effect::Outside(committed) => self.on_outside_applied(committed),
+            Effect::Outside(ended) => self.on_outside_applied(ended),
+            Effect::Saga(applied) => self.on_saga_applied(applied),
             Effect::Horizon(_) => {
                 self.coordinate(|coordinator, decisions, out| {
                     coordinator.on_horizon(decisions, out)

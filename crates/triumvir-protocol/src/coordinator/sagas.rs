@@ -1,0 +1,26 @@
+//! Which attempts of sagas the leader takes back.
+
+use super::{Coordinator, Phase};
+use crate::{Decisions, RecordState, TxnId};
+
+impl Coordinator {
+    /// The attempts whose time has passed without a commit request. A vote has its own timeout.
+    pub fn overdue_attempts(&self, decisions: &Decisions, now: u64) -> Vec<TxnId> {
+        let sagas = decisions.sagas();
+        let is_overdue = |txn: &TxnId| {
+            let attempt = sagas.attempted(*txn).and_then(|saga| saga.attempt.as_ref());
+            let votes = self
+                .phase(*txn)
+                .is_some_and(|phase| phase != Phase::Aborted);
+            attempt.is_some_and(|attempt| attempt.until <= now)
+                && decisions.record_state(*txn) == RecordState::Absent
+                && (!votes || self.rules.release_during_vote())
+        };
+        sagas
+            .attempts()
+            .keys()
+            .copied()
+            .filter(is_overdue)
+            .collect()
+    }
+}

@@ -1,0 +1,27 @@
+//! Sagas: lists of steps that the application's workers run, while the log says where each saga is.
+//!
+//! An attempt at a step is an ordinary transaction whose id the log has bound to the saga. The record that ends the
+//! transaction moves the saga. docs/internals/sagas.md has the rules.
+//!
+//! All times are milliseconds since the Unix epoch, and all durations are milliseconds. Inputs, results and signals are
+//! JSON texts that the core does not read.
+
+mod course;
+mod plan;
+mod record;
+mod saga;
+mod table;
+
+pub use plan::{Plan, Step, StepKind, Task};
+pub use record::{Offer, Refusal, Release, SagaRecord, Skip};
+pub use saga::{Attempt, Binding, Move, MoveKind, Saga, SagaName, SagaState};
+pub use table::{Counts, Kind, Sagas, Tombstone};
+
+/// The most bytes that a saga's input, results and signals have together.
+pub const DATA_MAX: usize = 16 << 10;
+/// The most steps that a plan has.
+pub const STEPS_MAX: usize = 32;
+/// For how long a call is retried: 12 hours. APIs forget an idempotency key after a day or so.
+pub const CALL_RETRIED_FOR: u64 = 12 * 3600 * 1000;
+/// The result of a step that returns nothing. It does not count towards [`DATA_MAX`].
+pub const NO_VALUE: &str = "null";

@@ -1,0 +1,136 @@
+//! The records about sagas, and why one may have no effect.
+
+use std::sync::Arc;
+
+use super::{Plan, SagaName, Task};
+use crate::{Digest, TxnId};
+
+/// One change of the sagas.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub enum SagaRecord {
+    /// Starts a saga, or finds the one with this name and input.
+    Start {
+        /// The saga.
+        name: SagaName,
+        /// Its input.
+        input: Arc<str>,
+        /// The saga exists only if this transaction commits.
+        txn: Option<TxnId>,
+    },
+    /// Binds a new id to the saga's current step, if that is due.
+    Claim {
+        /// The saga.
+        name: SagaName,
+        /// The attempt.
+        txn: TxnId,
+        /// What the worker has.
+        offer: Offer,
+        /// How long a first attempt may take.
+        timeout: u64,
+    },
+    /// A worker asks to commit. Only the first such record counts.
+    Result {
+        /// The attempt. Without parts, it can also be a transaction that only starts sagas.
+        txn: TxnId,
+        /// Its content. `None` if it has no parts: this record then commits it.
+        digest: Option<Digest>,
+        /// The step's result.
+        value: Arc<str>,
+    },
+    /// Aborts an attempt that has no record.
+    Release(TxnId, Release),
+    /// Only says what time it is. Sagas whose time has come go on, and old ones are forgotten.
+    Tick,
+    /// Stores the result of a wait, even before the saga is there.
+    Signal {
+        /// The saga.
+        name: SagaName,
+        /// The wait's name.
+        wait: Arc<str>,
+        /// Its result.
+        value: Arc<str>,
+    },
+    /// The saga is undone as soon as no attempt is out, unless it has passed its pivot by then.
+    Cancel(SagaName),
+    /// An operator lets a stuck or failing saga go on now.
+    Retry(SagaName),
+    /// An operator ends the current step without running it.
+    Skip(SagaName, Skip),
+}
+
+/// What a worker has for a saga.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub enum Offer {
+    /// For a saga without a plan: a plan, and the code of all its steps.
+    Plan(Arc<Plan>),
+    /// This code.
+    Task(Task),
+}
+
+/// Why an attempt does not commit. Each text is for people.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub enum Release {
+    /// The business says no: the saga is undone.
+    Refused(Arc<str>),
+    /// The step is retried.
+    Error(Arc<str>),
+    /// Some of its work may have been committed outside the transaction: an operator must look.
+    Stuck(Arc<str>),
+}
+
+/// An operator's word on a step.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Skip {
+    /// The step's name.
+    pub step: Arc<str>,
+    /// Whether its compensation is meant.
+    pub undo: bool,
+    /// The step counts as done, with this result. `None`: it counts as refused.
+    pub result: Option<Arc<str>>,
+    /// For people.
+    pub because: Arc<str>,
+}
+
+/// Why a record was refused.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, thiserror::Error)]
+pub enum Refusal {
+    /// No saga has this name.
+    #[error("no saga has this name")]
+    Unknown,
+    /// A transaction of the saga must end first. The same record may have an effect then.
+    #[error("a transaction of the saga has not ended yet")]
+    Undecided,
+    /// The name is in use.
+    #[error("it was started with another input")]
+    OtherInput,
+    /// The transaction has a record.
+    #[error("the transaction has ended, or its commit has begun")]
+    TransactionOver,
+    /// The id is no attempt.
+    #[error("no saga has an attempt with this id")]
+    NotBound,
+    /// The saga is somewhere else.
+    #[error("the saga is not at this step")]
+    OtherStep,
+    /// The plan has no such wait.
+    #[error("the saga has no wait with this name")]
+    NoSuchWait,
+    /// The wait has run out, or will not be reached.
+    #[error("the saga no longer waits for this signal")]
+    WaitOver,
+    /// The saga cannot turn back.
+    #[error("the saga has passed its pivot, or is being undone already")]
+    NoWayBack,
+    /// The saga has ended.
+    #[error("the saga has ended")]
+    Ended,
+    /// See [`DATA_MAX`](super::DATA_MAX).
+    #[error("input, results and signals would have more than 16 KiB together")]
+    TooLarge,
+    /// A call is repeated, so it must not be taken for a transaction.
+    #[error("a call has no parts")]
+    CallWithParts,
+    /// An attempt of the lost cluster may still commit.
+    #[error("a step from before the restore may still commit: run `triumvir backup close` first")]
+    RestoreOpen,
+}

@@ -1,0 +1,294 @@
+//! The state of one saga, and what can be read from it. `course.rs` changes it.
+
+use std::fmt;
+use std::sync::Arc;
+
+use sha2::{Digest as _, Sha256};
+
+use super::{CALL_RETRIED_FOR, DATA_MAX, NO_VALUE, Plan, Step, StepKind, Task};
+use crate::{Digest, TxnId};
+
+/// A saga's kind and business key: `order/42`.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct SagaName(pub Arc<str>);
+
+impl SagaName {
+    /// What stands before the first slash.
+    pub fn kind(&self) -> &str {
+        self.0.split_once('/').map_or(&self.0, |(kind, _)| kind)
+    }
+}
+
+impl fmt::Display for SagaName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// One saga.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Saga {
+    /// What it was started with.
+    pub input: Arc<str>,
+    /// When it was started.
+    pub started: u64,
+    /// The transaction that starts it, until that has ended.
+    pub starting: Option<Binding>,
+    /// `None` until the first claim.
+    pub plan: Option<Arc<Plan>>,
+    /// How many steps are done, and not undone.
+    pub at: usize,
+    /// Whether it is being undone.
+    pub back: bool,
+    /// What has happened, oldest first: at most two moves for each step.
+    pub moves: Vec<Move>,
+    /// The first signal for each wait.
+    pub signals: Vec<(Arc<str>, Arc<str>)>,
+    /// The attempt that is out.
+    pub attempt: Option<Box<Attempt>>,
+    /// How many attempts at the current step have failed.
+    pub failures: u32,
+    /// The last of them, and its error.
+    pub error: Option<(TxnId, Arc<str>)>,
+    /// After a failure: when the step is due again.
+    pub retry_at: Option<u64>,
+    /// Since when the current step has been due.
+    pub due: u64,
+    /// When the current call was first handed out.
+    pub called: Option<u64>,
+    /// Why it is undone, or will be.
+    pub cause: Option<Arc<str>>,
+    /// Why it needs an operator.
+    pub stuck: Option<Arc<str>>,
+    /// It is stuck because the cluster was restored, and may be several steps behind.
+    pub restored: bool,
+    /// When it ended.
+    pub ended: Option<u64>,
+}
+
+/// A transaction on which a saga depends.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct Binding {
+    /// Its id.
+    pub txn: TxnId,
+    /// It has ended with a commit, which an outside resource has not confirmed yet.
+    pub committed: bool,
+}
+
+/// A worker's try at the current step.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Attempt {
+    /// Its transaction.
+    pub binding: Binding,
+    /// When the leader takes it back.
+    pub until: u64,
+    /// The only content that may commit, and the step's result then.
+    pub result: Option<(Digest, Arc<str>)>,
+}
+
+/// The end of a step or of a compensation.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Move {
+    /// The step's position in the plan.
+    pub step: usize,
+    /// How it ended.
+    pub kind: MoveKind,
+    /// When.
+    pub at: u64,
+    /// The last attempt. A wait has none, nor has a skipped step.
+    pub txn: Option<TxnId>,
+    /// How many attempts had failed before.
+    pub failures: u32,
+    /// The result of a step that is done, unless it is [`NO_VALUE`].
+    pub result: Option<Arc<str>>,
+    /// Whether an operator has skipped it.
+    pub skipped: bool,
+}
+
+/// How a step has ended.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum MoveKind {
+    /// It is done.
+    Done,
+    /// It was refused, and did nothing.
+    Refused,
+    /// Its compensation is done.
+    Undone,
+}
+
+/// A summary of [`Saga`].
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum SagaState {
+    /// The transaction that starts it has not ended.
+    Starting,
+    /// A step is due, or runs.
+    Running,
+    /// It waits for a signal or a time.
+    Waiting,
+    /// A compensation is due, or runs.
+    Undoing,
+    /// It needs an operator.
+    Stuck,
+    /// All steps are done.
+    Done,
+    /// All steps that were done are compensated.
+    Undone,
+}
+
+impl Saga {
+    /// The summary.
+    pub fn state(&self) -> SagaState {
+        match self {
+            Self {
+                starting: Some(_), ..
+            } => SagaState::Starting,
+            Self {
+                ended: Some(_),
+                back: true,
+                ..
+            } => SagaState::Undone,
+            Self { ended: Some(_), .. } => SagaState::Done,
+            Self { stuck: Some(_), .. } => SagaState::Stuck,
+            Self { back: true, .. } => SagaState::Undoing,
+            _ if self.is_at(StepKind::Wait) => SagaState::Waiting,
+            _ => SagaState::Running,
+        }
+    }
+
+    /// The steps of its plan.
+    pub fn steps(&self) -> &[Step] {
+        self.plan.as_ref().map_or(&[], |plan| &plan.steps)
+    }
+
+    /// The step that is done or undone next.
+    pub fn current(&self) -> Option<&Step> {
+        self.steps()
+            .get(self.at.checked_sub(usize::from(self.back))?)
+    }
+
+    /// Whether the current step is of this kind.
+    pub fn is_at(&self, kind: StepKind) -> bool {
+        self.current().is_some_and(|step| step.kind == kind)
+    }
+
+    /// Whether it can no longer be undone. The last step is a pivot, too.
+    pub fn is_past_pivot(&self) -> bool {
+        let is_through = self.plan.is_some() && self.at == self.steps().len();
+        !self.back && (is_through || self.steps().iter().take(self.at).any(|step| step.pivot))
+    }
+
+    /// Whether it may still need the step `name`, or its compensation.
+    pub fn may_run(&self, name: &str) -> bool {
+        let mut named = self
+            .steps()
+            .iter()
+            .enumerate()
+            .filter(|(_, step)| *step.name == *name);
+        named.any(|(at, step)| match at < self.at {
+            true => step.undo && !self.is_past_pivot(),
+            false => !self.back,
+        })
+    }
+
+    /// The transaction that must end before the saga moves.
+    pub fn binding(&self) -> Option<Binding> {
+        self.starting
+            .or(self.attempt.as_ref().map(|attempt| attempt.binding))
+    }
+
+    /// What it needs from a worker now: this code, or with `Some(None)` a plan. A stuck saga gets its plan, so that an
+    /// operator can skip steps.
+    pub fn need(&self) -> Option<Option<Task>> {
+        match self.state() {
+            SagaState::Running | SagaState::Stuck if self.plan.is_none() && !self.back => {
+                Some(None)
+            }
+            SagaState::Running | SagaState::Undoing
+                if self.attempt.is_none() && self.retry_at.is_none() =>
+            {
+                Some(Some(self.current()?.task(self.back)))
+            }
+            _ => None,
+        }
+    }
+
+    /// When it changes by itself next, unless an attempt is out.
+    pub fn timer(&self) -> Option<u64> {
+        if self.ended.is_some() || self.stuck.is_some() || self.binding().is_some() {
+            return None;
+        }
+        let call = self.called.map(|at| at.saturating_add(CALL_RETRIED_FOR));
+        [self.retry_at, call, self.time_limit(), self.wait_until()]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    /// When its time limit passes, if that still counts.
+    pub fn time_limit(&self) -> Option<u64> {
+        let within = self.plan.as_ref()?.within?;
+        (self.cause.is_none() && !self.is_past_pivot()).then(|| self.started.saturating_add(within))
+    }
+
+    /// When the current wait runs out.
+    pub fn wait_until(&self) -> Option<u64> {
+        let entered = self.moves.last().map_or(self.started, |last| last.at);
+        let wait = self.current().filter(|step| step.kind == StepKind::Wait)?;
+        Some(entered.saturating_add(wait.within?))
+    }
+
+    /// The results of the steps that were done, by name.
+    pub fn results(&self) -> impl Iterator<Item = (&str, &str)> {
+        let done = self.moves.iter().filter(|one| one.kind == MoveKind::Done);
+        done.filter_map(|one| {
+            Some((
+                &*self.steps().get(one.step)?.name,
+                one.result.as_deref().unwrap_or(NO_VALUE),
+            ))
+        })
+    }
+
+    /// The signal for the wait `name`.
+    pub fn signal(&self, name: &str) -> Option<&Arc<str>> {
+        let found = self.signals.iter().find(|(wait, _)| **wait == *name);
+        found.map(|(_, value)| value)
+    }
+
+    /// The bytes of its input, results and signals.
+    pub fn data_bytes(&self) -> usize {
+        let results = self
+            .results()
+            .filter(|(step, _)| self.signal(step).is_none());
+        let signals = self.signals.iter().map(|(_, value)| &**value);
+        let pending = self
+            .attempt
+            .iter()
+            .filter_map(|one| Some(&*one.result.as_ref()?.1));
+        let all = results
+            .map(|(_, value)| value)
+            .chain(signals)
+            .chain(pending)
+            .chain([&*self.input]);
+        all.filter(|value| *value != NO_VALUE).map(str::len).sum()
+    }
+
+    /// Whether one more value fits.
+    pub fn has_room_for(&self, value: &str) -> bool {
+        value == NO_VALUE || self.data_bytes() + value.len() <= DATA_MAX
+    }
+
+    /// The idempotency key of the current step or compensation: the same for all its attempts, in every version.
+    pub fn key(&self, name: &SagaName) -> u128 {
+        let step = self.current().map_or("", |step| &step.name);
+        hash(&format!("{}/{step}/{}/{name}", self.started, self.back))
+    }
+}
+
+/// The first half of SHA-256.
+pub(super) fn hash(text: &str) -> u128 {
+    let digest = Sha256::digest(text);
+    digest
+        .iter()
+        .take(16)
+        .fold(0, |hash, byte| hash << 8 | u128::from(*byte))
+}

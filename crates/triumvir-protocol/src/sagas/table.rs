@@ -1,0 +1,340 @@
+//! All sagas, with their indexes. Every replica keeps the indexes, so a new leader has nothing to build.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use super::saga::hash;
+use super::{Plan, Saga, SagaName, SagaState, Task};
+use crate::TxnId;
+
+/// How many ended sagas stay whole.
+const WHOLE_MAX: usize = 10_000;
+/// How many more leave a tombstone.
+const TOMBSTONES_MAX: usize = 1_000_000;
+/// For how long an ended saga is known: a week.
+const KEPT_FOR: u64 = 7 * 24 * 3600 * 1000;
+
+/// What the log says about sagas. A copy shares the sagas themselves.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Sagas {
+    /// The time in the last record about sagas.
+    pub(crate) now: u64,
+    all: BTreeMap<SagaName, Arc<Saga>>,
+    kinds: BTreeMap<Arc<str>, Kind>,
+    /// Equal plans are one allocation. The value counts the sagas that have the plan.
+    plans: BTreeMap<Arc<Plan>, usize>,
+    attempts: BTreeMap<TxnId, SagaName>,
+    starts: BTreeMap<TxnId, BTreeSet<SagaName>>,
+    timers: BTreeSet<(u64, SagaName)>,
+    /// The ended sagas in `all`, oldest first.
+    ended: VecDeque<SagaName>,
+    tombstones: BTreeMap<u128, Tombstone>,
+    /// The keys of `tombstones`, oldest first.
+    buried: VecDeque<u128>,
+    open_bytes: usize,
+}
+
+/// The sagas of one kind. It is dropped with the last whole one.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Kind {
+    /// How many whole sagas are in each state. No entry is zero.
+    pub states: BTreeMap<SagaState, usize>,
+    /// How many of them have failed [`Kind::FAILING`] times in a row, and are still retried.
+    pub failing: usize,
+    /// The sagas that wait for a worker, by their [need](Saga::need), oldest first. No entry is empty.
+    pub queues: BTreeMap<Option<Task>, BTreeSet<(u64, SagaName)>>,
+    /// What has happened so far.
+    pub counts: Counts,
+}
+
+/// Events, for metrics.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Counts {
+    /// Sagas that were done.
+    pub done: u64,
+    /// Sagas that were undone.
+    pub undone: u64,
+    /// Attempts that have committed.
+    pub committed: u64,
+    /// Attempts that were refused.
+    pub refused: u64,
+    /// Attempts that have failed.
+    pub failed: u64,
+}
+
+/// What stays of an ended saga, so that a repeated start finds it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct Tombstone {
+    /// A hash of its input.
+    pub input: u64,
+    /// When it ended.
+    pub ended: u64,
+    /// Whether it was undone.
+    pub undone: bool,
+}
+
+impl Tombstone {
+    /// Whether the saga was started with `input`.
+    pub fn has_input(&self, input: &str) -> bool {
+        self.input == hash(input) as u64
+    }
+}
+
+impl Kind {
+    /// After so many failures in a row, a saga counts as failing.
+    pub const FAILING: u32 = 5;
+
+    /// How many sagas have not ended.
+    pub fn open(&self) -> usize {
+        self.states
+            .range(..SagaState::Done)
+            .map(|(_, count)| count)
+            .sum()
+    }
+}
+
+impl Sagas {
+    /// The time in the last record about sagas.
+    pub fn now(&self) -> u64 {
+        self.now
+    }
+
+    /// The open sagas, and those that ended last.
+    pub fn all(&self) -> &BTreeMap<SagaName, Arc<Saga>> {
+        &self.all
+    }
+
+    /// One of them.
+    pub fn get(&self, name: &SagaName) -> Option<&Saga> {
+        self.all.get(name).map(Arc::as_ref)
+    }
+
+    /// What stays of a saga that is no longer whole.
+    pub fn tombstone(&self, name: &SagaName) -> Option<&Tombstone> {
+        self.tombstones.get(&hash(&name.0))
+    }
+
+    /// All tombstones with the hashes of their names, oldest first.
+    pub fn tombstones(&self) -> impl Iterator<Item = (u128, Tombstone)> {
+        self.buried
+            .iter()
+            .filter_map(|name| Some((*name, *self.tombstones.get(name)?)))
+    }
+
+    /// The ended sagas that are whole, oldest first.
+    pub fn ended(&self) -> &VecDeque<SagaName> {
+        &self.ended
+    }
+
+    /// By name.
+    pub fn kinds(&self) -> &BTreeMap<Arc<str>, Kind> {
+        &self.kinds
+    }
+
+    /// The plans in use, in ascending order.
+    pub fn plans(&self) -> impl Iterator<Item = &Arc<Plan>> {
+        self.plans.keys()
+    }
+
+    /// The attempts that are out.
+    pub fn attempts(&self) -> &BTreeMap<TxnId, SagaName> {
+        &self.attempts
+    }
+
+    /// The transactions that start sagas, and have not ended.
+    pub fn starts(&self) -> &BTreeMap<TxnId, BTreeSet<SagaName>> {
+        &self.starts
+    }
+
+    /// The saga whose attempt `txn` is.
+    pub fn attempted(&self, txn: TxnId) -> Option<&Saga> {
+        self.get(self.attempts.get(&txn)?)
+    }
+
+    /// Whether a saga depends on `txn`.
+    pub fn is_bound(&self, txn: TxnId) -> bool {
+        self.attempts.contains_key(&txn) || self.starts.contains_key(&txn)
+    }
+
+    /// How many sagas have not ended.
+    pub fn open(&self) -> usize {
+        self.all.len() - self.ended.len()
+    }
+
+    /// The bytes of their inputs, results and signals.
+    pub fn open_bytes(&self) -> usize {
+        self.open_bytes
+    }
+
+    /// The sagas whose time has come.
+    pub fn due(&self, now: u64) -> impl Iterator<Item = &SagaName> {
+        self.timers
+            .iter()
+            .take_while(move |(at, _)| *at <= now)
+            .map(|(_, name)| name)
+    }
+
+    /// Whether a Tick record would forget a saga.
+    pub fn has_expired(&self, now: u64) -> bool {
+        let buried = self.tombstones().next().map(|(_, oldest)| oldest.ended);
+        let whole = || self.get(self.ended.front()?)?.ended;
+        buried
+            .or_else(whole)
+            .is_some_and(|ended| ended.saturating_add(KEPT_FOR) <= now)
+    }
+
+    /// Rebuilds the table from a snapshot. Ended sagas and tombstones come oldest first.
+    pub fn restore<E>(
+        now: u64,
+        sagas: impl Iterator<Item = Result<(SagaName, Saga), E>>,
+        tombstones: impl Iterator<Item = (u128, Tombstone)>,
+        counts: impl Iterator<Item = (Arc<str>, Counts)>,
+    ) -> Result<Self, E> {
+        let mut table = Self {
+            now,
+            ..Self::default()
+        };
+        tombstones.for_each(|(name, tombstone)| table.bury(name, tombstone));
+        for saga in sagas {
+            let (name, saga) = saga?;
+            table.put(&name, Some(saga));
+        }
+        for (kind, counts) in counts {
+            table.count(&kind, |own| *own = counts);
+        }
+        Ok(table)
+    }
+
+    pub(crate) fn count(&mut self, kind: &str, count: impl FnOnce(&mut Counts)) {
+        if let Some(kind) = self.kinds.get_mut(kind) {
+            count(&mut kind.counts);
+        }
+    }
+
+    /// Adds, replaces or removes a saga.
+    pub(crate) fn put(&mut self, name: &SagaName, new: Option<Saga>) {
+        let (name, old) = match self.all.remove_entry(name) {
+            Some((name, old)) => (name, Some(old)),
+            None => (name.clone(), None),
+        };
+        if let Some(old) = &old {
+            self.index(&name, old, false);
+        }
+        let Some(mut new) = new else {
+            if self
+                .kinds
+                .get(name.kind())
+                .is_some_and(|kind| kind.states.is_empty())
+            {
+                self.kinds.remove(name.kind());
+            }
+            return;
+        };
+        if let Some((plan, _)) = new
+            .plan
+            .as_ref()
+            .and_then(|plan| self.plans.get_key_value(plan))
+        {
+            new.plan = Some(plan.clone());
+        }
+        self.index(&name, &new, true);
+        if new.ended.is_some() && old.is_none_or(|old| old.ended.is_none()) {
+            self.ended.push_back(name.clone());
+            self.count(name.kind(), |counts| match new.back {
+                true => counts.undone += 1,
+                false => counts.done += 1,
+            });
+        }
+        self.all.insert(name, Arc::new(new));
+        if self.ended.len() > WHOLE_MAX {
+            self.bury_oldest();
+        }
+    }
+
+    /// Adds the saga to every index, or removes it.
+    fn index(&mut self, name: &SagaName, saga: &Saga, add: bool) {
+        let change = |sum: &mut usize, by: usize| *sum = if add { *sum + by } else { *sum - by };
+        let kind = self.kinds.entry(name.kind().into()).or_default();
+        update(&mut kind.states, saga.state(), |count| change(count, 1));
+        change(
+            &mut kind.failing,
+            usize::from(saga.failures >= Kind::FAILING && saga.stuck.is_none()),
+        );
+        if let Some(need) = saga.need() {
+            update(&mut kind.queues, need, |queue| {
+                toggle(queue, (saga.started, name.clone()), add)
+            });
+        }
+        if let Some(plan) = &saga.plan {
+            update(&mut self.plans, plan.clone(), |count| change(count, 1));
+        }
+        if let Some(at) = saga.timer() {
+            toggle(&mut self.timers, (at, name.clone()), add);
+        }
+        if let Some(start) = saga.starting {
+            update(&mut self.starts, start.txn, |names| {
+                toggle(names, name.clone(), add)
+            });
+        }
+        match &saga.attempt {
+            Some(attempt) if add => _ = self.attempts.insert(attempt.binding.txn, name.clone()),
+            Some(attempt) => _ = self.attempts.remove(&attempt.binding.txn),
+            None => {}
+        }
+        if saga.ended.is_none() {
+            change(&mut self.open_bytes, saga.data_bytes());
+        }
+    }
+
+    fn bury_oldest(&mut self) {
+        if let Some(name) = self.ended.pop_front()
+            && let Some(saga) = self.get(&name)
+        {
+            let tombstone = Tombstone {
+                input: hash(&saga.input) as u64,
+                ended: saga.ended.unwrap_or_default(),
+                undone: saga.back,
+            };
+            self.put(&name, None);
+            self.bury(hash(&name.0), tombstone);
+        }
+    }
+
+    fn bury(&mut self, name: u128, tombstone: Tombstone) {
+        self.tombstones.insert(name, tombstone);
+        self.buried.push_back(name);
+        if self.buried.len() > TOMBSTONES_MAX {
+            self.forget_oldest();
+        }
+    }
+
+    /// Forgets the saga that ended first.
+    pub(crate) fn forget_oldest(&mut self) {
+        if self.buried.is_empty() {
+            self.bury_oldest();
+        }
+        if let Some(name) = self.buried.pop_front() {
+            self.tombstones.remove(&name);
+        }
+    }
+}
+
+/// Changes an entry of a map that has no entry with the default value.
+fn update<K: Ord, V: Default + PartialEq>(
+    map: &mut BTreeMap<K, V>,
+    key: K,
+    change: impl FnOnce(&mut V),
+) {
+    let mut value = map.remove(&key).unwrap_or_default();
+    change(&mut value);
+    if value != V::default() {
+        map.insert(key, value);
+    }
+}
+
+fn toggle<T: Ord>(set: &mut BTreeSet<T>, item: T, add: bool) {
+    match add {
+        true => set.insert(item),
+        false => set.remove(&item),
+    };
+}

@@ -1,0 +1,368 @@
+//! Sagas over HTTP. Each call is the gRPC call of the same name, in JSON. Attempts end in `transactions.rs`.
+
+use std::time::Duration;
+
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
+use axum::http::{HeaderMap, StatusCode};
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::value::RawValue;
+use triumvir_transport::Origin;
+use triumvir_wire::sagas::{self, AttemptView, KindView, SagaView};
+use triumvir_wire::{Code, ids, v1};
+
+use super::answers::Json;
+use super::problem::Problem;
+use super::requests;
+use super::transactions::Api;
+use crate::api::grpc::Call;
+
+/// How long a claim waits, unless it says otherwise.
+const CLAIM_WAIT: Duration = Duration::from_secs(20);
+
+type Segments = Result<Path<Named>, PathRejection>;
+type Described = Result<Json<SagaView>, Problem>;
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Named {
+    kind: String,
+    key: String,
+    signal: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Wait {
+    #[serde(with = "humantime_serde")]
+    wait: Option<Duration>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Filter {
+    kind: String,
+    step: String,
+    stuck: bool,
+    failing: bool,
+    ended: bool,
+    limit: Option<u32>,
+    after: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Start {
+    input: Box<RawValue>,
+    transaction: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Empty {}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Skip {
+    step: String,
+    #[serde(default)]
+    undo: bool,
+    #[serde(rename = "as")]
+    counts_as: SkippedAs,
+    #[serde(default)]
+    result: Box<RawValue>,
+    because: String,
+}
+
+#[derive(PartialEq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum SkippedAs {
+    Done,
+    Refused,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Plan {
+    steps: Vec<Step>,
+    within_millis: Option<u64>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Step {
+    name: String,
+    kind: StepKind,
+    undo: bool,
+    pivot: bool,
+    retired: bool,
+    timeout_millis: Option<u64>,
+    within_millis: Option<u64>,
+    #[serde(deserialize_with = "even_null")]
+    otherwise: Option<Box<RawValue>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum StepKind {
+    #[default]
+    Step,
+    Call,
+    Wait,
+}
+
+#[derive(Serialize)]
+pub(super) struct Claimed {
+    #[serde(flatten)]
+    attempt: Option<AttemptView>,
+    /// Whether the answering replica leads.
+    leader: bool,
+}
+
+#[derive(Serialize)]
+pub(super) struct Listed {
+    sagas: Vec<SagaView>,
+    more: bool,
+    kinds: Vec<KindView>,
+}
+
+pub(super) async fn start(
+    State(api): State<Api>,
+    Extension(origin): Extension<Origin>,
+    path: Segments,
+    headers: HeaderMap,
+    body: Body,
+) -> Described {
+    let asked: Start = requests::optional(&api.body(&headers, body).await?)?;
+    let txn = asked
+        .transaction
+        .map(|id| requests::txn("transaction", &id))
+        .transpose()?;
+    let request = v1::StartSagaRequest {
+        name: named(path)?.saga(),
+        input: asked.input.get().into(),
+        txn: txn.map(ids::txn_bytes).unwrap_or_default(),
+    };
+    let call = api.call(origin, Code::SagaUnanswered);
+    Ok(described(api.service.start_saga(call, request).await?))
+}
+
+pub(super) async fn describe(
+    State(api): State<Api>,
+    Extension(origin): Extension<Origin>,
+    path: Segments,
+    query: Result<Query<Wait>, QueryRejection>,
+) -> Described {
+    let (call, wait_millis) = waiting(&api, origin, parameters(query)?.wait.unwrap_or_default());
+    let request = v1::DescribeSagaRequest {
+        name: named(path)?.saga(),
+        wait_millis,
+    };
+    Ok(described(api.service.describe_saga(call, request).await?))
+}
+
+pub(super) async fn list(
+    State(api): State<Api>,
+    Extension(origin): Extension<Origin>,
+    query: Result<Query<Filter>, QueryRejection>,
+) -> Result<Json<Listed>, Problem> {
+    let asked = parameters(query)?;
+    if asked
+        .limit
+        .is_some_and(|limit| !(1..=1000).contains(&limit))
+    {
+        return Err(Problem::malformed("`limit` must be 1 to 1000"));
+    }
+    let request = v1::ListSagasRequest {
+        kind: asked.kind,
+        step: asked.step,
+        stuck: asked.stuck,
+        failing: asked.failing,
+        ended: asked.ended,
+        limit: asked.limit.unwrap_or_default(),
+        after: asked.after,
+    };
+    let found = api
+        .service
+        .list_sagas(api.call(origin, Code::NoAnswer), request)
+        .await?;
+    let listed = Listed {
+        sagas: found.sagas.into_iter().map(Into::into).collect(),
+        more: found.more,
+        kinds: found.kinds.into_iter().map(Into::into).collect(),
+    };
+    Ok(Json(StatusCode::OK, listed))
+}
+
+pub(super) async fn signal(
+    State(api): State<Api>,
+    Extension(origin): Extension<Origin>,
+    path: Segments,
+    headers: HeaderMap,
+    body: Body,
+) -> Described {
+    let value: Box<RawValue> = required(&api.body(&headers, body).await?)?;
+    let named = named(path)?;
+    let request = v1::SignalSagaRequest {
+        name: named.saga(),
+        signal: named.signal,
+        value: value.get().into(),
+    };
+    let call = api.call(origin, Code::SagaUnanswered);
+    Ok(described(api.service.signal_saga(call, request).await?))
+}
+
+pub(super) async fn cancel(
+    State(api): State<Api>,
+    Extension(origin): Extension<Origin>,
+    path: Segments,
+    headers: HeaderMap,
+    body: Body,
+) -> Described {
+    let Empty {} = required(&api.body(&headers, body).await?)?;
+    let request = v1::CancelSagaRequest {
+        name: named(path)?.saga(),
+    };
+    let call = api.call(origin, Code::SagaUnanswered);
+    Ok(described(api.service.cancel_saga(call, request).await?))
+}
+
+pub(super) async fn retry(
+    State(api): State<Api>,
+    Extension(origin): Extension<Origin>,
+    path: Segments,
+    headers: HeaderMap,
+    body: Body,
+) -> Described {
+    let Empty {} = required(&api.body(&headers, body).await?)?;
+    let request = v1::ResolveSagaRequest {
+        name: named(path)?.saga(),
+        skip: None,
+    };
+    let call = api.call(origin, Code::SagaUnanswered);
+    Ok(described(api.service.resolve_saga(call, request).await?))
+}
+
+pub(super) async fn skip(
+    State(api): State<Api>,
+    Extension(origin): Extension<Origin>,
+    path: Segments,
+    headers: HeaderMap,
+    body: Body,
+) -> Described {
+    let asked: Skip = required(&api.body(&headers, body).await?)?;
+    let skip = Some(v1::SagaSkip {
+        step: asked.step,
+        undo: asked.undo,
+        refused: asked.counts_as == SkippedAs::Refused,
+        result: asked.result.get().into(),
+        because: asked.because,
+    });
+    let request = v1::ResolveSagaRequest {
+        name: named(path)?.saga(),
+        skip,
+    };
+    let call = api.call(origin, Code::SagaUnanswered);
+    Ok(described(api.service.resolve_saga(call, request).await?))
+}
+
+pub(super) async fn claim(
+    State(api): State<Api>,
+    Extension(origin): Extension<Origin>,
+    path: Segments,
+    query: Result<Query<Wait>, QueryRejection>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Json<Claimed>, Problem> {
+    let asked: Plan = required(&api.body(&headers, body).await?)?;
+    let plan = Some(v1::SagaPlan {
+        steps: asked.steps.into_iter().map(step).collect(),
+        within_millis: asked.within_millis,
+    });
+    let (call, wait_millis) = waiting(&api, origin, parameters(query)?.wait.unwrap_or(CLAIM_WAIT));
+    let request = v1::ClaimRequest {
+        kind: named(path)?.kind,
+        plan,
+        wait_millis,
+        nonce: 0,
+    };
+    let attempt = api
+        .service
+        .claim(call, request)
+        .await?
+        .attempt
+        .map(Into::into);
+    Ok(Json(
+        StatusCode::OK,
+        Claimed {
+            attempt,
+            leader: api.leads(),
+        },
+    ))
+}
+
+fn step(step: Step) -> v1::SagaStep {
+    let kind = match step.kind {
+        StepKind::Step => v1::saga_step::Kind::Step,
+        StepKind::Call => v1::saga_step::Kind::Call,
+        StepKind::Wait => v1::saga_step::Kind::Wait,
+    };
+    v1::SagaStep {
+        name: step.name,
+        kind: kind.into(),
+        undo: step.undo,
+        pivot: step.pivot,
+        within_millis: step.within_millis,
+        otherwise: step.otherwise.map(|value| value.get().into()),
+        timeout_millis: step.timeout_millis.unwrap_or_default(),
+        retired: step.retired,
+    }
+}
+
+/// A call that waits, and its milliseconds. It ends before the connection counts as idle.
+fn waiting(api: &Api, origin: Origin, wait: Duration) -> (Call, u64) {
+    let most = sagas::WAIT_MAX.min(api.shared.config.http_idle_timeout / 3 * 2);
+    let millis = wait.min(most).as_millis() as u64;
+    (
+        Call::within(api.service.time_with_wait(millis), Code::NoAnswer, origin),
+        millis,
+    )
+}
+
+impl Named {
+    fn saga(&self) -> String {
+        format!("{}/{}", self.kind, self.key)
+    }
+}
+
+fn named(path: Segments) -> Result<Named, Problem> {
+    let Path(named) = path.map_err(|error| Problem::malformed(error.body_text()))?;
+    sagas::word("a saga's kind", &named.kind)?;
+    Ok(named)
+}
+
+fn parameters<T>(query: Result<Query<T>, QueryRejection>) -> Result<T, Problem> {
+    let Query(asked) = query.map_err(|error| Problem::malformed(error.body_text()))?;
+    Ok(asked)
+}
+
+/// Every POST needs a body. A saga's name can be guessed, and a browser lets any web site send a POST without one.
+fn required<T: for<'a> Deserialize<'a>>(body: &[u8]) -> Result<T, Problem> {
+    if body.is_empty() {
+        return Err(Problem::malformed(
+            "the request needs a JSON body, at least {}",
+        ));
+    }
+    serde_json::from_slice(body).map_err(|error| Problem::malformed(error.to_string()))
+}
+
+/// `null` is a value, too.
+fn even_null<'a, D: Deserializer<'a>>(json: D) -> Result<Option<Box<RawValue>>, D::Error> {
+    Deserialize::deserialize(json).map(Some)
+}
+
+fn described(saga: v1::SagaDescription) -> Json<SagaView> {
+    Json(StatusCode::OK, saga.into())
+}

@@ -1,0 +1,124 @@
+//! Describes and lists sagas, and keeps the callers that wait for a saga's end.
+
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
+
+use tokio::time::Instant;
+use triumvir_protocol::sagas::{Refusal, Saga, SagaName};
+use triumvir_wire::{Code, Failure, sagas, v1};
+
+use super::{WAITERS_MAX, refusals};
+use crate::owner::context::Context;
+use crate::state::sagas::Answer;
+
+const LIST_DEFAULT: usize = 100;
+const LIST_MAX: usize = 1000;
+
+#[derive(Default)]
+pub(super) struct Readers {
+    waiting: BTreeMap<SagaName, Vec<(Instant, Answer<v1::SagaDescription>)>>,
+    count: usize,
+    /// The last ended saga whose callers were answered.
+    answered: Option<SagaName>,
+}
+
+impl Readers {
+    pub(super) fn on_call(
+        &mut self,
+        cx: &Context<'_>,
+        name: SagaName,
+        until: Instant,
+        reply: Answer<v1::SagaDescription>,
+    ) {
+        if !is_open(cx, &name) || until <= Instant::now() {
+            let _ = reply.send(describe(cx, &name));
+        } else if self.count >= WAITERS_MAX {
+            let _ = reply.send(Err(Code::Busy.into()));
+        } else {
+            self.count += 1;
+            self.waiting.entry(name).or_default().push((until, reply));
+        }
+    }
+
+    pub(super) fn answer_ended(&mut self, cx: &Context<'_>) {
+        let ended = cx.decisions.sagas().ended();
+        let answered = std::mem::replace(&mut self.answered, ended.back().cloned());
+        for name in ended
+            .iter()
+            .rev()
+            .take_while(|name| Some(*name) != answered.as_ref())
+        {
+            for (_, reply) in self.waiting.remove(name).unwrap_or_default() {
+                self.count -= 1;
+                let _ = reply.send(describe(cx, name));
+            }
+        }
+    }
+
+    /// Answers those whose time has passed, or whose saga is gone because its start was aborted.
+    pub(super) fn sweep(&mut self, cx: &Context<'_>) {
+        let now = Instant::now();
+        self.waiting.retain(|name, callers| {
+            let is_open = is_open(cx, name);
+            for (_, reply) in callers.extract_if(.., |(until, reply)| {
+                !is_open || *until <= now || reply.is_closed()
+            }) {
+                self.count -= 1;
+                let _ = reply.send(describe(cx, name));
+            }
+            !callers.is_empty()
+        });
+    }
+}
+
+fn is_open(cx: &Context<'_>, name: &SagaName) -> bool {
+    cx.decisions
+        .sagas()
+        .get(name)
+        .is_some_and(|saga| saga.ended.is_none())
+}
+
+pub(super) fn describe(cx: &Context<'_>, name: &SagaName) -> Result<v1::SagaDescription, Failure> {
+    let table = cx.decisions.sagas();
+    let whole = table.get(name).map(|saga| sagas::description(name, saga));
+    let found = whole.or_else(|| Some(sagas::buried(name, table.tombstone(name)?)));
+    found.ok_or_else(|| refusals::failure(name, Refusal::Unknown))
+}
+
+pub(super) fn list(cx: &Context<'_>, request: &v1::ListSagasRequest) -> v1::ListSagasResponse {
+    let (table, now) = (cx.decisions.sagas(), cx.clock.millis());
+    let limit = match request.limit as usize {
+        0 => LIST_DEFAULT,
+        limit => limit.min(LIST_MAX),
+    };
+    let prefix = if request.kind.is_empty() {
+        String::new()
+    } else {
+        format!("{}/", request.kind)
+    };
+    let after = SagaName(request.after.as_str().max(&prefix).into());
+    let named = table.all().range((Excluded(after), Unbounded));
+    let named = named.take_while(|(name, _)| name.0.starts_with(&prefix));
+    let mut found = named.filter(|(_, saga)| is_selected(request, saga));
+    v1::ListSagasResponse {
+        sagas: found
+            .by_ref()
+            .take(limit)
+            .map(|(name, saga)| sagas::summary(name, saga))
+            .collect(),
+        more: found.next().is_some(),
+        kinds: table
+            .kinds()
+            .iter()
+            .map(|(name, kind)| sagas::kind(table, name, kind, now))
+            .collect(),
+        open_max: cx.config.sagas_max as u64,
+    }
+}
+
+fn is_selected(request: &v1::ListSagasRequest, saga: &Saga) -> bool {
+    let is_troubled = request.stuck && saga.stuck.is_some() || request.failing && saga.failures > 0;
+    (request.ended || saga.ended.is_none())
+        && (is_troubled || !request.stuck && !request.failing)
+        && (request.step.is_empty() || saga.may_run(&request.step))
+}

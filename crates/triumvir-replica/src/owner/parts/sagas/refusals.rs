@@ -1,0 +1,75 @@
+//! Why the leader refuses a call about sagas, and what a participant's refusal means for a saga.
+
+use std::fmt::Display;
+
+use triumvir_protocol::sagas::{Refusal, Release, SagaName};
+use triumvir_protocol::{AbortCause, NoReason, ParticipantId};
+use triumvir_wire::document::prepared::NOT_PREPARED;
+use triumvir_wire::sagas::plain;
+use triumvir_wire::{Code, Failure};
+
+use crate::observe::causes::cause_text;
+use crate::owner::context::Context;
+
+/// How many kinds may have open sagas. Each kind has metrics of its own.
+const KINDS_MAX: usize = 256;
+/// How many bytes of data the open sagas may have.
+const BYTES_MAX: usize = 128 << 20;
+
+/// Refuses a new saga at a limit. `starting` more are proposed already.
+pub(super) fn check_room(
+    cx: &Context<'_>,
+    name: &SagaName,
+    starting: usize,
+) -> Result<(), Failure> {
+    let (sagas, max) = (cx.decisions.sagas(), cx.config.sagas_max);
+    let in_use = sagas.kinds().iter().filter(|(_, kind)| kind.open() > 0);
+    let detail = if sagas.open() + starting >= max {
+        format!("{max} are open, which is `sagas_max`")
+    } else if sagas.open_bytes() >= BYTES_MAX {
+        format!("their inputs and results have {} MiB", BYTES_MAX >> 20)
+    } else if !sagas.kinds().contains_key(name.kind()) && in_use.count() >= KINDS_MAX {
+        format!("they are of {KINDS_MAX} kinds")
+    } else {
+        return Ok(());
+    };
+    Err(Failure::new(Code::TooManySagas, detail))
+}
+
+/// The error for a record about `what` that was refused.
+pub(super) fn failure(what: &dyn Display, refusal: Refusal) -> Failure {
+    let code = match refusal {
+        Refusal::Unknown => Code::UnknownSaga,
+        // The service retries the call.
+        Refusal::Undecided => Code::SagaUnanswered,
+        Refusal::TooLarge => Code::RequestTooLarge,
+        _ => Code::SagaConflict,
+    };
+    Failure::new(code, format!("{what}: {refusal}"))
+}
+
+/// A NO undoes the saga only if it is a condition that the application has stated, or a service's own answer. A missing
+/// table or topic is a bug, and must not refund every order.
+pub(super) fn of_vote(cx: &Context<'_>, by: ParticipantId, reason: &NoReason) -> Release {
+    let why = plain(&cause_text(
+        cx.directory,
+        &AbortCause::No(by, reason.clone()),
+    ));
+    let kind = cx
+        .decisions
+        .participants()
+        .get(&by)
+        .map_or("", |known| &known.kind.name);
+    match (kind, reason.code()) {
+        (_, NOT_PREPARED) => Release::Stuck(why),
+        _ if reason.is_retryable() => Release::Error(why),
+        ("postgres" | "mariadb", "rows") | ("kv", "minimum" | "maximum" | "expectation") => {
+            Release::Refused(why)
+        }
+        ("postgres" | "mariadb" | "kv" | "activemq" | "kafka" | "nats" | "rabbitmq", _)
+        | (_, "malformed" | "results-too-large" | "not-permitted" | "other-content") => {
+            Release::Error(why)
+        }
+        _ => Release::Refused(why),
+    }
+}

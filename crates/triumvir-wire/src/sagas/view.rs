@@ -1,0 +1,221 @@
+//! Sagas as JSON, for the HTTP API and `triumvir saga`.
+#![expect(missing_docs, reason = "sagas.proto describes the fields")]
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use serde_json::value::RawValue;
+
+use crate::{ids, v1};
+
+type Values = BTreeMap<String, Box<RawValue>>;
+
+/// See [`v1::SagaDescription`].
+#[derive(Clone, Debug, Serialize)]
+pub struct SagaView {
+    pub name: String,
+    pub state: &'static str,
+    pub step: Option<String>,
+    pub undo: bool,
+    pub cause: Option<String>,
+    pub stuck: Option<String>,
+    pub restored: bool,
+    pub failures: u32,
+    pub error: Option<String>,
+    pub transaction: Option<String>,
+    pub key: Option<String>,
+    pub started_millis: Option<u64>,
+    pub ended_millis: Option<u64>,
+    pub due_millis: Option<u64>,
+    /// `None` in a list, and for a saga that ended long ago.
+    #[serde(flatten)]
+    pub details: Option<SagaDetails>,
+}
+
+/// The data of a saga.
+#[derive(Clone, Debug, Serialize)]
+pub struct SagaDetails {
+    pub input: Box<RawValue>,
+    pub results: Values,
+    pub signals: Values,
+    pub steps: Vec<StepView>,
+    pub within_millis: Option<u64>,
+    pub timeline: Vec<EventView>,
+}
+
+/// See [`v1::SagaStep`].
+#[derive(Clone, Debug, Serialize)]
+pub struct StepView {
+    pub name: String,
+    /// `step`, `call` or `wait`.
+    pub kind: &'static str,
+    pub undo: bool,
+    pub pivot: bool,
+    pub within_millis: Option<u64>,
+}
+
+/// See [`v1::SagaEvent`].
+#[derive(Clone, Debug, Serialize)]
+pub struct EventView {
+    pub step: String,
+    /// `done`, `refused` or `undone`.
+    pub kind: &'static str,
+    pub at_millis: u64,
+    pub transaction: Option<String>,
+    pub failures: u32,
+    pub skipped: bool,
+}
+
+/// See [`v1::SagaAttempt`].
+#[derive(Clone, Debug, Serialize)]
+pub struct AttemptView {
+    pub id: String,
+    pub saga: String,
+    pub step: String,
+    pub undo: bool,
+    pub input: Box<RawValue>,
+    pub results: Values,
+    pub key: String,
+    pub timeout_millis: u64,
+    pub failures: u32,
+}
+
+/// See [`v1::SagaKind`].
+#[derive(Clone, Debug, Serialize)]
+pub struct KindView {
+    pub name: String,
+    pub starting: u64,
+    pub running: u64,
+    pub waiting: u64,
+    pub undoing: u64,
+    pub stuck: u64,
+    pub done: u64,
+    pub undone: u64,
+    pub failing: u64,
+    pub unclaimed_millis: u64,
+}
+
+/// The stable word for a state.
+pub fn state_word(state: v1::SagaState) -> &'static str {
+    match state {
+        v1::SagaState::Unspecified => "unknown",
+        v1::SagaState::Starting => "starting",
+        v1::SagaState::Running => "running",
+        v1::SagaState::Waiting => "waiting",
+        v1::SagaState::Undoing => "undoing",
+        v1::SagaState::Stuck => "stuck",
+        v1::SagaState::Done => "done",
+        v1::SagaState::Undone => "undone",
+    }
+}
+
+impl From<v1::SagaDescription> for SagaView {
+    fn from(wire: v1::SagaDescription) -> Self {
+        let (state, plan) = (state_word(wire.state()), wire.plan.unwrap_or_default());
+        let details = set(wire.input).map(|input| SagaDetails {
+            input: json(input),
+            results: values(wire.results),
+            signals: values(wire.signals),
+            steps: plan.steps.into_iter().map(step).collect(),
+            within_millis: plan.within_millis,
+            timeline: wire.timeline.into_iter().map(event).collect(),
+        });
+        Self {
+            name: wire.name,
+            state,
+            step: set(wire.step),
+            undo: wire.undo,
+            cause: set(wire.cause),
+            stuck: set(wire.stuck),
+            restored: wire.restored,
+            failures: wire.failures,
+            error: set(wire.error),
+            transaction: id(&wire.txn),
+            key: set(wire.key),
+            started_millis: set(wire.started_millis),
+            ended_millis: set(wire.ended_millis),
+            due_millis: set(wire.due_millis),
+            details,
+        }
+    }
+}
+
+impl From<v1::SagaAttempt> for AttemptView {
+    fn from(wire: v1::SagaAttempt) -> Self {
+        Self {
+            id: id(&wire.txn).unwrap_or_default(),
+            saga: wire.saga,
+            step: wire.step,
+            undo: wire.undo,
+            input: json(wire.input),
+            results: values(wire.results),
+            key: wire.key,
+            timeout_millis: wire.timeout_millis,
+            failures: wire.failures,
+        }
+    }
+}
+
+impl From<v1::SagaKind> for KindView {
+    fn from(wire: v1::SagaKind) -> Self {
+        Self {
+            name: wire.name,
+            starting: wire.starting,
+            running: wire.running,
+            waiting: wire.waiting,
+            undoing: wire.undoing,
+            stuck: wire.stuck,
+            done: wire.done,
+            undone: wire.undone,
+            failing: wire.failing,
+            unclaimed_millis: wire.unclaimed_millis,
+        }
+    }
+}
+
+fn step(wire: v1::SagaStep) -> StepView {
+    StepView {
+        kind: match wire.kind() {
+            v1::saga_step::Kind::Step => "step",
+            v1::saga_step::Kind::Call => "call",
+            v1::saga_step::Kind::Wait => "wait",
+        },
+        name: wire.name,
+        undo: wire.undo,
+        pivot: wire.pivot,
+        within_millis: wire.within_millis,
+    }
+}
+
+fn event(wire: v1::SagaEvent) -> EventView {
+    EventView {
+        kind: match wire.kind() {
+            v1::saga_event::Kind::Done => "done",
+            v1::saga_event::Kind::Refused => "refused",
+            v1::saga_event::Kind::Undone => "undone",
+        },
+        step: wire.step,
+        at_millis: wire.at_millis,
+        transaction: id(&wire.txn),
+        failures: wire.failures,
+        skipped: wire.skipped,
+    }
+}
+
+fn set<T: Default + PartialEq>(value: T) -> Option<T> {
+    (value != T::default()).then_some(value)
+}
+
+fn id(bytes: &[u8]) -> Option<String> {
+    Some(ids::txn("txn", bytes).ok()?.to_string())
+}
+
+fn json(text: String) -> Box<RawValue> {
+    RawValue::from_string(text).unwrap_or_default()
+}
+
+fn values(wire: Vec<v1::SagaValue>) -> Values {
+    wire.into_iter()
+        .map(|one| (one.name, json(one.value)))
+        .collect()
+}
