@@ -180,14 +180,14 @@ fn commit_error(error: CallError, attempt: Attempt) -> CommitError {
 }
 
 /// The content of a response.
-struct Ended {
-    outcome: Outcome,
-    results: Results,
-    applying: Vec<String>,
-    otherwise: Vec<EndedOtherwise>,
+pub(crate) struct Ended {
+    pub(crate) outcome: Outcome,
+    pub(crate) results: Results,
+    pub(crate) applying: Vec<String>,
+    pub(crate) otherwise: Vec<EndedOtherwise>,
 }
 
-fn read(response: v1::CommitResponse, txn: TxnId) -> Result<Ended, Failure> {
+pub(crate) fn read(response: v1::CommitResponse, txn: TxnId) -> Result<Ended, Failure> {
     if response.txn != ids::txn_bytes(txn) {
         return Err(Failure::new(
             Code::Internal,

@@ -50,6 +50,7 @@ mod outside;
 mod participants;
 mod replicas;
 mod results;
+mod sagas;
 mod silence;
 mod status;
 mod stub;
@@ -74,6 +75,7 @@ pub use outcome::{EndedOtherwise, Outcome, OutcomeReport};
 pub use outside::Outside;
 pub use participants::ParticipantRef;
 pub use results::{Committed, Results, ResultsError};
+pub use sagas::{SagaPlan, SagaStep, Sagas, StepAttempt, StepError};
 pub use transact::{Attempt, TransactError};
 pub use transaction::{Transaction, Wait};
 pub use value::Value;
@@ -84,6 +86,7 @@ pub use triumvir_transport::{Credentials, CredentialsError};
 pub use triumvir_wire::document::branch::Branch;
 pub use triumvir_wire::document::prepared::statement as prepare_statement;
 pub use triumvir_wire::v1::{
-    ListResponse, RemoveParticipantResponse, State, StatusResponse, TransactionDescription,
+    ListResponse, ListSagasRequest, ListSagasResponse, RemoveParticipantResponse, SagaDescription,
+    SagaSkip, SagaState, State, StatusResponse, TransactionDescription,
 };
 pub use triumvir_wire::{Applied, Code, Failure};

@@ -48,7 +48,7 @@ pub enum TransactError<E> {
 }
 
 impl Attempt {
-    fn new(txn: TxnId, number: u32, down: Arc<Down>) -> Self {
+    pub(crate) fn new(txn: TxnId, number: u32, down: Arc<Down>) -> Self {
         Self {
             txn,
             number,
@@ -131,11 +131,11 @@ impl Attempt {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn parts(&self) -> Vec<(String, Part)> {
+    pub(crate) fn parts(&self) -> Vec<(String, Part)> {
         self.state().parts.clone()
     }
 
-    fn participants(&self) -> Vec<String> {
+    pub(crate) fn participants(&self) -> Vec<String> {
         self.state()
             .parts
             .iter()
@@ -144,7 +144,7 @@ impl Attempt {
     }
 
     /// The error for a participant of this attempt that was down when it began.
-    fn blocked(&self) -> Option<Failure> {
+    pub(crate) fn blocked(&self) -> Option<Failure> {
         self.participants()
             .iter()
             .find_map(|name| self.down.get(name).cloned())

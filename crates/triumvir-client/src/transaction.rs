@@ -186,7 +186,7 @@ impl Transaction {
     }
 
     /// The request without its ids. Refuses a transaction that is not valid or too large.
-    fn into_request(self) -> Result<v1::CommitRequest, Failure> {
+    pub(crate) fn into_request(self) -> Result<v1::CommitRequest, Failure> {
         if let Some(name) = self.twice {
             let what = format!("the parts for {name} are of different kinds");
             return Err(Failure::new(Code::ParticipantTwice, what));

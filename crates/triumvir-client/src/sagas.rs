@@ -1,0 +1,264 @@
+//! Starts, reads and signals sagas. docs/use/sagas.md explains them.
+
+mod plan;
+mod step;
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use tonic::transport::Channel;
+use tonic::{Request, Response, Status};
+use triumvir_protocol::TxnId;
+use triumvir_wire::sagas::WAIT_MAX;
+use triumvir_wire::v1::sagas_client::SagasClient;
+use triumvir_wire::v1::{self, SagaDescription};
+use triumvir_wire::{Applied, Code, Failure, ids, limits};
+
+pub use self::plan::{SagaPlan, SagaStep};
+pub use self::step::{StepAttempt, StepError};
+use crate::Client;
+use crate::call::{CallError, call};
+use crate::stub::timed;
+
+type Stub = SagasClient<Channel>;
+
+/// The calls about sagas. A saga's name is `KIND/KEY`. Inputs, signals and results are JSON: a `serde_json::Value`, or its
+/// text. Each call is idempotent, and is retried until the client's timeout.
+///
+/// ```no_run
+/// use serde_json::json;
+/// use triumvir_client::{SagaPlan, SagaStep, add};
+///
+/// # async fn example(client: triumvir_client::Client) -> Result<(), triumvir_client::Failure> {
+/// client.sagas().start("order/42", json!({"item": "book"})).await?;
+///
+/// let plan = SagaPlan::new("order", [SagaStep::step("reserve").undo(), SagaStep::wait("paid")]);
+/// let worker = client.sagas().work(&plan, |step| async move {
+///     let item = step.input["item"].as_str().ok_or("no item")?;
+///     step.at("stock", add(item, if step.undo { 1 } else { -1 }).min(0));
+///     Ok(json!(null))
+/// });
+/// Err(worker.await)
+/// # }
+/// ```
+#[derive(Clone, Copy, Debug)]
+pub struct Sagas<'a>(&'a Client);
+
+impl Client {
+    /// The calls about sagas.
+    #[must_use]
+    pub fn sagas(&self) -> Sagas<'_> {
+        Sagas(self)
+    }
+}
+
+impl<'a> Sagas<'a> {
+    /// Starts a saga, or finds the one with this name and input.
+    ///
+    /// # Errors
+    ///
+    /// [`Code::SagaConflict`] if it has another input. [`Code::TooManySagas`] at a limit.
+    pub async fn start(self, name: &str, input: impl Display) -> Result<SagaDescription, Failure> {
+        self.start_with(name, input.to_string(), None).await
+    }
+
+    /// Like [`Sagas::start`], but the saga exists only if `txn` commits. Call this before its commit.
+    ///
+    /// # Errors
+    ///
+    /// As [`Sagas::start`]. Do not commit `txn` then.
+    pub async fn start_in(
+        self,
+        txn: TxnId,
+        name: &str,
+        input: impl Display,
+    ) -> Result<SagaDescription, Failure> {
+        self.start_with(name, input.to_string(), Some(txn)).await
+    }
+
+    async fn start_with(
+        self,
+        name: &str,
+        input: String,
+        txn: Option<TxnId>,
+    ) -> Result<SagaDescription, Failure> {
+        let request = v1::StartSagaRequest {
+            name: name.into(),
+            input,
+            txn: txn.map(ids::txn_bytes).unwrap_or_default(),
+        };
+        self.change(request, |mut stub, request| async move {
+            stub.start(request).await
+        })
+        .await
+    }
+
+    /// Where a saga is.
+    ///
+    /// # Errors
+    ///
+    /// [`Code::UnknownSaga`], or the cluster did not answer.
+    pub async fn describe(self, name: &str) -> Result<SagaDescription, Failure> {
+        self.wait(name, Duration::ZERO).await
+    }
+
+    /// Like [`Sagas::describe`], as soon as the saga has ended, or when `at_most` has passed.
+    ///
+    /// # Errors
+    ///
+    /// As [`Sagas::describe`].
+    pub async fn wait(self, name: &str, at_most: Duration) -> Result<SagaDescription, Failure> {
+        let began = tokio::time::Instant::now();
+        loop {
+            let wait = at_most.saturating_sub(began.elapsed()).min(WAIT_MAX);
+            let request = v1::DescribeSagaRequest {
+                name: name.into(),
+                wait_millis: millis(wait),
+            };
+            let send = |mut stub: Stub, request| async move { stub.describe(request).await };
+            let saga = self
+                .call(request, wait, Code::NoAnswer, send)
+                .await
+                .map_err(CallError::into_read_failure)?;
+            if saga.ended_millis > 0 || began.elapsed() >= at_most {
+                return Ok(saga);
+            }
+        }
+    }
+
+    /// One page of sagas. For operators.
+    ///
+    /// # Errors
+    ///
+    /// The cluster did not answer, or refused the call.
+    pub async fn list(
+        self,
+        request: v1::ListSagasRequest,
+    ) -> Result<v1::ListSagasResponse, Failure> {
+        let send = |mut stub: Stub, request| async move { stub.list(request).await };
+        self.call(request, Duration::ZERO, Code::NoAnswer, send)
+            .await
+            .map_err(CallError::into_read_failure)
+    }
+
+    /// Gives the wait `signal` its result, even before the saga is there. The first signal wins.
+    ///
+    /// # Errors
+    ///
+    /// [`Code::SagaConflict`] if the saga has no such wait, or if that is over.
+    pub async fn signal(
+        self,
+        name: &str,
+        signal: &str,
+        value: impl Display,
+    ) -> Result<SagaDescription, Failure> {
+        let request = v1::SignalSagaRequest {
+            name: name.into(),
+            signal: signal.into(),
+            value: value.to_string(),
+        };
+        self.change(request, |mut stub, request| async move {
+            stub.signal(request).await
+        })
+        .await
+    }
+
+    /// Undoes a saga, unless the attempt that is out takes it past its pivot.
+    ///
+    /// # Errors
+    ///
+    /// [`Code::SagaConflict`] if it is past its pivot already.
+    pub async fn cancel(self, name: &str) -> Result<SagaDescription, Failure> {
+        let request = v1::CancelSagaRequest { name: name.into() };
+        self.change(request, |mut stub, request| async move {
+            stub.cancel(request).await
+        })
+        .await
+    }
+
+    /// Lets a stuck or failing saga go on now. For operators.
+    ///
+    /// # Errors
+    ///
+    /// [`Code::SagaConflict`] while a restore is not closed.
+    pub async fn retry(self, name: &str) -> Result<SagaDescription, Failure> {
+        self.resolve(name, None).await
+    }
+
+    /// Ends the current step without running it. For operators.
+    ///
+    /// # Errors
+    ///
+    /// [`Code::SagaConflict`] if the saga is at another step.
+    pub async fn skip(self, name: &str, skip: v1::SagaSkip) -> Result<SagaDescription, Failure> {
+        self.resolve(name, Some(skip)).await
+    }
+
+    async fn resolve(
+        self,
+        name: &str,
+        skip: Option<v1::SagaSkip>,
+    ) -> Result<SagaDescription, Failure> {
+        let request = v1::ResolveSagaRequest {
+            name: name.into(),
+            skip,
+        };
+        self.change(request, |mut stub, request| async move {
+            stub.resolve(request).await
+        })
+        .await
+    }
+
+    async fn change<M, F>(
+        self,
+        message: M,
+        send: fn(Stub, Request<M>) -> F,
+    ) -> Result<SagaDescription, Failure>
+    where
+        M: Clone + Send + Sync + 'a,
+        F: Future<Output = Result<Response<SagaDescription>, Status>> + Send + 'a,
+    {
+        let answer = self
+            .call(message, Duration::ZERO, Code::SagaUnanswered, send)
+            .await;
+        answer.map_err(
+            |error| match error.maybe_applied && error.last.is_retryable() {
+                true => error.last.with_applied(Applied::Unknown),
+                false => error.last,
+            },
+        )
+    }
+
+    /// A call for which the cluster may `wait` beyond the client's timeout.
+    fn call<M, T, F>(
+        self,
+        message: M,
+        wait: Duration,
+        on_timeout: Code,
+        send: fn(Stub, Request<M>) -> F,
+    ) -> BoxFuture<'a, Result<T, CallError>>
+    where
+        M: Clone + Send + Sync + 'a,
+        T: Send + 'a,
+        F: Future<Output = Result<Response<T>, Status>> + Send + 'a,
+    {
+        let send = move |channel, time| {
+            let stub = Stub::new(channel).max_decoding_message_size(limits::RESPONSE_BYTES_MAX);
+            send(stub, timed(message.clone(), time))
+        };
+        Box::pin(call(
+            self.0.replicas(),
+            self.0.deadline() + wait,
+            on_timeout,
+            send,
+        ))
+    }
+}
+
+fn millis(time: Duration) -> u64 {
+    time.as_micros()
+        .div_ceil(1000)
+        .try_into()
+        .unwrap_or(u64::MAX)
+}

@@ -1,0 +1,110 @@
+//! Sagas with the Rust client, over gRPC with certificates.
+
+use anyhow::{Context as _, ensure};
+use serde_json::json;
+use triumvir_client::{Client, Code, Credentials, SagaPlan, SagaState, SagaStep, StepError, add};
+use triumvir_tests::{DEADLINE, System};
+use triumvir_transport::Role;
+use triumvir_wire::{ids, v1};
+
+use super::api::check_counters;
+
+/// Proves: a worker runs steps, retries after an error, and compensates after a refusal.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_worker_runs_and_undoes_sagas() -> anyhow::Result<()> {
+    let system = System::start().await?;
+    let (client, steps) = (
+        &system.client,
+        [
+            SagaStep::step("count").undo(),
+            SagaStep::wait("card"),
+            SagaStep::call("pay"),
+        ],
+    );
+    let (sagas, plan) = (client.sagas(), SagaPlan::new("order", steps));
+    let worker = sagas.work(&plan, |step| async move {
+        let amount = step.input.as_i64().ok_or("no amount")?;
+        match &*step.step {
+            "count" => {
+                for store in ["orders", "stock"] {
+                    step.at(store, add("n", if step.undo { -amount } else { amount }));
+                }
+            }
+            _ if step.number() == 1 => return Err("no answer".into()),
+            _ if step.results["card"] == "bad" => {
+                return Err(StepError::Refused("declined".into()));
+            }
+            _ => {}
+        }
+        Ok(json!(amount))
+    });
+    let application = async {
+        sagas.start("order/good", 1).await?;
+        client
+            .transact(|attempt| async move {
+                attempt.at("orders", add("placed", 1));
+                sagas
+                    .start_in(attempt.txn(), "order/bad", 10)
+                    .await
+                    .map(drop)
+            })
+            .await?;
+        for (card, state) in [("bad", SagaState::Undone), ("good", SagaState::Done)] {
+            let name = format!("order/{card}");
+            sagas.signal(&name, "card", json!(card)).await?;
+            let saga = sagas.wait(&name, DEADLINE).await?;
+            ensure!(saga.state() == state, "{saga:?}");
+        }
+        check_counters(&system, 1).await
+    };
+    tokio::select! {
+        failure = worker => Err(failure.into()),
+        checked = application => checked,
+    }
+}
+
+/// Proves: a limited certificate needs `saga.KIND` to use a saga, and `worker.KIND` to run it. Only operators list and retry.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_certificate_limits_the_kinds() -> anyhow::Result<()> {
+    let mut system = System::start().await?;
+    let (_, followers) = system.roles().await?;
+    let follower = system.cluster.slot(&followers[0])?.address().to_string();
+    let client = |name| {
+        let credentials = Credentials::load(system.cluster.issue(Role::Client, name)?)?;
+        anyhow::Ok(
+            Client::builder()
+                .replicas([&follower])
+                .credentials(credentials)
+                .timeout(DEADLINE)
+                .build()?,
+        )
+    };
+    let (web, worker) = (client("web/saga.order")?, client("worker/worker.order")?);
+    let (web, worker) = (web.sagas(), worker.sagas());
+    let plan = SagaPlan::new("order", [SagaStep::step("count").timeout(DEADLINE)]);
+    let refused = [
+        web.start("refund/1", 1).await.err(),
+        web.claim(&plan, DEADLINE).await.err(),
+        web.list(v1::ListSagasRequest::default()).await.err(),
+        web.retry("order/1").await.err(),
+        worker.start("order/1", 1).await.err(),
+        worker.describe("order/1").await.err(),
+        worker.signal("order/1", "paid", 1).await.err(),
+        worker.cancel("order/1").await.err(),
+    ];
+    let codes = refused.map(|failure| failure.map(|failure| failure.code));
+    ensure!(codes == [Some(Code::NotPermitted); 8], "{codes:?}");
+
+    web.start("order/1", 1).await?;
+    let step = worker.claim(&plan, DEADLINE).await?.context("no attempt")?;
+    ensure!(web.describe("order/1").await?.txn == ids::txn_bytes(step.txn()));
+    step.at("orders", add("n", 1));
+    ensure!(step.commit(1).await.is_err());
+    // A certificate that lacks a participant is a mistake, and no refusal.
+    let saga = web.describe("order/1").await?;
+    ensure!(
+        saga.state() == SagaState::Running && saga.error.contains("not-permitted"),
+        "{saga:?}"
+    );
+    Ok(())
+}
