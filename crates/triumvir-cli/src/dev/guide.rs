@@ -44,6 +44,11 @@ pub(super) fn guide(
         .collect();
     // Writing to a `String` does not fail.
     let _ = match databases.is_empty() {
+        true if participants.is_empty() => writeln!(
+            text,
+            "It has no participants, which is enough for Java's XA resources. To add a database:\n\n  \
+             triumvir dev --participant orders=postgres://localhost/orders"
+        ),
         true => one_command(&mut text, participants),
         false => own_transactions(&mut text, participants, &databases, txn, &http[0]),
     };

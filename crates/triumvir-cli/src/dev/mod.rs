@@ -67,7 +67,7 @@ const RESTART_DELAY: Duration = Duration::from_secs(3);
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// A participant: NAME=postgres://… or NAME=mysql://… for a database, NAME=kafka://…, NAME=activemq://…, NAME=nats://… or NAME=amqp://… for a message broker, NAME=http://… for a service, NAME=kv for a key-value store
-    #[arg(long = "participant", value_name = "NAME=WHAT", required = true, value_parser = participant)]
+    #[arg(long = "participant", value_name = "NAME=WHAT", value_parser = participant)]
     participants: Vec<Participant>,
     /// The directory for data and logs
     #[arg(long, value_name = "DIR", default_value = "triumvir-data/dev")]

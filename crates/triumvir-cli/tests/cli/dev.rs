@@ -80,6 +80,16 @@ fn the_commands_of_the_guide_work_and_the_data_is_kept() {
 }
 
 #[test]
+fn a_cluster_needs_no_participant() {
+    let leases = PortLease::take_together(&PORTS).unwrap();
+    let port = leases[0].address().port().to_string();
+    let directory = TempDir::new().unwrap();
+    let (dev, printed) = start(triumvir().arg("dev"), &port, directory.path());
+    stop(dev);
+    assert!(printed.contains("no participants"), "{printed}");
+}
+
+#[test]
 fn each_participant_needs_a_name_of_its_own() {
     let folder = TempDir::new().unwrap();
     for names in [["orders", "orders"], ["orders", "replica-1"]] {
