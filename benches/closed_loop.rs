@@ -28,7 +28,7 @@ pub(crate) struct Times {
 pub(crate) struct Measured {
     pub(crate) per_second: f64,
     /// The latencies of all operations, in microseconds.
-    latency: Histogram<u64>,
+    pub(crate) latency: Histogram<u64>,
 }
 
 impl Measured {

@@ -3,6 +3,7 @@
 mod closed_loop;
 mod databases;
 mod takeover;
+mod waiting_sagas;
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -43,6 +44,8 @@ enum What {
     },
     /// The pause of commits when the replica with the leader and all holders is lost.
     Takeover(takeover::Args),
+    /// Memory, latency and failover with many waiting sagas, and without.
+    WaitingSagas(waiting_sagas::Args),
     /// The CPU time and the memory of idle replicas.
     Idle {
         #[arg(long, default_value_t = 20)]
@@ -102,6 +105,7 @@ async fn main() -> anyhow::Result<()> {
             times,
         } => rate(&triumvir, clients, directory, times).await?,
         What::Takeover(args) => takeover::run(&triumvir, &args).await?,
+        What::WaitingSagas(args) => waiting_sagas::run(&triumvir, &args).await?,
         What::Idle { databases } => idle(&triumvir, databases).await?,
         What::Distance { millis, directory } => distance(&triumvir, millis, directory).await?,
     };
@@ -162,19 +166,10 @@ async fn idle(triumvir: &Path, databases: usize) -> anyhow::Result<Value> {
     tokio::time::sleep(TIME).await;
     let mut replicas = Vec::new();
     for ((process, before), (_, after)) in before.into_iter().zip(cluster.usage()?) {
-        let pid = cluster
-            .slot(&process)?
-            .pid()
-            .context("a replica has ended")?;
-        let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-        let resident = status
-            .lines()
-            .find_map(|line| line.strip_prefix("VmRSS:")?.split_whitespace().next());
-        let resident: f64 = resident.context("no resident size")?.parse()?;
         replicas.push(json!({
             "holds": takeover::held_by(&mut cluster, &process, &names).await?.len(),
             "percent_of_a_core": 100.0 * (after - before).total().div_duration_f64(TIME),
-            "megabytes": (resident * 1024.0 / 1e6).round(),
+            "megabytes": megabytes(&cluster, &process)?,
         }));
     }
     Ok(replicas.into())
@@ -230,6 +225,20 @@ async fn distance(triumvir: &Path, millis: u64, directory: bool) -> anyhow::Resu
         times.push(application.order().await?.as_secs_f64() * 1e3);
     }
     Ok(json!({ "p50_millis": median(times) }))
+}
+
+/// The resident size.
+fn megabytes(cluster: &Cluster, process: &ProcessName) -> anyhow::Result<f64> {
+    let pid = cluster
+        .slot(process)?
+        .pid()
+        .context("a replica has ended")?;
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
+    let resident = status
+        .lines()
+        .find_map(|line| line.strip_prefix("VmRSS:")?.split_whitespace().next());
+    let resident: f64 = resident.context("no resident size")?.parse()?;
+    Ok((resident * 1024.0 / 1e6).round())
 }
 
 fn median(mut values: Vec<f64>) -> f64 {

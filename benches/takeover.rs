@@ -86,7 +86,7 @@ async fn gather(cluster: &mut Cluster, server: &Postgres) -> anyhow::Result<Proc
 }
 
 /// Returns the longest time without a commit, and the rows of all confirmed transactions.
-async fn lose(
+pub(crate) async fn lose(
     cluster: &mut Cluster,
     server: &Postgres,
     machine: &ProcessName,

@@ -1,0 +1,136 @@
+//! What waiting sagas cost: compares a cluster that has many with one that has none, in alternating pairs.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use futures::future::try_join_all;
+use hdrhistogram::Histogram;
+use serde_json::{Value, json};
+use triumvir_client::{Client, ListSagasRequest, SagaPlan, SagaStep};
+use triumvir_testkit::{Cluster, Postgres, ProcessName};
+
+use crate::closed_loop::{self, Times};
+use crate::databases::{DATABASES, client_of, server};
+use crate::{Application, cluster, median, megabytes, takeover};
+
+const CLIENTS: usize = 16;
+const STARTERS: u64 = 250;
+
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    #[arg(long, default_value_t = 100_000)]
+    sagas: u64,
+    #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u8).range(1..))]
+    pairs: u8,
+    #[command(flatten)]
+    times: Times,
+}
+
+/// One of the two clusters, and its figures.
+struct Side {
+    cluster: Cluster,
+    server: Postgres,
+    /// Of all runs together, so that those with a snapshot count.
+    latency: Histogram<u64>,
+    p99_millis: Vec<f64>,
+    pause_millis: Vec<f64>,
+    /// The most that a replica had after a run or a restart.
+    megabytes: f64,
+}
+
+pub(crate) async fn run(triumvir: &Path, args: &Args) -> anyhow::Result<Value> {
+    let mut sides = [Side::start(triumvir).await?, Side::start(triumvir).await?];
+    fill(&client_of(&sides[1].cluster)?, args.sagas).await?;
+    let order = (0..usize::from(args.pairs)).flat_map(|pair| [pair % 2, 1 - pair % 2]);
+    for side in order.clone() {
+        sides[side].commit(args.times).await?;
+    }
+    for side in order {
+        sides[side].kill_leader().await?;
+    }
+    let [without, with] = sides.map(Side::report);
+    Ok(json!({ "without": without, "with": with }))
+}
+
+/// Starts sagas with 200 bytes of input, and takes each through one step to its wait.
+async fn fill(client: &Client, count: u64) -> anyhow::Result<()> {
+    let (sagas, day) = (client.sagas(), Duration::from_secs(86_400));
+    let steps = [
+        SagaStep::step("reserve").undo(),
+        SagaStep::wait("approved").within(2 * day),
+        SagaStep::step("ship"),
+    ];
+    let plan = &SagaPlan::new("order", steps).within(7 * day);
+    let starters = (0..STARTERS).map(|first| async move {
+        for key in (first..count).step_by(STARTERS as usize) {
+            sagas
+                .start(&format!("order/{key}"), json!(format!("{key:0198}")))
+                .await?;
+            let step = sagas.claim(plan, day).await?.context("no attempt")?;
+            step.commit(key).await?;
+        }
+        anyhow::Ok(())
+    });
+    try_join_all(starters).await?;
+    let kinds = sagas.list(ListSagasRequest::default()).await?.kinds;
+    ensure!(
+        kinds.iter().map(|kind| kind.waiting).sum::<u64>() == count,
+        "{kinds:?}"
+    );
+    Ok(())
+}
+
+impl Side {
+    /// The adapters run apart, so that a replica's memory and its loss are its own.
+    async fn start(triumvir: &Path) -> anyhow::Result<Self> {
+        let server = server(CLIENTS).await?;
+        Ok(Self {
+            cluster: cluster(triumvir, &server, &DATABASES, true).await?,
+            server,
+            latency: Histogram::new(3)?,
+            p99_millis: Vec::new(),
+            pause_millis: Vec::new(),
+            megabytes: 0.0,
+        })
+    }
+
+    async fn commit(&mut self, times: Times) -> anyhow::Result<()> {
+        let client = client_of(&self.cluster)?;
+        let applications =
+            (0..CLIENTS).map(|number| Application::connect(number, &self.server, &client));
+        let measured = closed_loop::run(try_join_all(applications).await?, times).await?;
+        self.p99_millis.push(measured.millis(0.99));
+        self.latency.add(measured.latency)?;
+        self.note_memory()
+    }
+
+    async fn kill_leader(&mut self) -> anyhow::Result<()> {
+        let leader = ProcessName::Replica(self.cluster.wait_leader().await?);
+        let (pause, _) = takeover::lose(&mut self.cluster, &self.server, &leader, false).await?;
+        self.pause_millis.push((pause.as_secs_f64() * 1e3).round());
+        self.cluster.restart(&leader)?;
+        self.cluster.wait_ready().await?;
+        // The replica catches up, and the others reconnect to it.
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        self.note_memory()
+    }
+
+    fn note_memory(&mut self) -> anyhow::Result<()> {
+        for replica in (1..=3).map(ProcessName::Replica) {
+            self.megabytes = self.megabytes.max(megabytes(&self.cluster, &replica)?);
+        }
+        Ok(())
+    }
+
+    fn report(self) -> Value {
+        json!({
+            "megabytes": self.megabytes,
+            "commits": self.latency.len(),
+            "p99_millis": self.latency.value_at_quantile(0.99) as f64 / 1e3,
+            "p99_millis_of_each_run": self.p99_millis,
+            "pause_millis_of_each_kill": self.pause_millis,
+            "median_pause_millis": median(self.pause_millis),
+        })
+    }
+}
