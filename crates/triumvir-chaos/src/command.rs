@@ -23,7 +23,8 @@ use crate::{local, report, run, store};
 pub const HELP: &str = "\
 The command runs transactions on a cluster while it kills, pauses and disturbs processes. At
 the end it checks that each transaction is at all of its participants or at none. With
---watch it makes no faults, so that you can do the damage yourself.
+--watch it makes no faults, so that you can do the damage yourself. A few sagas run, too:
+each of their steps must happen once.
 
 It can break a running cluster only if all processes were started with --allow-chaos.
 

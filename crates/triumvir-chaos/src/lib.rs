@@ -8,6 +8,7 @@
 //! | [`target`] | finds the cluster's replicas and participants, and checks that they are healthy |
 //! | [`faults`] | breaks the cluster |
 //! | `load`, `workload`, `store` | the clients, what their transactions do, and the run's data |
+//! | `sagas` | customers, workers and an operator for sagas |
 //! | `observe` | looks at the cluster after the run, and for alarms meanwhile |
 //! | [`history`] | what happened, as JSON lines in a folder |
 //! | [`check`] | judges a history |
@@ -28,5 +29,6 @@ mod load;
 mod local;
 mod observe;
 mod progress;
+mod sagas;
 mod store;
 mod workload;

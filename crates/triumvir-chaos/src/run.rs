@@ -25,6 +25,7 @@ use crate::load::{Load, Sent};
 use crate::local::Local;
 use crate::observe::{self, Alarms};
 use crate::progress::Progress;
+use crate::sagas::{self, Sagas};
 use crate::store::Store;
 use crate::target::{Access, Participant, Target};
 use crate::until::Until;
@@ -201,6 +202,16 @@ impl Stage<'_> {
             .args
             .seed
             .unwrap_or_else(|| rand::random::<u32>().into());
+        let available = sagas::check_available(self.target).await;
+        match &available {
+            Ok(()) => self
+                .output
+                .note(format!("sagas of the kind chaos-{}", self.name)),
+            Err(why) => self.output.note(format!(
+                "the run has no sagas. They need replicas of this version: {}",
+                why.detail
+            )),
+        }
         let creating = || format!("creating the history in {}", self.folder.display());
         let recorder = Recorder::create(self.folder).with_context(creating)?;
         recorder.write(&Record::Run(self.settings(seed, workloads)));
@@ -208,12 +219,10 @@ impl Stage<'_> {
         let mut alarms = Alarms::new(self.target).await;
         let progress = Progress::new(self.output, self.args.time);
         let (sent, injected) = tokio::select! {
-            done = self.transactions(seed, store, workloads, &recorder) => done,
+            done = self.transactions(seed, store, workloads, available.is_ok(), &recorder) => done,
             never = progress.follow(&recorder) => never,
             never = alarms.watch(&recorder) => never,
         };
-        let at = recorder.now();
-        recorder.write(&Record::LoadEnded { at });
         progress.finish("no more transactions; waiting until nothing is in doubt");
         self.look(store, &sent, &recorder).await;
         alarms.look(&recorder).await;
@@ -225,12 +234,13 @@ impl Stage<'_> {
         injected
     }
 
-    /// Runs the clients and the faults. If a fault cannot be made, both end early.
+    /// Runs the clients and the faults. If a fault cannot be made, both end early. Waits for the end of all sagas.
     pub(crate) async fn transactions(
         &self,
         seed: u64,
         store: &Store,
         workloads: &Workloads,
+        has_sagas: bool,
         recorder: &Recorder,
     ) -> (Sent, anyhow::Result<()>) {
         let now = Instant::now();
@@ -271,7 +281,20 @@ impl Stage<'_> {
             }
             injected
         };
-        tokio::join!(load.run(&latest), faults)
+        let transactions = async {
+            let done = tokio::join!(load.run(&latest), faults);
+            let at = recorder.now();
+            recorder.write(&Record::LoadEnded { at });
+            done
+        };
+        if !has_sagas {
+            return transactions.await;
+        }
+        let sagas = Sagas::new(self.target, store, self.name);
+        let run = Box::pin(sagas.run(seed, self.args.rate, &latest, self.args.local));
+        let (done, ()) = tokio::join!(transactions, run);
+        sagas.record(recorder).await;
+        done
     }
 
     /// Records the state of the cluster after the last transaction.

@@ -65,11 +65,11 @@ impl Watch {
     /// # Errors
     ///
     /// The history cannot be written.
-    pub fn run(self, folder: &Path) -> BoxFuture<'_, anyhow::Result<History>> {
-        Box::pin(self.record(folder))
+    pub fn run(self, folder: &Path, has_sagas: bool) -> BoxFuture<'_, anyhow::Result<History>> {
+        Box::pin(self.record(folder, has_sagas))
     }
 
-    async fn record(self, folder: &Path) -> anyhow::Result<History> {
+    async fn record(self, folder: &Path, has_sagas: bool) -> anyhow::Result<History> {
         let stage = Stage {
             args: &self.args,
             target: &self.target,
@@ -81,10 +81,14 @@ impl Watch {
         };
         let recorder = Recorder::create(folder)?;
         recorder.write(&Record::Run(stage.settings(self.seed, &self.workloads)));
-        let run = stage.transactions(self.seed, &self.store, &self.workloads, &recorder);
+        let run = stage.transactions(
+            self.seed,
+            &self.store,
+            &self.workloads,
+            has_sagas,
+            &recorder,
+        );
         let (sent, _) = run.await;
-        let at = recorder.now();
-        recorder.write(&Record::LoadEnded { at });
         stage.look(&self.store, &sent, &recorder).await;
         recorder.flush()?;
         Ok(History::read(folder)?)

@@ -24,7 +24,7 @@ use triumvir_client::Client;
 use triumvir_replica::recovery::LastState;
 
 use crate::disk::{End, Folder};
-use crate::faults::{Fault, Kind, goes_back, has_storm, is_split, plan};
+use crate::faults::{Fault, Kind, goes_back, has_sagas, has_storm, is_split, plan};
 use crate::judge::Judge;
 use crate::loss::lose_cluster;
 use crate::network::{Network, NodeId, set_running};
@@ -149,7 +149,7 @@ async fn run_clients(
     };
     began.store(true, Ordering::Relaxed);
     let (history, (), recovered) = tokio::join!(
-        watch.run(&settings.folder),
+        watch.run(&settings.folder, has_sagas(seed)),
         twins.send(seed, time, settings.rate / 2),
         outside.run(seed, time, settings.rate / 2)
     );

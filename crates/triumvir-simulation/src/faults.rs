@@ -126,6 +126,11 @@ pub(crate) fn has_storm(seed: u64) -> bool {
     seed % 2 == 1
 }
 
+/// Whether sagas run beside the transactions. They make a simulation much longer.
+pub(crate) fn has_sagas(seed: u64) -> bool {
+    seed.is_multiple_of(3)
+}
+
 /// Whether the only fault is that the operator restores a cluster which still runs.
 pub(crate) fn is_split(seed: u64) -> bool {
     seed.is_multiple_of(8)

@@ -20,7 +20,7 @@ pub(crate) fn judge(mut history: History, lost: &BTreeSet<String>) -> anyhow::Re
         leave_out(participant, &mut history);
     }
     let verdict = check::judge(&history);
-    let text = describe(&verdict);
+    let text = describe(&verdict, &history);
     if wrong(&verdict).next().is_some() {
         bail!(text);
     }
@@ -49,6 +49,12 @@ fn leave_out(participant: &str, history: &mut History) {
     let is_lost = |name: &str| name == participant;
     history.run.participants.retain(|one| !is_lost(&one.name));
     history.contents.retain(|one| !is_lost(&one.participant));
+    for saga in &mut history.sagas {
+        // A step that finds its list gone is refused, and one without a confirmation needs an operator.
+        if saga.at.iter().any(|at| is_lost(at)) {
+            (saga.expected, saga.stuck) = (None, None);
+        }
+    }
     for operation in &mut history.operations {
         let lost: Vec<_> = operation
             .steps
@@ -69,12 +75,18 @@ fn wrong(verdict: &Verdict) -> impl Iterator<Item = &Check> {
     wrong.filter(|check| check.claim != COMMITS_GO_ON)
 }
 
-fn describe(verdict: &Verdict) -> String {
+fn describe(verdict: &Verdict, history: &History) -> String {
     let counts = &verdict.counts;
     let mut text = format!(
         "{} committed, {} aborted, {} refused, {} unknown",
         counts.committed, counts.aborted, counts.refused, counts.unknown
     );
+    if !history.sagas.is_empty() {
+        let states = history.sagas.iter().map(|saga| saga.state.as_deref());
+        let [done, undone] = ["done", "undone"]
+            .map(|end| states.clone().filter(|state| *state == Some(end)).count());
+        text.push_str(&format!("; {done} sagas done, {undone} undone"));
+    }
     for check in wrong(verdict) {
         text.push_str(&format!("\nnot true: {}", check.claim));
         for anomaly in &check.anomalies {

@@ -7,6 +7,7 @@ mod end;
 mod lists;
 mod lost_machines;
 mod numbers;
+mod sagas;
 mod stops;
 #[cfg(test)]
 mod tests;
@@ -159,6 +160,7 @@ pub fn judge(history: &History) -> Verdict {
         end::at_rest(history),
         end::no_alarm(history),
     ]);
+    checks.extend(sagas::check(history, &end));
     checks.extend(lost_machines::check(history));
     let mut verdict = Verdict::new(history, checks);
     let resumed = stops::resumed(history, &verdict.faults);

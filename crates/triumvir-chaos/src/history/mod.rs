@@ -5,9 +5,12 @@
 
 mod reader;
 mod recorder;
+mod sagas;
 
 pub use reader::{History, HistoryError};
 pub use recorder::{HISTORY_FILE, Recorder, Tally};
+pub(crate) use sagas::effects;
+pub use sagas::{EFFECTS, Saga};
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,6 +47,8 @@ pub enum Record {
     Leftover(Leftover),
     /// An alarm that a process raised.
     Alarm(Alarm),
+    /// A saga at the end of the run.
+    Saga(Saga),
 }
 
 /// The settings of a run.

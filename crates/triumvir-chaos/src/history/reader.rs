@@ -5,7 +5,7 @@ use std::io::{self, BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 
 use super::{
-    Alarm, Contents, Fault, HISTORY_FILE, Leftover, Operation, Outcomes, Record, Run, VERSION,
+    Alarm, Contents, Fault, HISTORY_FILE, Leftover, Operation, Outcomes, Record, Run, Saga, VERSION,
 };
 
 /// Everything that happened in a run.
@@ -27,6 +27,8 @@ pub struct History {
     pub leftovers: Vec<Leftover>,
     /// All alarms.
     pub alarms: Vec<Alarm>,
+    /// The sagas.
+    pub sagas: Vec<Saga>,
 }
 
 /// Why a history cannot be read.
@@ -108,6 +110,7 @@ impl History {
             Record::Outcomes(outcomes) => self.outcomes.push(outcomes),
             Record::Leftover(leftover) => self.leftovers.push(leftover),
             Record::Alarm(alarm) => self.alarms.push(alarm),
+            Record::Saga(saga) => self.sagas.push(saga),
         }
     }
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use triumvir_client::{
-    Client, Committed, KvReader, Operation, Part, add, delete, expect, get, put,
+    Client, Committed, KvReader, Operation, Part, add, delete, expect, expect_absent, get, put,
 };
 use triumvir_terminal::failure::Failure;
 
@@ -102,6 +102,23 @@ impl KeyValues {
         }
         operations.extend(mark.map(|txn| put(self.key(&format!("txn/{txn}")), 1_i64)));
         Ok((Part::Operations(operations), before))
+    }
+
+    /// Appends to a list that is absent while it is empty.
+    pub(super) async fn append(&self, key: &str, element: u64) -> Result<Part, Failure> {
+        let (before, key) = (list_text(&self.list(key).await?), self.key(key));
+        let unchanged = match before.as_str() {
+            "" => expect_absent(&key),
+            text => expect(&key, text),
+        };
+        Ok(vec![unchanged, put(key, format!("{before}{element},"))].into())
+    }
+
+    pub(super) async fn list(&self, key: &str) -> Result<Vec<u64>, Failure> {
+        let value = self.reader()?.get(&[self.key(key)]).await?.pop().flatten();
+        Ok(value
+            .and_then(|value| list(value.as_str()?))
+            .unwrap_or_default())
     }
 
     /// Reads everything that the run has stored.

@@ -178,6 +178,24 @@ impl Store {
         })
     }
 
+    /// The part that appends to a list, which need not exist.
+    pub(crate) async fn append(&self, at: &str, key: &str, element: u64) -> anyhow::Result<Part> {
+        match &self.places[at] {
+            Place::KeyValue(keys) => Ok(keys.append(key, element).await?),
+            Place::Table(table) => Ok(table.append(key, element)),
+            Place::Other(_) => anyhow::bail!("{at} has no lists"),
+        }
+    }
+
+    /// Reads a list. One that does not exist is empty.
+    pub(crate) async fn list(&self, at: &str, key: &str) -> anyhow::Result<Vec<u64>> {
+        match &self.places[at] {
+            Place::KeyValue(keys) => Ok(keys.list(key).await?),
+            Place::Table(table) => table.list(&self.client, key).await,
+            Place::Other(_) => anyhow::bail!("{at} has no lists"),
+        }
+    }
+
     /// Everything that the run has stored at each participant.
     ///
     /// # Errors

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use anyhow::Context as _;
 use serde_json::Value as Json;
 use triumvir_client::{Client, Committed, Part, Sql, sql};
 use triumvir_terminal::exit::Exit;
@@ -192,6 +193,29 @@ impl Table {
             }
         };
         steps.iter().map(value).collect()
+    }
+
+    /// Appends to a list that has no row while it is empty.
+    pub(super) fn append(&self, key: &str, element: u64) -> Part {
+        let otherwise = match self.dialect {
+            Dialect::Postgres => "on conflict (id) do update set list = {table}.list || ?",
+            Dialect::Mariadb => "on duplicate key update list = concat(list, ?)",
+        };
+        let insert = format!("insert into {{table}} (id, list) values (?, ?) {otherwise}");
+        let (insert, text) = (self.sql(&insert).param(self.id(key)), format!("{element},"));
+        insert.param(text.as_str()).param(text).into()
+    }
+
+    pub(super) async fn list(&self, client: &Client, key: &str) -> anyhow::Result<Vec<u64>> {
+        let select = self.sql("select list from {table} where id = ? for update");
+        let read = client
+            .transaction()
+            .at(&self.participant, select.param(self.id(key)));
+        let rows = rows(&self.participant, &read.commit().await?, 0).context("no results")?;
+        Ok(rows
+            .first()
+            .and_then(|row| list(column(row, "list")?))
+            .unwrap_or_default())
     }
 
     /// Reads the whole table.
