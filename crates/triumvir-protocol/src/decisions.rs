@@ -208,7 +208,10 @@ impl Decisions {
     }
 
     fn apply_ended_otherwise(&mut self, txn: TxnId, by: ParticipantId, how: Arc<str>) -> Effect {
-        self.doubt_sagas_at(txn, by, &how);
+        let known = self.ended_otherwise.get(&txn);
+        if !known.is_some_and(|parts| parts.contains_key(&by)) {
+            self.doubt_sagas_at(txn, by, &how);
+        }
         if self.record_state(txn) != RecordState::Forgotten {
             let parts = self.ended_otherwise.entry(txn).or_default();
             parts.entry(by).or_insert(how);

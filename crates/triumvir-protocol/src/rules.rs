@@ -212,18 +212,26 @@ rules! {
     never_stuck,
     /// S12: a signal is dropped unless the saga is at its wait.
     early_signal_lost,
+    /// S12: a second signal replaces the first.
+    last_signal_wins,
     /// S13: a second start begins an open saga anew.
     start_again,
+    /// S13: a start with another input finds the saga.
+    start_any_input,
     /// S13: a start takes the name from an undecided one, without aborting its transaction.
     start_unfenced,
     /// S14: a worker gets a step that it has not named.
     claim_any_step,
+    /// S14: a later claim replaces the plan.
+    plan_replaced,
     /// S15: skip ends the current step, whichever it names.
     skip_any_step,
     /// S16: sagas go on after a restore.
     restored_saga_runs,
     /// S16: an operator resumes a saga before the restore is closed.
     resume_before_close,
+    /// S16: a restore drops an attempt that is known to commit.
+    restore_drops_commit,
 }
 
 #[cfg(feature = "mutants")]

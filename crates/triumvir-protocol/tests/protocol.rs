@@ -6,4 +6,5 @@ mod forgotten;
 mod golden;
 #[cfg(feature = "mutants")]
 mod mutants;
+mod sagas;
 mod world;

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use super::{Decisions, Effect, Ended, RecordState};
+use crate::coordinator::record_decides;
 use crate::sagas::{
     Binding, NO_VALUE, Refusal, Release, Saga, SagaName, SagaRecord, Sagas, StepKind,
 };
@@ -73,6 +74,14 @@ impl Decisions {
         self.record_state(txn) == RecordState::Absent
     }
 
+    fn is_known_to_commit(&self, txn: TxnId) -> bool {
+        match self.record_state(txn) {
+            RecordState::Open(open) => record_decides(open.terms.mode, &open.voters),
+            RecordState::Ended(ended) => ended.outcome == Decision::Commit,
+            RecordState::Absent | RecordState::Forgotten => false,
+        }
+    }
+
     fn waits_for_close(&self, name: &SagaName) -> bool {
         let is_open = self.past.bound != Horizon::default() && !self.rules.resume_before_close();
         is_open && self.sagas.get(name).is_some_and(|saga| saga.restored)
@@ -113,7 +122,7 @@ impl Decisions {
             .and_then(|saga| Some(saga.starting?.txn))
             .filter(|first| Some(*first) != txn);
         let is_same = match known {
-            Some(saga) => Some(saga.input == input),
+            Some(saga) => Some(saga.input == input || self.rules.start_any_input()),
             None => self
                 .sagas
                 .tombstone(name)
@@ -222,7 +231,10 @@ impl Decisions {
     fn apply_release(&mut self, txn: TxnId, how: &Release) -> Applied {
         if !self.sagas.is_bound(txn) {
             // The attempt was taken back before its worker could say this.
-            if let Release::Stuck(why) = how {
+            if let Release::Stuck(why) = how
+                && !self.is_absent(txn)
+                && !self.is_known_to_commit(txn)
+            {
                 self.stop_sagas(txn, why);
             }
             return Err(Refusal::NotBound);
@@ -444,8 +456,13 @@ impl Decisions {
         let behind: Arc<str> = "the cluster was restored: later steps may have run".into();
         let runs = self.rules.restored_saga_runs();
         for name in open {
+            // An operator cannot see a commit that an outside resource still owes.
+            let bound = self.sagas.get(&name).and_then(Saga::binding);
+            let stays = bound.is_some_and(|bound| self.is_known_to_commit(bound.txn))
+                && !self.rules.restore_drops_commit();
             self.change_saga(&name, |saga| {
-                let mut why = match (saga.starting.take(), saga.attempt.take()) {
+                let starting = saga.starting.take_if(|_| !stays);
+                let mut why = match (starting, saga.attempt.take_if(|_| !stays)) {
                     (Some(Binding { txn, .. }), _) => {
                         format!("{behind}. Or it never started, if {txn} has not committed").into()
                     }

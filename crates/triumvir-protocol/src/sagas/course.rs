@@ -156,7 +156,8 @@ impl Saga {
         now: u64,
     ) {
         if let Offer::Plan(plan) = offer {
-            if self.need() != Some(None) {
+            let replaces = rules.plan_replaced() && self.need().is_some();
+            if self.need() != Some(None) && !replaces {
                 return;
             }
             self.signals.retain(|(wait, _)| plan.wait(wait).is_some());
@@ -193,7 +194,10 @@ impl Saga {
         wait: Arc<str>,
         value: Arc<str>,
     ) -> Result<(), Refusal> {
-        if self.signal(&wait).is_some() {
+        if let Some((_, first)) = self.signals.iter_mut().find(|(name, _)| *name == wait) {
+            if rules.last_signal_wins() {
+                *first = value;
+            }
             return Ok(());
         }
         let position = match &self.plan {

@@ -3,7 +3,7 @@
 //! be decided.
 
 mod heal;
-mod rng;
+pub(crate) mod rng;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
