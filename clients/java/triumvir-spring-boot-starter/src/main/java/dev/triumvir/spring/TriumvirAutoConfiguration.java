@@ -83,6 +83,11 @@ public final class TriumvirAutoConfiguration {
     }
 
     @Bean
+    SagaLifecycle triumvirSagaLifecycle(ListableBeanFactory beans) {
+        return new SagaLifecycle(beans);
+    }
+
+    @Bean
     TransactionManager triumvirJtaManager() {
         return Narayana.manager();
     }

@@ -61,12 +61,17 @@ final class Cluster {
         return silence();
     }
 
-    Decision commit(String id, Collection<String> outside, Collection<Map<String, Object>> parts) {
+    /** {@code step} is null unless the id is bound to a saga. */
+    Decision commit(
+            String id, Collection<String> outside, Collection<Map<String, Object>> parts, Map<String, Object> step) {
         var body = new LinkedHashMap<String, Object>();
         if (!outside.isEmpty()) {
             body.put("outside", outside);
         }
-        if (!parts.isEmpty()) {
+        if (step != null) {
+            body.put("step", step);
+        }
+        if (!parts.isEmpty() || outside.isEmpty()) {
             body.put("parts", parts);
         }
         var exchange = new Exchange(replicas, "/v1/transactions/" + id + "/commit", body, "results", traceparent());
@@ -90,9 +95,18 @@ final class Cluster {
 
     /** Aborts a transaction unless it is committed. */
     Decision abort(String id, String reason) {
+        return sendAbort(id, Map.of(), reason);
+    }
+
+    /** The same for an attempt. {@code step} says why. */
+    Decision abortStep(String id, Map<String, String> step) {
+        return sendAbort(id, Map.of("step", step), "");
+    }
+
+    private Decision sendAbort(String id, Object body, String reason) {
         try {
             Response response =
-                    send(new Exchange(replicas, "/v1/transactions/" + id + "/abort", Map.of(), "outcome", null), false);
+                    send(new Exchange(replicas, "/v1/transactions/" + id + "/abort", body, "outcome", null), false);
             return switch (response.status()) {
                 case 200 -> Decision.rolledBack(reason, true);
                 case 409 -> Decision.COMMITTED;

@@ -6,18 +6,21 @@ import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Queue;
+import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.atomic.AtomicInteger;
 
 /**
  * Sends confirmations in batches. One that is lost does no harm: recovery finds the commit owed, and its branches
- * absent.
+ * absent. It also sends the aborts of transactions that would have started sagas. Without one, the id expires.
  */
 final class Confirmations {
     private static final Duration INTERVAL = Duration.ofMillis(200);
 
     private final Cluster cluster;
-    private final Worker worker = new Worker("confirmations", this::send, this::send);
+    private final Worker worker = new Worker("confirmations", this::send, this::sendRest);
     private final AtomicInteger count = new AtomicInteger();
+    private final Queue<String> aborts = new ConcurrentLinkedQueue<>();
     private Map<String, List<String>> waiting = new HashMap<>();
 
     Confirmations(Cluster cluster) {
@@ -35,6 +38,12 @@ final class Confirmations {
     synchronized void add(String resource, String id) {
         waiting.computeIfAbsent(resource, name -> new ArrayList<>()).add(id);
         count.incrementAndGet();
+    }
+
+    /** Has no effect if the transaction has committed. */
+    void addAbort(String id) {
+        aborts.add(id);
+        worker.wake();
     }
 
     private synchronized Map<String, List<String>> take() {
@@ -57,6 +66,24 @@ final class Confirmations {
                 count.addAndGet(-ids.size());
             }
         });
-        return INTERVAL;
+        // One at a time, so that confirmations do not wait behind many.
+        return sendAbort() ? Duration.ZERO : INTERVAL;
+    }
+
+    private void sendRest() {
+        while (send().isZero()) {
+            // More aborts may wait.
+        }
+    }
+
+    /** Returns whether one was answered. */
+    private boolean sendAbort() {
+        String id = aborts.peek();
+        if (id == null || cluster.silence().isPresent()) {
+            return false;
+        }
+        boolean isAnswered = cluster.abort(id, "").outcome() != Outcome.UNKNOWN
+                || cluster.silence().isEmpty();
+        return isAnswered && aborts.remove(id);
     }
 }

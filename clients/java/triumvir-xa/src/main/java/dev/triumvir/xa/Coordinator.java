@@ -22,6 +22,9 @@ final class Coordinator {
     final Cluster cluster;
     final Ids ids;
     final Confirmations confirmations;
+    final SagaCalls sagaCalls;
+    /** Those that are not closed. */
+    final Set<SagaWorkers> sagaWorkers = ConcurrentHashMap.newKeySet();
     /** The ids of the transactions that a thread is committing. This instance's recovery leaves them alone. */
     final Set<String> committing = ConcurrentHashMap.newKeySet();
 
@@ -38,15 +41,14 @@ final class Coordinator {
         cluster = new Cluster(replicas, settings);
         ids = new Ids(cluster, settings);
         confirmations = new Confirmations(cluster);
+        sagaCalls = new SagaCalls(replicas, settings);
         ids.worker().start();
         confirmations.worker().start();
     }
 
     /** Starts the recovery of a resource. If the location is null, its first connection tells it. */
     synchronized Resource register(String name, String location, Callable<Link> connect) {
-        if (isClosed) {
-            throw new IllegalStateException("Triumvir is closed");
-        }
+        checkOpen();
         if (name == null || !NAME.matcher(name).matches()) {
             throw new IllegalArgumentException(
                     Log.clean("'" + name + "'") + " is not the name of a resource, which has 1 to 32"
@@ -59,6 +61,18 @@ final class Coordinator {
         resources.add(resource);
         resource.worker().start();
         return resource;
+    }
+
+    private void checkOpen() {
+        if (isClosed) {
+            throw new IllegalStateException("Triumvir is closed");
+        }
+    }
+
+    synchronized void start(SagaWorkers workers) {
+        checkOpen();
+        sagaWorkers.add(workers);
+        workers.start();
     }
 
     /** Lets a front join the transaction with this Xid of the transaction manager. */
@@ -116,6 +130,8 @@ final class Coordinator {
     }
 
     synchronized void close() {
+        sagaWorkers.forEach(SagaWorkers::stop);
+        sagaWorkers.forEach(SagaWorkers::close);
         isClosed = true;
         cluster.beginToClose();
         long deadline = System.nanoTime() + settings.commitTimeout().toNanos();

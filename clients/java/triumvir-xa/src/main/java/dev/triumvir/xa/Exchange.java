@@ -24,10 +24,12 @@ final class Exchange {
     private static final int SHARES = 4;
 
     private final Replicas replicas;
+    private final String method;
     private final String path;
     private final byte[] body;
     private final String sign;
     private final String traceparent;
+    private int waitMillis;
     private boolean isInDoubt;
 
     /**
@@ -36,11 +38,23 @@ final class Exchange {
      * @param sign a field that tells a replica's success from that of a gateway, or null
      */
     Exchange(Replicas replicas, String path, Object body, String sign, String traceparent) {
+        this(replicas, body == null ? "GET" : "POST", path, body, sign, traceparent);
+    }
+
+    /** Except in a GET, a body that is null is sent as JSON. */
+    Exchange(Replicas replicas, String method, String path, Object body, String sign, String traceparent) {
         this.replicas = replicas;
+        this.method = method;
         this.path = path;
-        this.body = body == null ? null : Json.write(body);
+        this.body = method.equals("GET") ? null : Json.write(body);
         this.sign = sign;
         this.traceparent = traceparent;
+    }
+
+    /** Makes it a long poll: each replica gets so much more time. */
+    Exchange waiting(int millis) {
+        waitMillis = millis;
+        return this;
     }
 
     /** Whether the request may have been applied. A refusal says nothing about the attempts before it. */
@@ -96,7 +110,8 @@ final class Exchange {
         isInDoubt = true;
         Response response;
         try {
-            response = connection.send(path, body, traceparent, timeoutMillis);
+            String target = waitMillis == 0 ? path : path + "?wait=" + waitMillis + "ms";
+            response = connection.send(method, target, body, traceparent, timeoutMillis + waitMillis);
         } finally {
             replica.giveBack(connection);
         }

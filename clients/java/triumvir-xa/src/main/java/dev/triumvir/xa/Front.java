@@ -32,7 +32,7 @@ abstract class Front implements XAResource {
     }
 
     @Override
-    public final void start(Xid outer, int flags) throws XAException {
+    public void start(Xid outer, int flags) throws XAException {
         coordinator.start(outer, flags, timeoutSeconds, this);
     }
 
@@ -95,9 +95,21 @@ abstract class Front implements XAResource {
     /** A front without a connection. It finds out which transaction is the current one. */
     static final class Probe extends Front {
         private Transaction transaction;
+        private boolean wasStarted;
 
         Probe(Coordinator coordinator) {
             super(coordinator);
+        }
+
+        @Override
+        public void start(Xid outer, int flags) throws XAException {
+            wasStarted = true;
+            super.start(outer, flags);
+        }
+
+        /** Whether the thread has a transaction, even if the probe could not join it. */
+        boolean wasStarted() {
+            return wasStarted;
         }
 
         @Override

@@ -54,11 +54,11 @@ final class HttpConnection {
         }
     }
 
-    /** Sends a GET if the body is null, else a POST. The traceparent may be null. */
-    Response send(String path, byte[] body, String traceparent, int timeoutMillis) throws IOException {
+    /** The body and the traceparent may be null. */
+    Response send(String method, String path, byte[] body, String traceparent, int timeoutMillis) throws IOException {
         isReusable = false;
         socket.setSoTimeout(timeoutMillis);
-        write(request(path, body, traceparent), timeoutMillis);
+        write(request(method, path, body, traceparent), timeoutMillis);
         try {
             Response response = read();
             while (response.status() < 200) {
@@ -95,9 +95,8 @@ final class HttpConnection {
         Log.quietly(plain::close);
     }
 
-    private byte[] request(String path, byte[] body, String traceparent) {
-        var head =
-                new StringBuilder(256).append(body == null ? "GET " : "POST ").append(path);
+    private byte[] request(String method, String path, byte[] body, String traceparent) {
+        var head = new StringBuilder(256).append(method).append(' ').append(path);
         head.append(" HTTP/1.1\r\nhost: ").append(authority);
         if (traceparent != null) {
             head.append("\r\ntraceparent: ").append(traceparent);

@@ -27,6 +27,11 @@ final class Log {
         LOGGER.log(Level.WARNING, text);
     }
 
+    /** With the stack trace, for an error in the application's code that no caller can catch. */
+    static void warn(String text, Throwable error) {
+        LOGGER.log(Level.WARNING, text, error);
+    }
+
     static void error(String text) {
         LOGGER.log(Level.ERROR, text);
     }

@@ -37,6 +37,11 @@ final class Parts {
         return copy(part, 0);
     }
 
+    /** The same for the input, a result or a signal of a saga. */
+    static Object value(Object value) {
+        return copyValue(value, 0);
+    }
+
     /** Adds the result of {@link #checked}. */
     void add(String participant, Map<String, Object> part) {
         Map<String, Object> before = byParticipant.getOrDefault(participant, Map.of("at", participant));
@@ -66,7 +71,7 @@ final class Parts {
         var copy = new LinkedHashMap<String, Object>();
         map.forEach((key, value) -> {
             if (!(copyValue(key, depth + 1) instanceof String name)) {
-                throw new IllegalArgumentException("the keys in a part must be text");
+                throw new IllegalArgumentException("the keys of a map must be text");
             }
             copy.put(name, copyValue(value, depth + 1));
         });
@@ -75,7 +80,7 @@ final class Parts {
 
     private static Object copyValue(Object value, int depth) {
         if (depth > DEPTH_MAX) {
-            throw new IllegalArgumentException("a part is nested too deeply, or contains itself");
+            throw new IllegalArgumentException("a value is nested too deeply, or contains itself");
         } else if (value == null
                 || PLAIN.contains(value.getClass())
                 || (value instanceof BigDecimal decimal && Math.abs((long) decimal.scale()) <= SCALE_MAX)
@@ -94,7 +99,7 @@ final class Parts {
         } else if (value instanceof Enum<?> constant) {
             return constant.name();
         }
-        throw new IllegalArgumentException("a part cannot hold this "
+        throw new IllegalArgumentException("JSON cannot hold this "
                 + value.getClass().getTypeName() + " exactly: convert it to text, a finite number, a Map or a List");
     }
 }

@@ -17,15 +17,27 @@ final class Transaction {
     private final Coordinator coordinator;
     private final Settings settings;
     private final String cluster;
-    private final String id;
     private final List<Branch> branches = new ArrayList<>();
     private final Parts parts = new Parts();
+    /** A step replaces it, before the first branch. */
+    private volatile String id;
+
     private int started;
     private boolean isSealed;
     /** Whether the application knows the id. It may ask the cluster for the outcome, so the cluster must decide it. */
     private boolean isIdKnown;
 
+    /** Whether it is an attempt at a step of a saga. */
+    private boolean isStep;
+    /** Whether the start of a saga was sent with the id, whatever the answer. */
+    private boolean mayStartSagas;
+    /** Whether the cluster has bound the id to a saga, which waits for the outcome. */
+    private boolean isBound;
+    /** The field {@code step} of the commit request. Null until the step's code has returned. */
+    private Map<String, Object> step;
+
     private boolean isTwoPhase;
+    private volatile boolean isCommitted;
     private volatile String mistake;
 
     Transaction(Coordinator coordinator, int timeoutSeconds) {
@@ -64,6 +76,46 @@ final class Transaction {
         checkOpen();
         isIdKnown = true;
         return id;
+    }
+
+    boolean hasId(String other) {
+        return id.equals(other);
+    }
+
+    boolean isCommitted() {
+        return isCommitted;
+    }
+
+    /** Returns the id for the request. */
+    synchronized String beginSagaStart() {
+        checkOpen();
+        mayStartSagas = true;
+        return revealId();
+    }
+
+    synchronized void endSagaStart(boolean isNew) {
+        checkOpen();
+        isBound |= isNew;
+    }
+
+    /** Takes the id of a claimed attempt. */
+    synchronized void beginStep(String claimed) {
+        checkOpen();
+        if (started > 0 || isIdKnown) {
+            throw new IllegalStateException("a step needs a new transaction, in which nothing has run before it");
+        }
+        id = claimed;
+        isIdKnown = true;
+        isStep = true;
+        isBound = true;
+    }
+
+    /** Only now can the step commit. */
+    synchronized void endStep(Map<String, Object> step) {
+        if (isSealed) {
+            throw new IllegalStateException("the step's transaction has timed out, or the step's code has ended it");
+        }
+        this.step = step;
     }
 
     /** From now on, the transaction can only roll back. */
@@ -124,6 +176,11 @@ final class Transaction {
                 branches.forEach(Branch::abandon);
             }
             all.forEach(branch -> branch.member.release());
+            isCommitted = outcome == Outcome.COMMITTED;
+            // A step's worker sends the abort itself: this one could overtake a refusal.
+            if (mayStartSagas && !isCommitted && !isStep) {
+                coordinator.confirmations.addAbort(id);
+            }
             Outcome told = outcome;
             settings.tell(
                     listener -> listener.completed(told, isTwoPhase, Duration.ofNanos(System.nanoTime() - start)));
@@ -134,6 +191,9 @@ final class Transaction {
     }
 
     private void runProtocol() {
+        if (isStep && step == null) {
+            doom("the code of a step must not commit: its worker does");
+        }
         if (mistake != null) {
             throw rollBack(mistake, false, null);
         }
@@ -147,7 +207,7 @@ final class Transaction {
             }
             prepare(branch);
         }
-        if (!branches.isEmpty() || !parts.all().isEmpty()) {
+        if (isBound || !branches.isEmpty() || !parts.all().isEmpty()) {
             decide();
         }
     }
@@ -219,12 +279,14 @@ final class Transaction {
         isTwoPhase = true;
         Set<String> resources = new LinkedHashSet<>();
         branches.forEach(branch -> resources.add(branch.id.resource()));
+        boolean onlyStartsSagas = !isStep && branches.isEmpty() && parts.all().isEmpty();
         Decision decision = coordinator.cluster.commit(
                 id,
                 settings.keeps(Rule.KEEP_UNTIL_CONFIRMED)
                         ? resources
                         : Set.of(branches.get(0).id.resource()),
-                parts.all());
+                parts.all(),
+                onlyStartsSagas ? Map.of() : step);
         if (decision.outcome() == Outcome.UNKNOWN && settings.keeps(Rule.CLUSTER_DECIDES)) {
             String reason = "the outcome is unknown, and recovery will finish the branches: " + decision.reason();
             throw new TriumvirException(reason, id, Outcome.UNKNOWN, false, null);
@@ -242,6 +304,10 @@ final class Transaction {
             }
         }
         resources.forEach(resource -> coordinator.confirmations.add(resource, id));
+        if (isBound) {
+            // The saga moves only when they have arrived.
+            coordinator.confirmations.worker().wake();
+        }
         if (!isComplete && !settings.keeps(Rule.COMMITTED_IS_SUCCESS)) {
             throw new TriumvirException("a branch has failed", id, Outcome.ROLLED_BACK, true, null);
         }

@@ -10,6 +10,7 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.Optional;
 import java.util.function.Supplier;
 import javax.sql.XADataSource;
 
@@ -159,6 +160,15 @@ public final class Triumvir implements AutoCloseable {
         return decision.outcome();
     }
 
+    /**
+     * Begins to declare a kind of saga.
+     *
+     * @param kind 1 to 64 letters, digits, {@code _}, {@code .} and {@code -}, like the name of a step
+     */
+    public SagaBuilder saga(String kind) {
+        return new SagaBuilder(this, kind);
+    }
+
     /** A snapshot for health checks. It does no I/O. */
     public Status status() {
         return coordinator.status();
@@ -166,6 +176,7 @@ public final class Triumvir implements AutoCloseable {
 
     /**
      * Sends the last confirmations, and stops recovery. Close the pools first. It waits at most for the commit timeout.
+     * Before that, it closes the {@link SagaWorkers} that still run.
      */
     @Override
     public void close() {
@@ -176,19 +187,37 @@ public final class Triumvir implements AutoCloseable {
         return coordinator;
     }
 
-    private Transaction current() {
+    void checkEnlister() {
         if (enlister == null) {
             throw new IllegalStateException("this call needs the setting enlister");
         }
+    }
+
+    Transaction current() {
+        return findCurrent()
+                .orElseThrow(() ->
+                        new IllegalStateException("this call needs an active transaction, and the thread has none"));
+    }
+
+    boolean isCurrent(String id) {
+        return enlister != null && findCurrent().filter(one -> one.hasId(id)).isPresent();
+    }
+
+    /** Empty only if the thread has no transaction. It throws for one that cannot commit any more. */
+    Optional<Transaction> findCurrent() {
+        checkEnlister();
         var probe = new Front.Probe(coordinator);
         try {
             if (enlister.enlist(probe) && probe.transaction() != null) {
-                return probe.transaction();
+                return Optional.of(probe.transaction());
             }
         } catch (Exception e) {
             throw new IllegalStateException("cannot join the transaction: " + Log.describe(e), e);
         }
-        throw new IllegalStateException("this call needs an active transaction, and the thread has none");
+        if (probe.wasStarted()) {
+            throw new IllegalStateException("cannot join the transaction; its manager has logged why");
+        }
+        return Optional.empty();
     }
 
     /** The settings. Replicas and the application's name are required. */
@@ -266,7 +295,7 @@ public final class Triumvir implements AutoCloseable {
             return this;
         }
 
-        /** Needed for parts for adapters, and for {@link Triumvir#transactionId}. */
+        /** Needed for parts for adapters, for sagas, and for {@link Triumvir#transactionId}. */
         public Builder enlister(Enlister enlister) {
             this.enlister = Objects.requireNonNull(enlister, "enlister");
             return this;

@@ -104,7 +104,7 @@ class ClusterTest extends Scenario {
         Coordinator coordinator =
                 start(owner(cluster.replicas()).commitTimeout(SHORT)).coordinator();
 
-        Cluster.Decision decision = coordinator.cluster.commit(coordinator.ids.next(), List.of("db"), List.of());
+        Cluster.Decision decision = coordinator.cluster.commit(coordinator.ids.next(), List.of("db"), List.of(), null);
 
         assertThat(decision.outcome()).isEqualTo(ROLLED_BACK);
     }
@@ -152,7 +152,7 @@ class ClusterTest extends Scenario {
             threads.add(Shared.background(() -> some.stream()
                     .allMatch(id -> coordinator
                                     .cluster
-                                    .commit(id, List.of(resource), List.of())
+                                    .commit(id, List.of(resource), List.of(), null)
                                     .outcome()
                             == COMMITTED)));
         }

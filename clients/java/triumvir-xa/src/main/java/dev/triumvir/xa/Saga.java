@@ -1,0 +1,142 @@
+package dev.triumvir.xa;
+
+import java.time.Duration;
+import java.util.HashMap;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
+
+/**
+ * One kind of saga, from {@link Triumvir#saga}. Each saga of the kind has a business key of 1 to 200 bytes. All threads
+ * can share this object. With the Spring Boot starter, a bean of this type runs its workers.
+ *
+ * <p>Inputs, results and signals are values as for {@link Triumvir#add}. They come back as {@code Map}, {@code List},
+ * {@code String}, {@code Boolean}, {@code Number} or null. A fraction is a {@code BigDecimal}.
+ *
+ * <p>Calls to the cluster are idempotent. They throw {@link SagaException} if it refuses or does not answer.
+ */
+public final class Saga {
+    /** The code of a step, a call or a compensation. */
+    @FunctionalInterface
+    public interface Action {
+        /** Does the work. A {@link StepRefusedException} undoes the saga. After any other exception, it is retried. */
+        void run(Attempt attempt) throws Exception;
+    }
+
+    private final Triumvir triumvir;
+    private final SagaCalls calls;
+    private final SagaBuilder.Plan plan;
+
+    Saga(Triumvir triumvir, SagaBuilder.Plan plan) {
+        this.triumvir = triumvir;
+        this.plan = plan;
+        calls = triumvir.coordinator().sagaCalls;
+    }
+
+    /**
+     * Starts a saga, or finds the one with this key and input. If the thread has a transaction, the saga starts only if
+     * that commits. If this method throws, the transaction can only roll back.
+     *
+     * @throws IllegalStateException without the setting {@link Triumvir.Builder#enlister}
+     */
+    public SagaStatus start(String key, Object input) {
+        Transaction transaction = triumvir.findCurrent().orElse(null);
+        try {
+            String path = path(key);
+            var body = new HashMap<String, Object>();
+            body.put("input", Parts.value(input));
+            if (transaction == null) {
+                return new SagaStatus(calls.change("PUT", path, body));
+            }
+            String id = transaction.beginSagaStart();
+            body.put("transaction", id);
+            Json saga = calls.change("PUT", path, body);
+            transaction.endSagaStart(saga.is("transaction", id));
+            return new SagaStatus(saga);
+        } catch (RuntimeException | Error e) {
+            if (transaction != null) {
+                transaction.doom("the start of a saga has failed: " + Log.describe(e));
+            }
+            throw e;
+        }
+    }
+
+    /** Gives a wait its result, even early. The first signal wins. It is not part of the thread's transaction. */
+    public SagaStatus signal(String key, String wait, Object value) {
+        String path = path(key) + "/signals/" + SagaCalls.word("a wait", wait);
+        return new SagaStatus(calls.change("POST", path, Parts.value(value)));
+    }
+
+    /** Undoes a saga, unless it gets past its pivot. It is not part of the thread's transaction. */
+    public SagaStatus cancel(String key) {
+        return new SagaStatus(calls.change("POST", path(key) + "/cancel", Map.of()));
+    }
+
+    /** Reads a saga. Empty if it was never started, or is forgotten. */
+    public Optional<SagaStatus> find(String key) {
+        try {
+            return Optional.of(new SagaStatus(calls.describe(path(key), 0, () -> false)));
+        } catch (SagaException e) {
+            if (e.code().equals(Optional.of(SagaCalls.UNKNOWN_SAGA))) {
+                return Optional.empty();
+            }
+            throw e;
+        }
+    }
+
+    /**
+     * Waits until a saga is done or undone, also through an outage of the cluster.
+     *
+     * @throws TimeoutException if no end was seen in time. The saga goes on
+     * @throws IllegalStateException inside the transaction that starts the saga
+     */
+    public SagaStatus await(String key, Duration timeout) throws InterruptedException, TimeoutException {
+        String path = path(key);
+        long deadline = System.nanoTime() + Math.max(0, TimeUnit.NANOSECONDS.convert(timeout));
+        String last;
+        do {
+            try {
+                Json saga = calls.describe(
+                        path,
+                        TimeUnit.NANOSECONDS.toMillis(deadline - System.nanoTime()),
+                        () -> Thread.currentThread().isInterrupted() || System.nanoTime() - deadline >= 0);
+                var status = new SagaStatus(saga);
+                if (status.hasEnded()) {
+                    return status;
+                }
+                if (status.state() == SagaStatus.State.STARTING && triumvir.isCurrent(saga.text("transaction"))) {
+                    throw new IllegalStateException(status + ": commit its transaction before you wait for it");
+                }
+                last = status.toString();
+            } catch (SagaException e) {
+                if (e.code().isPresent()) {
+                    throw e;
+                }
+                last = "the saga's state is unknown: " + e.getMessage();
+            }
+            if (Thread.interrupted()) {
+                throw new InterruptedException(last);
+            }
+        } while (System.nanoTime() - deadline < 0);
+        throw new TimeoutException(last);
+    }
+
+    /**
+     * Starts the workers, unless the saga has no steps or no threads. The Spring Boot starter does this for you.
+     *
+     * @throws IllegalStateException without the setting {@link Triumvir.Builder#enlister}, or if Triumvir is closed
+     */
+    public SagaWorkers work(Transactor transactor) {
+        triumvir.checkEnlister();
+        var runner = new AttemptRunner(triumvir, plan, Objects.requireNonNull(transactor, "transactor"));
+        var workers = new SagaWorkers(triumvir.coordinator(), plan, runner);
+        triumvir.coordinator().start(workers);
+        return workers;
+    }
+
+    private String path(String key) {
+        return SagaCalls.path(plan.kind(), key);
+    }
+}
