@@ -11,14 +11,21 @@ use triumvir_tests::{PARTICIPANTS, binary, path, python};
 const CONTRACT: &str = "tests/test_contract.py";
 const ONCE: &str = "tests/test_once.py";
 const CARELESS: &str = "tests/test_careless.py";
+const SAGAS: [&str; 2] = ["tests/test_sagas.py", "tests/test_saga_faults.py"];
 /// The variable with the number of random programs for each driver, and its value for a long run.
 const MANY_PROGRAMS: (&str, &str) = ("TRIUMVIR_PROGRAMS", "400");
 
 /// Proves: what the package promises beside the contract.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_package_for_python_passes_its_tests() -> anyhow::Result<()> {
-    let others = ["--ignore", CONTRACT, "--ignore", CARELESS];
-    with_postgres(pytest(&others)?).await
+    let others = [CONTRACT, CARELESS, SAGAS[0], SAGAS[1]].map(|file| ["--ignore", file]);
+    with_postgres(pytest(others.as_flattened())?).await
+}
+
+/// Proves: each step of a saga commits once, also if its worker is killed or paused, and the fake behaves like a cluster.
+#[tokio::test(flavor = "multi_thread")]
+async fn sagas_run_in_python() -> anyhow::Result<()> {
+    with_postgres(pytest(&SAGAS)?).await
 }
 
 /// Proves: docs/use/contract.md holds with each driver for PostgreSQL.
@@ -57,7 +64,7 @@ async fn a_django_project_tests_with_a_cluster() -> anyhow::Result<()> {
     with_postgres(pytest(&["-p", "pytest_django.plugin", project])?).await
 }
 
-/// Proves: the README's commands and its program work as they stand.
+/// Proves: the README's commands, its program and that of docs/use/sagas.md work as they stand.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_snippets_of_the_readme_run() -> anyhow::Result<()> {
     let server = Postgres::start(&[]).await?;

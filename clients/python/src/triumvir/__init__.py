@@ -16,15 +16,27 @@ from .aio import AsyncTransaction, AsyncTriumvir
 from .client import Transaction, Triumvir
 from .errors import AlreadyDone, Conflict, Error, NotPrepared, Refused, Unavailable, Unknown
 from .receiving import message_id
+from .sagas.aio import AsyncSaga, AsyncSagaHandle, AsyncStep
+from .sagas.attempt import Call
+from .sagas.base import SagaDescription
+from .sagas.threads import Saga, SagaHandle, Step
 
 __all__ = [
     "AlreadyDone",
+    "AsyncSaga",
+    "AsyncSagaHandle",
+    "AsyncStep",
     "AsyncTransaction",
     "AsyncTriumvir",
+    "Call",
     "Conflict",
     "Error",
     "NotPrepared",
     "Refused",
+    "Saga",
+    "SagaDescription",
+    "SagaHandle",
+    "Step",
     "Transaction",
     "Triumvir",
     "Unavailable",

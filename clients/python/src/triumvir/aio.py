@@ -15,12 +15,15 @@ from .decorating import Work, check_function, finished
 from .drivers.inbox import claim
 from .exchange import IsConnected, Outcome, Pause, Request
 from .receiving import Once
+from .sagas.data import Duration
 from .steps import Steps, clean_up, run_async
 from .streams import Streams
 from .transaction import Branches, Isolation, Visit, inside
 
 if TYPE_CHECKING:
     from typing_extensions import Concatenate, ParamSpec
+
+    from .sagas.aio import AsyncSaga
 
     P = ParamSpec("P")
 
@@ -114,6 +117,12 @@ class AsyncTriumvir(Client):
             yield transaction
         await run_async(self._call_hooks(transaction))
 
+    def saga(self, kind: str, within: Duration | None = None) -> AsyncSaga:
+        """A kind of sagas. Each is undone unless it has passed its pivot `within` this time after its start."""
+        from .sagas.aio import AsyncSaga
+
+        return AsyncSaga(self, kind, within)
+
     def join(self, txn: str) -> AsyncTransaction:
         """The transaction of another service, so that this one can work `at` its own database.
 
@@ -135,9 +144,14 @@ class AsyncTriumvir(Client):
     @asynccontextmanager
     async def _attempt(self, first_attempt: str | None) -> AsyncIterator[AsyncTransaction]:
         transaction = AsyncTransaction(self, await self._run(self._new(first_attempt)))
+        async with self._committing(transaction):
+            yield transaction
+
+    @asynccontextmanager
+    async def _committing(self, transaction: Branches) -> AsyncIterator[None]:
         try:
             with inside(transaction):
-                yield transaction
+                yield
             await self._run(self._commit(transaction))
         except BaseException as error:
             transaction._state.stop()

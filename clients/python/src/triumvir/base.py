@@ -11,9 +11,11 @@ from contextlib import AbstractContextManager, suppress
 from .attempts import Attempts
 from .credentials import Credentials
 from .drivers.inbox import count_abort
-from .errors import Conflict, Error, Refused, Unknown
+from .errors import Conflict, Error, Refused, Unavailable, Unknown
 from .exchange import ABORT_PATIENCE, Cluster, Pause
 from .ids import checked_id
+from .sagas.release import release
+from .sagas.requests import Requests
 from .steps import Steps
 from .transaction import Branches, Phase, State, around, inside
 
@@ -44,6 +46,7 @@ class Client:
         - `patience`: for how many seconds a call that fails is repeated.
         """
         self._cluster = Cluster(replicas, patience)
+        self._sagas = Requests(self._cluster)
         self._credentials = Credentials(credentials)
         self._retry_on = tuple(retry_on)
 
@@ -75,18 +78,33 @@ class Client:
         state = transaction._state
         state.seal()
         try:
+            yield from self._start_sagas(transaction)
             yield from self._cluster.commit(transaction)
         except Error as error:
             state.phase = "unknown" if isinstance(error, Unknown) else "aborted"
             # After a conflict, the cluster has told the databases. Without an answer, it would not hear the abort.
             if isinstance(error, Conflict) or (isinstance(error, Unknown) and not error.answer):
                 state.needs_abort = False
-            if state.once and type(error) is Refused and error.answer.get("cause") and not error.participant:
-                # Aborted on request: another delivery took this consumer for dead. A retry learns how that one ends.
-                count_abort(state.once[1])
+            has_rivals = state.once or state.starts
+            if has_rivals and type(error) is Refused and error.answer.get("cause") and not error.participant:
+                # Aborted on request: another delivery or start took this one for dead. A retry learns how that ends.
+                if state.once:
+                    count_abort(state.once[1])
                 raise Conflict(str(error), error.answer) from None
             raise
         state.phase = "committed"
+
+    def _start_sagas(self, transaction: Branches) -> Steps[None]:
+        state = transaction._state
+        for name, input in state.starts:
+            state.may_be_bound = True
+            try:
+                saga = yield from self._sagas.start(name, input, transaction.id)
+            except Unknown as error:
+                raise Unavailable(f"nothing is committed: the start of {name} had no answer") from error
+            if saga["transaction"] == transaction.id and not transaction.parts:
+                # Only a request with `step` commits without parts.
+                state.result = state.result or "null"
 
     def _give_up(self, transaction: Branches, error: BaseException) -> Steps[None]:
         """Lets the databases roll back what they have prepared. Without this they do it after 30 seconds."""
@@ -94,9 +112,9 @@ class Client:
         try:
             if state.phase in ("committing", "committed"):
                 yield from self._find_outcome(transaction, error)
-            elif state.needs_abort and (state.prepared or transaction.prepared()):
+            elif state.may_be_bound or (state.needs_abort and (state.prepared or transaction.prepared())):
                 with suppress(Error):
-                    yield from self._abort(transaction)
+                    yield from self._abort(transaction, error)
         finally:
             for fate in state.fates:
                 fate.is_rolled_back |= state.phase != "committed"
@@ -107,7 +125,7 @@ class Client:
         try:
             with suppress(Error):
                 if state.phase == "committing":
-                    state.phase = PHASES[(yield from self._abort(transaction))]
+                    state.phase = PHASES[(yield from self._abort(transaction, error))]
         finally:
             if state.phase == "committing":
                 state.phase = "unknown"
@@ -121,16 +139,19 @@ class Client:
             tell(error, transaction, "a function for on_commit has failed")
             raise
 
-    def _abort(self, transaction: Branches) -> Steps[str]:
-        own = transaction._state.prepared
+    def _abort(self, transaction: Branches, error: BaseException) -> Steps[str]:
+        state = transaction._state
+        own, step = state.prepared, release(state, error) if state.step_millis else None
+        # If this word is lost, the work is done again.
+        patience = self._cluster.patience if step and "stuck" in step else ABORT_PATIENCE
         named = sorted({*own, *transaction.prepared()})
         try:
-            return (yield from self._cluster.abort(transaction.id, named, ABORT_PATIENCE))
+            return (yield from self._cluster.abort(transaction.id, named, patience, step))
         except Refused:
             if len(named) == len(own):
                 raise
         # One of the names that were given to `add` may be wrong.
-        return (yield from self._cluster.abort(transaction.id, own, ABORT_PATIENCE))
+        return (yield from self._cluster.abort(transaction.id, own, patience, step))
 
 
 def tell(error: BaseException, transaction: Branches, what: str) -> None:

@@ -15,11 +15,14 @@ from .decorating import Work, check_function, finished
 from .drivers.inbox import claim
 from .exchange import IsConnected, Outcome, Pause, Request
 from .receiving import Once
+from .sagas.data import Duration
 from .steps import Steps, run
 from .transaction import Branches, Isolation, Visit, inside
 
 if TYPE_CHECKING:
     from typing_extensions import Concatenate, ParamSpec
+
+    from .sagas.threads import Saga
 
     P = ParamSpec("P")
 
@@ -111,6 +114,12 @@ class Triumvir(Client):
             yield transaction
         run(self._call_hooks(transaction))
 
+    def saga(self, kind: str, within: Duration | None = None) -> Saga:
+        """A kind of sagas. Each is undone unless it has passed its pivot `within` this time after its start."""
+        from .sagas.threads import Saga
+
+        return Saga(self, kind, within)
+
     def join(self, txn: str) -> Transaction:
         """The transaction of another service, so that this one can work `at` its own database.
 
@@ -132,9 +141,14 @@ class Triumvir(Client):
     @contextmanager
     def _attempt(self, first_attempt: str | None) -> Iterator[Transaction]:
         transaction = Transaction(self, self._run(self._new(first_attempt)))
+        with self._committing(transaction):
+            yield transaction
+
+    @contextmanager
+    def _committing(self, transaction: Branches) -> Iterator[None]:
         try:
             with inside(transaction):
-                yield transaction
+                yield
             self._run(self._commit(transaction))
         except BaseException as error:
             transaction._state.stop()

@@ -52,10 +52,17 @@ class Unknown(Error):
 
 
 class Refused(Error):
-    """The cluster refuses the request, and would refuse the same work again."""
+    """The cluster refuses the request, and would refuse the same work again.
+
+    A step of a saga raises `Refused("why")` to undo the saga.
+    """
+
+    # The package's own always have an `answer`, if only an empty one. They undo no saga.
+    _is_ours = False
 
     def __init__(self, message: str, answer: Mapping[str, Any] | None = None) -> None:
         super().__init__(message)
+        self._is_ours = answer is not None
         self.answer: Mapping[str, Any] = answer or {}
         """The whole answer of the cluster, as docs/use/http.md describes it."""
         cause = self.answer.get("cause") or {}
@@ -72,4 +79,4 @@ class Conflict(Refused):
 
 
 class Malformed(Refused, ValueError):
-    """An id or a name that the cluster would refuse."""
+    """An id, a name or a value that the cluster would refuse."""

@@ -24,14 +24,22 @@ from .steps import Steps
 from .transaction import Branches
 from .values import document
 
-Call = Literal["begin", "commit", "abort"]
+Call = Literal["begin", "commit", "abort", "claim", "describe", "change"]
+"""The last three are about sagas."""
 Outcome = Literal["aborted", "committed", "expired"]
 # What the status of the answer to an abort says.
 OUTCOMES: dict[int, Outcome] = {200: "aborted", 409: "committed", 410: "expired"}
 # The statuses with which the answer to a commit states the outcome.
 DECIDED = (200, 202, 409)
 # A field that tells the answer of a replica from that of a gateway. Each error has `retry`.
-SIGNS: dict[Call, str] = {"begin": "participants", "commit": "results", "abort": "outcome"}
+SIGNS: dict[Call, str] = {
+    "begin": "participants",
+    "commit": "results",
+    "abort": "outcome",
+    "claim": "leader",
+    "describe": "state",
+    "change": "state",
+}
 # With these statuses below 500, a gateway says that it has given up waiting or is busy.
 GATEWAY_FAILURES = (408, 429, 499)
 AWAY = "TV0057"
@@ -63,6 +71,7 @@ class Request:
     path: str
     body: bytes
     headers: Mapping[str, str]
+    method: str = "POST"
 
 
 @dataclass(frozen=True)
@@ -95,6 +104,9 @@ class Exchange:
     """Then it does not wait for a participant that is away."""
     in_doubt: bool = False
     """Whether it may have been applied. A refusal says nothing about the times before."""
+    method: str = "POST"
+    path: str = ""
+    """Unless it is about a transaction."""
 
 
 class Cluster:
@@ -122,7 +134,7 @@ class Cluster:
         answer = yield from self._begin([participant])
         known = answer["participants"][0]
         if not (known["prepare"] or known.get("first")):
-            raise Refused(f"{participant} ({known['kind']}) cannot use your own transaction: use `add`")
+            raise Refused(f"{participant} ({known['kind']}) cannot use your own transaction: use `add`", {})
         self._databases[participant] = kind = str(known["kind"])
         return kind
 
@@ -138,18 +150,20 @@ class Cluster:
 
     def commit(self, work: Branches) -> Steps[None]:
         """Commits all parts, or none."""
-        if not work.parts:
+        result = work._state.result
+        if not (work.parts or result):
             return
         parts = ",".join(document(name, part) for name, part in work.parts.items())
-        body = f'{{"parts":[{parts}],"first_attempt":{json.dumps(work.first_attempt)}}}'
+        step = f',"step":{{"result":{result}}}' if result else ""
+        body = f'{{"parts":[{parts}],"first_attempt":{json.dumps(work.first_attempt)}{step}}}'
         exchange = Exchange("commit", work.id, body, self.patience, holds_locks=bool(work.prepared()))
-        status, answer = yield from self._send(exchange)
+        status, answer = yield from self.send(exchange)
         if answer.get("code") == AWAY:
             self._databases.clear()
             if not exchange.in_doubt or (yield from self._settle(work)) == "aborted":
                 raise Unavailable(explain(answer), participants=list(work.parts))
             exchange.holds_locks = False
-            status, answer = yield from self._send(exchange)
+            status, answer = yield from self.send(exchange)
         if status >= 300:
             if status != 409:
                 # The id may be the reason.
@@ -160,10 +174,12 @@ class Cluster:
         if answer["applying"]:
             log.info("%s is committed, and soon visible at %s", work.id, ", ".join(answer["applying"]))
 
-    def abort(self, txn: str, participants: Sequence[str], patience: float) -> Steps[Outcome]:
+    def abort(
+        self, txn: str, participants: Sequence[str], patience: float, step: Mapping[str, str] | None = None
+    ) -> Steps[Outcome]:
         """Aborts a transaction unless it is committed. Returns which of the two it is."""
-        body = json.dumps({"participants": list(participants)})
-        status, answer = yield from self._send(Exchange("abort", checked_id(txn), body, patience))
+        body = json.dumps({"participants": list(participants), **({"step": step} if step else {})})
+        status, answer = yield from self.send(Exchange("abort", checked_id(txn), body, patience))
         if status not in OUTCOMES:
             if maybe_applied(answer):
                 raise Unknown(explain(answer), answer, id=txn)
@@ -179,7 +195,7 @@ class Cluster:
 
     def _begin(self, participants: Sequence[str]) -> Steps[dict[str, Any]]:
         body = json.dumps({"participants": list(participants)})
-        status, answer = yield from self._send(Exchange("begin", "", body, min(self.patience, BEGIN_PATIENCE)))
+        status, answer = yield from self.send(Exchange("begin", "", body, min(self.patience, BEGIN_PATIENCE)))
         if answer.get("code") == AWAY:
             raise Unavailable(explain(answer), participants=list(participants))
         if status != 200:
@@ -187,7 +203,7 @@ class Cluster:
         self._clock = Clock(checked_id(answer["id"]))
         return answer
 
-    def _send(self, exchange: Exchange) -> Steps[tuple[int, dict[str, Any]]]:
+    def send(self, exchange: Exchange) -> Steps[tuple[int, dict[str, Any]]]:
         """Sends a request to one replica after another until the answer is final.
 
         That is safe: the cluster applies a request once, however often it is sent.
@@ -199,10 +215,10 @@ class Cluster:
         while True:
             replica = self.replicas.current()
             try:
-                answer = yield Request(replica, path, exchange.body.encode(), headers)
+                answer = yield Request(replica, exchange.path or path, exchange.body.encode(), headers, exchange.method)
                 status, content = answer.status, read(answer, call)
             except Refused as error:
-                if call == "commit" and exchange.in_doubt:
+                if call in ("commit", "change") and exchange.in_doubt:
                     raise Unknown(str(error), id=txn) from None
                 raise
             except NoAnswer as error:
@@ -232,8 +248,12 @@ class Cluster:
                 pause = min(2 * pause, PAUSE_MAX)
 
     def _given_up(self, exchange: Exchange, reason: str) -> Error:
+        if exchange.call == "claim":
+            return Unavailable(reason + self.replicas.advice())
         self._clock = None
         text = f"none of the replicas {', '.join(self.replicas.all())} could answer in time: {reason}"
+        if exchange.call == "change" and exchange.in_doubt:
+            return Unknown(f"the saga may be started or changed, and the call can be retried: {text}")
         if exchange.call == "abort" or (exchange.call == "commit" and exchange.in_doubt):
             return Unknown(text, id=exchange.txn)
         return Unavailable(text + self.replicas.advice())
@@ -251,7 +271,7 @@ def read(answer: Answer, call: Call) -> dict[str, Any]:
     if not 300 <= answer.status < 500 or answer.status in GATEWAY_FAILURES:
         # From a gateway, which may have forwarded the request.
         raise NoAnswer(text)
-    raise Refused(f"{text}: is this the HTTP address of a replica?")
+    raise Refused(f"{text}: is this the HTTP address of a replica?", {})
 
 
 def maybe_applied(answer: Mapping[str, Any]) -> bool:

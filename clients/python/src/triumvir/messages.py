@@ -25,7 +25,7 @@ def encode(request: Request) -> bytes:
     fields = {"Host": request.replica, "Content-Length": len(request.body), **request.headers}
     # A trace context comes from outside.
     lines = (f"{name}: {value}" for name, value in fields.items())
-    head = "\r\n".join([f"POST {request.path} HTTP/1.1", *filter(str.isprintable, lines), "\r\n"])
+    head = "\r\n".join([f"{request.method} {request.path} HTTP/1.1", *filter(str.isprintable, lines), "\r\n"])
     return head.encode() + request.body
 
 

@@ -67,6 +67,17 @@ class State:
     """The participant whose block has `once`, and the message."""
     needs_abort: bool = True
     """Whether the cluster must be told if it fails."""
+    starts: list[tuple[str, str]] = field(default_factory=list)
+    """The names and inputs of the sagas that it starts. They are sent before the commit request."""
+    may_be_bound: bool = False
+    """Whether a saga may wait for its outcome."""
+    step_millis: int = 0
+    """If it is an attempt at a step of a saga: how long it may take."""
+    is_call: bool = False
+    result: str | None = None
+    """The JSON for `step` in the commit request."""
+    leak: str | None = None
+    """Why work may have been committed outside of it."""
     hooks: list[Callable[[], object]] = field(default_factory=list)
     fates: list[Fate] = field(default_factory=list)
     process: int = field(default_factory=os.getpid)
@@ -166,6 +177,8 @@ class Branches:
         return [name for name, part in self.parts.items() if "prepared" in part]
 
     def _check_new(self, participant: str) -> None:
+        if self._state.is_call:
+            raise TypeError(f"a saga's call has no parts: move the work at {participant} into a step")
         if participant in self.parts or participant in self._state.visited:
             raise ValueError(
                 f"{participant} already has its part of this transaction: do all its work in one block, and pass the "
@@ -221,7 +234,8 @@ class Visit:
         self.is_closed_after |= connection is block or isinstance(block, closing)
 
     def _additions(self) -> tuple[object, ...]:
-        return {**self.transaction.parts}, len(self._state.prepared), len(self._state.hooks)
+        state = self._state
+        return {**self.transaction.parts}, len(state.prepared), len(state.hooks), len(state.starts)
 
     def all_open(self) -> list[str]:
         """The participants whose blocks have not ended. An error that leaves this block can come from any of them."""

@@ -36,6 +36,7 @@ class Savepoint:
     """Each other connection, with its savepoint and the number of its functions for `on_commit`."""
     parts: dict[str, dict[str, Any]]
     hooks: int
+    starts: int
     is_ours: bool = False
 
 
@@ -121,7 +122,7 @@ class Scope:
         others = [savepoint_of(one) for one in self._connections if one is not connection and not one.needs_rollback]
         transaction = self.transaction
         self._savepoints[connection.alias, sid] = Savepoint(
-            others, {**transaction.parts}, len(transaction._state.hooks)
+            others, {**transaction.parts}, len(transaction._state.hooks), len(transaction._state.starts)
         )
         return sid
 
@@ -205,6 +206,7 @@ class Scope:
         transaction.parts.clear()
         transaction.parts.update(point.parts)
         del transaction._state.hooks[point.hooks :]
+        del transaction._state.starts[point.starts :]
 
     def _execute(self, execute: Callable[..., Any], *args: Any) -> Any:
         is_broken = args[-1]["connection"].needs_rollback

@@ -134,6 +134,7 @@ class Branch:
         if isinstance(error, Exception) and not isinstance(error, NotPrepared):
             for cause in causes(error):
                 if mistake := (yield from self.explain(cause)):
+                    self.failed_by(mistake)
                     raise NotPrepared(f"{' or '.join(self.visit.all_open())}: {mistake}") from error
 
     def explain(self, error: BaseException) -> Steps[str | None]:
@@ -146,6 +147,9 @@ class Branch:
         number = mysql_number(error)
         return DEADLOCK if number == 1399 and "ROLLBACK ONLY" in str(error) else MYSQL_MISTAKES.get(number or 0)
 
+    def failed_by(self, mistake: str) -> None:
+        """The block fails because of this mistake."""
+
     def note(self, mistake: str) -> None:
         """From now on, the block cannot succeed."""
         self.mistake = self.mistake or mistake
@@ -156,6 +160,7 @@ class Branch:
 
     def refuse(self, mistake: str) -> NoReturn:
         self.note(mistake)
+        self.failed_by(mistake)
         raise NotPrepared(f"{self.visit.participant}: {self.mistake}")
 
     def expect(self, kind: str) -> None:

@@ -92,6 +92,11 @@ class Postgres(Branch):
             return self.mistake
         return (yield from super().explain(error))
 
+    def failed_by(self, mistake: str) -> None:
+        if mistake == ROLLED_BACK and not (self.is_fenced or self.visit.is_fake):
+            # Not every cursor can be checked.
+            self.visit.transaction._state.leak = f"{self.visit.participant}: {mistake}"
+
     def fence(self) -> list[str]:
         backend, before = self.session()
         if before == "on":

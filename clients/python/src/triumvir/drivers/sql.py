@@ -41,7 +41,18 @@ def postgres(visit: Visit) -> Sql:
     if visit.is_fake:
         return Sql([declare], [f"CLOSE {guard}"], ["ROLLBACK"])
     prepare = f"PREPARE TRANSACTION 'triumvir/{visit.participant}/{visit.txn}'"
-    return Sql([*isolation(visit), declare, POSTGRES_TIMEOUT], [f"CLOSE {guard}", prepare], ["ROLLBACK"])
+    return Sql([*isolation(visit), declare, timeouts(visit)], [f"CLOSE {guard}", prepare], ["ROLLBACK"])
+
+
+def timeouts(visit: Visit) -> str:
+    """A worker that hangs in a step loses its locks with its attempt. One statement, so it costs no round trip."""
+    if not (millis := visit.transaction._state.step_millis):
+        return POSTGRES_TIMEOUT
+    idle = "'idle_in_transaction_session_timeout'"
+    return (
+        f"{POSTGRES_TIMEOUT} UNION ALL SELECT set_config({idle}, '{millis}', true) "
+        f"WHERE current_setting({idle})::interval NOT BETWEEN '1ms' AND '{millis}ms'"
+    )
 
 
 def mysql(visit: Visit) -> Sql:

@@ -9,7 +9,7 @@ import json
 import re
 import threading
 import time
-from collections.abc import AsyncIterator, Iterator, MutableMapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Iterator, Mapping, MutableMapping, Sequence
 from contextlib import (
     AbstractAsyncContextManager,
     AbstractContextManager,
@@ -21,7 +21,7 @@ from contextlib import (
 )
 from dataclasses import dataclass
 from types import TracebackType
-from typing import Any, ClassVar, Literal, TypeVar
+from typing import Any, ClassVar, Literal, TypeVar, overload
 from unittest import mock
 
 from ..aio import AsyncTriumvir
@@ -30,10 +30,16 @@ from ..drivers.branch import Branch
 from ..errors import AlreadyDone, Conflict, Refused, Unknown
 from ..exchange import Cluster, Outcome
 from ..ids import checked_id, new_id
+from ..sagas.aio import AsyncSaga
+from ..sagas.data import Duration, seconds
+from ..sagas.release import release
+from ..sagas.requests import Requests
+from ..sagas.threads import Saga
 from ..steps import Steps, run, run_async
 from ..transaction import Branches, Visit
 from ..values import document
 from . import plain
+from .sagas import Sagas
 
 C = TypeVar("C")
 Step = Literal["begin", "prepare", "commit", "answer"]
@@ -67,6 +73,7 @@ class Fake:
         self._failures: list[tuple[Step, str | None, Exception]] = []
         self._held: dict[str, list[Held]] = {}
         self._aborted: set[str] = set()
+        self._sagas = Sagas()
         self._patches = ExitStack()
 
     def fail(self, step: Step, error: Exception, *, at: str | None = None) -> None:
@@ -79,6 +86,20 @@ class Fake:
         """
         self._failures.append((step, at, error))
 
+    @overload
+    def work(self, saga: Saga) -> None: ...
+
+    @overload
+    def work(self, saga: AsyncSaga) -> Awaitable[None]: ...
+
+    def work(self, saga: Saga | AsyncSaga) -> Awaitable[None] | None:
+        """Runs the steps of this kind in the caller's thread, until none is due. With asyncio, await it."""
+        return saga._work_off()
+
+    def advance(self, time: Duration) -> None:
+        """Lets time pass for the waits, retries and time limits of sagas. It stands still until a worker runs."""
+        self._sagas.advance(seconds(time))
+
     def __enter__(self) -> Fake:
         with ExitStack() as patches:
             calls: dict[str, Any] = {
@@ -88,6 +109,8 @@ class Fake:
                 "abort": self._abort,
             }
             patches.enter_context(mock.patch.multiple(Cluster, **calls))
+            calls = {name: getattr(self._sagas, name) for name in vars(Requests) if not name.startswith("_")}
+            patches.enter_context(mock.patch.multiple(Requests, **calls))
             patches.enter_context(mock.patch.object(Triumvir, "_branch", self._branch))
             patches.enter_context(mock.patch.object(AsyncTriumvir, "_branch", self._async_branch))
             # The `with` block of a held connection must end in the task in which it has begun.
@@ -163,36 +186,41 @@ class Fake:
     def _commit(self, transaction: Branches) -> Steps[None]:
         try:
             self._check(transaction)
+            self._sagas.admit(transaction)
             self._reach("commit", txn=transaction.id)
             held = self._held.get(transaction.id, [])
             while held:
                 yield from held.pop(0).end(None)
-        except BaseException:
-            yield from self._abort(transaction.id, (), 0)
+        except BaseException as error:
+            yield from self._abort(transaction.id, (), 0, release(transaction._state, error))
             raise
         with self._claiming:
             for key, holder in list(self._holders.items()):
                 if holder.txn == transaction.id and not holder.fate.is_rolled_back:
                     self.received[key] = self._holders.pop(key).txn
         self.committed.append(transaction)
+        self._sagas.committed(transaction)
         self._reach("answer", txn=transaction.id)
 
-    def _abort(self, txn: str, participants: Sequence[str], patience: float) -> Steps[Outcome]:
+    def _abort(
+        self, txn: str, participants: Sequence[str], patience: float, step: Mapping[str, str] | None = None
+    ) -> Steps[Outcome]:
         txn = checked_id(txn)
         if any(one.id == txn for one in self.committed):
             return "committed"
         self._aborted.add(txn)
         for held in self._held.pop(txn, []):
             yield from held.end(Conflict(f"transaction {txn} is aborted"))
+        self._sagas.aborted(txn, step)
         return "aborted"
 
     def _check(self, transaction: Branches) -> None:
         """Refuses what a cluster would refuse."""
         if transaction.id in self._aborted:
-            raise Refused(f"transaction {transaction.id} is aborted")
+            raise Refused(f"transaction {transaction.id} is aborted", {})
         for held in self._held.get(transaction.id, []):
             if (name := held.branch.visit.participant) not in transaction.prepared():
-                raise Refused(f"work is prepared at {name}, but the transaction lacks add({name!r}, prepared=True)")
+                raise Refused(f"work is prepared at {name}, but the transaction lacks add({name!r}, prepared=True)", {})
         for name, part in transaction.parts.items():
             if wrong := self._wrong(json.loads(document(name, part))):
                 raise Refused(f"{name}: {wrong}", {"cause": {"participant": name, "word": "malformed"}})

@@ -1,0 +1,80 @@
+"""The names, times and values of sagas. What the cluster would refuse is refused here, where the mistake is made."""
+
+from __future__ import annotations
+
+import datetime
+import json
+import math
+import re
+import uuid
+from decimal import Decimal
+from typing import Union
+
+from ..errors import Malformed
+
+Key = Union[str, int, uuid.UUID]
+Duration = Union[datetime.timedelta, float]
+"""A number is seconds."""
+
+WORD = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}")
+CONTROL = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
+KEY_MAX = 200
+DATA_MAX = 16 * 1024
+
+
+def word(what: str, text: object) -> str:
+    if not isinstance(text, str) or not WORD.fullmatch(text):
+        raise Malformed(f"{what} has 1 to 64 of A-Z a-z 0-9 _ . -, and does not begin with . or -: {text!r:.80}")
+    # The value, also of a member of an enumeration.
+    return "".join(text)
+
+
+def saga_name(kind: str, key: Key) -> str:
+    if isinstance(key, bool) or not isinstance(key, (str, int, uuid.UUID)):
+        raise TypeError(f"a saga's key is text, an integer or a UUID: {key!r:.80}")
+    text = "".join(key) if isinstance(key, str) else str(key)
+    if text in ("", ".", "..") or CONTROL.search(text) or len(text.encode()) > KEY_MAX:
+        raise Malformed(
+            f"a saga's key has 1 to {KEY_MAX} bytes without control characters, and is not . or ..: {text!r:.80}"
+        )
+    return f"{kind}/{text}"
+
+
+def seconds(time: Duration) -> float:
+    if isinstance(time, datetime.timedelta):
+        return time.total_seconds()
+    if isinstance(time, bool) or not isinstance(time, (int, float)) or math.isnan(time):
+        raise TypeError(f"a time is a timedelta or a number of seconds: {time!r:.80}")
+    return time
+
+
+def millis(what: str, time: Duration | None, most: datetime.timedelta) -> int | None:
+    if time is None:
+        return None
+    if not 0 < seconds(time) <= most.total_seconds():
+        raise Malformed(f"{what} must be above 0, and at most {most}: {time}")
+    return max(1, round(seconds(time) * 1000))
+
+
+def as_text(value: object) -> str:
+    # As a number, a Decimal would come back as a float.
+    if isinstance(value, (Decimal, uuid.UUID)):
+        return str(value)
+    if isinstance(value, (datetime.date, datetime.time)):
+        return value.isoformat()
+    raise TypeError(f"convert the {type(value).__name__} to text, a number, a list or a dictionary")
+
+
+ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=as_text)
+
+
+def written(what: str, value: object, most: int = DATA_MAX) -> str:
+    """The JSON of an input, a result or a signal."""
+    try:
+        text = ENCODER.encode(value)
+        size = len(text.encode())
+    except (TypeError, ValueError) as error:
+        raise TypeError(f"{what} is no JSON value: {error}") from None
+    if size > most:
+        raise Malformed(f"{what} has {size} bytes, and may have {most}: store it elsewhere, and pass its id")
+    return text

@@ -1,0 +1,45 @@
+"""A worker that sends itself a signal in a step: `saga_worker.py KIND threads|asyncio SIGNAL TIMEOUT`.
+
+By then it has prepared its work at `orders`, and has an open transaction at `stock`. It holds a lock in both.
+"""
+
+import asyncio
+import signal
+import sys
+
+import psycopg
+
+from triumvir import AsyncTriumvir, Triumvir
+
+WRITE = "insert into steps (saga, step) select %(saga)s, %(by)s from pg_advisory_xact_lock(hashtext(%(saga)s::text))"
+
+
+def write(step, saga, by, then=lambda: None):
+    for database in "orders", "stock":
+        with step.at(database, psycopg.connect(dbname=database)) as connection:
+            connection.execute(WRITE, {"saga": saga, "by": by})
+            if database == "stock":
+                then()
+
+
+def main(kind, style, name, timeout):
+    def send():
+        signal.raise_signal(getattr(signal, name))
+
+    async def coroutine(step):
+        await asyncio.to_thread(Triumvir().transact, lambda joined: write(joined, step.saga, "victim", send))
+
+    # A shell's background job inherits that it is ignored.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    if style == "asyncio":
+        saga = AsyncTriumvir().saga(kind)
+        saga.step(name="a", timeout=float(timeout))(coroutine)
+        asyncio.run(saga.work(1))
+    else:
+        saga = Triumvir().saga(kind)
+        saga.step(name="a", timeout=float(timeout))(lambda step: write(step, step.saga, "victim", send))
+        saga.work(1)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
