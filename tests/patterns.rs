@@ -87,3 +87,8 @@ async fn two_phase_commit_loses_nothing() -> anyhow::Result<()> {
 async fn triumvir_loses_nothing() -> anyhow::Result<()> {
     loses_nothing("triumvir").await
 }
+
+#[tokio::test]
+async fn soak_a_saga_of_triumvir_loses_nothing() -> anyhow::Result<()> {
+    loses_nothing("triumvir_saga").await
+}

@@ -30,6 +30,7 @@ PATTERNS = {
     "saga_events": "saga, by events",
     "two_phase_commit": "two-phase commit",
     "triumvir": "Triumvir",
+    "triumvir_saga": "saga, by Triumvir",
 }
 
 
@@ -62,6 +63,7 @@ async def broken(system: System, numbers: Iterator[int], args: argparse.Namespac
     kills = faults.kill_everything(system, args.rounds, args.shop_kills)
     log, outages = await load.place_orders(system.sockets, numbers, args.clients, 0.04, kills)
     end = time.time()
+    await system.finish()
     found = await audit.settle(system.urls, 5)
     seen = [times for one in log if (times := audit.seen(one.number, found))]
     answered = [one.answered for one in log if one.answer]

@@ -276,6 +276,12 @@ class System:
             arguments = f"-m lab.worker {self._pattern.__name__} {role}"
             await self._run(kind, name, sys.executable, arguments, ready, environment=environment)
 
+    async def finish(self) -> None:
+        """Waits for work that the pattern knows to be open. The audit counts what is left."""
+        if finished := getattr(self._pattern, "finished", None):
+            with suppress(TimeoutError):
+                await asyncio.wait_for(finished(self.urls), 120)
+
     def show_logs(self) -> None:
         for log in self._folder.glob("*/log"):
             if end := log.read_text(errors="replace")[-2000:]:
