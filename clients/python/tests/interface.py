@@ -8,7 +8,9 @@ from collections.abc import Iterator
 MODULES = ["triumvir", "triumvir.django", "triumvir.testing", "triumvir.testing.fixtures"]
 PROTOCOLS = ["__init__", "__call__", "__enter__", "__exit__", "__aenter__", "__aexit__"]
 # Without an underscore, but only for the package itself.
-INTERNAL = re.compile(r"Transaction\.__init__|django\.(R|Database|run)$|Fake\.(end|hold|outcome|reach|release)$")
+INTERNAL = re.compile(
+    r"(Transaction|Saga\w*|Step|Call)\.__init__|django\.(R|Database|run)$|Fake\.(end|hold|outcome|reach|release)$"
+)
 
 
 def is_ours(thing) -> bool:
