@@ -5,6 +5,7 @@ mod concerns;
 mod copies;
 mod desktop;
 mod outside;
+mod sagas;
 
 use anyhow::{Context as _, ensure};
 use reqwest::header::{HOST, ORIGIN};

@@ -119,6 +119,7 @@ async fn every_metric_of_alerts_and_dashboard_exists() -> anyhow::Result<()> {
         ..Default::default()
     };
     shop.system.client.outside().resolve(scan).await?;
+    shop.system.client.sagas().start("order/1", 1).await?;
     // A refused call, because refusals are counted from the first one on.
     let refused = shop.system.run(&["cluster", "promote", "9"]).await?;
     refused.expect_error(5, "TV0038", Some("not-applied"))?;

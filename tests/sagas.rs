@@ -1,7 +1,8 @@
 //! Sagas, with the test in the place of application and worker.
 
-mod api;
+pub(crate) mod api;
 mod client;
+mod commands;
 mod course;
 mod faults;
 mod limits;

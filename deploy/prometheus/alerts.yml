@@ -166,6 +166,34 @@ groups:
         annotations:
           summary: "Certificates of callers are refused; `triumvir cluster status` and the logs name them"
           runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvircertificaterefused
+      - alert: TriumvirSagaStuck
+        expr: max by (kind) (max_over_time(triumvir_sagas_open{state="stuck"}[1m])) > 0
+        labels: { severity: page }
+        annotations:
+          summary: "Sagas of the kind {{ $labels.kind }} are stuck, and need an operator"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirsagastuck
+      - alert: TriumvirSagaFailing
+        expr: max by (kind) (max_over_time(triumvir_sagas_failing[1m])) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Steps of sagas of the kind {{ $labels.kind }} have failed five times in a row"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirsagafailing
+      - alert: TriumvirSagaUnclaimed
+        expr: max by (kind) (max_over_time(triumvir_sagas_unclaimed_seconds[1m])) > 300
+        labels: { severity: page }
+        annotations:
+          summary: "A saga of the kind {{ $labels.kind }} has waited for a worker for five minutes"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirsagaunclaimed
+      - alert: TriumvirSagasNearLimit
+        expr: >-
+          max(sum without (kind, state) (triumvir_sagas_open) / triumvir_sagas_max) > 0.8
+          or max(triumvir_sagas_data_bytes) / (128 * 1024 * 1024) > 0.8
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "Open sagas use more than 80% of their limit in number or bytes; at the limit, starts are refused"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirsagasnearlimit
       - alert: TriumvirRestoreUnfinished
         expr: max(triumvir_restore_unfinished) > 0
         for: 15m

@@ -376,3 +376,56 @@ tests:
             exp_annotations:
               summary: 'db@1 has stuck branches or heuristic outcomes'
               runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumviroutsideneedsoperator
+  - name: sagas, at the leader tv2
+    interval: 1m
+    input_series:
+      - { series: 'triumvir_sagas_open{instance="tv1", kind="order", state="stuck"}', values: '0x15' }
+      - { series: 'triumvir_sagas_open{instance="tv2", kind="order", state="stuck"}', values: '1x15' }
+      - { series: 'triumvir_sagas_open{instance="tv2", kind="trip", state="stuck"}', values: '0x15' }
+      # First the number is near its limit, then nothing, then the bytes.
+      - { series: 'triumvir_sagas_open{instance="tv2", kind="trip", state="waiting"}', values: '80x4 79x10' }
+      - { series: 'triumvir_sagas_max{instance="tv1"}', values: '100x15' }
+      - { series: 'triumvir_sagas_max{instance="tv2"}', values: '100x15' }
+      - { series: 'triumvir_sagas_data_bytes{instance="tv2"}', values: '107000000x9 108000000x5' }
+      - { series: 'triumvir_sagas_failing{instance="tv2", kind="order"}', values: '1x15' }
+      # A short outage.
+      - { series: 'triumvir_sagas_failing{instance="tv2", kind="trip"}', values: '0x4 1x2 0x7' }
+      - { series: 'triumvir_sagas_unclaimed_seconds{instance="tv2", kind="order"}', values: '0+60x15' }
+      - { series: 'triumvir_sagas_unclaimed_seconds{instance="tv2", kind="trip"}', values: '300x15' }
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: TriumvirSagaStuck
+        exp_alerts:
+          - exp_labels: { severity: page, kind: order }
+            exp_annotations:
+              summary: 'Sagas of the kind order are stuck, and need an operator'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirsagastuck
+      - eval_time: 7m
+        alertname: TriumvirSagaFailing
+        exp_alerts:
+          - exp_labels: { severity: ticket, kind: order }
+            exp_annotations:
+              summary: 'Steps of sagas of the kind order have failed five times in a row'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirsagafailing
+      - eval_time: 6m
+        alertname: TriumvirSagaUnclaimed
+        exp_alerts:
+          - exp_labels: { severity: page, kind: order }
+            exp_annotations:
+              summary: 'A saga of the kind order has waited for a worker for five minutes'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirsagaunclaimed
+      - eval_time: 3m
+        alertname: TriumvirSagasNearLimit
+        exp_alerts:
+          - exp_labels: { severity: page }
+            exp_annotations:
+              summary: 'Open sagas use more than 80% of their limit in number or bytes; at the limit, starts are refused'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirsagasnearlimit
+      - eval_time: 13m
+        alertname: TriumvirSagasNearLimit
+        exp_alerts:
+          - exp_labels: { severity: page }
+            exp_annotations:
+              summary: 'Open sagas use more than 80% of their limit in number or bytes; at the limit, starts are refused'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirsagasnearlimit
+      - { eval_time: 8m, alertname: TriumvirSagasNearLimit, exp_alerts: [] }

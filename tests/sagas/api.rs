@@ -12,23 +12,23 @@ use crate::outside::Application;
 /// No attempt with this timeout is taken back on a slow machine.
 const PATIENT: u64 = 300_000;
 
-pub(super) struct Orders(pub(super) Application);
+pub(crate) struct Orders(pub(crate) Application);
 
-pub(super) fn step(name: &str) -> Value {
+pub(crate) fn step(name: &str) -> Value {
     json!({"name": name, "undo": true, "timeout_millis": PATIENT})
 }
 
-pub(super) fn call(name: &str) -> Value {
+pub(crate) fn call(name: &str) -> Value {
     json!({"name": name, "kind": "call", "undo": true, "timeout_millis": PATIENT})
 }
 
 /// Parts that add to the counter `n` at two stores. It may not fall below zero.
-pub(super) fn add(delta: i64) -> Value {
+pub(crate) fn add(delta: i64) -> Value {
     let add = json!([{"add": {"key": "n", "delta": delta, "min": 0}}]);
     json!([{"at": "orders", "operations": add}, {"at": "stock", "operations": add}])
 }
 
-pub(super) async fn check_counters(system: &System, wanted: i64) -> anyhow::Result<()> {
+pub(crate) async fn check_counters(system: &System, wanted: i64) -> anyhow::Result<()> {
     for store in ["orders", "stock"] {
         let found = system.value(store, "n").await?.unwrap_or(0.into());
         ensure!(found == wanted.into(), "{store}: {found:?}");
@@ -36,29 +36,29 @@ pub(super) async fn check_counters(system: &System, wanted: i64) -> anyhow::Resu
     Ok(())
 }
 
-pub(super) fn id(attempt: &Value) -> anyhow::Result<TxnId> {
+pub(crate) fn id(attempt: &Value) -> anyhow::Result<TxnId> {
     let id = attempt["id"].as_str().context("no id")?.replace('-', "");
     Ok(TxnId::from_u128(u128::from_str_radix(&id, 16)?))
 }
 
 impl Orders {
-    pub(super) fn at(system: &System, replica: &ProcessName) -> anyhow::Result<Self> {
+    pub(crate) fn at(system: &System, replica: &ProcessName) -> anyhow::Result<Self> {
         Application::at(system, replica).map(Self)
     }
 
-    pub(super) async fn put(&self, key: &str, body: Value) -> anyhow::Result<(u16, Value)> {
+    pub(crate) async fn put(&self, key: &str, body: Value) -> anyhow::Result<(u16, Value)> {
         self.0
             .call(Method::PUT, &format!("sagas/order/{key}"), body)
             .await
     }
 
-    pub(super) async fn start(&self, key: &str) -> anyhow::Result<()> {
+    pub(crate) async fn start(&self, key: &str) -> anyhow::Result<()> {
         let (status, told) = self.put(key, json!({"input": {"item": 7}})).await?;
         ensure!(status == 200, "{told}");
         Ok(())
     }
 
-    pub(super) async fn get(&self, key: &str) -> anyhow::Result<Value> {
+    pub(crate) async fn get(&self, key: &str) -> anyhow::Result<Value> {
         Ok(self
             .0
             .call(Method::GET, &format!("sagas/order/{key}"), Value::Null)
@@ -67,7 +67,7 @@ impl Orders {
     }
 
     /// `path` begins with the key. Returns the status.
-    pub(super) async fn post(&self, path: &str, body: Value) -> anyhow::Result<u16> {
+    pub(crate) async fn post(&self, path: &str, body: Value) -> anyhow::Result<u16> {
         Ok(self
             .0
             .call(Method::POST, &format!("sagas/order/{path}"), body)
@@ -75,7 +75,7 @@ impl Orders {
             .0)
     }
 
-    pub(super) async fn wait_for(
+    pub(crate) async fn wait_for(
         &self,
         key: &str,
         field: &str,
@@ -93,7 +93,7 @@ impl Orders {
         wait(&format!("{field} of {key} to be {value}"), probe).await
     }
 
-    pub(super) async fn try_claim(&self, steps: &[Value]) -> anyhow::Result<Option<Value>> {
+    pub(crate) async fn try_claim(&self, steps: &[Value]) -> anyhow::Result<Option<Value>> {
         let answer = self
             .0
             .post("claims/order?wait=300ms", json!({ "steps": steps }))
@@ -102,7 +102,7 @@ impl Orders {
     }
 
     /// Waits for an attempt, which must be at `wanted`: a step's name, or `undo NAME`.
-    pub(super) async fn claim(&self, steps: &[Value], wanted: &str) -> anyhow::Result<Value> {
+    pub(crate) async fn claim(&self, steps: &[Value], wanted: &str) -> anyhow::Result<Value> {
         let attempt = wait(wanted, async || Ok(self.try_claim(steps).await?.ok_or(()))).await?;
         let undone = wanted.strip_prefix("undo ");
         ensure!(
@@ -113,13 +113,13 @@ impl Orders {
     }
 
     /// The step's result is its name. 202 counts as 200.
-    pub(super) async fn commit(&self, attempt: &Value, parts: Value) -> anyhow::Result<u16> {
+    pub(crate) async fn commit(&self, attempt: &Value, parts: Value) -> anyhow::Result<u16> {
         let body = json!({"parts": parts, "step": {"result": attempt["step"]}});
         let (status, _) = self.0.commit(id(attempt)?, body).await?;
         Ok(if status == 202 { 200 } else { status })
     }
 
-    pub(super) async fn run(
+    pub(crate) async fn run(
         &self,
         steps: &[Value],
         wanted: &str,
@@ -131,7 +131,7 @@ impl Orders {
         Ok(attempt)
     }
 
-    pub(super) async fn abort(&self, attempt: &Value, why: Value) -> anyhow::Result<()> {
+    pub(crate) async fn abort(&self, attempt: &Value, why: Value) -> anyhow::Result<()> {
         let path = format!("transactions/{}/abort", id(attempt)?);
         self.0.post(&path, json!({ "step": why })).await.map(drop)
     }

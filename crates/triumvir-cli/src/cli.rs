@@ -72,6 +72,9 @@ pub(crate) enum Command {
     /// List transactions in progress
     #[command(after_help = command::list::LIST_HELP)]
     List(command::list::ListArgs),
+    /// Start, show and repair sagas
+    #[command(subcommand)]
+    Saga(command::saga::SagaCommand),
     /// Show in the browser what waits, what fails, and what to do
     #[command(after_help = console::HELP)]
     Console(console::Args),

@@ -111,7 +111,7 @@ pub(crate) fn unusable_certificate(error: CredentialsError) -> Failure {
     )
 }
 
-fn time(text: &str) -> Result<Duration, String> {
+pub(crate) fn time(text: &str) -> Result<Duration, String> {
     match humantime::parse_duration(text) {
         Ok(time) if !time.is_zero() => Ok(time),
         Ok(_) => Err("the time must be longer than 0".to_owned()),

@@ -123,6 +123,7 @@ async fn run(cli: Cli, output: &Output) -> anyhow::Result<ExitCode> {
         Command::Snapshot(args) => command::snapshot::run(&args, globals).await,
         Command::Hold(args) => command::hold::run(&args, globals).await,
         Command::Outside(outside) => command::outside::run(&outside, globals, output).await,
+        Command::Saga(saga) => command::saga::run(saga, globals, output).await,
         Command::Kv(kv) => command::kv::run(&kv, globals, output).await,
         Command::Cluster(ClusterCommand::Status) => command::cluster::status(globals, output).await,
         Command::Cluster(ClusterCommand::Audit) => command::audit::run(globals, output).await,

@@ -1,15 +1,16 @@
 //! The pages before an action, which say what is given up, and the actions. All of them are those of the protocol.
 
+mod saga;
 mod settle;
 
 use askama::Template;
-use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use triumvir_client::{Failure, Outcome, ParticipantRef, TxnId};
 use triumvir_terminal::view;
 use triumvir_wire::v1::prepared_work_client::PreparedWorkClient;
 use triumvir_wire::{Applied, ids, v1};
 
+use self::saga::Skipped;
 use self::settle::End;
 use crate::cards::{self, Card, Todo, Tone, capital};
 use crate::look::Look;
@@ -29,6 +30,8 @@ pub(crate) enum Action {
     Resume(String),
     /// Removes a participant for good.
     Remove(String),
+    /// Retries a saga, or skips its step.
+    Saga(String, Option<Skipped>),
 }
 
 /// What the operator has entered.
@@ -38,6 +41,7 @@ pub(crate) struct Entered {
     typed: String,
     because: String,
     ends: String,
+    result: String,
 }
 
 /// Why an action was not done, for people.
@@ -88,6 +92,7 @@ struct Page<'a> {
     entered: &'a Entered,
 }
 
+#[derive(Default)]
 struct Form {
     /// What is given up.
     lose: Vec<String>,
@@ -96,6 +101,10 @@ struct Form {
     because: bool,
     /// Whether to ask how a transaction ends.
     ends: Option<End>,
+    /// How a skipped step can count, with the meanings.
+    counts_as: Vec<(&'static str, &'static str)>,
+    /// Whether to ask for its result.
+    result: bool,
     button: String,
     /// The page for those who change their mind.
     back: String,
@@ -106,14 +115,20 @@ impl Action {
     pub(crate) fn find(path: &str) -> Option<Self> {
         let (verb, what) = path.split_once('/')?;
         let txn = |text: &str| view::parse_txn(text).ok();
-        let name = |segment| Some(percent_decode_str(segment).decode_utf8().ok()?.into_owned());
+        let name = crate::words::name;
         match verb {
             "abort" => Some(Self::Abort(txn(what)?)),
             "settle" => {
                 let (participant, id) = what.split_once('/')?;
                 Some(Self::Settle(name(participant)?, txn(id)?))
             }
+            "skip" | "skip-undo" => {
+                let (saga, step) = what.split_once('/')?;
+                let (step, undo) = (name(step)?, verb == "skip-undo");
+                Some(Self::Saga(name(saga)?, Some(Skipped { step, undo })))
+            }
             _ if what.contains('/') => None,
+            "retry" => Some(Self::Saga(name(what)?, None)),
             "drain" => Some(Self::Drain(name(what)?)),
             "resume" => Some(Self::Resume(name(what)?)),
             "remove" => Some(Self::Remove(name(what)?)),
@@ -126,6 +141,7 @@ impl Action {
         match self {
             Self::Abort(txn) | Self::Settle(_, txn) => format!("transaction/{txn}"),
             Self::Drain(_) | Self::Resume(_) | Self::Remove(_) => "members".to_owned(),
+            Self::Saga(name, _) => saga::path(name),
         }
     }
 
@@ -143,6 +159,7 @@ impl Action {
             Self::Drain(name) => drain(look, name),
             Self::Resume(name) => resume(name),
             Self::Remove(name) => remove(source, look, name).await,
+            Self::Saga(name, skipped) => saga::page(source, look, name, skipped.as_ref()).await,
         };
         let nothing = Entered::default();
         let entered = match &refused {
@@ -152,7 +169,11 @@ impl Action {
             }
             None => &nothing,
         };
-        let mut frame = Frame::new(look, base, "Waiting", &source.credentials);
+        let page = match self {
+            Self::Saga(..) => "Sagas",
+            _ => "Waiting",
+        };
+        let mut frame = Frame::new(look, base, page, &source.credentials);
         frame.title.clone_from(&card.heading);
         frame.live = false;
         Page {
@@ -219,6 +240,7 @@ impl Action {
                 settled.map_err(|status| Failure::from_status(&status))?;
                 Ok(())
             }
+            Self::Saga(name, skipped) => saga::act(&client, name, skipped.as_ref(), entered).await,
             Self::Drain(name) | Self::Resume(name) => {
                 let drained = matches!(self, Self::Drain(_));
                 client.drain_participant(name, drained).await?;
@@ -259,11 +281,9 @@ fn abort(look: &Look, txn: TxnId) -> (Card, Option<Form>) {
             "If it is committed before your request arrives, it stays committed, and you are told."
                 .to_owned(),
         ],
-        typed: None,
-        because: false,
-        ends: None,
         button: "Abort it".to_owned(),
         back: format!("transaction/{id}"),
+        ..Form::default()
     };
     (card, Some(form))
 }
@@ -288,11 +308,9 @@ fn drain(look: &Look, name: &str) -> (Card, Option<Form>) {
             "What applications have prepared there, and not asked to commit yet, is rolled back."
                 .to_owned(),
         ],
-        typed: None,
-        because: false,
-        ends: None,
         button: format!("Drain {name}"),
         back: "members".to_owned(),
+        ..Form::default()
     };
     (card, Some(form))
 }
@@ -302,11 +320,9 @@ fn resume(name: &str) -> (Card, Option<Form>) {
     let card = Card::new(Tone::None, heading).says("", "Do this when its maintenance has ended.");
     let form = Form {
         lose: vec!["Nothing.".to_owned()],
-        typed: None,
-        because: false,
-        ends: None,
         button: "Let it participate".to_owned(),
         back: "members".to_owned(),
+        ..Form::default()
     };
     (card, Some(form))
 }
@@ -354,10 +370,9 @@ async fn remove(source: &Source, look: &Look, name: &str) -> (Card, Option<Form>
             ),
         ],
         typed: Some(name.to_owned()),
-        because: false,
-        ends: None,
         button: format!("Remove {name} for good"),
         back: "members".to_owned(),
+        ..Form::default()
     };
     (instead_of_removal(look, name), Some(form))
 }

@@ -3,6 +3,7 @@
 mod concerns;
 pub(crate) mod copies;
 pub(crate) mod outside;
+pub(crate) mod sagas;
 mod work;
 
 use std::time::Duration;
@@ -137,6 +138,7 @@ pub(crate) fn all(look: &Look) -> Vec<Card> {
     cards.extend(work::unasked(look));
     cards.extend(work::slow(look));
     cards.extend(work::incomplete(look));
+    cards.extend(sagas::all(look));
     if cards.is_empty() && look.commits {
         cards.push(concerns::failed(look).unwrap_or_else(|| well(look)));
     }

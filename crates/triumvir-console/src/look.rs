@@ -2,6 +2,7 @@
 
 mod latency;
 mod members;
+mod sagas;
 mod waiting;
 
 use std::time::SystemTime;
@@ -11,8 +12,10 @@ use triumvir_terminal::{concerns, last_hour, view};
 use triumvir_wire::copies::CopiesView;
 use triumvir_wire::outside::OutsideView;
 use triumvir_wire::v1::{Latency, Loss, Minute, RefusedCertificate};
+use triumvir_wire::versions::SAGA_LEVEL;
 
 pub(crate) use self::members::{Participant, Replica, ReplicaState};
+pub(crate) use self::sagas::SagaCounts;
 pub(crate) use self::waiting::{Cause, Waiting};
 use crate::source::Work;
 
@@ -28,6 +31,9 @@ pub(crate) struct Look {
     /// The holders and standbys, also of names that have never registered.
     pub(crate) copies: Vec<CopiesView>,
     pub(crate) outside: Vec<OutsideView>,
+    /// Whether the feature level allows sagas. An earlier version is not asked about them.
+    pub(crate) knows_sagas: bool,
+    pub(crate) sagas: SagaCounts,
     /// Whether a leader can get decisions stored by a majority.
     pub(crate) commits: bool,
     /// Why not, in the words of a replica.
@@ -71,6 +77,8 @@ impl Look {
             participants: members::participants(&statuses, best),
             copies: concerns::copies(best),
             outside: Vec::new(),
+            knows_sagas: best.is_some_and(|best| best.feature_level >= SAGA_LEVEL),
+            sagas: SagaCounts::default(),
             commits: leader.is_some(),
             unready: best.map_or(String::new(), |best| best.unready.clone()),
             waiting: Vec::new(),

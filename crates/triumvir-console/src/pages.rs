@@ -6,14 +6,18 @@ mod chart;
 mod commits;
 mod failed;
 mod replace;
+pub(crate) mod saga;
+mod sagas;
 mod search;
 mod transaction;
 mod waiting;
 
 use askama::Template;
 use triumvir_client::{Credentials, TxnId};
+use triumvir_wire::v1::SagaKind;
 
 use self::activity::Activity;
+pub(crate) use self::sagas::Filter;
 pub(crate) use self::search::Search;
 use crate::cards::{self, Card, Tone};
 use crate::look::{Look, Participant, Replica, ReplicaState};
@@ -21,11 +25,12 @@ use crate::source::Source;
 use crate::words::clock;
 
 /// The pages that each page links, with their names.
-pub(crate) const PAGES: [(&str, &str); 6] = [
+pub(crate) const PAGES: [(&str, &str); 7] = [
     ("", "Overview"),
     ("commits", "Commits"),
     ("waiting", "Waiting"),
     ("failed", "Failed"),
+    ("sagas", "Sagas"),
     ("members", "Members"),
     ("audit", "Audit"),
 ];
@@ -110,6 +115,8 @@ pub(crate) enum Page {
     Members,
     Audit,
     Transaction(TxnId),
+    Sagas(Filter),
+    Saga(String),
     /// A search for something that is no id.
     NoId(Search),
     /// How to replace the replica with this id.
@@ -130,6 +137,7 @@ impl Page {
                 ("transaction", txn) => {
                     Self::Transaction(triumvir_terminal::view::parse_txn(txn).ok()?)
                 }
+                ("saga", name) => Self::Saga(crate::words::name(name)?),
                 ("replace", replica) => Self::Replace(replica.parse().ok()?),
                 _ => return None,
             },
@@ -151,6 +159,8 @@ impl Page {
             Self::Members => Members::new(look, frame("Members")).render(),
             Self::Waiting => waiting::page(look, frame("Waiting")),
             Self::Failed => failed::page(source, look, frame("Failed")).await,
+            Self::Sagas(filter) => sagas::page(source, look, filter, frame("Sagas")).await,
+            Self::Saga(name) => saga::page(source, look, name, frame("Sagas")).await,
             Self::Replace(lost) => replace::page(look, *lost, frame("Members")),
             Self::Audit => audit::page(source, look, frame("Audit")).await,
             Self::Transaction(txn) => transaction::page(source, look, *txn, frame("")).await,
@@ -166,6 +176,7 @@ struct Overview {
     /// What else is not well.
     also: Vec<Card>,
     activity: Option<Activity>,
+    kinds: Vec<SagaKind>,
     members: Vec<(Tone, String, &'static str)>,
 }
 
@@ -191,6 +202,7 @@ impl Overview {
             card,
             also: cards,
             activity: Activity::new(look),
+            kinds: look.sagas.kinds.clone(),
         }
     }
 }

@@ -10,8 +10,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::rejection::FormRejection;
-use axum::extract::{Form, Request, State};
+use axum::extract::{Form, FromRequest as _, Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::sse::{Event, KeepAlive, Sse};
@@ -26,7 +25,7 @@ use triumvir_client::Credentials;
 
 use crate::actions::{self, Action, Entered};
 use crate::look::Look;
-use crate::pages::{Page, Search};
+use crate::pages::{Filter, Page, Search};
 use crate::source::Source;
 
 /// How often an open page asks the cluster.
@@ -157,7 +156,7 @@ async fn show(
     State(shared): State<Arc<Shared>>,
     method: Method,
     uri: Uri,
-    search: Result<Form<Search>, FormRejection>,
+    request: Request,
 ) -> Response {
     debug_assert!(method.is_safe());
     let path = shared.path(&uri).unwrap_or_default();
@@ -172,11 +171,17 @@ async fn show(
     }
     let page = match path.as_str() {
         "search" => {
-            let Form(search) = search.unwrap_or_default();
-            if let Some(txn) = search.txn() {
-                return Redirect::to(&format!("{}/transaction/{txn}", shared.base)).into_response();
+            let Form(search) = Form::<Search>::from_request(request, &())
+                .await
+                .unwrap_or_default();
+            if let Some(path) = search.path(&*shared.look(LOOK_AGE_MAX).await) {
+                return Redirect::to(&format!("{}/{path}", shared.base)).into_response();
             }
             Some(Page::NoId(search))
+        }
+        "sagas" => {
+            let filter = Form::<Filter>::from_request(request, &()).await;
+            Some(Page::Sagas(filter.unwrap_or_default().0))
         }
         path => Page::find(path),
     };

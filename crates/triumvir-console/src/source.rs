@@ -10,7 +10,7 @@ use triumvir_client::{Client, Credentials, Failure};
 use triumvir_transport::{Expected, Role, Timeouts};
 use triumvir_wire::v1::PreparedTransaction;
 
-use crate::look::Look;
+use crate::look::{Look, SagaCounts};
 use crate::prepared_work::PreparedWork;
 
 /// How long a process may take to answer. The pages say who has not.
@@ -86,7 +86,8 @@ impl Source {
         self.learn(&look);
         let present = look.participants.iter().filter(|one| one.is_connected());
         let asked = present.map(|one| self.prepared(&one.name, &one.address));
-        let work = join_all(asked).await;
+        let (work, sagas) = tokio::join!(join_all(asked), SagaCounts::ask(&client, &look));
+        look.sagas = sagas;
         look.add_work(open, work);
         look
     }

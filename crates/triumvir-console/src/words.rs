@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use humantime_serde::re::humantime::format_rfc3339_seconds;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 /// An age, such as `4 min 37 s`.
 pub(crate) fn age(age: Duration) -> String {
@@ -25,6 +25,12 @@ pub(crate) fn clock(at: SystemTime) -> String {
 /// The date, such as `2026-12-23`.
 pub(crate) fn date(at: SystemTime) -> String {
     format_rfc3339_seconds(at).to_string()[..10].to_owned()
+}
+
+/// Date and time, from milliseconds since 1970.
+pub(crate) fn moment(millis: &u64) -> String {
+    let at = SystemTime::UNIX_EPOCH + Duration::from_millis(*millis);
+    format!("{} {}", date(at), clock(at))
 }
 
 /// `1 transaction`, `2 transactions`.
@@ -49,6 +55,11 @@ pub(crate) fn list<T: AsRef<str>>(items: &[T]) -> String {
 pub(crate) fn segment(name: &str) -> String {
     const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
     utf8_percent_encode(name, ENCODED).to_string()
+}
+
+/// The name in a [`segment`].
+pub(crate) fn name(segment: &str) -> Option<String> {
+    Some(percent_decode_str(segment).decode_utf8().ok()?.into_owned())
 }
 
 /// A text as one argument of a command in a shell.

@@ -8,6 +8,7 @@ pub mod last_hour;
 mod mode;
 pub mod output;
 pub mod paint;
+pub mod sagas;
 mod signals;
 pub mod view;
 

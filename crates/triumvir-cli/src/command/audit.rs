@@ -14,8 +14,8 @@ use crate::view;
 
 pub(crate) const HELP: &str = "\
 Lists who has added, promoted and removed replicas, who has added, replaced and removed
-participants, and who has aborted or settled transactions by hand. The newest entry is the
-last one. The cluster keeps the last 1,000.
+participants, who has aborted or settled transactions by hand, and who has changed sagas. The
+newest entry is the last one. The cluster keeps the last 1,000.
 
 BY is the identity in the caller's certificate. A participant is added or replaced by the
 process that starts with its certificate. Without certificates, the cluster does not know
@@ -70,6 +70,18 @@ pub(super) async fn fetch(client: &Client) -> Result<Listing, ClientFailure> {
 }
 
 impl Listing {
+    /// Cuts the actions on sagas after the kind: keys and reasons may be the data of customers.
+    pub(super) fn without_saga_keys(mut self) -> Self {
+        for entry in &mut self.entries {
+            if let Some((head, _)) = entry.action.split_once('/')
+                && head.contains(" saga ")
+            {
+                entry.action = format!("{head}/…");
+            }
+        }
+        self
+    }
+
     fn text(&self, output: &Output) -> String {
         if self.entries.is_empty() {
             return "no operator has changed anything yet".to_owned();

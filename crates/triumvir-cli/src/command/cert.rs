@@ -34,6 +34,7 @@ The host names in the replicas' certificates matter only to programs that use HT
 curl. --replicas also accepts the list of --initial-cluster, with its ports.
 
 A client may use all participants, unless you name those that it may use: web=orders+stock.
+It then needs saga.KIND in that list to start sagas, and worker.KIND to run their steps.
 
 Example:
   triumvir cert init certs --cluster shop --participants orders,stock --clients web \\
@@ -50,6 +51,8 @@ Examples:
   triumvir cert issue certs participant payments
   triumvir cert issue certs client web                  may use every participant
   triumvir cert issue certs client web=orders+stock     may use only these two
+  triumvir cert issue certs client web=saga.order       may start, read, signal and cancel order/…
+  triumvir cert issue certs client w=worker.order+stock may run their steps, at stock
   triumvir cert issue certs replica 4 --hosts tv4.example.com,10.0.0.4";
 
 pub(crate) const RENEW_HELP: &str = "\

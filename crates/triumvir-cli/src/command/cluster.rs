@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use triumvir_client::{Client, Code, ReplicaStatus};
+use triumvir_wire::versions::SAGA_LEVEL;
 
 use super::cluster_report::{Answer, ClusterReport};
 use crate::exit::Exit;
@@ -67,7 +68,11 @@ pub(super) async fn report(globals: &Globals) -> Result<ClusterReport, Failure> 
         let client = super::client_of(globals, others)?;
         answers.extend(ask(&client).await);
     }
-    Ok(ClusterReport::new(answers))
+    let mut report = ClusterReport::new(answers);
+    if report.works() && report.feature_level >= Some(SAGA_LEVEL) {
+        report.concerns.add_sagas(&client).await;
+    }
+    Ok(report)
 }
 
 async fn ask(client: &Client) -> Vec<Answer> {

@@ -1,8 +1,8 @@
 //! The part of `triumvir cluster status` that names what is wrong although the cluster commits.
 
 use serde::Serialize;
-use triumvir_client::StatusResponse;
-use triumvir_terminal::concerns;
+use triumvir_client::{Client, StatusResponse};
+use triumvir_terminal::{concerns, sagas};
 use triumvir_wire::v1::Loss;
 
 use crate::view;
@@ -14,6 +14,8 @@ pub(super) struct Concerns {
     refused_certificates: Vec<RefusedView>,
     /// Whether the cluster was restored, and `triumvir backup close` is still missing.
     restore_unfinished: bool,
+    /// `None` if the cluster has not told. It tells only operators.
+    stuck_sagas: Option<u64>,
     /// The same as text, and what else follows from the rest of the report.
     #[serde(skip)]
     pub(super) lines: Vec<String>,
@@ -87,7 +89,37 @@ impl Concerns {
             losses: losses.iter().map(LossView::new).collect(),
             refused_certificates: refused.collect(),
             restore_unfinished,
+            stuck_sagas: None,
             lines,
+        }
+    }
+
+    pub(super) async fn add_sagas(&mut self, client: &Client) {
+        let kinds = match sagas::counts(client).await {
+            Ok((kinds, _)) => kinds,
+            Err(failure) => {
+                return self.lines.push(format!(
+                    "it is not known whether sagas are stuck: {failure}"
+                ));
+            }
+        };
+        self.stuck_sagas = Some(kinds.iter().map(|kind| kind.stuck).sum());
+        for kind in kinds {
+            let name = kind.name;
+            for (number, state) in [(kind.stuck, "stuck"), (kind.failing, "failing")] {
+                if number > 0 {
+                    self.lines.push(format!(
+                        "{} {state}: `triumvir saga list --kind {name} --{state}`",
+                        sagas::number(number)
+                    ));
+                }
+            }
+            if kind.unclaimed_millis > sagas::UNCLAIMED_MILLIS {
+                let waited = view::millis(kind.unclaimed_millis);
+                self.lines.push(format!(
+                    "a saga of the kind {name} has waited {waited} for a worker"
+                ));
+            }
         }
     }
 }

@@ -37,7 +37,7 @@ pub(super) struct ClusterReport {
     open: Option<u64>,
     oldest_in_doubt_millis: Option<u64>,
     /// The feature level that the cluster uses.
-    feature_level: Option<u32>,
+    pub(super) feature_level: Option<u32>,
     /// For how long the leader has led.
     leading_millis: Option<u64>,
     replicas: Vec<ReplicaView>,
@@ -49,7 +49,7 @@ pub(super) struct ClusterReport {
     /// Transactions of which a participant has not followed the decision.
     ended_otherwise: Vec<String>,
     #[serde(flatten)]
-    concerns: Concerns,
+    pub(super) concerns: Concerns,
     /// The last hour. Minutes without transactions are missing.
     minutes: Vec<MinuteView>,
     /// The same as text.

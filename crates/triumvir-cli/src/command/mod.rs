@@ -26,6 +26,7 @@ pub(crate) mod outside;
 pub(crate) mod participant;
 pub(crate) mod prepared;
 pub(crate) mod removal;
+pub(crate) mod saga;
 pub(crate) mod server;
 pub(crate) mod snapshot;
 pub(crate) mod support_bundle;

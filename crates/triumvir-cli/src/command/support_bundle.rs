@@ -22,8 +22,9 @@ The file has the state of the cluster, the transactions in progress, and what op
 changed. For each replica and
 participant it has the settings, the latest log lines, and the metrics at two times. For
 key-value participants it also has the locks.
-It has no values or payloads of transactions, no names of locked keys, and no passwords. Log
-lines can name keys and errors of databases, so look through them before you pass the file on.
+It has no values or payloads of transactions, no data of sagas, no names of locked keys, and no
+passwords. Log lines can name keys and errors of databases, so look through them before you pass
+the file on.
 
 If a process does not answer, its directory in the file has only `error.txt`.
 
@@ -82,7 +83,7 @@ pub(crate) async fn run(
         Err(failure) => ("transactions-error.txt".to_owned(), failure.message),
     });
     files.push(match audit::fetch(&client).await {
-        Ok(listing) => file("audit.json", &listing)?,
+        Ok(listing) => file("audit.json", &listing.without_saga_keys())?,
         Err(failure) => ("audit-error.txt".to_owned(), failure.to_string()),
     });
     let mut silent = 0;

@@ -105,11 +105,11 @@ pub(super) async fn page(source: &Source, participant: &str, txn: TxnId) -> (Car
             lose,
             "If you can repair the reason for which it waits, do that instead: then it ends without help.".to_owned(),
         ],
-        typed: None,
         because: true,
         ends: Some(ends),
         button: format!("End it at {participant}"),
         back: format!("transaction/{txn}"),
+        ..Form::default()
     };
     (card, Some(form))
 }

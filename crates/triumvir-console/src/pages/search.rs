@@ -1,4 +1,4 @@
-//! The search for a transaction by its id.
+//! The search for a transaction by its id, or for a saga by its name.
 
 use askama::Template;
 use serde::Deserialize;
@@ -7,6 +7,8 @@ use triumvir_terminal::view::parse_txn;
 
 use super::Frame;
 use crate::cards::{Card, Tone, capital};
+use crate::look::Look;
+use crate::words::segment;
 
 /// The length of a UUID with hyphens, and without.
 const HYPHENATED: usize = 36;
@@ -20,8 +22,19 @@ pub(crate) struct Search {
 }
 
 impl Search {
+    /// The path of the page that has the answer. A saga's key can look like an id, so a known kind goes first.
+    pub(crate) fn path(&self, look: &Look) -> Option<String> {
+        let saga = triumvir_wire::sagas::name(self.id.trim()).ok();
+        let kind = saga.as_ref().map(|saga| saga.kind());
+        let is_known = look.sagas.kinds.iter().any(|one| Some(&*one.name) == kind);
+        match self.txn() {
+            Some(txn) if !is_known => Some(format!("transaction/{txn}")),
+            _ => Some(format!("saga/{}", segment(&saga?.0))),
+        }
+    }
+
     /// The first id in the text, which can be the name of a prepared transaction, or a line of a log.
-    pub(crate) fn txn(&self) -> Option<TxnId> {
+    fn txn(&self) -> Option<TxnId> {
         let words = self
             .id
             .split(|letter: char| !letter.is_ascii_alphanumeric());
@@ -43,10 +56,10 @@ struct Page {
 /// The page for a text without an id.
 pub(super) fn page(search: &Search, frame: Frame) -> askama::Result<String> {
     let why = parse_txn(search.id.trim()).err().unwrap_or_default();
-    let card = Card::new(Tone::None, "That is not a transaction id").says(
+    let card = Card::new(Tone::None, "That is not a transaction id or a saga").says(
         format!("{}.", capital(&why)),
         "The cluster does not know your order numbers: let the application log the id with each. You can paste a whole \
-         line of a log, or the name of a prepared transaction.",
+         line of a log, or the name of a prepared transaction. A saga's name has its kind: `order/42`.",
     );
     let frame = Frame {
         live: false,

@@ -258,6 +258,12 @@ impl LastState {
         (self.decisions.open().len(), self.decisions.ended().len())
     }
 
+    /// How many sagas have not ended.
+    #[must_use]
+    pub fn open_sagas(&self) -> usize {
+        self.decisions.sagas().open()
+    }
+
     /// Writes the data folder of the new cluster. Returns the time up to which ids belong to the lost one, in
     /// milliseconds since the Unix epoch.
     ///

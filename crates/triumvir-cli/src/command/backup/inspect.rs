@@ -40,6 +40,7 @@ struct Report {
     open: usize,
     /// Transactions whose outcome is known.
     ended: usize,
+    open_sagas: usize,
     replicas: Vec<Party>,
     participants: Vec<Party>,
 }
@@ -86,6 +87,7 @@ impl Report {
             newest_transaction: state.newest_millis().map(instant),
             open,
             ended,
+            open_sagas: state.open_sagas(),
             replicas: replicas.collect(),
             participants: participants.collect(),
         }
@@ -106,6 +108,12 @@ impl Report {
                 self.open, self.ended
             ),
         ];
+        if self.open_sagas > 0 {
+            lines.push(format!(
+                "sagas               {} open; a restore makes them stuck, and loses later ones",
+                self.open_sagas
+            ));
+        }
         if let Some(saved_at) = &self.saved_at {
             lines.insert(1, format!("saved               {saved_at}"));
         }

@@ -75,6 +75,8 @@ struct Report {
     data: PathBuf,
     /// Ids up to this time belong to the lost cluster.
     ids_until: String,
+    /// The sagas that were open.
+    stuck_sagas: usize,
     /// The command that starts the new cluster.
     command: String,
 }
@@ -98,6 +100,7 @@ pub(crate) async fn run(args: &Args, output: &Output) -> anyhow::Result<ExitCode
         confirm(&state.cluster, output)?;
     }
     let (cluster, source) = (state.cluster.clone(), state.source.clone());
+    let stuck_sagas = state.open_sagas();
     let new = NewReplica {
         replica,
         address: address.clone(),
@@ -118,6 +121,7 @@ pub(crate) async fn run(args: &Args, output: &Output) -> anyhow::Result<ExitCode
         source,
         data: args.data.clone(),
         ids_until: view::instant(until.saturating_mul(1000)),
+        stuck_sagas,
         command,
     };
     output.show(&report, || report.text())?;
@@ -178,10 +182,13 @@ fn given_up(state: &LastState, args: &Args) -> String {
            former replicas  {replicas}: they can never run again\n  \
            outcomes         those that are not in this state. Participants finish them; clients hear that they are \
          unknown (expired, TV0004)\n  \
+           sagas            open ones ({}) are stuck until you retry them. Any that started later are lost, perhaps \
+         half done: find them in your data\n  \
            new ids          for {}, only the cluster makes valid ones (see --ids-ahead)\n\
          If the other replicas are only unreachable, stop here and repair the network.",
         view::plain(&state.cluster),
         view::plain(&state.source),
+        state.open_sagas(),
         view::duration(args.ids_ahead),
     )
 }
@@ -209,8 +216,17 @@ fn user() -> String {
 
 impl Report {
     fn text(&self) -> String {
+        let sagas = match self.stuck_sagas {
+            0 => String::new(),
+            stuck => format!(
+                "\n\nstuck sagas: {stuck}. The lost cluster may have run further steps. After `triumvir backup close`:\n  \
+                 triumvir saga list --stuck            compare them with your data\n  \
+                 triumvir saga skip …                  for each step that has happened, or it happens twice\n  \
+                 triumvir saga retry --restored --yes"
+            ),
+        };
         format!(
-            "\nthe new cluster is in {}. Start it:\n  {}\nThen add replicas with `triumvir cluster add`",
+            "\nthe new cluster is in {}. Start it:\n  {}\nThen add replicas with `triumvir cluster add`{sagas}",
             self.data.display(),
             self.command
         )

@@ -1,0 +1,225 @@
+//! `triumvir saga`: starts, shows and repairs sagas.
+
+mod arguments;
+mod list;
+mod retry;
+mod show;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use triumvir_client::{Applied, Client};
+use triumvir_terminal::sagas::headline;
+use triumvir_wire::sagas::SagaView;
+use triumvir_wire::v1::{SagaDescription, SagaSkip};
+
+use self::arguments::{json, json_or_file, name, word};
+use super::members::quoted;
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::globals::{Globals, time};
+use crate::output::Output;
+
+const START_HELP: &str = "\
+The application's workers run the steps. A second start with the same input finds the same saga.
+
+Examples:
+  triumvir saga start order/42 --input '{\"item\": 7}' --wait 30s
+  triumvir saga start order/43 --file order.json";
+
+const SIGNAL_HELP: &str = "\
+The signal is kept if the saga has not reached the wait yet. The first signal wins.
+
+Example:
+  triumvir saga signal order/42 approved --value '{\"by\": \"ann\"}'";
+
+const CANCEL_HELP: &str = "\
+An attempt that is out ends first, and may take the saga past its pivot. A stuck saga stays stuck.
+`triumvir saga show --wait` tells the outcome.";
+
+const SKIP_HELP: &str = "\
+Nothing checks this against your data, so look there first. After a restore of the cluster, the
+saga stays stuck until `triumvir saga retry`, so that you can skip several steps.
+
+Examples:
+  triumvir saga skip order/42 --step charge --as done --result '\"ch_1\"' --because 'it is paid'
+  triumvir saga skip order/42 --step charge --undo --as done --because 'refunded by hand'";
+
+/// The commands below `triumvir saga`.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum SagaCommand {
+    /// Start a saga
+    #[command(after_help = START_HELP)]
+    Start {
+        #[command(flatten)]
+        saga: Awaited,
+        /// Its input. Without one, it is null
+        #[arg(long, value_name = "JSON", value_parser = json, allow_negative_numbers = true)]
+        input: Option<String>,
+        /// Read the input from a file. `-` reads stdin
+        #[arg(long, conflicts_with = "input")]
+        file: Option<PathBuf>,
+    },
+    /// Show the steps of a saga, its data, and what to do
+    Show(Awaited),
+    /// List the open sagas, and count them by kind
+    List(list::Args),
+    /// Give a wait of a saga its result
+    #[command(after_help = SIGNAL_HELP)]
+    Signal {
+        #[command(flatten)]
+        saga: Named,
+        /// The name of the wait
+        #[arg(value_parser = word)]
+        signal: String,
+        /// Its result. Without one, it is null
+        #[arg(long, value_name = "JSON", value_parser = json, allow_negative_numbers = true)]
+        value: Option<String>,
+        /// Read the value from a file. `-` reads stdin
+        #[arg(long, conflicts_with = "value")]
+        file: Option<PathBuf>,
+    },
+    /// Undo a saga, unless it is past its pivot
+    #[command(after_help = CANCEL_HELP)]
+    Cancel(Named),
+    /// Run the current step of a stuck or failing saga now
+    #[command(after_help = retry::HELP)]
+    Retry(retry::Args),
+    /// End the current step of a saga without running it
+    #[command(after_help = SKIP_HELP)]
+    Skip(SkipArgs),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Named {
+    /// The saga, such as order/42
+    #[arg(value_name = "KIND/KEY", value_parser = name)]
+    name: String,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Awaited {
+    /// The saga, such as order/42
+    #[arg(value_name = "KIND/KEY", value_parser = name)]
+    name: String,
+    /// Wait so long for its end. The exit status is then 0 if it is done, 3 if it is undone, and 4 if it is still open
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    wait: Option<Duration>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct SkipArgs {
+    #[command(flatten)]
+    saga: Named,
+    /// The current step. It is named, so that a retried command does not skip the next one
+    #[arg(long, value_parser = word)]
+    step: String,
+    /// Skip the step's compensation
+    #[arg(long)]
+    undo: bool,
+    /// How it counts
+    #[arg(long = "as", value_name = "END")]
+    end: End,
+    /// The result of a step that is done, for later steps and its compensation
+    #[arg(long, value_name = "JSON", value_parser = json, allow_negative_numbers = true, conflicts_with = "undo")]
+    result: Option<String>,
+    /// Why, for the audit log
+    #[arg(long, value_name = "TEXT")]
+    because: String,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+enum End {
+    /// Its work is there. The saga goes on
+    Done,
+    /// Nothing of its work is there. The earlier steps are undone
+    Refused,
+}
+
+/// # Errors
+///
+/// The cluster did not answer or refused, or a saga that was waited for is not done.
+pub(crate) async fn run(
+    command: SagaCommand,
+    globals: &Globals,
+    output: &Output,
+) -> anyhow::Result<ExitCode> {
+    let client = &super::client(globals)?;
+    let sagas = client.sagas();
+    let changed = match command {
+        SagaCommand::List(args) => return list::run(args, client, output).await,
+        SagaCommand::Start { saga, input, file } => {
+            let started = sagas.start(&saga.name, json_or_file(input, file)?).await;
+            return show(started.map_err(Failure::from)?, saga.wait, client, output).await;
+        }
+        SagaCommand::Show(saga) => {
+            let found = sagas.describe(&saga.name).await;
+            return show(found.map_err(Failure::from)?, saga.wait, client, output).await;
+        }
+        SagaCommand::Signal {
+            saga,
+            signal,
+            value,
+            file,
+        } => {
+            sagas
+                .signal(&saga.name, &signal, json_or_file(value, file)?)
+                .await
+        }
+        SagaCommand::Cancel(saga) => sagas.cancel(&saga.name).await,
+        SagaCommand::Retry(args) => match &args.name {
+            Some(name) => sagas.retry(name).await,
+            None => return retry::many(&args, client, output).await,
+        },
+        SagaCommand::Skip(args) => sagas.skip(&args.saga.name, args.skip()?).await,
+    };
+    show(changed.map_err(Failure::from)?, None, client, output).await
+}
+
+async fn show(
+    mut saga: SagaDescription,
+    wait: Option<Duration>,
+    client: &Client,
+    output: &Output,
+) -> anyhow::Result<ExitCode> {
+    if let Some(wait) = wait {
+        let waited = client.sagas().wait(&saga.name, wait).await;
+        // The saga exists, so "nothing was applied" would be wrong.
+        saga = waited.map_err(|failure| match failure.is_retryable() {
+            true => Failure::from(failure.with_applied(Applied::Unknown)),
+            false => Failure::from(failure),
+        })?;
+    }
+    let saga = SagaView::from(saga);
+    output.show(&saga, || show::text(&saga, output))?;
+    let failure = match (wait, saga.state) {
+        (None, _) | (_, "done") => return Ok(Exit::Ok.into()),
+        (_, "undone") => Failure::new(Exit::Aborted, headline(&saga)),
+        _ => Failure::new(
+            Exit::Unknown,
+            format!("{} has not ended in time", saga.name),
+        )
+        .next(format!(
+            "wait again: triumvir saga show {} --wait 1m",
+            quoted(&saga.name)
+        )),
+    };
+    Err(failure.into())
+}
+
+impl SkipArgs {
+    fn skip(&self) -> Result<SagaSkip, Failure> {
+        let refused = self.end == End::Refused;
+        if refused && (self.undo || self.result.is_some()) {
+            return Err(Failure::usage("--undo and --result need `--as done`"));
+        }
+        Ok(SagaSkip {
+            step: self.step.clone(),
+            undo: self.undo,
+            refused,
+            result: self.result.clone().unwrap_or_default(),
+            because: self.because.clone(),
+        })
+    }
+}

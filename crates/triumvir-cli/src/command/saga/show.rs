@@ -1,0 +1,98 @@
+//! One saga as text, with the commands that lead on.
+
+use triumvir_terminal::sagas;
+use triumvir_wire::sagas::SagaView;
+
+use crate::command::fixed;
+use crate::command::members::quoted;
+use crate::output::Output;
+use crate::paint::Tone;
+use crate::view;
+
+pub(super) fn text(saga: &SagaView, output: &Output) -> String {
+    let headline = output.paint().tone(Tone::Strong, sagas::headline(saga));
+    let mut parts = vec![format!("{headline}{}", labelled(&facts(saga)))];
+    let mut table = output.table(["step", "state", "ended", "transaction", "note"]);
+    for line in sagas::timeline(saga) {
+        table.add_row([
+            line.step,
+            line.state.to_owned(),
+            line.at_millis.map(instant).unwrap_or_default(),
+            line.transaction.unwrap_or_default(),
+            line.note,
+        ]);
+    }
+    if !table.is_empty() {
+        parts.push(fixed(table, &[0, 1, 3]).trim_fmt());
+    }
+    parts.push(format!(
+        "{}{}",
+        sagas::advice(saga),
+        labelled(&commands(saga))
+    ));
+    parts.join("\n\n")
+}
+
+pub(super) fn instant(millis: u64) -> String {
+    view::instant(millis.saturating_mul(1000))
+}
+
+fn facts(saga: &SagaView) -> Vec<(String, String)> {
+    let mut facts = Vec::new();
+    let mut add = |label: &str, text: &str| facts.push((label.to_owned(), view::plain(text)));
+    sagas::reasons(saga).for_each(|(label, text)| add(label, text));
+    sagas::times(saga).for_each(|(label, at)| add(label, &instant(at)));
+    match (&saga.key, &saga.transaction) {
+        (Some(key), _) if sagas::is_at_call(saga) => add("idempotency key", key),
+        (_, Some(txn)) if saga.state == "starting" => add("transaction", txn),
+        _ => {}
+    }
+    sagas::data(saga)
+        .iter()
+        .for_each(|(label, json)| add(label, json));
+    facts
+}
+
+fn commands(saga: &SagaView) -> Vec<(String, String)> {
+    let command = |label: &str, verb: &str, rest: &str| {
+        (
+            format!("{label}:"),
+            format!("triumvir saga {verb} {}{rest}", quoted(&saga.name)),
+        )
+    };
+    match (sagas::state(saga), &saga.step) {
+        ("stuck", Some(step)) => {
+            let undo = if saga.undo { " --undo" } else { "" };
+            let skip = |end| format!(" --step {step}{undo} --as {end} --because 'TEXT'");
+            let mut all = vec![
+                command("to run it", "retry", ""),
+                command("if it has happened", "skip", &skip("done")),
+            ];
+            if sagas::may_refuse(saga) {
+                all.push(command(
+                    "to undo the steps before it",
+                    "skip",
+                    &skip("refused"),
+                ));
+            }
+            all
+        }
+        ("stuck", None) => vec![command("to go on", "retry", "")],
+        ("failing", _) if saga.due_millis.is_some() => vec![command("to run it now", "retry", "")],
+        ("waiting", Some(wait)) => vec![command("to send it", "signal", &format!(" {wait}"))],
+        _ => Vec::new(),
+    }
+}
+
+/// Each on a new line.
+fn labelled(lines: &[(String, String)]) -> String {
+    let width = lines
+        .iter()
+        .map(|(label, _)| label.len())
+        .max()
+        .unwrap_or(0);
+    lines
+        .iter()
+        .map(|(label, text)| format!("\n  {label:width$}  {text}"))
+        .collect()
+}
