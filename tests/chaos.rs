@@ -55,6 +55,7 @@ async fn a_healthy_cluster_gets_a_good_verdict() -> anyhow::Result<()> {
     let committed = verdict["counts"]["committed"].as_u64();
     ensure!(committed > Some(10), "{verdict}");
     let checks = verdict["checks"].as_array().context("no checks")?;
+    ensure!(output.stdout.contains("every step of a saga"), "{output:?}");
     let examined = checks.iter().filter(|check| check["examined"] != 0);
     ensure!(examined.count() >= checks.len() - 1, "{verdict}");
     let page = std::fs::read_to_string(Path::new(&*folder).join("report.html"))?;

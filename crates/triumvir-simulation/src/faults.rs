@@ -126,9 +126,14 @@ pub(crate) fn has_storm(seed: u64) -> bool {
     seed % 2 == 1
 }
 
-/// Whether sagas run beside the transactions. They make a simulation much longer.
+/// Whether sagas run beside the transactions.
 pub(crate) fn has_sagas(seed: u64) -> bool {
     seed.is_multiple_of(3)
+}
+
+/// Whether the cluster is lost while its sagas are half done.
+fn loses_sagas(seed: u64) -> bool {
+    seed % 12 == 6
 }
 
 /// Whether the only fault is that the operator restores a cluster which still runs.
@@ -145,8 +150,12 @@ pub(crate) fn goes_back(seed: u64) -> bool {
 pub(crate) fn plan(seed: u64, nodes: usize, within: Duration) -> Vec<Fault> {
     let mut random = StdRng::seed_from_u64(seed);
     let has_storm = has_storm(seed);
-    // A storm needs a cluster that works for most of the time.
-    let most = if has_storm { 3 } else { FAULTS_MAX - 2 };
+    // A storm needs a cluster that works for most of the time. So do sagas that are to get ahead of a backup.
+    let most = if has_storm || loses_sagas(seed) {
+        3
+    } else {
+        FAULTS_MAX - 2
+    };
     let count = random.random_range(1..=most);
     // Some failures need several faults of the same process.
     let mut victims: Vec<_> = (0..nodes).collect();
@@ -155,10 +164,13 @@ pub(crate) fn plan(seed: u64, nodes: usize, within: Duration) -> Vec<Fault> {
     let mut faults: Vec<_> = (0..count)
         .map(|_| Fault::new(&mut random, &victims, nodes, within))
         .collect();
-    if random.random_bool(LOSSES) {
+    if random.random_bool(LOSSES) || loses_sagas(seed) {
         // Wrong clocks would make ids from before the loss look like later ones.
         faults.retain(|fault| fault.kind != Kind::Clock);
-        let loss = Fault::new(&mut random, &victims, nodes, within);
+        let mut loss = Fault::new(&mut random, &victims, nodes, within);
+        if loses_sagas(seed) {
+            loss.at = within - loss.at / 4;
+        }
         for (kind, at) in [(Kind::Backup, loss.at / 2), (Kind::LostCluster, loss.at)] {
             faults.push(Fault { kind, at, ..loss });
         }

@@ -8,10 +8,10 @@ fn simulate(seed: u64, flags: &[&str]) -> Output {
     command.args(flags).output().unwrap()
 }
 
-/// Every packet and every write, with its time.
+/// Every packet and every write, with its time. This seed has a storm and sagas.
 #[test]
 fn the_same_seed_gives_the_same_bytes() {
-    let [one, other] = [(); 2].map(|()| simulate(1, &["--trace"]));
+    let [one, other] = [(); 2].map(|()| simulate(3, &["--trace"]));
     assert!(one.status.success(), "{one:?}");
     assert!(one.stdout.len() > 100_000, "it has a trace");
     assert!(one.stdout == other.stdout, "the traces differ");
@@ -61,6 +61,25 @@ fn each_rule_about_outside_resources_is_needed() {
             said.contains("outside resources disagree") || said.contains("needs an operator")
         };
         let seed = (1..200).find(|seed| is_noticed(*seed));
+        assert!(simulate(seed.expect(rule), &[]).status.success(), "{rule}");
+    }
+}
+
+/// Every third seed has sagas. Odd ones have a storm, and from 6 on, every twelfth has a restore.
+#[cfg(feature = "mutants")]
+#[test]
+fn the_rules_that_make_a_step_happen_once_are_needed() {
+    for (rule, first, every, anomaly) in [
+        ("commit_without_result", 3, 3, "repeated step"),
+        ("release_unfenced", 3, 3, "repeated step"),
+        ("move_at_pre_commit", 3, 6, "wrong steps"),
+        ("restored_saga_runs", 6, 12, "repeated step"),
+    ] {
+        let is_noticed = |seed: &u64| {
+            let output = simulate(*seed, &[&format!("--break={rule}")]);
+            String::from_utf8_lossy(&output.stdout).contains(anomaly)
+        };
+        let seed = (first..).step_by(every).take(200).find(is_noticed);
         assert!(simulate(seed.expect(rule), &[]).status.success(), "{rule}");
     }
 }

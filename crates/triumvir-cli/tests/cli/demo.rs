@@ -82,6 +82,22 @@ fn the_audit_passes_after_the_leader_and_a_participant_were_killed() {
 }
 
 #[test]
+fn sagas_are_done_or_undone_although_a_worker_is_killed_too() {
+    let output = triumvir(&["demo", "--saga", "--rows", "100"]);
+    assert!(output.status.success(), "{}", text(&output));
+    let report = report(&output);
+    assert_eq!(report["outcomes"]["committed"], 90);
+    assert_eq!(report["outcomes"]["refused"], 10);
+    assert_eq!(
+        report["outages"][2]["killed"],
+        "one of two worker processes"
+    );
+    let timeline = report["saga"]["timeline"].as_array().unwrap();
+    let kinds: Vec<_> = timeline.iter().map(|event| &event["kind"]).collect();
+    assert_eq!(kinds, ["done", "done", "refused", "undone", "undone"]);
+}
+
+#[test]
 fn the_audit_names_the_store_that_was_broken() {
     for store in ["orders", "inventory", "payments"] {
         let output = triumvir(&["demo", "--rows", "30", "--no-kill", "--sabotage", store]);

@@ -1,4 +1,4 @@
-//! Kills the leader, a participant and the database server with SIGKILL while orders are replayed,
+//! Kills the leader, a participant, and the database server or a worker with SIGKILL while orders are replayed,
 //! and restarts them.
 
 use std::fmt::Display;
@@ -12,6 +12,7 @@ use super::database::Server;
 use super::ledger::ClientOutcome;
 use super::meter::{Answer, Meter};
 use super::progress::Progress;
+use super::saga::Workers;
 use super::storage::Storage;
 use crate::stall;
 use triumvir_terminal::view::duration;
@@ -24,7 +25,7 @@ const VICTIM: Store = Store::Inventory;
 pub(super) struct Fault {
     /// The process, as text for people.
     pub(super) who: String,
-    /// What the process is: `leader`, `participant` or `database`.
+    /// What the process is: `leader`, `participant`, `database` or `worker`.
     pub(super) role: &'static str,
     /// The name of the process.
     pub(super) target: String,
@@ -68,9 +69,11 @@ pub(super) struct Plan<'a> {
     pub(super) storage: Storage,
     /// The database server, if it may be killed.
     pub(super) server: Option<&'a mut Server>,
+    /// The workers, if the orders are sagas.
+    pub(super) workers: Option<&'a mut Workers>,
 }
 
-/// Kills the leader, then a participant, then the database server. Restarts the replica when the
+/// Kills the leader, then a participant, then the database server or a worker. Restarts the replica when the
 /// others have a leader, and the others at once.
 ///
 /// # Errors
@@ -83,7 +86,7 @@ pub(super) async fn kill_processes(
     progress: &Progress<'_>,
 ) -> anyhow::Result<Vec<Fault>> {
     let mut settled = meter.watch_settled();
-    let count = if plan.server.is_some() { 3 } else { 2 };
+    let count = 2 + u64::from(plan.server.is_some() || plan.workers.is_some());
     let total = plan.total;
     let at = |fault: u64| move |settled: &u64| *settled >= total * fault / (count + 1);
     // The sender lives as long as the meter.
@@ -123,6 +126,16 @@ pub(super) async fn kill_processes(
         server.restart().await?;
         let after = third.end(meter);
         progress.say(&format!("the {name} server is up again after {after}"));
+        faults.push(third);
+    }
+    if let Some(workers) = plan.workers {
+        let _ = settled.wait_for(at(3)).await;
+        let who = "one of two worker processes".to_owned();
+        let mut third = Fault::new(who, "worker", &"worker", meter);
+        workers.kill().await?;
+        progress.say(&third.text());
+        workers.add()?;
+        progress.say(&format!("restarted the worker after {}", third.end(meter)));
         faults.push(third);
     }
     Ok(faults)

@@ -15,6 +15,7 @@ mod reading;
 mod replay;
 mod report;
 mod sabotage;
+mod saga;
 mod storage;
 
 use std::path::PathBuf;
@@ -38,6 +39,7 @@ use progress::Progress;
 use reading::Stores;
 use replay::Replayed;
 use report::{Latency, Report};
+use saga::Workers;
 use triumvir_terminal::Signals;
 use triumvir_terminal::exit::Exit;
 use triumvir_terminal::failure::Failure;
@@ -56,8 +58,13 @@ With --postgres or --mariadb, the stores are tables in a database, and the audit
 Without a URL the demo starts a server of its own, and kills that, too. It never kills your
 server. There it creates the schema triumvir_demo, and removes it at the end.
 
+With --saga, each purchase is a saga: reserve, charge, ship. Shipping is only pretended. It
+refuses every tenth order, which is then undone. Two worker processes run the steps, and
+the demo kills one of them, too.
+
 Examples:
   triumvir demo
+  triumvir demo --saga
   triumvir demo --postgres
   triumvir demo --postgres postgres://localhost/test
   triumvir demo --mariadb mysql://root@localhost
@@ -96,6 +103,12 @@ pub struct Args {
     #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = "",
         conflicts_with = "postgres")]
     mariadb: Option<String>,
+    /// Run each order as a saga, and undo some of them
+    #[arg(long, conflicts_with_all = ["postgres", "mariadb"])]
+    saga: bool,
+    /// Be a worker process of --saga
+    #[arg(long, num_args = 2, value_names = ["REPLICAS", "TLS"], hide = true)]
+    worker: Vec<String>,
     /// Keep the data directories and logs, and the tables in your database
     #[arg(long)]
     keep: bool,
@@ -115,6 +128,9 @@ pub struct Args {
 /// an error, the exit status says so.
 pub fn run<'a>(args: &'a Args, output: &'a Output) -> LocalBoxFuture<'a, anyhow::Result<ExitCode>> {
     Box::pin(async move {
+        if let [replicas, tls] = &args.worker[..] {
+            return saga::work(replicas, tls, args.clients).await;
+        }
         let orders = read_orders(args)?;
         let mut signals = Signals::new()?;
         let mut databases = match (&args.postgres, &args.mariadb) {
@@ -265,14 +281,22 @@ async fn play_on(
         orders.len()
     ))?;
 
+    let workers = args.saga.then(|| Workers::start(cluster, args.clients));
+    let mut workers = workers.transpose()?;
     let meter = Meter::new();
     let progress = Progress::new(output, orders.len() as u64);
     let plan = Plan {
         total: orders.len() as u64,
         storage,
         server: databases.as_deref_mut().and_then(Databases::server),
+        workers: workers.as_mut(),
     };
-    let replay = replay::replay(&client, storage, orders, args.clients.into(), &meter);
+    let replay = async {
+        match args.saga {
+            true => saga::replay(&client, orders, args.clients.into(), &meter).await,
+            false => replay::replay(&client, storage, orders, args.clients.into(), &meter).await,
+        }
+    };
     let replayed = replay_and_kill(args, replay, cluster, plan, &meter, &progress).await;
     let took = meter.elapsed();
     progress.finish();
@@ -308,6 +332,7 @@ async fn play_on(
         orders_per_second: counts.committed as f64 / took.as_secs_f64().max(f64::EPSILON),
         latency_millis: Latency::of(&meter),
         outages: outages(&faults, &meter.answers()),
+        saga: replayed.saga.map(Into::into),
         audit,
         sabotaged: args.sabotage,
         folder: args.keep.then(|| cluster.folder().display().to_string()),

@@ -9,7 +9,7 @@ const SHIPPED: &str = include_str!("../../data/cdnow_purchases_7000.csv");
 const SHIPPED_NAME: &str = "the shipped orders";
 
 /// One purchase.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub(super) struct Order {
     /// The number of the order in the sequence by date, from 1.
     pub(super) row: u32,

@@ -104,7 +104,7 @@ fn operation(storage: Storage, answer: meter::Answer) -> Operation {
         steps: steps.into(),
         answer: match answer.outcome {
             ClientOutcome::Committed => Answer::Committed(Vec::new()),
-            ClientOutcome::Refused => Answer::Aborted("no stock".to_owned()),
+            ClientOutcome::Refused => Answer::Aborted("refused".to_owned()),
             ClientOutcome::Unknown => Answer::Unknown("no answer".to_owned()),
         },
     }

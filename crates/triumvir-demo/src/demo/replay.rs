@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use triumvir_client::{Applied, Client, TxnId};
+use triumvir_client::{Applied, Client, SagaDescription, TxnId};
 
 use super::ledger::{ClientOutcome, Ledger};
 use super::meter::Meter;
@@ -28,6 +28,8 @@ pub(super) struct Replayed {
     pub(super) ledger: Ledger,
     /// Orders with an unknown outcome, with their transactions.
     pub(super) unknown: Vec<(u32, TxnId)>,
+    /// With `--saga`: the saga to which most has happened.
+    pub(super) saga: Option<SagaDescription>,
 }
 
 /// Sets the initial stock in the key-value store.

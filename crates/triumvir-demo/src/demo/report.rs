@@ -10,6 +10,7 @@ use super::ledger::Counts;
 use super::meter::{Detours, Meter, quantile};
 use triumvir_terminal::output::Output;
 use triumvir_terminal::paint::Tone;
+use triumvir_wire::sagas::SagaView;
 
 /// The report. The field names are stable.
 #[derive(Debug, Serialize)]
@@ -32,6 +33,10 @@ pub(super) struct Report {
     pub(super) latency_millis: Latency,
     /// The processes that were killed.
     pub(super) outages: Vec<Outage>,
+    /// With `--saga`: one of the sagas. Those that are done count as committed, those that are undone as refused, and
+    /// all failed attempts as aborts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) saga: Option<SagaView>,
     /// The checks of the audit.
     pub(super) audit: Vec<Check>,
     /// The store that `--sabotage` has damaged.
@@ -80,6 +85,9 @@ impl Report {
         if !self.outages.is_empty() {
             text.push_str(&format!("\n\n{}", self.outage_table(output)));
         }
+        if let Some(saga) = &self.saga {
+            text.push_str(&format!("\n\n{}", super::saga::timeline(saga, output)));
+        }
         text.push_str(&format!("\n\n{}", self.audit_table(output)));
         for check in &self.audit {
             for finding in &check.findings {
@@ -116,13 +124,22 @@ impl Report {
             repeats,
         } = self.detours;
         let latency = &self.latency_millis;
-        let rows = [
-            ("orders committed", committed.to_string()),
-            ("orders refused (no stock)", refused.to_string()),
-            ("outcomes unknown", unknown.to_string()),
-            ("conflicts, tried again", conflicts.to_string()),
-            ("other aborts, tried again", aborts.to_string()),
-            ("no answer for 5 s, sent again", repeats.to_string()),
+        let counts = match self.saga {
+            Some(_) => vec![
+                ("sagas done", committed.to_string()),
+                ("sagas undone", refused.to_string()),
+                ("failed attempts, tried again", aborts.to_string()),
+            ],
+            None => vec![
+                ("orders committed", committed.to_string()),
+                ("orders refused (no stock)", refused.to_string()),
+                ("outcomes unknown", unknown.to_string()),
+                ("conflicts, tried again", conflicts.to_string()),
+                ("other aborts, tried again", aborts.to_string()),
+                ("no answer for 5 s, sent again", repeats.to_string()),
+            ],
+        };
+        let times = [
             ("time", time(Some(self.replay_millis))),
             (
                 "orders per second",
@@ -133,7 +150,7 @@ impl Report {
             ("latency p99", time(latency.p99)),
             ("latency max", time(latency.max)),
         ];
-        for (name, value) in rows {
+        for (name, value) in counts.into_iter().chain(times) {
             table.add_row([name.to_owned(), value]);
         }
         table.to_string()
@@ -145,7 +162,10 @@ impl Report {
             "after orders",
             "in progress",
             "restarted after",
-            "commits stopped for",
+            match self.saga {
+                Some(_) => "no saga done for",
+                None => "commits stopped for",
+            },
             "resumed after",
         ]);
         for outage in &self.outages {
