@@ -7,6 +7,7 @@ mod copies;
 mod mutants;
 mod outside;
 mod restore;
+mod sagas;
 mod testdata;
 
 /// The checker allocates millions of small states.

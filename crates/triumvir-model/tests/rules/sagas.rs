@@ -1,0 +1,141 @@
+//! Checks the rules of sagas. `testdata/` has an execution that goes wrong without each rule. `TRIUMVIR_BLESS=1` rewrites
+//! these files.
+
+mod clients;
+mod model;
+mod properties;
+mod run;
+mod runs;
+mod state;
+mod stores;
+mod world;
+
+use std::collections::{HashSet, VecDeque};
+use std::hash::BuildHasher as _;
+
+use foldhash::quality::FixedState;
+use properties::*;
+use run::{Event, Run, Slow};
+use runs::*;
+use stateright::{Checker, HasDiscoveries, Model as _};
+use triumvir_protocol::Mode::{ThreePhase, TwoPhase};
+
+use crate::testdata;
+
+/// Maximum number of generated states of one search, including repeated ones.
+const STATES_MAX: usize = 1_000_000;
+
+fn holds(run: Run, reaches: &[&'static str]) {
+    let checker = run.checker().target_state_count(STATES_MAX);
+    let checker = checker.finish_when(HasDiscoveries::AnyFailures);
+    let checker = checker.spawn_bfs().join();
+    assert!(checker.state_count() < STATES_MAX, "too many states");
+    let mut found = checker.discoveries();
+    for property in always() {
+        let wrong = found.remove(property.name).map(|path| path.into_actions());
+        assert_eq!(wrong, None, "not true: {}", property.name);
+    }
+    for name in reaches {
+        assert!(found.contains_key(name), "never: {name}");
+    }
+}
+
+/// A shortest execution that violates `property`. The checker returns longer ones.
+fn shortest(run: &Run, property: &'static str) -> Vec<Event> {
+    let (holds, mut seen) = (run.property(property).condition, HashSet::new());
+    let mut queue = VecDeque::from([(run.init_states().remove(0), Vec::new())]);
+    while let Some((state, events)) = queue.pop_front() {
+        if !holds(run, &state) {
+            return events;
+        }
+        for (event, next) in run.next_steps(&state) {
+            if seen.len() < STATES_MAX && seen.insert(FixedState::default().hash_one(&next)) {
+                queue.push_back((next, [&events[..], &[event]].concat()));
+            }
+        }
+    }
+    panic!("still true: {property}");
+}
+
+fn caught(name: &str, run: &Run, property: &'static str) {
+    let title = format!("{name}: not true: {property}");
+    testdata::compare_steps(name, &title, &shortest(run, property));
+}
+
+macro_rules! runs {
+    ($($test:ident: $run:expr $(, $reaches:ident)*;)*) => {
+        $(#[test]
+        fn $test() {
+            holds($run, &[DONE, $($reaches),*]);
+        })*
+    };
+}
+
+runs! {
+    in_three_phases: commits(ThreePhase, 2), UNDONE, RIVALS, NO_RESULT, FENCED, EXPIRED;
+    in_two_phases: commits(TwoPhase, 2), UNDONE, RIVALS, NO_RESULT, EXPIRED;
+    with_an_outside_resource: commits(ThreePhase, 1), UNDONE, RIVALS, FENCED, EXPIRED, OWED;
+    without_participants: commits(TwoPhase, 0), UNDONE, RIVALS, EXPIRED, OWED;
+    one_step_in_three_phases: one_step(ThreePhase, 2), RIVALS, NO_RESULT, FENCED, EXPIRED;
+    one_step_in_two_phases: one_step(TwoPhase, 2), RIVALS, NO_RESULT, EXPIRED;
+    one_step_with_an_outside_resource: one_step(ThreePhase, 1), RIVALS, FENCED, EXPIRED, OWED;
+    one_step_without_participants: one_step(TwoPhase, 0), RIVALS, EXPIRED, OWED;
+    with_stray_work: stray_work(), NO_RESULT;
+    with_slow_workers: overload(Slow::Worker), UNDONE;
+    with_slow_votes: overload(Slow::Vote), UNDONE;
+    with_calls: calls(), UNDONE, RIVALS, RECALLED, SKIPPED;
+    with_a_time_limit: time_limit(), UNDONE, RECALLED;
+    with_waits: waits(), UNDONE, EARLY;
+    with_operators: operators(), UNDONE, SKIPPED;
+    with_autocommits: autocommits(), UNDONE, SKIPPED;
+    with_heuristic_outcomes: heuristics(), UNDONE, DAMAGED;
+    with_starts: starts(), REPLACED, FENCED;
+    with_many_starts: many_starts(), REPLACED;
+    with_deployments: deployments(), UNDONE;
+    restored_in_three_phases: restores(ThreePhase, 2), SKIPPED;
+    restored_in_two_phases: restores(TwoPhase, 2), SKIPPED;
+    restored_with_an_outside_resource: restores(TwoPhase, 1), SKIPPED, OWED;
+    restored_without_participants: restores(TwoPhase, 0), SKIPPED, OWED;
+    restored_with_compensations: restores_with_compensations(), UNDONE, SKIPPED;
+}
+
+macro_rules! mutants {
+    ($($test:ident: $rule:ident, $run:expr, $property:ident;)*) => {
+        $(#[test]
+        fn $test() {
+            let mut run = $run;
+            run.rules.$rule = true;
+            caught(stringify!($test), &run, $property);
+        })*
+    };
+}
+
+mutants! {
+    s01_commit_without_result: commit_without_result, commits(TwoPhase, 2), ORDER;
+    s02_release_unfenced: release_unfenced, calls(), ORDER;
+    s02_release_open: release_open, one_step(TwoPhase, 2), OUTCOME;
+    s03_move_at_pre_commit: move_at_pre_commit, commits(ThreePhase, 2), ORDER;
+    s03_move_unconfirmed: move_unconfirmed, commits(TwoPhase, 0), ORDER;
+    s04_attempt_outlives_horizon: attempt_outlives_horizon, commits(TwoPhase, 2), GOES_ON;
+    s05_result_covers_all: result_covers_all, stray_work(), ORDER;
+    s06_error_undoes: error_undoes, calls(), CAUSE;
+    s07_fixed_timeout: fixed_timeout, overload(Slow::Worker), ATTEMPTS;
+    s07_release_during_vote: release_during_vote, overload(Slow::Vote), ATTEMPTS;
+    s08_undo_during_call: undo_during_call, calls(), OUTCOME;
+    s09_call_for_ever: call_for_ever, calls(), ORDER;
+    s10_undo_after_pivot: undo_after_pivot, operators(), PIVOT;
+    s11_never_stuck: never_stuck, operators(), OUTCOME;
+    s11_never_stuck_autocommit: never_stuck, autocommits(), ORDER;
+    s11_never_stuck_heuristic: never_stuck, heuristics(), OUTCOME;
+    s12_early_signal_lost: early_signal_lost, waits(), CAUSE;
+    s12_last_signal_wins: last_signal_wins, waits(), SIGNAL;
+    s13_start_again: start_again, many_starts(), ORDER;
+    s13_start_any_input: start_any_input, starts(), START;
+    s13_start_unfenced: start_unfenced, many_starts(), START;
+    s14_claim_any_step: claim_any_step, deployments(), CODE;
+    s14_plan_replaced: plan_replaced, deployments(), ORDER;
+    s15_skip_any_step: skip_any_step, operators(), OUTCOME;
+    s16_restored_saga_runs: restored_saga_runs, restores_with_compensations(), ORDER;
+    s16_resume_before_close: resume_before_close, restores(ThreePhase, 2), ORDER;
+    s16_restore_drops_commit: restore_drops_commit, restores(TwoPhase, 0), ORDER;
+}

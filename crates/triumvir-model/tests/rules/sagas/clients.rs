@@ -1,0 +1,187 @@
+//! What workers, the application and the operator do.
+
+use std::sync::Arc;
+
+use triumvir_protocol::sagas::{NO_VALUE, Offer, Release, SagaRecord, Skip, Step, StepKind, Task};
+
+use super::run::Event::{self, *};
+use super::run::{Run, Slow, TIMEOUT};
+use super::state::{Client, State, Work, id, name};
+use super::world::pivot;
+
+/// The name of the wait.
+pub(super) const WAIT: &str = "approved";
+
+impl State {
+    fn release(&mut self, txn: usize, how: fn(Arc<str>) -> Release) {
+        let how = how("failed".into());
+        self.txns[txn].client = Client::Gone;
+        self.world.may_undo |= matches!(how, Release::Refused(_));
+        self.record(SagaRecord::Release(id(txn), how));
+    }
+
+    fn call(&mut self, txn: usize, accepts: bool) {
+        match &self.txns[txn].work {
+            Work::Attempt(task, key) if self.world.call(*key, task, accepts) => {
+                self.txns[txn].client = Client::Commits;
+            }
+            _ => self.release(txn, Release::Refused),
+        }
+    }
+
+    fn current(&self) -> Option<Task> {
+        let saga = self.saga()?;
+        Some(saga.current()?.task(saga.back))
+    }
+
+    fn skip(&mut self, Task { step, undo, .. }: Task, is_done: bool) -> bool {
+        let (result, because) = (is_done.then(|| NO_VALUE.into()), "seen".into());
+        let skip = Skip {
+            step,
+            undo,
+            result,
+            because,
+        };
+        self.world.skip = Some(skip.clone());
+        self.record(SagaRecord::Skip(name(), skip))
+    }
+
+    /// The operator repairs a damaged store, skips what the stores show, and retries the rest.
+    fn resume(&mut self) -> bool {
+        if std::mem::take(&mut self.world.is_damaged) {
+            self.world.lists[1] = self.world.lists[0].clone();
+        }
+        match self.current() {
+            Some(task) if self.world.shows(&task) > 0 => self.skip(task, true),
+            Some(task) if !task.undo && self.world.has_compensated() => self.skip(task, false),
+            _ => self.record(SagaRecord::Retry(name())),
+        }
+    }
+
+    pub(super) fn start(&mut self, input: &'static str, in_transaction: bool) -> Option<()> {
+        let txn = in_transaction.then(|| self.next_id());
+        let start = SagaRecord::Start {
+            name: name(),
+            input: input.into(),
+            txn,
+        };
+        self.record(start).then_some(())?;
+        if in_transaction && self.saga()?.starting.map(|start| start.txn) == txn {
+            self.begin(Work::Start(input), Client::Commits);
+        } else {
+            self.world.inputs.insert(input);
+        }
+        Some(())
+    }
+}
+
+impl Run {
+    fn claim(&self, state: &mut State, offer: &Offer) -> Option<()> {
+        let txn = state.next_id();
+        state.record(SagaRecord::Claim {
+            name: name(),
+            txn,
+            offer: offer.clone(),
+            timeout: TIMEOUT,
+        });
+        if let Some(saga) = state.log.sagas().attempted(txn) {
+            let (task, key) = (state.current()?, saga.key(&name()));
+            let time = saga.attempt.as_ref()?.until - state.now;
+            let client = match task.kind {
+                _ if self.slow == Some(Slow::Worker) && time < 2 * TIMEOUT => Client::Gone,
+                StepKind::Call => Client::Calls,
+                _ => Client::Commits,
+            };
+            state.world.lacks_code |= matches!(offer, Offer::Task(own) if *own != task);
+            state.begin(Work::Attempt(task, key), client);
+        }
+        Some(())
+    }
+
+    fn commit(&self, state: &mut State, txn: usize) {
+        state.txns[txn].client = Client::Gone;
+        match state.txns[txn].task().map(|task| task.kind) {
+            Some(StepKind::Call) => {
+                let (txn, digest, value) = (id(txn), None, NO_VALUE.into());
+                state.record(SagaRecord::Result { txn, digest, value });
+                return;
+            }
+            Some(_) => state.propose_result(txn),
+            None => {}
+        }
+        self.request(state, txn);
+        if self.slow == Some(Slow::Vote) {
+            state.time_out();
+        }
+    }
+
+    /// A cancel was accepted, or the time limit has passed.
+    pub(super) fn expect_undo(&self, state: &mut State) {
+        state.world.may_undo = true;
+        state.world.must_undo |= state.attempts(&pivot(&self.plan)) == 0;
+    }
+
+    pub(super) fn at_client(&self, state: &mut State, event: Event) -> Option<()> {
+        match event {
+            Claims => {
+                let need = state.saga()?.need()?;
+                self.claim(
+                    state,
+                    &need.map_or(Offer::Plan(self.plan.clone()), Offer::Task),
+                )?;
+            }
+            ClaimsWithOtherCode => {
+                self.claim(
+                    state,
+                    &Offer::Task(Step::new("wrap", StepKind::Step).task(false)),
+                )?;
+            }
+            ClaimsWithOtherPlan => {
+                let mut plan = state.saga()?.plan.clone()?;
+                Arc::make_mut(&mut plan).steps.rotate_left(1);
+                self.claim(state, &Offer::Plan(plan))?;
+            }
+            Calls { txn } => state.call(txn, true),
+            Commits { txn } => self.commit(state, txn),
+            CommitsWithoutResult { txn } => self.request(state, txn),
+            Refuses { txn } => match state.txns[txn].task()? {
+                task if task.kind == StepKind::Step => state.release(txn, Release::Refused),
+                task if !task.undo && state.txns[txn].client == Client::Calls => {
+                    state.call(txn, false)
+                }
+                _ => return None,
+            },
+            Fails { txn } => state.release(txn, Release::Error),
+            Autocommits { txn } if state.log.sagas().is_bound(id(txn)) => {
+                state.world.append(state.txns[txn].task()?);
+                state.release(txn, Release::Stuck);
+            }
+            Start { input } => state.start(input, false)?,
+            StartInTransaction { input } => state.start(input, true)?,
+            Signal { value } => {
+                let signal = SagaRecord::Signal {
+                    name: name(),
+                    wait: WAIT.into(),
+                    value: value.into(),
+                };
+                state.record(signal).then_some(())?;
+                state.world.signal.get_or_insert(value);
+            }
+            Cancel => {
+                state.record(SagaRecord::Cancel(name())).then_some(())?;
+                self.expect_undo(state);
+            }
+            OperatorResumes => state.resume().then_some(())?,
+            OperatorDoesTheStep if state.saga()?.stuck.is_some() => {
+                let task = state
+                    .current()
+                    .filter(|task| state.world.shows(task) == 0)?;
+                state.world.append(&task);
+                state.skip(task, true).then_some(())?;
+            }
+            SkipIsRetried => _ = state.record(SagaRecord::Skip(name(), state.world.skip.clone()?)),
+            _ => return None,
+        }
+        Some(())
+    }
+}
