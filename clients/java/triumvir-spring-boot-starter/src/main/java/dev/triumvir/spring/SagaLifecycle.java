@@ -37,7 +37,7 @@ final class SagaLifecycle implements SmartLifecycle {
         return !running.isEmpty();
     }
 
-    /** Spring must begin the transaction: the shared EntityManager and transactional events need its synchronization. */
+    /** Spring begins the transaction: the shared EntityManager and transactional events need its synchronization. */
     private Transactor transactor() {
         PlatformTransactionManager manager = beans.getBean("transactionManager", PlatformTransactionManager.class);
         return (seconds, step) -> {

@@ -11,7 +11,7 @@ import java.util.Objects;
  * Declares the steps of a saga, in their order. {@link #undo}, {@link #timeout}, {@link #otherwise}, {@link #pivot} and
  * {@link #retired} describe the step before them. An application that runs no steps declares none.
  *
- * <p>A wrong value throws {@code IllegalArgumentException}, and a call in the wrong place {@code IllegalStateException}.
+ * <p>A wrong value throws {@code IllegalArgumentException}, and a misplaced call {@code IllegalStateException}.
  */
 public final class SagaBuilder {
     private static final int STEPS_MAX = 32;

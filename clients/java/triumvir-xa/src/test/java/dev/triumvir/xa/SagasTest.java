@@ -238,9 +238,9 @@ class SagasTest extends Scenario {
     @Test
     void aStartThatFailsOrIsOvertakenDoomsItsTransaction() throws Exception {
         Saga saga = declare().build();
-        saga.start("taken", 1);
+        saga.start("old", 1);
         List<Work> starts = List.of(
-                () -> assertThatThrownBy(() -> saga.start("taken", 2)).isInstanceOfSatisfying(SagaException.class, e -> {
+                () -> assertThatThrownBy(() -> saga.start("old", 2)).isInstanceOfSatisfying(SagaException.class, e -> {
                     assertThat(e.code()).contains("TV0064");
                     assertThat(e.isInDoubt()).isFalse();
                 }),
