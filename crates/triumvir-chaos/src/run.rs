@@ -291,7 +291,7 @@ impl Stage<'_> {
             return transactions.await;
         }
         let sagas = Sagas::new(self.target, store, self.name);
-        let run = Box::pin(sagas.run(seed, self.args.rate, &latest, self.args.local));
+        let run = Box::pin(sagas.run(seed, self.args, &latest));
         let (done, ()) = tokio::join!(transactions, run);
         sagas.record(recorder).await;
         done

@@ -164,6 +164,11 @@ pub(crate) fn plan(seed: u64, nodes: usize, within: Duration) -> Vec<Fault> {
     let mut faults: Vec<_> = (0..count)
         .map(|_| Fault::new(&mut random, &victims, nodes, within))
         .collect();
+    if has_sagas(seed) {
+        // If the cluster's time is set back, waits and attempts last that much longer. Ten minutes are too long here.
+        let clocks = faults.iter_mut().filter(|fault| fault.kind == Kind::Clock);
+        clocks.for_each(|fault| fault.amount /= 30);
+    }
     if random.random_bool(LOSSES) || loses_sagas(seed) {
         // Wrong clocks would make ids from before the loss look like later ones.
         faults.retain(|fault| fault.kind != Kind::Clock);

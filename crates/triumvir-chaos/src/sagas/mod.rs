@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use triumvir_client::{Code, Failure, Part, TxnId};
 use triumvir_wire::sagas::state_word;
 
+use crate::command::RunArgs;
 use crate::history::{EFFECTS, Record, Recorder, Saga};
 use crate::store::Store;
 use crate::target::Target;
@@ -68,12 +69,11 @@ impl<'a> Sagas<'a> {
         }
     }
 
-    /// Starts sagas until `until`, and works until all have ended. `rate` is that of the run's transactions. Only a run
-    /// that `owns` the cluster closes a restore.
-    pub(crate) async fn run(&self, seed: u64, rate: u32, until: &Until, owns: bool) {
+    /// Starts sagas until `until`, and works until all have ended. Closes a restore only on a cluster of the run's own.
+    pub(crate) async fn run(&self, seed: u64, args: &RunArgs, until: &Until) {
         let mut rng = StdRng::seed_from_u64(seed.rotate_left(32));
         let mut next = || StdRng::from_rng(&mut rng);
-        let count = (rate / 2).clamp(1, CUSTOMERS_MAX);
+        let count = (args.rate / 2).clamp(1, CUSTOMERS_MAX);
         let (all_started, all_ended) = (CancellationToken::new(), CancellationToken::new());
         let customers = join_all((0..count).map(|_| self.customer(next(), until)));
         let workers = join_all((0..=count).map(|_| self.worker(next(), &all_ended)));
@@ -82,12 +82,13 @@ impl<'a> Sagas<'a> {
             all_started.cancel();
         };
         let operator = async {
-            self.operator(&all_started, owns).await;
+            self.operator(&all_started, args.local).await;
             all_ended.cancel();
         };
         let too_late = async {
             until.reached().await;
-            sleep(REST_MAX).await;
+            // If most clocks are set back, waits and attempts last that much longer.
+            sleep(REST_MAX * (1 + u32::from(args.beyond_majority))).await;
         };
         tokio::select! {
             biased;
