@@ -62,7 +62,15 @@ async fn a_silent_worker_loses_its_attempt() -> anyhow::Result<()> {
     ensure!(orders.commit(&last, parts).await? == 200);
     orders.wait_for("1", "state", "done").await?;
     shop.check(id(&silent)?, false).await?;
-    shop.check(id(&last)?, true).await
+    shop.check(id(&last)?, true).await?;
+
+    // A commit without parts does not commit what is prepared under its id.
+    orders.start("2").await?;
+    let stray = orders.claim(&plan, "reserve").await?;
+    shop.prepare_both(id(&stray)?).await?;
+    ensure!(orders.commit(&stray, json!([])).await? == 200);
+    shop.wait_nothing_prepared().await?;
+    shop.check(id(&stray)?, false).await
 }
 
 /// Proves: sagas and their attempts survive a restart of all replicas from snapshots. After a restore, a saga that has
@@ -79,10 +87,7 @@ async fn a_restart_keeps_sagas_and_a_restore_stops_them() -> anyhow::Result<()> 
     );
     orders.start("1").await?;
     let reserve = orders.claim(&plan, "reserve").await?;
-    let (backup, before) = (
-        system.cluster.folder().join("backup"),
-        orders.get("1").await?,
-    );
+    let backup = system.cluster.folder().join("backup");
     system
         .run_ok(&["backup", "save", &backup.display().to_string()])
         .await?;
@@ -90,7 +95,7 @@ async fn a_restart_keeps_sagas_and_a_restore_stops_them() -> anyhow::Result<()> 
     for replica in replicas() {
         system.cluster.restart(&replica)?;
     }
-    ensure!(orders.get("1").await? == before);
+    ensure!(orders.get("1").await?["transaction"] == reserve["id"]);
     ensure!(orders.commit(&reserve, add(1)).await? == 200);
     orders.wait_for("1", "step", "pack").await?;
 

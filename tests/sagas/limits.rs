@@ -26,6 +26,7 @@ async fn limits_and_bad_requests() -> anyhow::Result<()> {
         (Method::PUT, "sagas/order/1", json!({}), 409, "another input"),
         (Method::PUT, "sagas/order/2", json!({"input": "x".repeat(17_000)}), 413, "16384"),
         (Method::PUT, "sagas/order/2", json!({"item": 7}), 400, "item"),
+        (Method::PUT, "sagas/order/2", json!([7]), 400, "an object"),
         (Method::PUT, "sagas/a%2Fb/2", json!({}), 400, "kind"),
         (Method::PUT, "sagas/order/%1B", json!({}), 400, "control"),
         (Method::GET, "sagas/order/1?wait=soon", json!({}), 400, "wait"),

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use triumvir_protocol::sagas::SagaRecord;
+use triumvir_protocol::sagas::{Offer, SagaRecord, Step};
 use triumvir_protocol::{Decision, ParticipantId, Record};
 use triumvir_replication::{Outcome, ReplicatedLog};
 use triumvir_wire::stored::encode_records;
@@ -279,6 +279,18 @@ fn data_bytes(record: &Record) -> usize {
             | SagaRecord::Result { value, .. }
             | SagaRecord::Signal { value, .. },
         ) => value.len(),
+        Record::Saga(
+            _,
+            SagaRecord::Claim {
+                offer: Offer::Plan(plan),
+                ..
+            },
+        ) => {
+            let bytes =
+                |step: &Step| step.name.len() + step.otherwise.as_deref().map_or(0, str::len);
+            plan.steps.iter().map(bytes).sum()
+        }
+        Record::Saga(_, SagaRecord::Skip(_, skip)) => skip.result.as_deref().map_or(0, str::len),
         _ => 0,
     }
 }

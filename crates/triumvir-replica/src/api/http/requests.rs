@@ -1,9 +1,14 @@
 //! Parses the JSON requests of the HTTP API. Unknown fields are refused.
 
+use std::fmt;
+use std::marker::PhantomData;
+
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode, header};
 use bytes::Bytes;
-use serde::Deserialize;
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use triumvir_protocol::TxnId;
 use triumvir_wire::document::Object;
@@ -17,9 +22,9 @@ use super::problem::{Problem, Retry};
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Begin {
+    pub(super) participants: Vec<String>,
     /// An id that the caller has already.
     pub(super) id: Option<String>,
-    pub(super) participants: Vec<String>,
 }
 
 /// The body of an abort.
@@ -79,7 +84,7 @@ struct Commit<'a> {
     parts: Option<Vec<Object<'a>>>,
     #[serde(default)]
     outside: Vec<String>,
-    step: Option<Step>,
+    step: Option<Fields<Step>>,
 }
 
 /// Marks the commit of a saga's attempt.
@@ -101,6 +106,28 @@ enum Mode {
 enum Wait {
     Applied,
     Decided,
+}
+
+/// A struct that must be a JSON object. serde alone would also fill it from an array.
+#[derive(Default)]
+pub(super) struct Fields<T>(pub(super) T);
+
+impl<'a, T: Deserialize<'a>> Deserialize<'a> for Fields<T> {
+    fn deserialize<D: Deserializer<'a>>(json: D) -> Result<Self, D::Error> {
+        json.deserialize_map(Fields(PhantomData)).map(Self)
+    }
+}
+
+impl<'a, T: Deserialize<'a>> Visitor<'a> for Fields<PhantomData<T>> {
+    type Value = T;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'a>>(self, fields: A) -> Result<T, A::Error> {
+        T::deserialize(MapAccessDeserializer::new(fields))
+    }
 }
 
 /// Reads a body of at most `max` bytes. Its content type must be JSON, because browsers do not let other
@@ -185,7 +212,7 @@ pub(super) fn commit(
     Ok((
         request,
         read.outside,
-        read.step.map(|step| step.result.get().into()),
+        read.step.map(|step| step.0.result.get().into()),
     ))
 }
 

@@ -15,7 +15,7 @@ use triumvir_wire::{Code, ids, v1};
 
 use super::answers::Json;
 use super::problem::Problem;
-use super::requests;
+use super::requests::{self, Fields};
 use super::transactions::Api;
 use crate::api::grpc::Call;
 
@@ -23,7 +23,7 @@ use crate::api::grpc::Call;
 const CLAIM_WAIT: Duration = Duration::from_secs(20);
 
 type Segments = Result<Path<Named>, PathRejection>;
-type Described = Result<Json<SagaView>, Problem>;
+type Described = Result<Json<Saga>, Problem>;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -86,7 +86,7 @@ enum SkippedAs {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Plan {
-    steps: Vec<Step>,
+    steps: Vec<Fields<Step>>,
     within_millis: Option<u64>,
 }
 
@@ -114,6 +114,14 @@ enum StepKind {
 }
 
 #[derive(Serialize)]
+pub(super) struct Saga {
+    #[serde(flatten)]
+    saga: SagaView,
+    /// Whether the answering replica leads.
+    leader: bool,
+}
+
+#[derive(Serialize)]
 pub(super) struct Claimed {
     #[serde(flatten)]
     attempt: Option<AttemptView>,
@@ -135,7 +143,7 @@ pub(super) async fn start(
     headers: HeaderMap,
     body: Body,
 ) -> Described {
-    let asked: Start = requests::optional(&api.body(&headers, body).await?)?;
+    let Fields::<Start>(asked) = requests::optional(&api.body(&headers, body).await?)?;
     let txn = asked
         .transaction
         .map(|id| requests::txn("transaction", &id))
@@ -146,7 +154,10 @@ pub(super) async fn start(
         txn: txn.map(ids::txn_bytes).unwrap_or_default(),
     };
     let call = api.call(origin, Code::SagaUnanswered);
-    Ok(described(api.service.start_saga(call, request).await?))
+    Ok(described(
+        &api,
+        api.service.start_saga(call, request).await?,
+    ))
 }
 
 pub(super) async fn describe(
@@ -160,7 +171,10 @@ pub(super) async fn describe(
         name: named(path)?.saga(),
         wait_millis,
     };
-    Ok(described(api.service.describe_saga(call, request).await?))
+    Ok(described(
+        &api,
+        api.service.describe_saga(call, request).await?,
+    ))
 }
 
 pub(super) async fn list(
@@ -211,7 +225,10 @@ pub(super) async fn signal(
         value: value.get().into(),
     };
     let call = api.call(origin, Code::SagaUnanswered);
-    Ok(described(api.service.signal_saga(call, request).await?))
+    Ok(described(
+        &api,
+        api.service.signal_saga(call, request).await?,
+    ))
 }
 
 pub(super) async fn cancel(
@@ -221,12 +238,15 @@ pub(super) async fn cancel(
     headers: HeaderMap,
     body: Body,
 ) -> Described {
-    let Empty {} = required(&api.body(&headers, body).await?)?;
+    let Fields(Empty {}) = required(&api.body(&headers, body).await?)?;
     let request = v1::CancelSagaRequest {
         name: named(path)?.saga(),
     };
     let call = api.call(origin, Code::SagaUnanswered);
-    Ok(described(api.service.cancel_saga(call, request).await?))
+    Ok(described(
+        &api,
+        api.service.cancel_saga(call, request).await?,
+    ))
 }
 
 pub(super) async fn retry(
@@ -236,13 +256,16 @@ pub(super) async fn retry(
     headers: HeaderMap,
     body: Body,
 ) -> Described {
-    let Empty {} = required(&api.body(&headers, body).await?)?;
+    let Fields(Empty {}) = required(&api.body(&headers, body).await?)?;
     let request = v1::ResolveSagaRequest {
         name: named(path)?.saga(),
         skip: None,
     };
     let call = api.call(origin, Code::SagaUnanswered);
-    Ok(described(api.service.resolve_saga(call, request).await?))
+    Ok(described(
+        &api,
+        api.service.resolve_saga(call, request).await?,
+    ))
 }
 
 pub(super) async fn skip(
@@ -252,7 +275,7 @@ pub(super) async fn skip(
     headers: HeaderMap,
     body: Body,
 ) -> Described {
-    let asked: Skip = required(&api.body(&headers, body).await?)?;
+    let Fields::<Skip>(asked) = required(&api.body(&headers, body).await?)?;
     let skip = Some(v1::SagaSkip {
         step: asked.step,
         undo: asked.undo,
@@ -265,7 +288,10 @@ pub(super) async fn skip(
         skip,
     };
     let call = api.call(origin, Code::SagaUnanswered);
-    Ok(described(api.service.resolve_saga(call, request).await?))
+    Ok(described(
+        &api,
+        api.service.resolve_saga(call, request).await?,
+    ))
 }
 
 pub(super) async fn claim(
@@ -276,7 +302,7 @@ pub(super) async fn claim(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<Claimed>, Problem> {
-    let asked: Plan = required(&api.body(&headers, body).await?)?;
+    let Fields::<Plan>(asked) = required(&api.body(&headers, body).await?)?;
     let plan = Some(v1::SagaPlan {
         steps: asked.steps.into_iter().map(step).collect(),
         within_millis: asked.within_millis,
@@ -303,7 +329,7 @@ pub(super) async fn claim(
     ))
 }
 
-fn step(step: Step) -> v1::SagaStep {
+fn step(Fields(step): Fields<Step>) -> v1::SagaStep {
     let kind = match step.kind {
         StepKind::Step => v1::saga_step::Kind::Step,
         StepKind::Call => v1::saga_step::Kind::Call,
@@ -363,6 +389,7 @@ fn even_null<'a, D: Deserializer<'a>>(json: D) -> Result<Option<Box<RawValue>>, 
     Deserialize::deserialize(json).map(Some)
 }
 
-fn described(saga: v1::SagaDescription) -> Json<SagaView> {
-    Json(StatusCode::OK, saga.into())
+fn described(api: &Api, saga: v1::SagaDescription) -> Json<Saga> {
+    let (saga, leader) = (saga.into(), api.leads());
+    Json(StatusCode::OK, Saga { saga, leader })
 }

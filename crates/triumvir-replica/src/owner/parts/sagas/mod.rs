@@ -69,7 +69,9 @@ impl Sagas {
                 Ok(()) => self.on_result(cx, notices, call),
                 Err(failure) => drop(call.reply.send(Err(failure))),
             },
-            SagaCall::Release(txn, how, origin, reply) => match self.admit_worker(cx, txn, &origin)
+            SagaCall::Release(txn, how, origin, reply) => match self
+                .admit_worker(cx, txn, &origin)
+                .and_then(|()| admit_late(cx, txn, &how, &origin))
             {
                 Ok(()) => self.propose(cx, SagaRecord::Release(txn, how), Proposed::Release(reply)),
                 Err(failure) => drop(reply.send(Err(failure))),
@@ -235,6 +237,20 @@ impl Sagas {
             }
         }
     }
+}
+
+/// An attempt that was taken back can still make its saga stuck. That needs the worker's permission, too.
+fn admit_late(cx: &Context<'_>, txn: TxnId, how: &Release, origin: &Origin) -> Result<(), Failure> {
+    if !matches!(how, Release::Stuck(_)) || origin.limited_client().is_none() {
+        return Ok(());
+    }
+    let found = cx.decisions.sagas().all().iter().find(|(_, saga)| {
+        saga.error
+            .as_ref()
+            .is_some_and(|(failed, _)| *failed == txn)
+            || saga.moves.iter().any(|one| one.txn == Some(txn))
+    });
+    found.map_or(Ok(()), |(name, _)| permit(origin, "worker", name.kind()))
 }
 
 /// Once `txn` is aborted, every database rolls back what its worker has prepared.
