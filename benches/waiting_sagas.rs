@@ -35,8 +35,8 @@ struct Side {
     latency: Histogram<u64>,
     p99_millis: Vec<f64>,
     pause_millis: Vec<f64>,
-    /// The most that a replica had after a run or a restart.
-    megabytes: f64,
+    /// The largest replica after each run, and then after each restart.
+    megabytes: Vec<f64>,
 }
 
 pub(crate) async fn run(triumvir: &Path, args: &Args) -> anyhow::Result<Value> {
@@ -91,7 +91,7 @@ impl Side {
             latency: Histogram::new(3)?,
             p99_millis: Vec::new(),
             pause_millis: Vec::new(),
-            megabytes: 0.0,
+            megabytes: Vec::new(),
         })
     }
 
@@ -117,9 +117,11 @@ impl Side {
     }
 
     fn note_memory(&mut self) -> anyhow::Result<()> {
+        let mut most: f64 = 0.0;
         for replica in (1..=3).map(ProcessName::Replica) {
-            self.megabytes = self.megabytes.max(megabytes(&self.cluster, &replica)?);
+            most = most.max(megabytes(&self.cluster, &replica)?);
         }
+        self.megabytes.push(most);
         Ok(())
     }
 

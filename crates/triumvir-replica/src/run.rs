@@ -72,7 +72,12 @@ pub fn run_on(
     shutdown: Shutdown,
 ) -> BoxFuture<'static, Result<(), ReplicaError>> {
     Box::pin(async move {
-        let open = |config: &Config| Database::open(&config.data, &Options::default());
+        // Log and state are in memory, so a larger cache would only hold them twice.
+        let options = Options {
+            cache_bytes: 8 << 20,
+            ..Options::default()
+        };
+        let open = move |config: &Config| Database::open(&config.data, &options);
         run_with(config, open, listeners, services, shutdown, None).await
     })
 }

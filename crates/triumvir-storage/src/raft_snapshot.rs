@@ -18,8 +18,9 @@ const CHUNKS: TableDefinition<'_, (u32, u64, u64), &[u8]> =
     TableDefinition::new("raft_snapshot_chunk");
 
 /// Size of a chunk: small enough that log writes do not wait long while a chunk is written, and
-/// large enough that a snapshot needs few commits.
-pub const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
+/// large enough that a snapshot needs few commits. With its key it fits into a page of 1 MiB: redb rounds the size of a
+/// page up to a power of two.
+pub const SNAPSHOT_CHUNK_BYTES: usize = (1 << 20) - 256;
 
 /// The current snapshot of one Raft group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,7 +65,7 @@ impl RaftSnapshots {
             return Ok(None);
         };
         let (generation, size_bytes, meta) = row.value();
-        let mut data = BytesMut::new();
+        let mut data = BytesMut::with_capacity(size_bytes.min(1 << 30) as usize);
         if size_bytes > 0 {
             let chunks = read.open_table(CHUNKS)?;
             let (first, last) = (0, u64::MAX);
