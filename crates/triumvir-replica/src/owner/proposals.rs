@@ -104,6 +104,11 @@ impl Proposals {
         }
     }
 
+    /// The deferred `End` records go before all that is added from now on.
+    pub(super) fn hurry_ends(&mut self) {
+        self.waiting.append(&mut self.deferred_ends);
+    }
+
     /// The record that was added last waits for the next one.
     pub(super) fn let_last_wait(&mut self) {
         self.patient += 1;
@@ -207,13 +212,7 @@ impl Proposals {
             .take(self.records_max)
             .take_while(fits)
             .count();
-        // An `End` record must not overtake the time that was proposed for it.
-        let room = if count < self.waiting.len() {
-            0
-        } else {
-            self.records_max - count
-        };
-        let room = self.deferred_ends.len().min(room);
+        let room = self.deferred_ends.len().min(self.records_max - count);
         let records = self
             .waiting
             .drain(..count)

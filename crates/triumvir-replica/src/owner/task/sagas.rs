@@ -1,7 +1,7 @@
 //! Where the owner's loop meets the part for sagas.
 
 use triumvir_protocol::sagas::Refusal;
-use triumvir_protocol::{OutsideRecord, Record, TxnId};
+use triumvir_protocol::{Decision, OutsideRecord, Record, TxnId};
 
 use super::Owner;
 
@@ -39,10 +39,21 @@ impl Owner {
             Record::Outside(OutsideRecord::Confirm { txns, .. }) => txns.iter().any(is_bound),
             _ => false,
         };
-        if records.iter().any(moves_saga) {
-            parts.sagas.tick(cx);
+        if !records.iter().any(moves_saga) {
+            return cx.proposals.extend(records);
+        }
+        parts.sagas.tick(cx);
+        for record in &records {
+            if let Record::End {
+                txn,
+                outcome: Decision::Commit,
+            } = record
+            {
+                parts.sagas.expect_next_step(cx, *txn);
+            }
         }
         cx.proposals.extend(records);
+        cx.proposals.hurry_ends();
     }
 
     pub(super) fn update_saga_metrics(&mut self) {

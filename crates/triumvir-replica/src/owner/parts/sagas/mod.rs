@@ -106,6 +106,9 @@ impl Sagas {
         if matches!(record, SagaRecord::Start { .. }) && !is_known() {
             refusals::check_room(cx, name, self.starting.len())?;
             self.starting.insert(name.clone());
+            if matches!(record, SagaRecord::Start { txn: None, .. }) {
+                self.workers.expected.push((name.clone(), None));
+            }
         }
         Ok(())
     }
@@ -135,6 +138,7 @@ impl Sagas {
         if matches!(checked, Err(Refusal::TooLarge | Refusal::CallWithParts)) {
             tell_databases(cx, notices, txn);
         }
+        self.expect_next_step(cx, txn);
         self.propose(cx, record, Proposed::Result(call, checked));
     }
 
@@ -182,8 +186,20 @@ impl Sagas {
         }
     }
 
-    /// Puts the time into the log. Call this before proposing a record without a time that may move a saga. A deferred End
-    /// record then goes out at once, too.
+    /// The record that commits `txn` is proposed. The claim of its saga's next step can share that round of Raft.
+    pub(crate) fn expect_next_step(&mut self, cx: &Context<'_>, txn: TxnId) {
+        let sagas = cx.decisions.sagas();
+        if let Some(name) = sagas.attempts().get(&txn)
+            && let Some(saga) = sagas.get(name).filter(|saga| !saga.back)
+            && let Some(next) = saga.steps().get(saga.at + 1)
+        {
+            self.workers
+                .expected
+                .push((name.clone(), Some(next.task(false))));
+        }
+    }
+
+    /// Puts the time into the log. Call this before proposing a record without a time that may move a saga.
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         self.ticking += 1;
         self.propose(cx, SagaRecord::Tick, Proposed::Tick);
@@ -204,6 +220,7 @@ impl Sagas {
                 self.tick(cx);
             }
         }
+        self.workers.expected.clear();
         self.workers.answer_impatient();
     }
 

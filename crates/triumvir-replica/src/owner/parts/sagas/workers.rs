@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 use triumvir_protocol::TxnId;
-use triumvir_protocol::sagas::{Offer, SagaName, SagaRecord, Sagas};
+use triumvir_protocol::sagas::{Offer, SagaName, SagaRecord, Sagas, Task};
 use triumvir_wire::sagas::{TIMEOUT_DEFAULT, Worker, attempt};
 use triumvir_wire::{Code, v1};
 
@@ -24,6 +24,8 @@ pub(super) struct Workers {
     has_impatient: bool,
     /// The sagas for which a claim is proposed.
     reserved: BTreeSet<SagaName>,
+    /// What sagas will need after the records of this round. A claim after a wrong guess binds nothing.
+    pub(super) expected: Vec<(SagaName, Option<Task>)>,
 }
 
 /// A worker whose claim is proposed.
@@ -62,6 +64,7 @@ impl Workers {
         for (worker, calls) in &mut self.idle {
             while !calls.is_empty()
                 && let Some((name, offer, timeout)) = oldest(sagas, worker, &self.reserved)
+                    .or_else(|| expected(&self.expected, worker, &self.reserved))
             {
                 let Some(call) = calls.pop_front().filter(|call| !call.reply.is_closed()) else {
                     continue;
@@ -139,17 +142,7 @@ fn oldest(
         .queues
         .iter()
         .filter_map(|(need, queue)| {
-            let (offer, timeout) = match need {
-                Some(task) => (Offer::Task(task.clone()), *worker.tasks.get(task)?),
-                None => {
-                    let plan = worker.plan.clone()?;
-                    let first = plan
-                        .steps
-                        .iter()
-                        .find_map(|step| worker.tasks.get(&step.task(false)));
-                    (Offer::Plan(plan), first.copied().unwrap_or(TIMEOUT_DEFAULT))
-                }
-            };
+            let (offer, timeout) = offer(worker, need.as_ref())?;
             Some((
                 queue.iter().find(|(_, name)| !reserved.contains(name))?,
                 offer,
@@ -158,4 +151,33 @@ fn oldest(
         });
     let ((_, name), offer, timeout) = firsts.min_by_key(|(first, ..)| *first)?;
     Some((name.clone(), offer, timeout))
+}
+
+/// Like [`oldest`], among the sagas that are about to need something.
+fn expected(
+    all: &[(SagaName, Option<Task>)],
+    worker: &Worker,
+    reserved: &BTreeSet<SagaName>,
+) -> Option<(SagaName, Offer, u64)> {
+    let mut own = all
+        .iter()
+        .filter(|(name, _)| *name.kind() == *worker.kind && !reserved.contains(name));
+    own.find_map(|(name, need)| {
+        offer(worker, need.as_ref()).map(|(offer, timeout)| (name.clone(), offer, timeout))
+    })
+}
+
+/// What `worker` has for a saga that needs this code, or a plan.
+fn offer(worker: &Worker, need: Option<&Task>) -> Option<(Offer, u64)> {
+    Some(match need {
+        Some(task) => (Offer::Task(task.clone()), *worker.tasks.get(task)?),
+        None => {
+            let plan = worker.plan.clone()?;
+            let first = plan
+                .steps
+                .iter()
+                .find_map(|step| worker.tasks.get(&step.task(false)));
+            (Offer::Plan(plan), first.copied().unwrap_or(TIMEOUT_DEFAULT))
+        }
+    })
 }
