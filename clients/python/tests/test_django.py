@@ -2,7 +2,7 @@
 
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 
 import django
 import pytest
@@ -15,7 +15,8 @@ from django.urls import path
 from project import Item, Order
 
 from triumvir import AlreadyDone, NotPrepared, Triumvir
-from triumvir.django import atomic, current
+from triumvir.django import atomic, client, current
+from triumvir.testing import Fake
 
 pytestmark = pytest.mark.usefixtures("triumvir_cluster")
 
@@ -303,3 +304,44 @@ def test_savepoints_by_hand_in_each_database(shop, end, orders):
         for alias, savepoint in savepoints.items():
             end(savepoint, alias)
     assert (shop.orders(), shop.books()) == (orders, 10 - len(orders))
+
+
+def after_one_attempt(function, kind="step"):
+    with Fake() as fake:
+        sagas = client().saga("order")
+        getattr(sagas, kind)(function)
+        saga = sagas.start(1)
+        fake.work(sagas)
+        return saga.describe()
+
+
+@pytest.mark.parametrize(
+    "block",
+    [nullcontext, lambda: plain.atomic(using="orders"), lambda: atomic("stock"), lambda: suppress(NotPrepared)],
+    ids=["no-block", "block-of-django", "other-database", "caught"],
+)
+def test_a_step_cannot_write_outside_its_transaction(shop, block):
+    def place(step):
+        with block():
+            order(1)
+
+    saga = after_one_attempt(place)
+    assert (shop.orders(), shop.books(), saga.state) == ([], 10, "running")
+    assert "at orders outside the step" in saga.error
+    assert connections["orders"].execute_wrappers == []
+
+
+def test_reads_hooks_calls_and_independent_work_of_a_saga_need_no_block(shop):
+    def place(step):
+        assert Item.objects.count() == 1
+        with client().independent():
+            order(1)
+        with atomic():
+            order(2)
+            plain.on_commit(lambda: order(3))
+
+    def charge(call):
+        order(4)
+
+    assert after_one_attempt(place).state == after_one_attempt(charge, "call").state == "done"
+    assert shop.orders() == [1, 2, 3, 4]

@@ -91,6 +91,9 @@ class State:
         if self.phase == "open":
             self.phase = "aborted"
 
+    def is_open_at(self, participant: str) -> bool:
+        return f"the block at {participant}" in self.running
+
     def check_open(self) -> None:
         if self.phase != "open":
             raise NotPrepared(
@@ -239,7 +242,7 @@ class Visit:
 
     def all_open(self) -> list[str]:
         """The participants whose blocks have not ended. An error that leaves this block can come from any of them."""
-        return sorted(name for name in {*self._state.visited} if f"the block at {name}" in self._state.running)
+        return sorted(name for name in {*self._state.visited} if self._state.is_open_at(name))
 
     def found_changes(self) -> None:
         """The connection has changes from before the block. They commit or roll back with it."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 import threading
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from typing import Any
 
 from ..client import Transaction, Triumvir
@@ -38,7 +38,7 @@ class SagaHandle(BaseHandle[Triumvir]):
         return self._client._run(self._wait(timeout))
 
     def signal(self, name: str, value: object = None) -> SagaDescription:
-        """Gives the wait `name` its result, even before the saga is there. The first signal wins."""
+        """Gives the wait `name` its result, even before the saga reaches it. The first signal wins."""
         return self._client._run(self._signal(name, value))
 
     def cancel(self) -> SagaDescription:
@@ -113,10 +113,18 @@ class Saga(BaseSaga[Triumvir]):
 
     def _perform(self, attempt: Attempt) -> None:
         client = self._client
-        with client._committing(attempt.transaction):
+        with client._committing(attempt.transaction), watching_django(attempt):
             given = Call(attempt.claim) if attempt.is_call else Step(client, attempt)
             attempt.returned(finished(attempt.function(given)))
         run(client._call_hooks(attempt.transaction))
+
+
+def watching_django(attempt: Attempt) -> AbstractContextManager[None]:
+    if attempt.is_call or "django.db" not in sys.modules:
+        return nullcontext()
+    from ..django.autocommit import refusing_autocommit
+
+    return refusing_autocommit(attempt.state)
 
 
 def close_django_connections() -> None:

@@ -1,0 +1,52 @@
+"""Stops a saga's step before Django commits a write by itself, which each retry would repeat."""
+
+from __future__ import annotations
+
+import functools
+import re
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from typing import Any
+
+from django.conf import settings
+from django.db import connections
+
+from ..errors import NotPrepared
+from ..transaction import State, around
+from .settings import participants
+
+# All writes of the ORM. Raw SQL can hide one, for example in a function.
+WRITE = re.compile(r"\s*(insert|update|delete|replace|merge|truncate)\b", re.IGNORECASE)
+
+
+@contextmanager
+def refusing_autocommit(step: State) -> Iterator[None]:
+    """Watches this thread's connections to the databases that take part."""
+    with ExitStack() as stack:
+        for alias, participant in participants().items() if settings.configured else ():
+            if alias in connections:
+                # Django's `execute_wrapper` would remove the last one, which a tracer may have added meanwhile.
+                wrappers, wrapper = connections[alias].execute_wrappers, functools.partial(checked, step, participant)
+                wrappers.insert(0, wrapper)
+                stack.callback(wrappers.remove, wrapper)
+        yield
+
+
+def checked(step: State, participant: str, execute: Callable[..., Any], sql: object, *args: Any) -> Any:
+    if isinstance(sql, str) and WRITE.match(sql) and is_inside(step):
+        connection = args[-1]["connection"]
+        commits_at_once = connection.autocommit and not connection.in_atomic_block
+        if commits_at_once or not step.is_open_at(participant):
+            why = (
+                f"Django would commit this write at {connection.alias} outside the step, and again in each retry: put "
+                "`triumvir.django.atomic` below the step's decorator. For work that is separate, use `independent()`"
+            )
+            step.doom(why)
+            raise NotPrepared(why)
+    return execute(sql, *args)
+
+
+def is_inside(step: State) -> bool:
+    """Not in a block of `independent`."""
+    outer = around(step.replicas) if step.replicas else None
+    return outer is not None and outer._state is step
