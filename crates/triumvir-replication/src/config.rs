@@ -45,7 +45,7 @@ pub struct Config {
     pub snapshot_timeout: Duration,
     /// How long opening a connection may take.
     pub connect_timeout: Duration,
-    /// Number of entries between snapshots.
+    /// Number of entries between snapshots. Large entries cause one earlier, and fewer of them are kept.
     pub snapshot_every_entries: u64,
     /// How many of the entries that a snapshot contains are kept in the log, for followers that are
     /// slightly behind.

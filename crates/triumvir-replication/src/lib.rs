@@ -10,6 +10,7 @@
 mod append_stream;
 mod applied_members;
 mod codec;
+mod compaction;
 mod config;
 mod error;
 #[cfg(feature = "failpoints")]

@@ -122,8 +122,25 @@ impl LogStore {
         Ok(log)
     }
 
+    pub(crate) fn reader(&self) -> LogReader {
+        LogReader {
+            log: self.log.clone(),
+        }
+    }
+
     fn lock(&self) -> MutexGuard<'_, Log> {
         lock(&self.log)
+    }
+}
+
+impl LogReader {
+    /// The index of the last entry that is not among the newest `bytes`.
+    pub(crate) fn last_outside(&self, bytes: usize) -> Option<u64> {
+        let mut sum = 0;
+        lock(&self.log).entries.iter().rev().find_map(|entry| {
+            sum += size(entry);
+            (sum > bytes).then_some(entry.log_id.index)
+        })
     }
 }
 
@@ -143,9 +160,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn get_log_reader(&mut self) -> LogReader {
-        LogReader {
-            log: self.log.clone(),
-        }
+        self.reader()
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {

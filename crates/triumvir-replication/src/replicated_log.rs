@@ -19,7 +19,6 @@ use triumvir_wire::v1;
 use triumvir_wire::v1::replication_server::ReplicationServer;
 
 use crate::applied_members::AppliedMembers;
-use crate::codec;
 use crate::config::Config;
 use crate::error::{InitializeError, ReadError, StartError, Stopped, TransferError};
 use crate::log_store::LogStore;
@@ -32,6 +31,7 @@ use crate::snapshots::Snapshots;
 use crate::status::{Leadership, Status};
 use crate::takeover::Takeover;
 use crate::types::{Data, GROUP, Member, Members, ProposalResponder, TypeConfig};
+use crate::{codec, compaction};
 
 /// Whether the data folder has no Raft state: no vote, no entry, no snapshot.
 ///
@@ -91,6 +91,7 @@ impl ReplicatedLog {
             let peers = Arc::new(Peers::new(&config));
             let log = LogStore::open(database, writer.clone())?;
             let snapshots = Snapshots::open(database, writer.clone())?;
+            let (reader, snapshot_bytes) = (log.reader(), snapshots.size_bytes.clone());
             let network = Network {
                 peers: peers.clone(),
                 replica: config.replica,
@@ -125,6 +126,7 @@ impl ReplicatedLog {
                 alarm: Arc::default(),
             };
             tokio::spawn(takeover.clone().run());
+            tokio::spawn(compaction::run(raft.clone(), reader, snapshot_bytes));
             Ok(Self {
                 raft,
                 peers,
@@ -201,14 +203,7 @@ impl ReplicatedLog {
     ///
     /// This replica has stopped, or its disk cannot be read.
     pub async fn save(&self) -> Result<(v1::RaftSnapshotMeta, Bytes), Stopped> {
-        let applied = self.status().applied_index;
-        self.raft.trigger().snapshot().await.map_err(stopped)?;
-        let mut metrics = self.raft.metrics();
-        while metrics.borrow_and_update().snapshot.map(|id| id.index) < applied {
-            if metrics.changed().await.is_err() {
-                return Err(stopped(Fatal::Stopped));
-            }
-        }
+        compaction::snapshot(&self.raft).await.map_err(stopped)?;
         let snapshot = self.raft.get_snapshot().await.map_err(|error| Stopped {
             reason: error.to_string(),
         })?;

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use tokio::sync::{Mutex, oneshot};
@@ -23,6 +24,8 @@ pub(crate) struct Snapshots {
     writer: Writer,
     /// Locked while a snapshot is written, so that chunks of two snapshots do not mix.
     current: Arc<Mutex<Current>>,
+    /// Of the last snapshot that this process has saved.
+    pub(crate) size_bytes: Arc<AtomicUsize>,
 }
 
 #[derive(Debug, Default)]
@@ -43,6 +46,7 @@ impl Snapshots {
             database,
             writer,
             current: Arc::new(Mutex::new(current)),
+            size_bytes: Arc::default(),
         })
     }
 
@@ -80,6 +84,7 @@ impl Snapshots {
         })
         .await?;
         current.meta = Some(meta.clone());
+        self.size_bytes.store(size_bytes, Ordering::Relaxed);
         Ok(())
     }
 

@@ -135,8 +135,8 @@ const KEYS: &[Key] = &[
     key("raft.election_timeout_max", Kind::Time, "TIME", "The upper bound of the random election timeout"),
     key("raft.append_timeout", Kind::Time, "TIME", "How long the leader waits for a replica to confirm log entries"),
     key("raft.connect_timeout", Kind::Time, "TIME", "The timeout for connecting to another replica"),
-    key("raft.snapshot_every_entries", Kind::Number, "N", "How many log entries are written between two snapshots"),
-    key("raft.kept_entries", Kind::Number, "N", "How many log entries are kept after a snapshot, for replicas that do not have them yet"),
+    key("raft.snapshot_every_entries", Kind::Number, "N", "How many log entries are written between two snapshots, at most"),
+    key("raft.kept_entries", Kind::Number, "N", "How many log entries are kept after a snapshot, for replicas that do not have them yet. Fewer if they are large"),
     key("raft.batches_inflight_max", Kind::Number, "N", "The maximum number of batches of records that are replicated at the same time"),
     key("raft.batch_records_max", Kind::Number, "N", "The maximum number of records in one batch"),
 ];

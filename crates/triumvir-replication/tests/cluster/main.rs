@@ -1,6 +1,7 @@
 //! Tests of three replicas in one process, with real gRPC on loopback and real files: elections,
 //! failover, restarts, snapshots and transfers. Tests wait for conditions, not for fixed times.
 
+mod compaction;
 mod follower;
 mod interrupted_removal;
 mod link;

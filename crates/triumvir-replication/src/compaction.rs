@@ -1,0 +1,61 @@
+//! Bounds the bytes of the log, which is in memory. openraft counts only entries, and one entry is a whole batch.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::errors::Fatal;
+
+use crate::log_store::LogReader;
+use crate::machine::Raft;
+use crate::types::TypeConfig;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// So many bytes of entries may always follow a snapshot. After a large one it is half its size, which bounds the share of
+/// snapshots in all writes.
+const GROWTH_BYTES_MIN: usize = 16 << 20;
+/// What stays for followers that are slightly behind.
+const KEPT_BYTES: usize = 4 << 20;
+
+/// Takes a snapshot and purges the log whenever it has grown too much, until Raft stops.
+pub(crate) async fn run(
+    raft: Raft,
+    log: LogReader,
+    snapshot_bytes: Arc<AtomicUsize>,
+) -> Result<Infallible, Fatal<TypeConfig>> {
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let growth = GROWTH_BYTES_MIN.max(snapshot_bytes.load(Ordering::Relaxed) / 2);
+        if log.last_outside(growth) > snapshot_index(&raft)? {
+            snapshot(&raft).await?;
+            if let Some(index) = log.last_outside(KEPT_BYTES).min(snapshot_index(&raft)?) {
+                raft.trigger().purge_log(index).await?;
+            }
+        }
+    }
+}
+
+/// Returns when the current snapshot has all entries that are applied now.
+pub(crate) async fn snapshot(raft: &Raft) -> Result<(), Fatal<TypeConfig>> {
+    let mut metrics = raft.metrics();
+    let applied = metrics.borrow_watched().last_applied.map(|id| id.index);
+    // openraft ignores the request while it builds an older snapshot.
+    while let current = snapshot_index(raft)?
+        && current < applied
+    {
+        raft.trigger().snapshot().await?;
+        while snapshot_index(raft)? == current {
+            metrics.changed().await.map_err(|_| Fatal::Stopped)?;
+        }
+    }
+    Ok(())
+}
+
+fn snapshot_index(raft: &Raft) -> Result<Option<u64>, Fatal<TypeConfig>> {
+    let metrics = raft.metrics();
+    let now = metrics.borrow_watched();
+    now.running_state.clone()?;
+    Ok(now.snapshot.map(|id| id.index))
+}
