@@ -1,7 +1,12 @@
 //! The application prepares its transactions itself and asks the cluster to commit them.
 
-use anyhow::ensure;
-use triumvir_client::{AbortCause, Applied, CommitError, draw_txn, prepared, prepared_pieces};
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use triumvir_client::{
+    AbortCause, Applied, CommitError, SagaPlan, SagaState, SagaStep, draw_txn, prepared,
+    prepared_pieces,
+};
 use triumvir_tests::{Setup, Shop, gid};
 
 /// The participant that refused a transaction, and its reason code.
@@ -170,4 +175,30 @@ async fn work_that_cannot_be_finished_is_refused() -> anyhow::Result<()> {
     left.sort();
     shop.wait_prepared(&left).await?;
     shop.wait_listed("orders", "GRANT that role").await
+}
+
+/// Proves: a step whose work no adapter can roll back is not retried. Each retry would leave one more prepared transaction.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_step_that_cannot_be_finished_makes_its_saga_stuck() -> anyhow::Result<()> {
+    let shop = Shop::open_with(Setup::new()).await?;
+    shop.server.psql("postgres", &["create role guest"]).await?;
+    let (sagas, long) = (shop.client().sagas(), Duration::from_secs(300));
+    let plan = SagaPlan::new("order", [SagaStep::step("place").timeout(long)]);
+    for (database, role, word) in [
+        ("stock", "app", "other-database"),
+        ("orders", "guest", "other-role"),
+    ] {
+        let name = format!("order/{word}");
+        sagas.start(&name, 1).await?;
+        let step = sagas.claim(&plan, long).await?.context("no attempt")?;
+        let role = format!("set session authorization {role}");
+        let prepare = format!("prepare transaction '{}'", gid("orders", step.txn()));
+        let work = [&role, "begin", "select txid_current()", &prepare];
+        shop.server.psql(database, &work).await?;
+        step.at("orders", prepared());
+        ensure!(refusal(step.commit(1).await)?.1 == word);
+        let saga = sagas.describe(&name).await?;
+        ensure!(saga.state() == SagaState::Stuck, "{saga:?}");
+    }
+    Ok(())
 }

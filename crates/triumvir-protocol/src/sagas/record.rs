@@ -110,7 +110,7 @@ pub enum Refusal {
     #[error("no saga has an attempt with this id")]
     NotBound,
     /// The saga is somewhere else.
-    #[error("the saga is not at this step")]
+    #[error("the saga is not at this step. For a compensation, add `undo`")]
     OtherStep,
     /// The plan has no such wait.
     #[error("the saga has no wait with this name")]

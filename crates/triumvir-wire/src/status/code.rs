@@ -119,7 +119,7 @@ table! {
         "put all of a participant's operations into one part";
     /// A transaction without parts.
     NoParticipants = "TV0008", InvalidArgument, NotApplied, stop,
-        "the transaction has no part", "add at least one part";
+        "the transaction has no part", "add at least one part, or `step` in a saga";
     /// More participants than a transaction may have.
     TooManyParticipants = "TV0009", InvalidArgument, NotApplied, stop,
         "the transaction has too many participants", "split the transaction, or use fewer participants";

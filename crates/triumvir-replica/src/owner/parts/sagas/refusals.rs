@@ -62,6 +62,8 @@ pub(super) fn of_vote(cx: &Context<'_>, by: ParticipantId, reason: &NoReason) ->
         .map_or("", |known| &known.kind.name);
     match (kind, reason.code()) {
         (_, NOT_PREPARED) => Release::Stuck(why),
+        // No adapter can roll this work back, so each retry would leave one more prepared transaction.
+        ("postgres", "other-database" | "other-role") => Release::Stuck(why),
         _ if reason.is_retryable() => Release::Error(why),
         ("postgres" | "mariadb", "rows") | ("kv", "minimum" | "maximum" | "expectation") => {
             Release::Refused(why)
