@@ -1,0 +1,113 @@
+// One attempt: the work, and then its commit or its abort.
+
+import { finished } from "./checks";
+import { ABORT_PATIENCE } from "./cluster/cluster";
+import type { Outcome } from "./cluster/exchange";
+import { inside } from "./context";
+import { countAbort } from "./drivers/inbox";
+import { Conflict, Refused, shown, TriumvirError, Unavailable, Unknown, unwrapped } from "./errors";
+import { release } from "./sagas/release";
+import type { State } from "./state";
+import { Transaction } from "./transaction";
+import { briefly, onAbort } from "./waiting";
+
+export async function attempt<R>(
+  state: State,
+  work: (transaction: Transaction) => R,
+  signal?: AbortSignal,
+): Promise<Awaited<R>> {
+  const forget = onAbort(signal, () => state.cancel(signal?.reason));
+  let result: Awaited<R>;
+  try {
+    signal?.throwIfAborted();
+    result = await state.race(inside({ state }, () => finished(work, new Transaction(state))));
+    state.seal();
+  } catch (thrown) {
+    const error = unwrapped(thrown);
+    state.stop(error);
+    // The abort must not overtake a PREPARE.
+    await briefly(Promise.allSettled(state.blocks));
+    await giveUp(state, error);
+    throw error;
+  } finally {
+    forget();
+  }
+  await (state.decision = commit(state, signal));
+  if (state.hooks.length) await callHooks(state);
+  return result;
+}
+
+async function commit(state: State, signal?: AbortSignal): Promise<void> {
+  try {
+    if (state.starts.length) await startSagas(state, signal);
+    await state.cluster.commit(state, signal);
+    state.phase = "committed";
+  } catch (error) {
+    if (!(error instanceof TriumvirError) || error === signal?.reason) return findOutcome(state, error);
+    state.phase = error instanceof Unknown ? "unknown" : "aborted";
+    // After a conflict, the cluster has told the databases. Without an answer, it would not hear the abort.
+    const isInVain = error instanceof Conflict || (error instanceof Unknown && !error.answer);
+    if (state.mayBeBound || !isInVain) await giveUp(state, error);
+    const hasRivals = state.once || state.starts.length;
+    if (hasRivals && !isInVain && error instanceof Refused && error.answer?.cause && !error.participant) {
+      // Aborted on request: another delivery or start took this one for dead. A retry learns how that ends.
+      if (state.once) countAbort(state.once.key);
+      throw new Conflict(error.message, { answer: error.answer });
+    }
+    throw error;
+  }
+}
+
+async function startSagas(state: State, signal?: AbortSignal): Promise<void> {
+  state.mayBeBound = true;
+  for (const { name, input } of state.starts) {
+    const saga = await state.cluster.start(name, input, state.id, signal).catch((error) => {
+      throw error instanceof Unknown
+        ? new Unavailable(`nothing is committed: the start of ${name} had no answer`)
+        : error;
+    });
+    // Only a request with `step` commits without parts.
+    if (saga.transaction === state.id && !state.parts.size) state.result ??= "null";
+  }
+}
+
+/** The commit was interrupted. The caller gets `reason` only if nothing is committed. */
+async function findOutcome(state: State, reason: unknown): Promise<void> {
+  const outcome = await briefly(abort(state, reason));
+  state.phase = !outcome || outcome === "expired" ? "unknown" : outcome;
+  state.cluster.warn(`the outcome of transaction ${state.id} is ${state.phase}: its commit was interrupted`);
+  if (state.phase === "aborted") throw reason;
+  if (state.phase === "unknown") throw new Unknown(`its commit was interrupted by ${shown(reason)}`, state.id);
+  // The same request fetches the results.
+  await briefly(state.cluster.commit(state, AbortSignal.timeout(ABORT_PATIENCE)));
+}
+
+/** Lets the databases roll back what they have prepared. Without this they do it after 30 seconds. */
+async function giveUp(state: State, error: unknown): Promise<void> {
+  if (state.mayBeBound || state.prepared.length || state.preparedParts().length) await briefly(abort(state, error));
+}
+
+async function abort(state: State, error: unknown): Promise<Outcome> {
+  const { cluster, id, prepared } = state;
+  const step = state.step && release(state, error);
+  // If this word is lost, the work is done again.
+  const patience = step?.stuck ? cluster.patience : ABORT_PATIENCE;
+  const named = [...new Set([...prepared, ...state.preparedParts()])].sort();
+  try {
+    return await cluster.abort(id, named, { patience, step });
+  } catch (failure) {
+    if (!(failure instanceof Refused) || named.length === prepared.length) throw failure;
+    // One of the names that were given to `add` may be wrong.
+    return cluster.abort(id, prepared, { patience, step });
+  }
+}
+
+async function callHooks(state: State): Promise<void> {
+  try {
+    for (const hook of state.hooks) await hook();
+  } catch (cause) {
+    const message = `transaction ${state.id} is committed, but a function for onCommit has failed with ${shown(cause)}`;
+    state.cluster.warn(message);
+    throw Object.assign(new TriumvirError(message, { cause }), { triumvirId: state.id, triumvirOutcome: "committed" });
+  }
+}

@@ -1,0 +1,174 @@
+// What a client asks the cluster, and what the answers mean.
+
+import type { Visit } from "../block";
+import { checkedId, checkFunction } from "../checks";
+import type { Options } from "../client";
+import type { Branch } from "../drivers/branch";
+import { type Answer, Conflict, Refused, shown, Unavailable, Unknown } from "../errors";
+import { sagaPath } from "../sagas/data";
+import type { State } from "../state";
+import { document } from "../values";
+import { Clock } from "./clock";
+import { DOWN, type Exchange, explain, type Logger, mayBeApplied, type Outcome, send } from "./exchange";
+import { Replicas } from "./replicas";
+import { traceContext } from "./trace";
+import { Transport } from "./transport";
+
+// Before the work begins, nothing is locked, so the application can be told soon.
+const BEGIN_PATIENCE = 10_000;
+/** Databases roll back by themselves what nobody commits, so a failure need not wait long for the cluster. */
+export const ABORT_PATIENCE = 3000;
+// What the status of the answer to an abort says.
+const OUTCOMES: Partial<Record<number, Outcome>> = { 200: "aborted", 409: "committed", 410: "expired" };
+
+/** What the fake does in place of the table of `once`, and of PREPARE. */
+export interface StandIn {
+  claim(visit: Visit): void;
+  hold(visit: Visit, branch?: Branch): void;
+}
+
+export class Cluster {
+  readonly replicas: Replicas;
+  readonly transport: Transport;
+  readonly patience: number;
+  /** The databases that were up at the last question, with their kinds. */
+  readonly kinds = new Map<string, string>();
+  readonly standIn?: StandIn;
+  clock?: Clock;
+  private readonly logger: Logger;
+
+  constructor({ replicas, credentials, patience = 60_000, logger = console }: Options) {
+    if (typeof patience !== "number" || !(patience >= 0)) {
+      throw new TypeError(`patience is a number of milliseconds: ${shown(patience)}`);
+    }
+    checkFunction(logger?.warn);
+    this.replicas = new Replicas(replicas);
+    this.transport = new Transport(credentials);
+    this.patience = patience;
+    this.logger = logger;
+  }
+
+  warn(message: string): void {
+    try {
+      this.logger.warn(`triumvir: ${message}`);
+    } catch {
+      // The error of a logger must not take the place of an outcome.
+    }
+  }
+
+  close(): void {
+    this.transport.close();
+  }
+
+  /** A new id without a request. There is none without a connection, so that no work begins in vain. */
+  localId(): string | undefined {
+    return this.transport.isConnected(this.replicas.current) ? this.clock?.id() : undefined;
+  }
+
+  async fetchId(signal?: AbortSignal): Promise<string> {
+    return checkedId((await this.begin([], signal)).id);
+  }
+
+  /** The kind of a database. Refuses other participants, and those that are down. */
+  async check(participant: string, signal?: AbortSignal): Promise<string> {
+    const answer = await this.begin([participant], signal);
+    const [{ kind, prepare, first }] = answer.participants as { kind: string; prepare?: string; first?: string[] }[];
+    if (!prepare && !first?.length) {
+      throw new Refused(`${participant} (${kind}) cannot use your own transaction: use \`add\``, { answer: {} });
+    }
+    this.kinds.set(participant, kind);
+    return kind;
+  }
+
+  /** Whether none of these participants is down. */
+  async isBack(participants: readonly string[], signal?: AbortSignal): Promise<boolean> {
+    try {
+      await this.begin(participants, signal);
+      return true;
+    } catch (error) {
+      if (error instanceof Unavailable && error.participants.length) return false;
+      throw error;
+    }
+  }
+
+  /** Commits all parts, or none. */
+  async commit(state: State, signal?: AbortSignal): Promise<void> {
+    const { id, result } = state;
+    if (!state.parts.size && !result) return;
+    const parts = [...state.parts].map(([name, part]) => document({ at: JSON.stringify(name), ...part }));
+    const exchange: Exchange = {
+      call: "commit",
+      method: "POST",
+      path: `/v1/transactions/${id}/commit`,
+      body: `{"parts":[${parts}],"first_attempt":"${state.firstAttempt}"${result ? `,"step":{"result":${result}}` : ""}}`,
+      headers: traceContext(),
+      isUrgent: state.preparedParts().length > 0,
+      id,
+      signal,
+    };
+    let { status, answer } = await send(this, exchange);
+    if (answer.code === DOWN) {
+      this.kinds.clear();
+      if (!exchange.inDoubt || (await this.settle(state, signal)) === "aborted") {
+        throw new Unavailable(explain(answer), [...state.parts.keys()]);
+      }
+      ({ status, answer } = await send(this, { ...exchange, isUrgent: false }));
+    }
+    if (status >= 300) {
+      // The id may be the reason.
+      if (status !== 409) this.clock = undefined;
+      throw new (answer.retry === "new-transaction" ? Conflict : Refused)(explain(answer), { answer });
+    }
+    state.results = answer.results as State["results"];
+  }
+
+  async abort(
+    id: string,
+    participants: readonly string[],
+    { step, ...limits }: { step?: object; patience?: number; signal?: AbortSignal },
+  ): Promise<Outcome> {
+    const [path, body] = [`/v1/transactions/${id}/abort`, JSON.stringify({ participants, step })];
+    const { status, answer } = await send(this, { call: "abort", method: "POST", path, body, id, ...limits });
+    const outcome = OUTCOMES[status];
+    if (outcome) return outcome;
+    throw mayBeApplied(answer) ? new Unknown(explain(answer), id, answer) : new Refused(explain(answer), { answer });
+  }
+
+  /** Starts a saga, if and only if the transaction `id` commits. */
+  start(name: string, input: string, id: string | null, signal?: AbortSignal): Promise<Answer> {
+    const body = document({ input, transaction: JSON.stringify(id) });
+    return this.ask({ call: "change", method: "PUT", path: sagaPath(name), body, signal });
+  }
+
+  /** Sends a request that succeeds only with the status 200. */
+  async ask(exchange: Exchange): Promise<Answer> {
+    const { status, answer } = await send(this, exchange);
+    if (status !== 200) throw new Refused(explain(answer), { answer });
+    return answer;
+  }
+
+  /** Finds out how a transaction ends whose commit request may still be on its way. */
+  private settle(state: State, signal?: AbortSignal): Promise<Outcome> {
+    return this.abort(state.id, state.preparedParts(), { signal }).catch((error) => {
+      throw error instanceof Refused ? new Unknown(error.message, state.id) : error;
+    });
+  }
+
+  private async begin(participants: readonly string[], signal?: AbortSignal): Promise<Answer> {
+    const answer = await this.ask({
+      call: "begin",
+      method: "POST",
+      path: "/v1/transactions",
+      body: JSON.stringify({ participants }),
+      patience: Math.min(this.patience, BEGIN_PATIENCE),
+      isUrgent: true,
+      signal,
+    }).catch((error) => {
+      throw error instanceof Refused && error.answer?.code === DOWN
+        ? new Unavailable(error.message, participants)
+        : error;
+    });
+    this.clock = new Clock(checkedId(answer.id));
+    return answer;
+  }
+}

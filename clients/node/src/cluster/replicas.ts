@@ -1,0 +1,80 @@
+import { shown } from "../errors";
+
+// The HTTP addresses of `triumvir dev`.
+const DEFAULT = "127.0.0.1:7501,127.0.0.1:7502,127.0.0.1:7503";
+/** By default, the HTTP port of a replica is this far above its gRPC port. */
+export const HTTP_ABOVE = 100;
+// For how many milliseconds the search for the leader avoids a replica that has not answered.
+const AVOIDED = 30_000;
+
+/** The addresses of the replicas, and which one to ask next. */
+export class Replicas {
+  private known?: string[];
+  /** The other reading of `TRIUMVIR_REPLICAS`, which may have the gRPC ports for the command line. */
+  private other?: string[];
+  private isAbove = false;
+  private number = 0;
+  private hasAnswered = false;
+  private readonly silent = new Map<string, number>();
+
+  constructor(private readonly given?: readonly string[] | string) {
+    if (given !== undefined) this.known = addresses(String(given));
+  }
+
+  /** The environment is read at the first use: modules often make their client before it is complete. */
+  get all(): string[] {
+    if (this.known) return this.known;
+    const { REPLICAS: older, TRIUMVIR_REPLICAS: shared } = process.env;
+    if (older?.includes(":")) return (this.known = addresses(older));
+    if (shared) this.other = addresses(shared, HTTP_ABOVE);
+    return (this.known = addresses(shared || older || DEFAULT));
+  }
+
+  get current(): string {
+    return this.all[this.number];
+  }
+
+  /** Whether both belong to one cluster. */
+  overlap(other: Replicas): boolean {
+    return this.given === other.given || this.all.some((one) => other.all.includes(one));
+  }
+
+  /** After the answer of a follower, the next request tries another replica: the leader need not forward it. */
+  answered(replica: string, isLeader: unknown): void {
+    this.hasAnswered = true;
+    if (isLeader !== false) return;
+    this.moveOn(replica, (one) => performance.now() - (this.silent.get(one) ?? -AVOIDED) >= AVOIDED);
+  }
+
+  unanswered(replica: string, wasReached: boolean): void {
+    this.silent.set(replica, performance.now());
+    this.moveOn(replica);
+    if (this.hasAnswered || !this.other || !this.all.includes(replica)) return;
+    if (wasReached || (this.isAbove && this.number === 0)) {
+      [this.known, this.other, this.isAbove] = [this.other, this.known, !this.isAbove];
+    }
+  }
+
+  /** Chooses the first suitable replica after this one. */
+  moveOn(replica: string, suits: (other: string) => boolean = () => true): void {
+    const at = this.all.indexOf(replica);
+    const next = [...this.all.slice(at + 1), ...this.all.slice(0, at)].find(suits);
+    if (at >= 0) this.number = this.all.indexOf(next ?? replica);
+  }
+
+  /** What to check if no replica answers. */
+  advice(): string {
+    if (this.hasAnswered) return "";
+    const origin = this.other ? " in TRIUMVIR_REPLICAS" : "";
+    return `. The addresses${origin} must be the HTTP ports, by default ${HTTP_ABOVE} above the gRPC ports`;
+  }
+}
+
+function addresses(text: string, above = 0): string[] {
+  const all = text.split(",").map((one) => {
+    const [, host, port] = /^(?:http:\/\/)?([\w.-]+|\[[\da-f:.]+\]):(\d+)\/*$/i.exec(one.trim()) ?? [];
+    if (+port > 0 && +port <= 65535) return `${host}:${Math.min(+port + above, 65535)}`;
+    throw new TypeError(`replicas: ${shown(one)}: an address is HOST:PORT, such as 127.0.0.1:7501`);
+  });
+  return [...new Set(all)];
+}

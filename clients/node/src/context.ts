@@ -1,0 +1,37 @@
+// Carries the transaction and its block to the code that they call.
+
+import { AsyncLocalStorage } from "node:async_hooks";
+import type { Branch } from "./drivers/branch";
+import type { State } from "./state";
+
+interface Scope {
+  state: State;
+  branch?: Branch;
+}
+
+const storage = new AsyncLocalStorage<readonly Scope[] | undefined>();
+
+/**
+ * The scopes around the running code, the innermost first. A task that is left over from a transaction must not commit
+ * its share unless that one has committed. So only a commit ends a scope.
+ */
+export function scopes(): Scope[] {
+  return storage.getStore()?.filter(({ state }) => state.phase !== "committed") ?? [];
+}
+
+export function inside<R>(scope: Scope, work: () => R): R {
+  return storage.run([scope, ...scopes()], work);
+}
+
+/** Also for all that opens sockets or wakes a pool's other users: they would inherit the transaction. */
+export function outside<R>(work: () => R): R {
+  return storage.run(undefined, work);
+}
+
+/** Keeps the caller's scopes for a callback. A driver would call it in those of its socket. */
+export function bound<A extends unknown[], R>(callback: (...args: A) => R): (...args: A) => R {
+  const store = storage.getStore();
+  return function (this: unknown, ...args) {
+    return storage.run(store, () => callback.apply(this, args));
+  };
+}

@@ -1,0 +1,182 @@
+// `once`: a block begins with a row for its message in the table `triumvir_received`.
+//
+// The row commits with the transaction. Until then, its *holder* has a lock on it, and other deliveries wait. So only a
+// committed row means `AlreadyDone`. A holder that stays prepared has probably died, and is aborted. That is always safe:
+// the cluster aborts nothing that is committed.
+
+import { createHash } from "node:crypto";
+import { checkedId } from "../checks";
+import { ABORT_PATIENCE } from "../cluster/cluster";
+import { AlreadyDone, Conflict, type Failure } from "../errors";
+import type { Key } from "../receiving";
+import { Backoff, ignore } from "../waiting";
+import type { Branch } from "./branch";
+import type { Mysql } from "./mysql";
+import type { Postgres } from "./postgres";
+
+// For how many milliseconds a holder may stay prepared. It may be only slow, so each abort makes the next wait for the
+// same message longer by a factor. Otherwise slow consumers could abort each other for ever.
+const GRACE = 2000;
+const GRACE_FACTOR = 4;
+const POSTGRES_TABLE =
+  'CREATE TABLE IF NOT EXISTS triumvir_received (consumer text COLLATE "C", id text COLLATE "C", ' +
+  "at timestamptz NOT NULL DEFAULT now(), PRIMARY KEY (consumer, id))";
+const MYSQL_TABLE =
+  "CREATE TABLE IF NOT EXISTS triumvir_received (consumer varchar(255), id varchar(255), txn char(36) NOT NULL, " +
+  "at datetime NOT NULL, PRIMARY KEY (consumer, id), INDEX (at)) ENGINE InnoDB CHARSET ascii COLLATE ascii_bin";
+const MAY_NOT_CREATE =
+  "the table for `once` is missing, and this user may not create it. Create it, and grant SELECT and INSERT on it: ";
+// The errors of MariaDB and MySQL.
+const [DUPLICATE, DENIED, NO_TABLE, LOCK_TIMEOUT, DEADLOCK] = [1062, 1142, 1146, 1205, 1213];
+
+// By message: how often this process has aborted its holder, or was aborted as one.
+const aborts = new Map<string, number>();
+const ABORTS_MAX = 10_000;
+// The PostgreSQL participants where the table was seen.
+const withTable = new Set<string>();
+
+const abortsOf = (key: Key) => aborts.get(key.join(" ")) ?? 0;
+const rowOf = ([consumer, id]: Key) => `triumvir_received WHERE consumer = '${consumer}' AND id = '${id}'`;
+const lockOf = (...names: string[]) => createHash("sha256").update(names.join(" ")).digest().readBigUInt64BE() >> 1n;
+
+/** The row of one message in the database of one branch. */
+export interface Inbox {
+  /** Tries to become the holder, without a long wait. */
+  take(): Promise<boolean>;
+  /** The id of the holder's transaction, if it is prepared. */
+  preparedHolder(): Promise<string | undefined>;
+}
+
+export function countAbort(key: Key): void {
+  if (aborts.size >= ABORTS_MAX) aborts.clear();
+  aborts.set(key.join(" "), abortsOf(key) + 1);
+}
+
+/** Makes the branch the holder of its message, or throws `AlreadyDone`. */
+export async function claim(branch: Branch): Promise<void> {
+  const { state, participant, once, insideOnce } = branch.visit;
+  const key = once ?? insideOnce;
+  const inbox = key && branch.inbox(key);
+  if (!inbox) return;
+  const { cluster } = state;
+  const until = performance.now() + cluster.patience;
+  const backoff = new Backoff(10, 250);
+  // By holder: when to abort it.
+  const due: Record<string, number> = {};
+  while (!(await inbox.take())) {
+    if (performance.now() > until) {
+      throw new Conflict(`${participant}: another transaction still works on the message ${key[1]}`);
+    }
+    const holder = await inbox.preparedHolder();
+    if (holder === state.id) throw branch.error(`this transaction has prepared its work for ${key[1]} already`);
+    const now = performance.now();
+    if (holder && now >= (due[holder] ??= now + GRACE * GRACE_FACTOR ** abortsOf(key))) {
+      // The other databases ask the cluster by themselves. An error says nothing about our own transaction.
+      const limits = { patience: ABORT_PATIENCE, signal: state.signal };
+      const outcome = await cluster.abort(checkedId(holder), [participant], limits).catch(ignore);
+      if (outcome) due[holder] = until;
+      if (outcome === "aborted") {
+        cluster.warn(`aborted ${holder}, which stayed prepared with the message ${key[1]}`);
+        countAbort(key);
+      }
+    }
+    await backoff.pause(state.signal);
+  }
+}
+
+/**
+ * The holder also has an advisory lock: a statement can try that without an error, and `pg_locks` shows it.
+ * Another block may be prepared before the one with `once`. So it takes such a lock, too, but writes no row.
+ */
+export class PostgresInbox implements Inbox {
+  private readonly lock: bigint;
+
+  constructor(
+    private readonly branch: Postgres,
+    private readonly key: Key,
+  ) {
+    this.lock = lockOf(branch.visit.participant, ...key);
+  }
+
+  async take(): Promise<boolean> {
+    const { branch, key } = this;
+    const { participant, once } = branch.visit;
+    const ifLocked = `WHERE pg_try_advisory_xact_lock(${this.lock})`;
+    if (!once) return Boolean(await branch.ask(`SELECT 1 ${ifLocked}`));
+    if (!withTable.has(participant)) {
+      if (await branch.ask("SELECT 1 WHERE to_regclass('triumvir_received') IS NULL")) await this.create();
+      withTable.add(participant);
+    }
+    const insert =
+      `INSERT INTO triumvir_received (consumer, id) SELECT '${key[0]}', '${key[1]}' ${ifLocked} ` +
+      "ON CONFLICT (consumer, id) DO NOTHING RETURNING 1";
+    const isTaken = await branch.ask(insert).catch((error: Failure) => {
+      if (error.code !== "42P01") throw error;
+      withTable.delete(participant);
+      throw new Conflict(`${participant}: the table triumvir_received is gone`);
+    });
+    if (!isTaken && (await branch.ask(`SELECT 1 FROM ${rowOf(key)}`))) throw new AlreadyDone(...key);
+    return Boolean(isTaken);
+  }
+
+  /** A prepared transaction keeps its advisory locks, and has no process. */
+  preparedHolder(): Promise<string | undefined> {
+    return this.branch.ask(`
+      SELECT split_part(x.gid, '/', 3) FROM pg_locks l
+      JOIN pg_locks own ON own.virtualtransaction = l.virtualtransaction AND own.pid IS NULL
+      JOIN pg_prepared_xacts x ON x.transaction = own.transactionid
+      WHERE l.locktype = 'advisory' AND l.pid IS NULL AND l.objsubid = 1
+        AND l.classid = ${this.lock >> 32n} AND l.objid = ${this.lock & 0xffffffffn}
+        AND x.database = current_database() AND starts_with(x.gid, 'triumvir/')`);
+  }
+
+  /** Commits the table at once. In a prepared transaction, it would block all other consumers. */
+  private async create(): Promise<void> {
+    // IF NOT EXISTS alone fails if two do it at once.
+    const alone = `SELECT pg_advisory_xact_lock(${lockOf("triumvir_received")})`;
+    await this.branch.ask(`${alone}; ${POSTGRES_TABLE}`).catch((error: Failure) => {
+      throw error.code === "42501" ? this.branch.error(MAY_NOT_CREATE + POSTGRES_TABLE, error) : error;
+    });
+    await this.branch.restart();
+  }
+}
+
+/** The row names its holder, and a dirty read shows it. The branch has no work yet, so it can begin again. */
+export class MysqlInbox implements Inbox {
+  constructor(
+    private readonly branch: Mysql,
+    private readonly key: Key,
+  ) {}
+
+  async take(): Promise<boolean> {
+    const { branch, key } = this;
+    const values = `'${key[0]}', '${key[1]}', '${branch.visit.state.id}', utc_timestamp()`;
+    const insert = `INSERT INTO triumvir_received (consumer, id, txn, at) VALUES (${values})`;
+    const failure = await branch.attempt(insert, [DUPLICATE, NO_TABLE, LOCK_TIMEOUT, DEADLOCK]);
+    if (failure === DUPLICATE) throw new AlreadyDone(...key);
+    if (failure === NO_TABLE) {
+      await branch.stop();
+      if (await branch.attempt(MYSQL_TABLE, [DENIED])) throw branch.error(MAY_NOT_CREATE + MYSQL_TABLE);
+      await branch.start();
+      return this.take();
+    }
+    if (!failure) await branch.useUsualTimeout();
+    return !failure;
+  }
+
+  async preparedHolder(): Promise<string | undefined> {
+    const { branch } = this;
+    await branch.stop();
+    await branch.start("read uncommitted");
+    let holder = await branch.ask(`SELECT txn FROM ${rowOf(this.key)}`);
+    if (holder) {
+      // It is inserted just before XA PREPARE. Without the right to read it, every holder counts as prepared.
+      const marker = `triumvir_branch WHERE participant = '${branch.visit.participant}' AND txn = '${checkedId(holder)}'`;
+      const ifDenied = (error: Failure) => (error.errno === DENIED ? holder : Promise.reject(error));
+      holder = await branch.ask(`SELECT txn FROM ${marker}`).catch(ifDenied);
+    }
+    await branch.stop();
+    await branch.start();
+    return holder;
+  }
+}

@@ -1,0 +1,110 @@
+import { inspect } from "node:util";
+
+/** A document from the cluster. `/v1/openapi.json` describes all fields. */
+export interface Answer {
+  code?: string;
+  cause?: { participant?: string; word?: string; text?: string } | null;
+  [field: string]: unknown;
+}
+
+/** The base of this package's errors. Those of your code and your driver pass through unchanged. */
+export class TriumvirError extends Error {
+  override name = "TriumvirError";
+}
+
+/** Nothing is committed, because of a mistake in the work. The message names it. */
+export class NotPrepared extends TriumvirError {
+  override name = "NotPrepared";
+}
+
+/** A committed transaction has handled the message of `once`. This one commits nothing. Acknowledge the message. */
+export class AlreadyDone extends TriumvirError {
+  override name = "AlreadyDone";
+
+  constructor(
+    readonly consumer: string,
+    readonly id: string,
+  ) {
+    super(`${consumer} has handled the message ${id} already`);
+  }
+}
+
+/** No replica answers, or one of `participants` is down. Nothing is committed. */
+export class Unavailable extends TriumvirError {
+  override name = "Unavailable";
+
+  constructor(
+    message: string,
+    readonly participants: readonly string[] = [],
+  ) {
+    super(message);
+  }
+}
+
+/** The transaction may be committed. Before you retry the work, ask `triumvir.abort(error.id)`. */
+export class Unknown extends TriumvirError {
+  override name = "Unknown";
+
+  constructor(
+    message: string,
+    readonly id = "",
+    /** The final answer of the cluster, if one came. */
+    readonly answer?: Answer,
+  ) {
+    super(id ? `transaction ${id} may be committed: ${message}` : message);
+  }
+}
+
+/** The cluster or a participant refuses. A step throws `new Refused("why")` to undo its saga. */
+export class Refused extends TriumvirError {
+  override name = "Refused";
+  /** The participant that has refused its part, if it was one. */
+  readonly participant?: string;
+  /** The participant's word for the reason, such as `no-money`. */
+  readonly word?: string;
+  /** What to tell a user. */
+  readonly reason: string;
+  /** The whole answer of the cluster. The package's own refusals have one, if only an empty one. They undo no saga. */
+  readonly answer?: Answer;
+
+  constructor(message: string, { answer, ...options }: { answer?: Answer; cause?: unknown } = {}) {
+    super(message, options);
+    this.answer = answer;
+    this.participant = answer?.cause?.participant ?? undefined;
+    this.word = answer?.cause?.word ?? undefined;
+    this.reason = answer?.cause?.text || message;
+  }
+}
+
+/** The transaction is aborted for a transient reason. `transact` retries it. */
+export class Conflict extends Refused {
+  override name = "Conflict";
+}
+
+/** An id, a name or a value that the cluster would refuse. */
+export class Malformed extends Refused {
+  override name = "Malformed";
+}
+
+/** The fields that drivers add to errors. */
+export type Failure = Error & { code?: unknown; errno?: number; severity?: string; sqlState?: string };
+
+/** An error and those below it. Not by `instanceof`: under Jest, the errors of Node.js have another class. */
+export function causes(error: unknown): Failure[] {
+  const chain: Failure[] = [];
+  for (let one = error as Failure; one && typeof one === "object" && !chain.includes(one); one = one.cause as Failure) {
+    chain.push(one);
+  }
+  return chain;
+}
+
+/** Drizzle wraps every error of a query, and so would hide the name of a mistake. */
+export function unwrapped(error: unknown): unknown {
+  const [outer, inner] = causes(error);
+  return inner instanceof NotPrepared && "query" in outer ? inner : error;
+}
+
+/** Any value, for a message. */
+export function shown(value: unknown): string {
+  return value instanceof Error ? String(value) : inspect(value, { depth: 0, breakLength: Infinity }).slice(0, 80);
+}

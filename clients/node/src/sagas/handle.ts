@@ -1,0 +1,70 @@
+import { checkOptions } from "../checks";
+import type { Triumvir } from "../client";
+import type { Exchange } from "../cluster/exchange";
+import type { Abortable } from "../waiting";
+import { sagaPath, word, written } from "./data";
+
+// How long one request waits for a saga's end. With the replica's own 10 seconds, it is below the timeout of a request.
+const END_WAIT = "4000ms";
+
+/** Where a saga is. Of one that ended long ago, only `name` and `state` are known. */
+export interface SagaDescription {
+  name: string;
+  state: "starting" | "running" | "waiting" | "undoing" | "stuck" | "done" | "undone";
+  step?: string | null;
+  /** Whether it goes backwards. */
+  undo?: boolean;
+  /** Why it is undone, or will be. */
+  cause?: string | null;
+  /** Why it needs an operator. */
+  stuck?: string | null;
+  failures?: number;
+  /** Why the last attempt at the current step has failed. */
+  error?: string | null;
+  input?: unknown;
+  results?: Record<string, unknown>;
+  signals?: Record<string, unknown>;
+}
+
+/** One saga. All calls are idempotent: after `Unknown` or an abort, retry the call. */
+export class SagaHandle {
+  constructor(
+    private readonly client: Triumvir,
+    /** `KIND/KEY`. */
+    readonly name: string,
+  ) {}
+
+  /** Where it is now. */
+  describe(options: Abortable = {}): Promise<SagaDescription> {
+    return this.ask({ call: "describe", method: "GET", path: "", body: "" }, options);
+  }
+
+  /** Waits for its end, through any outage. A stuck saga has not ended. */
+  async wait(options: Abortable = {}): Promise<"done" | "undone"> {
+    const path = `?wait=${END_WAIT}`;
+    for (;;) {
+      const { state } = await this.ask(
+        { call: "describe", method: "GET", path, body: "", patience: Infinity },
+        options,
+      );
+      if (state === "done" || state === "undone") return state;
+    }
+  }
+
+  /** Gives the wait `name` its result. The first signal wins. */
+  async signal(name: string, value?: unknown, options: Abortable = {}): Promise<SagaDescription> {
+    const path = `/signals/${word("a signal's name", name)}`;
+    return this.ask({ call: "change", method: "POST", path, body: written("the signal", value) }, options);
+  }
+
+  /** Undoes it, unless it has passed its pivot. */
+  cancel(options: Abortable = {}): Promise<SagaDescription> {
+    return this.ask({ call: "change", method: "POST", path: "/cancel", body: "{}" }, options);
+  }
+
+  private async ask(exchange: Exchange, options: Abortable): Promise<SagaDescription> {
+    checkOptions(options, "signal");
+    const path = sagaPath(this.name) + exchange.path;
+    return (await this.client.cluster.ask({ ...exchange, ...options, path })) as unknown as SagaDescription;
+  }
+}

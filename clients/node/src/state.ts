@@ -1,0 +1,158 @@
+import type { Cluster } from "./cluster/cluster";
+import { AlreadyDone, NotPrepared, shown } from "./errors";
+import type { Key } from "./receiving";
+import type { Written } from "./values";
+import { ignore } from "./waiting";
+
+const ENDED =
+  "the transaction has ended, so this work cannot be part of it: await it inside the transaction. " +
+  "For separate work, use `independent`";
+
+/** What a transaction has done so far, and whether it can still commit. Nested calls share it. */
+export class State {
+  phase: "open" | "committing" | "committed" | "aborted" | "unknown" = "open";
+  readonly parts = new Map<string, Written>();
+  results: Record<string, unknown> = {};
+  /** Whether another service commits it. */
+  isForeign = false;
+  /** The blocks and nested calls that have not ended. */
+  readonly running: string[] = [];
+  /** The ends of the blocks. */
+  readonly blocks: Promise<unknown>[] = [];
+  readonly visited = new Set<string>();
+  /** Where this process has prepared work, or has tried to. */
+  readonly prepared: string[] = [];
+  readonly hooks: (() => unknown)[] = [];
+  /** The sagas that it starts. They are sent before the commit request. */
+  readonly starts: { name: string; input: string }[] = [];
+  /** How many parts, hooks and starts were added. A savepoint cannot take them back. */
+  additions = 0;
+  once?: { participant: string; key: Key };
+  /** Settles when the phase is no longer `committing`. */
+  decision?: Promise<void>;
+  /** Whether a saga may wait for its outcome. */
+  mayBeBound = false;
+  /** If it is an attempt at a step of a saga. */
+  step?: { millis: number; isCall: boolean };
+  /** The JSON for `step` in the commit request. */
+  result?: string;
+  /** Why work may have been committed outside of it. */
+  leak?: string;
+  /** Whether a signal or a step's timeout has stopped it. Then nobody waits for running statements. */
+  isCancelled = false;
+  private failure?: { what: string; cause: unknown };
+  private stopped?: { reason: unknown };
+  private readonly waiting: ((reason: unknown) => void)[] = [];
+  private controller?: AbortController;
+
+  constructor(
+    readonly cluster: Cluster,
+    readonly id: string,
+    readonly firstAttempt = id,
+  ) {}
+
+  get signal(): AbortSignal {
+    this.controller ??= new AbortController();
+    if (this.stopped) this.controller.abort(this.stopped.reason);
+    return this.controller.signal;
+  }
+
+  /** The participants where the application has prepared work, also in other services. */
+  preparedParts(): string[] {
+    return [...this.parts].filter(([, part]) => part.prepared).map(([name]) => name);
+  }
+
+  /** From now on, it cannot commit. */
+  doom(what: string, cause?: unknown): void {
+    this.failure ??= { what, cause };
+  }
+
+  /** Dooms it, and returns the error for the code that has made the mistake. */
+  refuse(mistake: string): NotPrepared {
+    this.doom(mistake);
+    return new NotPrepared(mistake);
+  }
+
+  /** The work has failed. Its blocks stop waiting, and roll back. */
+  stop(reason: unknown): void {
+    if (this.phase !== "open") return;
+    this.phase = "aborted";
+    this.stopped = { reason };
+    this.waiting.forEach((reject) => reject(reason));
+    this.controller?.abort(reason);
+  }
+
+  cancel(reason: unknown): void {
+    this.isCancelled = true;
+    this.stop(reason);
+  }
+
+  /** Waits for `promise`, but not beyond `stop`. */
+  race<T>(promise: Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      promise.then(resolve, reject);
+      if (this.stopped) reject(this.stopped.reason);
+      else this.waiting.push(reject);
+    });
+  }
+
+  /** If `transact` reports the failure, a forgotten `await` need not end the process with an unhandled rejection. */
+  reported<T>(promise: Promise<T>): Promise<T> {
+    if (!this.isForeign && (this.phase === "open" || this.phase === "aborted")) promise.catch(ignore);
+    return promise;
+  }
+
+  checkOpen(): void {
+    if (this.phase !== "open") throw new NotPrepared(ENDED);
+  }
+
+  checkOwn(method: string): void {
+    if (this.isForeign) throw new TypeError(`\`${method}\` is for the service that commits: this one has only joined`);
+  }
+
+  checkNew(participant: string): void {
+    if (this.step?.isCall)
+      throw new TypeError(`a saga's call has no parts: move the work at ${participant} into a step`);
+    if (this.parts.has(participant) || this.visited.has(participant)) {
+      throw new NotPrepared(`${participant} already has its part of this transaction: do all its work in one block`);
+    }
+  }
+
+  checkWhole(): void {
+    if (!this.failure) return;
+    const { what, cause } = this.failure;
+    if (cause instanceof AlreadyDone && this.once?.key.join(" ") === `${cause.consumer} ${cause.id}`) throw cause;
+    throw new NotPrepared(`${this.isForeign ? "the transaction must not commit" : "nothing is committed"}: ${what}`, {
+      cause,
+    });
+  }
+
+  /** Ends the work. Throws unless all of it has succeeded. */
+  seal(): void {
+    if (this.stopped) throw this.stopped.reason;
+    this.checkWhole();
+    if (this.running.length) {
+      throw new NotPrepared(`the transaction ends before ${this.running.join(" and ")}: an \`await\` is missing`);
+    }
+    this.phase = "committing";
+  }
+
+  /** Runs something that the transaction cannot commit without. */
+  require<R>(what: string, work: () => R): R {
+    try {
+      this.checkOpen();
+      return work();
+    } catch (error) {
+      this.failed(what, error);
+      throw error;
+    }
+  }
+
+  failed(what: string, error: unknown): void {
+    this.doom(`${what} has failed with ${shown(error)}, and the program went on`, error);
+  }
+
+  leave(what: string): void {
+    this.running.splice(this.running.indexOf(what), 1);
+  }
+}

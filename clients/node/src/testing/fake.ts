@@ -1,0 +1,166 @@
+import { isDeepStrictEqual } from "node:util";
+import type { Visit } from "../block";
+import { Triumvir } from "../client";
+import { newId } from "../cluster/clock";
+import { Cluster, type StandIn } from "../cluster/cluster";
+import type { Outcome } from "../cluster/exchange";
+import type { Branch } from "../drivers/branch";
+import { AlreadyDone, type Answer, Conflict, Refused, shown, Unknown } from "../errors";
+import type { State } from "../state";
+import { Transaction } from "../transaction";
+import { faultOf } from "./parts";
+
+const MOMENTS = ["begin", "prepare", "commit", "answer"] as const;
+
+/** Before the work, at the end of a block, before the decision, or after the commit. */
+export type Moment = (typeof MOMENTS)[number];
+
+/**
+ * Takes the place of the cluster for all clients of this process, until `stop`.
+ *
+ * A block keeps its connection until the transaction ends, so it needs no prepared transactions. A block on a mock gets
+ * that mock. The fake records the starts of sagas, but runs none.
+ */
+export class Fake {
+  /** The committed transactions. */
+  readonly committed: Transaction[] = [];
+  /** The inputs of the started sagas, by `KIND/KEY`. */
+  readonly started = new Map<string, unknown>();
+  /** In place of the table of `once`: by `CONSUMER ID`, the id of the committed transaction. */
+  readonly received = new Map<string, string>();
+  /** Other fields of parts are refused as misspelt. Add those of your own participants. */
+  readonly fields = new Set(["prepared", "sql", "publish", "request", "operations"]);
+  private readonly cluster = new FakeCluster(this);
+
+  private constructor() {}
+
+  /** Installs a new fake. */
+  static start(): Fake {
+    if (Triumvir.substitute) throw new Error("another fake is in use: call its `stop` first");
+    const fake = new Fake();
+    Triumvir.substitute = fake.cluster;
+    return fake;
+  }
+
+  /** Lets the next transaction that reaches `moment` fail once. For `prepare`, `at` can name a participant. */
+  fail(moment: Moment, error: Error, at?: string): void {
+    if (!MOMENTS.includes(moment)) throw new TypeError(`${shown(moment)} is none of ${MOMENTS.join(", ")}`);
+    this.cluster.failures.push({ moment, error, at });
+  }
+
+  /** Removes the fake, and rolls back what a service has joined and nobody has committed. */
+  async stop(): Promise<void> {
+    if (Triumvir.substitute === this.cluster) Triumvir.substitute = undefined;
+    for (const id of this.cluster.held.keys()) await this.cluster.abort(id);
+  }
+}
+
+class FakeCluster extends Cluster implements StandIn {
+  override readonly standIn = this;
+  readonly failures: { moment: Moment; error: Error; at?: string }[] = [];
+  /** By transaction, the blocks that wait for its end. */
+  readonly held = new Map<string, { visit: Visit; branch?: Branch }[]>();
+  private readonly holders = new Map<string, State>();
+  private readonly outcomes = new Map<string, Outcome>();
+
+  constructor(private readonly fake: Fake) {
+    super({});
+  }
+
+  claim({ once, state, participant }: Visit): void {
+    if (!once) return;
+    if (this.fake.received.has(once.join(" "))) throw new AlreadyDone(...once);
+    const holder = this.holders.get(once.join(" "));
+    if (holder && holder.phase !== "aborted" && !this.outcomes.has(holder.id)) {
+      throw new Conflict(`${participant}: another transaction still works on the message ${once[1]}`);
+    }
+    this.holders.set(once.join(" "), state);
+  }
+
+  hold(visit: Visit, branch?: Branch): void {
+    const { id } = visit.state;
+    this.reach("prepare", id, visit.participant);
+    this.checkOpen(id);
+    this.held.set(id, [...(this.held.get(id) ?? []), { visit, branch }]);
+  }
+
+  override async fetchId(): Promise<string> {
+    this.reach("begin", "");
+    return newId(Date.now());
+  }
+
+  override async isBack(): Promise<boolean> {
+    return true;
+  }
+
+  override async commit(state: State): Promise<void> {
+    const { id } = state;
+    if (this.outcomes.get(id) === "committed") return;
+    const transaction = new Transaction(state);
+    const held = this.held.get(id) ?? [];
+    try {
+      this.checkOpen(id);
+      this.checkParts(transaction);
+      this.reach("commit", id);
+      for (const { branch } of held) await branch?.commit();
+    } catch (error) {
+      await this.abort(id);
+      throw error;
+    }
+    this.held.delete(id);
+    this.outcomes.set(id, "committed");
+    for (const { visit } of held) if (visit.once) this.fake.received.set(visit.once.join(" "), id);
+    for (const { name, input } of state.starts) this.fake.started.set(name, JSON.parse(input));
+    this.fake.committed.push(transaction);
+    this.reach("answer", id);
+  }
+
+  override async abort(id: string): Promise<Outcome> {
+    if (this.outcomes.get(id) === "committed") return "committed";
+    this.outcomes.set(id, "aborted");
+    const held = this.held.get(id) ?? [];
+    this.held.delete(id);
+    for (const { branch } of held) await branch?.abandon();
+    return "aborted";
+  }
+
+  override async start(name: string, input: string, id: string | null): Promise<Answer> {
+    const { started } = this.fake;
+    if (started.has(name) && !isDeepStrictEqual(started.get(name), JSON.parse(input))) {
+      refuse(`${name} was started with another input`);
+    }
+    if (!id) started.set(name, JSON.parse(input));
+    return { transaction: id };
+  }
+
+  override async ask(): Promise<Answer> {
+    throw new TypeError("the fake only records the starts of sagas: run them with LocalCluster");
+  }
+
+  private checkOpen(id: string): void {
+    if (this.outcomes.has(id)) refuse(`transaction ${id} is ${this.outcomes.get(id)}`);
+  }
+
+  private checkParts({ id, parts }: Transaction): void {
+    for (const name of this.held.get(id)?.map(({ visit }) => visit.participant) ?? []) {
+      if (!parts[name]?.prepared)
+        refuse(`work is prepared at ${name}, but add("${name}", { prepared: true }) is missing`);
+    }
+    for (const [participant, part] of Object.entries(parts)) {
+      const fault = faultOf(part, this.fake.fields);
+      if (fault) refuse(`${participant}: ${fault}`, { cause: { participant, word: "malformed" } });
+    }
+  }
+
+  /** Fails if a test has asked for it. */
+  private reach(now: Moment, id: string, participant?: string): void {
+    const index = this.failures.findIndex(({ moment, at }) => moment === now && (!at || at === participant));
+    if (index < 0) return;
+    const [{ error }] = this.failures.splice(index, 1);
+    throw error instanceof Unknown ? Object.assign(error, { id }) : error;
+  }
+}
+
+function refuse(message: string, answer: Answer = {}): never {
+  throw new Refused(message, { answer });
+}

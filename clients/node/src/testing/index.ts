@@ -1,0 +1,2 @@
+export { LocalCluster } from "./cluster";
+export { Fake, type Moment } from "./fake";

@@ -1,0 +1,93 @@
+import { block } from "./block";
+import { checkFunction } from "./checks";
+import type { ConnectionOf } from "./drivers/sources";
+import { shown } from "./errors";
+import type { Once } from "./receiving";
+import type { State } from "./state";
+import { appended, document, parsed, type Part, writtenPart } from "./values";
+
+/** An isolation level within one database. */
+export type Isolation = "read committed" | "repeatable read" | "serializable";
+
+/** The options of a block. */
+export interface AtOptions {
+  /** By default, the connection's level. */
+  isolation?: Isolation;
+  /** An error rolls back only this block, so you may catch it. */
+  savepoint?: boolean;
+  /** Throws `AlreadyDone` if a committed transaction had the same consumer and message. */
+  once?: Once;
+}
+
+/** One transaction over several databases, brokers and services. */
+export class Transaction {
+  /** The id of this attempt. */
+  readonly id: string;
+  /** The id of the first attempt at the same work. */
+  readonly firstAttempt: string;
+  /** @internal */
+  readonly state: State;
+
+  /** @internal */
+  constructor(state: State) {
+    this.state = state;
+    this.id = state.id;
+    this.firstAttempt = state.firstAttempt;
+  }
+
+  /** What it does at each participant, as the cluster gets it. */
+  get parts(): Record<string, Part> {
+    return Object.fromEntries([...this.state.parts].map(([name, part]) => [name, parsed(document(part)) as Part]));
+  }
+
+  /** After the commit: what each participant has returned. A number that would lose digits is text. */
+  get results(): Record<string, unknown> {
+    return this.state.results;
+  }
+
+  /** Aborts when the work of this attempt fails or is cancelled. Pass it to your own requests. */
+  get signal(): AbortSignal {
+    return this.state.signal;
+  }
+
+  /**
+   * Runs `work`, the *block*, on one connection of `database`, and prepares what it has done. `database` is a `managed`
+   * pool, Knex or Drizzle, or a single connection. A transaction has one block for each participant.
+   */
+  at<D extends object, R>(
+    participant: string,
+    database: D,
+    work: (connection: ConnectionOf<D>) => R,
+    options: AtOptions = {},
+  ): Promise<Awaited<R>> {
+    const end = block(this.state, participant, database, work as (connection: unknown) => R, options);
+    this.state.blocks.push(end);
+    return this.state.reported(end);
+  }
+
+  /** Adds a part that the participant does itself. A second `publish`, `sql` or `operations` appends to the first. */
+  add(participant: string, part: Part): void {
+    const { state } = this;
+    state.require(`add(${shown(participant)})`, () => {
+      state.checkOwn("add");
+      const written = writtenPart(participant, part);
+      const earlier = state.parts.get(participant);
+      const both = earlier && appended(earlier, written);
+      if (!both) state.checkNew(participant);
+      state.parts.set(participant, both ?? written);
+      state.additions++;
+    });
+  }
+
+  /**
+   * Calls `hook` after the commit, and not at all otherwise. If it fails, `transact` rejects with an error that has
+   * `triumvirId`, and `triumvirOutcome: "committed"`.
+   */
+  onCommit(hook: () => unknown): void {
+    this.state.checkOpen();
+    this.state.checkOwn("onCommit");
+    checkFunction(hook);
+    this.state.hooks.push(hook);
+    this.state.additions++;
+  }
+}
