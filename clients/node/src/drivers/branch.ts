@@ -2,7 +2,7 @@
 
 import { setImmediate } from "node:timers/promises";
 import type { Visit } from "../block";
-import { bound, outside } from "../context";
+import { bound, outside, scopes } from "../context";
 import { type Failure, NotPrepared } from "../errors";
 import type { Key } from "../receiving";
 import type { State } from "../state";
@@ -146,7 +146,12 @@ export abstract class Branch {
 
   /** Why a call of the application must not reach the server. `mistake` is the one that it makes itself. */
   protected refusal(mistake?: string): Error | undefined {
-    if (!this.isActive) return this.visit.state.refuse(`${this.visit.participant}: ${LATE}`);
+    if (!this.isActive) {
+      const late = `${this.visit.participant}: ${LATE}`;
+      // The caller may have kept the handle from an earlier transaction.
+      scopes()[0]?.state.doom(late);
+      return this.visit.state.refuse(late);
+    }
     if (mistake) this.note(mistake);
     // No error yet: the application may be about to throw its own. The driver sends nothing in its place.
     return mistake === ROLLED_BACK ? undefined : this.obstacle();

@@ -129,13 +129,13 @@ export class Postgres extends Branch {
   private async start(): Promise<void> {
     const { isolation, state } = this.visit;
     this.isOurs = true;
-    const row = await this.ask(
+    const results = await this.send(
       `BEGIN${isolation ? ` ISOLATION LEVEL ${isolation}` : ""}${this.unfence && " READ WRITE"}; ` +
         // COMMIT evaluates a holdable cursor, and this one fails. After any end of the transaction, CLOSE fails.
         `DECLARE ${this.guard} CURSOR WITH HOLD FOR SELECT ('${GUARD_TEXT}, backend ' || pg_backend_pid())::int; ` +
         `SELECT ${LOCK_TIMEOUT}${state.step ? `, ${idleTimeout(state.step.millis)}` : ""} WHERE ${IS_NEW}`,
     );
-    if (row === undefined) throw this.error(ALREADY_OPEN);
+    if (!results.at(-1).rowCount) throw this.error(ALREADY_OPEN);
     this.hasBegun = true;
   }
 
