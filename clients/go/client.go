@@ -1,0 +1,192 @@
+// Package triumvir commits a transaction in several databases, brokers and services, or in none.
+//
+//	err := client.Transact(ctx, func(ctx context.Context, t *triumvir.Transaction) error {
+//		t.Add("events", triumvir.Publish(triumvir.Message{To: "orders.created", Data: 42}))
+//		return t.At(ctx, "orders", db, func(tx *sql.Tx) error {
+//			_, err := tx.ExecContext(ctx, "insert into placed_orders values (42, 'book')")
+//			return err
+//		})
+//	})
+//
+// It imports only the standard library. The packages triumvirpgx and triumvirgorm add pgx and GORM, and triumvirtest
+// has a fake and a local cluster.
+package triumvir
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"triumvir.dev/triumvir/internal/branch"
+)
+
+// Config has the settings of a [Client]. All are optional.
+type Config struct {
+	// Replicas are the HTTP addresses of all replicas. The default is TRIUMVIR_REPLICAS, or else those of `triumvir
+	// dev`. If the variable has the gRPC ports, the client tries the ports 100 above. The older name REPLICAS wins.
+	Replicas []string
+	// Credentials is the directory with ca.crt, tls.crt and tls.key for mTLS. The default is TRIUMVIR_CREDENTIALS, or
+	// CREDENTIALS.
+	Credentials string
+	// Patience is the retry deadline, for the work and for each request. The default is a minute.
+	Patience time.Duration
+	// RetryOn names more errors after which the work is retried.
+	RetryOn func(error) bool
+	// Logger is told what is retried, and why. The default is [slog.Default].
+	Logger *slog.Logger
+	// Trace writes the W3C trace context, so that a commit appears below your span. With OpenTelemetry:
+	//
+	//	propagation.TraceContext{}.Inject(ctx, propagation.HeaderCarrier(header))
+	Trace func(ctx context.Context, header http.Header)
+	// Transport replaces the connections to the cluster in tests, usually with a triumvirtest.Fake. It must not retry.
+	Transport http.RoundTripper
+}
+
+// A Client talks to one cluster. It is safe for concurrent use.
+type Client struct {
+	config    Config
+	replicas  *replicas
+	fake      branch.Fake
+	clock     atomic.Pointer[clock]
+	databases sync.Map // the kinds of those that were up at the last question
+	aborts    abortCounts
+}
+
+// New checks the settings. The client connects when it is used.
+func New(config Config) (c *Client, err error) {
+	if config.Patience < 0 {
+		return nil, fmt.Errorf("triumvir: Patience is negative: %v", config.Patience)
+	}
+	config.Patience = cmp.Or(config.Patience, time.Minute)
+	if config.Transport == nil {
+		credentials := cmp.Or(config.Credentials, os.Getenv("TRIUMVIR_CREDENTIALS"), os.Getenv("CREDENTIALS"))
+		if config.Transport, err = newTransport(credentials); err != nil {
+			return nil, err
+		}
+	}
+	c = &Client{config: config}
+	if c.fake, _ = config.Transport.(branch.Fake); c.fake == nil && config.Credentials != "" && c.transport() == nil {
+		return nil, errors.New("triumvir: Credentials have no effect on your own Transport")
+	}
+	if c.replicas, err = newReplicas(config.Replicas); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+// Close closes the idle connections to the cluster. The next call opens new ones.
+func (c *Client) Close() {
+	if own := c.transport(); own != nil {
+		own.CloseIdleConnections()
+	}
+}
+
+// Work is what a transaction does. Its context carries the transaction to nested calls.
+type Work = func(ctx context.Context, t *Transaction) error
+
+// Transact calls work, and commits what it has done: everywhere, or nowhere. An error or a panic rolls back.
+//
+// After a deadlock, a lock timeout, a lost connection or a transient abort, it calls work again. Only one call
+// commits. Side effects belong in [Transaction.OnCommit].
+//
+// If ctx carries a transaction, the work joins that one. If ctx ends during the commit, Transact takes up to five more
+// seconds to learn the outcome, and returns nil if it is committed.
+func (c *Client) Transact(ctx context.Context, work Work) error {
+	if outer := c.around(ctx); outer != nil {
+		return outer.nest(ctx, work)
+	}
+	until, first := time.Now().Add(c.config.Patience), ""
+	var pause backoff
+	for {
+		id, err := c.newID(ctx)
+		first = cmp.Or(first, id)
+		t := c.newTransaction(ctx, id, first)
+		if err == nil {
+			err = t.run(ctx, work)
+		}
+		if err == nil || ctx.Err() != nil || time.Now().After(until) || !t.mayRetry(err) {
+			return err
+		}
+		c.log().WarnContext(ctx, "triumvir: retrying the work", "id", id, "error", err)
+		if err := c.waitAfter(ctx, err, &pause, until); err != nil {
+			return err
+		}
+	}
+}
+
+// Begin is [Client.Transact] with one attempt. firstAttempt is empty, or [Transaction.FirstAttempt] of an earlier
+// attempt at the same work: older work wins a conflict.
+func (c *Client) Begin(ctx context.Context, firstAttempt string, work Work) (err error) {
+	if outer := c.around(ctx); outer != nil {
+		return outer.nest(ctx, work)
+	}
+	if firstAttempt != "" {
+		if firstAttempt, err = checkedID(firstAttempt); err != nil {
+			return err
+		}
+	}
+	id, err := c.newID(ctx)
+	if err != nil {
+		return err
+	}
+	return c.newTransaction(ctx, id, cmp.Or(firstAttempt, id)).run(ctx, work)
+}
+
+// Join calls work once, in the transaction of another service. It allows only [Transaction.At]. The other service
+// adds the part [Prepared], sends [Transaction.ID], and must commit only if Join has succeeded.
+func (c *Client) Join(ctx context.Context, id string, work Work) error {
+	id, err := checkedID(id)
+	if err != nil {
+		return err
+	}
+	t := c.newTransaction(ctx, id, id)
+	t.isForeign = true
+	// It never aborts: this may be the second copy of a request whose first one has succeeded.
+	end := aborted
+	defer func() { t.end(end, nil) }()
+	if err = t.do(ctx, work); err == nil {
+		end = handedOver
+	}
+	return err
+}
+
+// waitAfter pauses before the next attempt, and until no participant is down. Nothing is locked meanwhile.
+func (c *Client) waitAfter(ctx context.Context, failure error, pause *backoff, until time.Time) error {
+	for {
+		if pause.wait(ctx); ctx.Err() != nil {
+			return fmt.Errorf("%w, after: %w", ctx.Err(), failure)
+		}
+		if down(failure) == nil {
+			return nil
+		}
+		if _, err := c.begin(ctx, down(failure)...); down(err) == nil {
+			return err
+		}
+		if time.Now().After(until) {
+			return failure
+		}
+	}
+}
+
+// down returns the participants of which err says that one is down.
+func down(err error) []string {
+	if unavailable := as[*UnavailableError](err); unavailable != nil {
+		return unavailable.Participants
+	}
+	return nil
+}
+
+func (c *Client) log() *slog.Logger { return cmp.Or(c.config.Logger, slog.Default()) }
+
+// transport returns nil if the application has replaced it.
+func (c *Client) transport() *transport {
+	own, _ := c.config.Transport.(*transport)
+	return own
+}

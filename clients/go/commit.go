@@ -1,0 +1,120 @@
+package triumvir
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"triumvir.dev/triumvir/internal/branch"
+)
+
+// run is one attempt: the work, its commit or abort, and the hooks.
+func (t *Transaction) run(ctx context.Context, work Work) error {
+	if err := t.decide(ctx, work); err != nil {
+		return err
+	}
+	hooks := t.hooks
+	defer func() {
+		if len(hooks) > 0 {
+			t.client.log().ErrorContext(ctx, "triumvir: a function for OnCommit has failed", "id", t.id, "outcome", Committed)
+		}
+	}()
+	for ; len(hooks) > 0; hooks = hooks[1:] {
+		hooks[0]()
+	}
+	return nil
+}
+
+func (t *Transaction) decide(ctx context.Context, work Work) (err error) {
+	var results json.RawMessage
+	end, needsAbort := aborted, true
+	defer func() {
+		t.end(end, results)
+		if end != committed && (t.mayBeBound || needsAbort && len(t.prepared)+len(t.preparedParts()) > 0) {
+			// If this fails, the databases roll back after 30 seconds.
+			_, _ = t.abort(ctx, err)
+		}
+	}()
+	err = errInterrupted
+	if err := t.do(ctx, work); err != nil {
+		return err
+	}
+	if err := t.startSagas(ctx); err != nil {
+		return t.againstRivals(err)
+	}
+	results, err = t.client.commit(ctx, t)
+	if doubt := as[*UnknownError](err); doubt != nil && doubt.Answer == nil {
+		needsAbort = false // A cluster that does not answer would not hear it.
+		if ctx.Err() != nil {
+			results, err = t.findOutcome(ctx, doubt)
+		}
+	}
+	switch {
+	case err == nil:
+		end = committed
+	case errors.Is(err, ErrUnknown):
+		end = unknown
+	case errors.Is(err, ErrConflict):
+		needsAbort = false // The cluster has told the databases.
+	}
+	return t.againstRivals(err)
+}
+
+// againstRivals makes an abort on request transient if another delivery of the message, or another start of the saga,
+// may have taken this transaction for dead. A retry learns how that one ends.
+func (t *Transaction) againstRivals(err error) error {
+	refused, _ := err.(*RefusedError)
+	if refused != nil && refused.hasCause && refused.Participant == "" && !refused.isConflict {
+		refused.isConflict = t.once != nil || len(t.starts) > 0
+		if t.once != nil {
+			t.client.aborts.add(*t.once.Message, 1)
+		}
+	}
+	return err
+}
+
+// findOutcome follows a commit that the end of ctx has interrupted.
+func (t *Transaction) findOutcome(ctx context.Context, doubt error) (json.RawMessage, error) {
+	shielded, cancel := context.WithTimeout(context.WithoutCancel(ctx), branch.CleanUp)
+	defer cancel()
+	outcome, _ := t.abort(ctx, doubt)
+	if outcome != Aborted && outcome != Committed {
+		outcome = "unknown"
+	}
+	t.client.log().WarnContext(ctx, "triumvir: a commit was interrupted", "id", t.id, "outcome", outcome)
+	switch outcome {
+	case Aborted:
+		return nil, fmt.Errorf("triumvir: transaction %s is aborted: %w", t.id, ctx.Err())
+	case Committed:
+		// Only for the results, and to wait until the rows are visible.
+		results, _ := t.client.commit(shielded, t)
+		return results, nil
+	}
+	return nil, doubt
+}
+
+// abort lets the databases roll back, also after the end of ctx. The transaction is no longer open.
+func (t *Transaction) abort(ctx context.Context, cause error) (Outcome, error) {
+	step, patience := t.release(cause), abortPatience
+	if step["stuck"] != "" {
+		// If this word is lost, the work is done again.
+		patience = t.client.config.Patience
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), max(patience, branch.CleanUp))
+	defer cancel()
+	own, named := set(t.prepared), set(t.prepared, t.preparedParts())
+	outcome, err := t.client.abort(ctx, t.id, named, patience, step)
+	if errors.Is(err, ErrRefused) && len(named) > len(own) {
+		// One of the names that were given to Add may be wrong.
+		return t.client.abort(ctx, t.id, own, patience, step)
+	}
+	return outcome, err
+}
+
+func set(lists ...[]string) []string {
+	all := slices.Concat(lists...)
+	slices.Sort(all)
+	return slices.Compact(all)
+}

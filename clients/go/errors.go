@@ -1,0 +1,100 @@
+package triumvir
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"triumvir.dev/triumvir/internal/branch"
+)
+
+// The errors of this package, for [errors.Is]. Only after ErrUnknown may the transaction be committed. Errors of your
+// code and your driver pass through unchanged.
+var (
+	// ErrNotPrepared is a mistake in the work. The message names it.
+	ErrNotPrepared = branch.ErrNotPrepared
+	// ErrAlreadyDone says that a committed transaction has handled the message of [Once]. Acknowledge the message.
+	ErrAlreadyDone = branch.ErrAlreadyDone
+	// ErrRefused matches each [RefusedError].
+	ErrRefused = errors.New("triumvir: refused")
+	// ErrConflict matches a transient [RefusedError]. [Client.Transact] retries it.
+	ErrConflict = errors.New("triumvir: conflict")
+	// ErrUnavailable matches each [UnavailableError].
+	ErrUnavailable = errors.New("triumvir: unavailable")
+	// ErrUnknown matches each [UnknownError].
+	ErrUnknown = errors.New("triumvir: outcome unknown")
+)
+
+// A RefusedError says that the cluster or a participant refuses, or would refuse. Nothing is committed.
+type RefusedError struct {
+	Participant string          // which has refused its part, if it was one
+	Word        string          // the participant's word for the reason, such as "no-money"
+	Reason      string          // what to tell a user
+	Answer      json.RawMessage // the whole answer of the cluster, if there is one
+
+	message    string
+	isConflict bool
+	hasCause   bool
+	undoesSaga bool
+}
+
+// Refuse returns the error with which a step undoes its saga. Any other error makes the saga retry the step.
+func Refuse(reason string) error { return &RefusedError{Reason: reason, undoesSaga: true} }
+
+func (e *RefusedError) Error() string {
+	if e.message == "" {
+		return e.Reason
+	}
+	return "triumvir: " + e.message
+}
+
+// Is matches [ErrRefused], and [ErrConflict] if the same work may succeed in a new transaction.
+func (e *RefusedError) Is(target error) bool {
+	return target == ErrRefused || target == ErrConflict && e.isConflict
+}
+
+// An UnavailableError says that no replica answers, or that a participant is down. Nothing is committed.
+type UnavailableError struct {
+	Participants []string // those of the work, if one of them is down
+
+	message string
+}
+
+func (e *UnavailableError) Error() string { return fmt.Sprintf("%v: %s", ErrUnavailable, e.message) }
+
+// Is matches [ErrUnavailable].
+func (e *UnavailableError) Is(target error) bool { return target == ErrUnavailable }
+
+// An UnknownError says that the transaction may be committed. Ask [Client.Abort] before you do the work again. It
+// never matches the error of a context, which would look like a rollback.
+type UnknownError struct {
+	ID     string          // of the transaction. Empty for a call about a saga: retry that call
+	Answer json.RawMessage // the final answer of the cluster, if one came
+
+	message string
+}
+
+func (e *UnknownError) Error() string {
+	if e.ID == "" {
+		return "triumvir: the saga may be started or changed, and the call can be retried: " + e.message
+	}
+	return fmt.Sprintf("triumvir: transaction %s may be committed: %s", e.ID, e.message)
+}
+
+// Is matches [ErrUnknown].
+func (e *UnknownError) Is(target error) bool { return target == ErrUnknown }
+
+func refusedf(format string, args ...any) *RefusedError {
+	text := fmt.Sprintf(format, args...)
+	return &RefusedError{Reason: text, message: text}
+}
+
+func mistakef(format string, args ...any) error {
+	return fmt.Errorf("%w: %w", ErrNotPrepared, fmt.Errorf(format, args...))
+}
+
+// as returns the error of this type in err, or nil.
+func as[E error](err error) (found E) {
+	errors.As(err, &found)
+	return found
+}

@@ -1,0 +1,217 @@
+package triumvir
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"log/slog"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"time"
+	"unicode"
+)
+
+const (
+	// A replica gives up after 10 seconds itself.
+	answerTimeout = 15 * time.Second
+	// The code of a participant that is down.
+	codeDown = "TV0057"
+)
+
+type call int
+
+const (
+	callBegin call = iota
+	callCommit
+	callAbort
+	callClaim    // an attempt at a step
+	callDescribe // a saga
+	callChange   // a saga
+)
+
+// An exchange is one request, which may be sent several times.
+type exchange struct {
+	call         call
+	method, path string
+	txn          string
+	body         []byte
+	patience     time.Duration
+	holdsLocks   bool // then it does not wait for a participant that is down
+	inDoubt      bool // whether it may have been applied. A refusal says nothing about the times before
+}
+
+// An answer is a document from a replica.
+type answer struct {
+	status int
+	body   []byte
+
+	Participants, Results, Outcome, State, Cause json.RawMessage
+	Leader                                       *bool
+	Retry, Applied, Code, Title, Detail, Next    string
+}
+
+// isOurs tells the answer of a replica from that of a gateway.
+func (a *answer) isOurs(to call) bool {
+	switch {
+	case a.status >= 300:
+		return a.Retry != ""
+	case to == callBegin:
+		return a.Participants != nil
+	case to == callCommit:
+		return a.Results != nil
+	case to == callAbort:
+		return a.Outcome != nil
+	case to == callClaim:
+		return a.Leader != nil
+	}
+	return a.State != nil
+}
+
+func (a *answer) mayBeApplied() bool { return a.Applied == "applied" || a.Applied == "unknown" }
+
+func (a *answer) explain() string {
+	return fmt.Sprintf("%s (%s). Next: %s", strings.Trim(a.Title+": "+a.Detail, ": "), a.Code, a.Next)
+}
+
+func (a *answer) refusal() *RefusedError {
+	var cause *struct{ Participant, Word, Text string }
+	refused := refusedf("%s", a.explain())
+	refused.Answer = a.body
+	if json.Unmarshal(a.Cause, &cause) == nil && cause != nil {
+		refused.Participant, refused.Word, refused.hasCause = cause.Participant, cause.Word, true
+		refused.Reason = cmp.Or(cause.Text, refused.Reason)
+	}
+	return refused
+}
+
+// noAnswer says that a replica has sent none. It may have received the request, if that wasSent.
+type noAnswer struct {
+	error
+	wasSent bool
+}
+
+// send sends a request to one replica after another until the answer is final. That is safe: the cluster applies a
+// request once, however often it is sent.
+func (c *Client) send(ctx context.Context, e *exchange) (*answer, error) {
+	until, level := time.Now().Add(e.patience), slog.LevelWarn
+	var pause backoff
+	for tries := 1; ctx.Err() == nil; tries++ {
+		replica := c.replicas.current()
+		a, err := c.ask(ctx, replica, e)
+		silence, _ := err.(*noAnswer)
+		var reason string
+		switch {
+		case silence != nil:
+			// A replica that has crashed may have forwarded the request before.
+			e.inDoubt = e.inDoubt || silence.wasSent
+			reason = fmt.Sprintf("%s has not answered (%v)", replica, err)
+		case err != nil:
+			return nil, e.unlessInDoubt(err)
+		default:
+			e.inDoubt = e.inDoubt || a.mayBeApplied()
+			c.replicas.answered(replica, a.Leader)
+			if a.Retry != "same-request" || a.Code == codeDown && (e.holdsLocks || e.call == callBegin) {
+				return a, nil
+			}
+			reason = a.explain()
+		}
+		// Also after a deadline. With short ones, each call would otherwise go to the same hung replica.
+		if ctx.Err() != context.Canceled {
+			c.replicas.failed(replica, silence)
+		}
+		if ctx.Err() != nil {
+			break
+		}
+		if !time.Now().Before(until) {
+			return nil, c.givenUp(e, reason)
+		}
+		// The first one tells that something is wrong. The others come several times a second.
+		c.log().Log(ctx, level, "triumvir: asking another replica", "reason", reason)
+		level = slog.LevelDebug
+		if tries%len(c.replicas.given) == 0 {
+			pause.wait(ctx)
+		}
+	}
+	return nil, e.unlessInDoubt(ctx.Err())
+}
+
+func (e *exchange) unlessInDoubt(err error) error {
+	if e.inDoubt && (e.call == callCommit || e.call == callChange) {
+		return &UnknownError{ID: e.txn, message: err.Error()}
+	}
+	return err
+}
+
+func (c *Client) givenUp(e *exchange, reason string) error {
+	if e.call != callClaim {
+		c.clock.Store(nil)
+		reason = fmt.Sprintf("none of the replicas %s could answer in time: %s", strings.Join(c.replicas.given, ", "), reason)
+	}
+	if e.call == callAbort {
+		return &UnknownError{ID: e.txn, message: reason}
+	}
+	return e.unlessInDoubt(&UnavailableError{message: reason + c.replicas.advice()})
+}
+
+// ask sends the request once. It uses no http.Client, which would follow redirects.
+func (c *Client) ask(ctx context.Context, replica string, e *exchange) (*answer, error) {
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
+	// The transport adds TLS.
+	request, err := http.NewRequestWithContext(ctx, cmp.Or(e.method, "POST"), "http://"+replica+e.path, bytes.NewReader(e.body))
+	if err != nil {
+		return nil, err
+	}
+	request.Header.Set("Content-Type", "application/json")
+	if e.call == callCommit && c.config.Trace != nil {
+		c.trace(request)
+	}
+	response, err := c.config.Transport.RoundTrip(request)
+	if err != nil && c.fake != nil {
+		return nil, err
+	} else if err != nil {
+		return nil, &noAnswer{err, !isDialError(err)}
+	}
+	defer response.Body.Close()
+	a := &answer{status: response.StatusCode}
+	if a.body, err = io.ReadAll(response.Body); err != nil {
+		return nil, &noAnswer{err, true}
+	}
+	if json.Unmarshal(a.body, a) == nil && a.isOurs(e.call) {
+		return a, nil
+	}
+	err = fmt.Errorf("status %d without a document of Triumvir", a.status)
+	if a.status < 300 || a.status >= 499 || a.status == 408 || a.status == 429 {
+		// From a gateway, which may have forwarded the request.
+		return nil, &noAnswer{err, true}
+	}
+	return nil, refusedf("%v: is this the HTTP address of a replica?", err)
+}
+
+// trace adds the application's trace context. It comes from outside, and must not make the request invalid.
+func (c *Client) trace(request *http.Request) {
+	given := http.Header{}
+	c.config.Trace(request.Context(), given)
+	for _, name := range []string{"Traceparent", "Tracestate"} {
+		if value := given.Get(name); value != "" && !strings.ContainsFunc(value, unicode.IsControl) {
+			request.Header.Set(name, value)
+		}
+	}
+}
+
+// A backoff is a pause that doubles, by default up to a second.
+type backoff struct{ last, most time.Duration }
+
+// wait returns early if ctx ends.
+func (b *backoff) wait(ctx context.Context) {
+	most := cmp.Or(b.most, time.Second)
+	b.last = min(max(2*b.last, most/20), most)
+	select {
+	case <-time.After(b.last - rand.N(b.last/2)):
+	case <-ctx.Done():
+	}
+}

@@ -1,0 +1,48 @@
+package triumvir
+
+import (
+	"crypto/rand"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Ids and names end up in SQL and in URLs.
+var (
+	idPattern   = regexp.MustCompile(`^[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{12}$`)
+	namePattern = regexp.MustCompile(`^[a-z0-9-]{1,40}$`)
+)
+
+// checkedID returns the id in the cluster's spelling.
+func checkedID(text string) (string, error) {
+	if id := strings.ToLower(strings.TrimSpace(text)); idPattern.MatchString(id) {
+		return id, nil
+	}
+	return "", refusedf("%.80q is not the id of a transaction, which is a UUID of version 7", text)
+}
+
+// A clock is the cluster's time, read from an id that it has generated. The clock of this machine may be wrong.
+type clock struct {
+	millis int64
+	read   time.Time
+}
+
+func clockOf(id string) *clock {
+	millis, _ := strconv.ParseInt(id[:8]+id[9:13], 16, 64) // The id is checked.
+	return &clock{millis, time.Now()}
+}
+
+// isFresh also asks the wall clock: the monotonic one stands still while the machine is suspended.
+func (c *clock) isFresh() bool {
+	return c != nil && max(time.Since(c.read), time.Since(c.read.Round(0))) < time.Minute
+}
+
+func (c *clock) newID() string {
+	var random [10]byte
+	rand.Read(random[:])
+	random[0], random[2] = 0x70|random[0]&0x0f, 0x80|random[2]&0x3f
+	millis := c.millis + time.Since(c.read).Milliseconds()
+	return fmt.Sprintf("%08x-%04x-%x-%x-%x", millis>>16, millis&0xffff, random[:2], random[2:4], random[4:])
+}

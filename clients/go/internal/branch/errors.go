@@ -1,0 +1,101 @@
+package branch
+
+import (
+	"database/sql/driver"
+	"errors"
+	"io"
+	"net"
+	"reflect"
+	"regexp"
+	"slices"
+)
+
+// The root package exports and documents these.
+var (
+	ErrNotPrepared = errors.New("triumvir: not prepared")
+	ErrAlreadyDone = errors.New("triumvir: already done")
+)
+
+// The mistakes of applications.
+const (
+	Committed  = guardText + ". Remove the commit from this block: the transaction commits at its end, in all databases"
+	RolledBack = "a rollback or a refused commit has ended the transaction inside the block. Remove it, also " +
+		"`defer tx.Rollback()`: returning an error rolls back. To go on after an error, use a savepoint"
+	OpenRows    = "the rows of a query or the results of a batch are still open. Close them first"
+	Shared      = "another block or goroutine uses the same connection. Give each its own"
+	AlreadyOpen = "the connection has an open transaction already. Commit it or roll it back before this block"
+
+	Failed      = "a statement in this block has failed, and the program went on. To go on after an error, use a savepoint"
+	deadlock    = "the server has rolled back after a deadlock, and the program went on. Return that error: then it is retried"
+	notInXA     = "COMMIT, ROLLBACK, BEGIN or a change of the schema inside a distributed transaction. Remove it"
+	foreignStmt = "Tx.Stmt cannot take a statement that was prepared outside the block. Use Tx.Prepare, or sqlc's New(tx)"
+)
+
+// The errors of MariaDB and MySQL.
+const (
+	myDuplicate   = 1062
+	myDenied      = 1142
+	myNoTable     = 1146
+	myLockTimeout = 1205
+	myDeadlock    = 1213
+	myWrongState  = 1399
+	myOutside     = 1400
+)
+
+var (
+	// Lost connections, deadlocks and conflicts, too many connections or prepared transactions, a server that starts
+	// or stops, and a lock timeout.
+	transientStates = regexp.MustCompile("^(08|40|53|57P0[123]|55P03)")
+	// The same in MariaDB and MySQL, where most errors have only the SQLSTATE HY000.
+	transientNumbers = []int{1020, 1040, 1053, myLockTimeout, myDeadlock, 1402, 1613, 1614, 1927, 3572, 4031}
+	// XA ROLLBACK does not know the id, or the server has rolled back by itself.
+	nothingLeft = []int{1397, 1402, 1613, 1614}
+)
+
+// Transient reports whether the same work may succeed later. The server's code decides. An I/O error counts only if a
+// database connection wasLost: it could as well come from a file, or from the body of a request.
+func Transient(err error, wasLost bool) bool {
+	if number := mysqlNumber(err); number != 0 {
+		return slices.Contains(transientNumbers, number)
+	}
+	if state := sqlState(err); state != "" {
+		// pgx and lib/pq get this "protocol violation" for a wrong number of parameters, too.
+		return transientStates.MatchString(state) && (state != "08P01" || wasLost)
+	}
+	return wasLost && has(err, func(err error) bool {
+		_, isNetwork := err.(*net.OpError)
+		// The texts are those of go-sql-driver/mysql and pgx.
+		return isNetwork || err == driver.ErrBadConn || err == io.EOF || err == io.ErrUnexpectedEOF ||
+			err.Error() == "invalid connection" || err.Error() == "conn closed"
+	})
+}
+
+func sqlState(err error) string {
+	var coded interface{ SQLState() string }
+	if errors.As(err, &coded) {
+		return coded.SQLState()
+	}
+	return ""
+}
+
+// mysqlNumber reads mysql.MySQLError, which has no method for it, without importing the driver.
+func mysqlNumber(err error) (number int) {
+	has(err, func(err error) bool {
+		value := reflect.Indirect(reflect.ValueOf(err))
+		if value.Kind() == reflect.Struct && value.Type().Name() == "MySQLError" {
+			if field := value.FieldByName("Number"); field.CanUint() {
+				number = int(field.Uint())
+			}
+		}
+		return number != 0
+	})
+	return number
+}
+
+// has reports whether err or an error that it wraps matches.
+func has(err error, matches func(error) bool) bool {
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		return slices.ContainsFunc(joined.Unwrap(), func(err error) bool { return has(err, matches) })
+	}
+	return err != nil && (matches(err) || has(errors.Unwrap(err), matches))
+}

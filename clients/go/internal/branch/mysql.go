@@ -1,0 +1,143 @@
+package branch
+
+import (
+	"context"
+	"fmt"
+	"slices"
+)
+
+const (
+	xaFormat = 1414943281
+
+	// Five seconds replace the server's default, as in PostgreSQL. The insert of Once waits only for one.
+	mysqlRemember  = "SET @triumvir_timeout = @@innodb_lock_wait_timeout, innodb_lock_wait_timeout = "
+	mysqlTimeout   = mysqlRemember + "CAST(IF(@@innodb_lock_wait_timeout = 50, 5, @@innodb_lock_wait_timeout) AS UNSIGNED)"
+	mysqlForOnce   = mysqlRemember + "1"
+	mysqlAfterOnce = "SET innodb_lock_wait_timeout = CAST(IF(@triumvir_timeout = 50, 5, @triumvir_timeout) AS UNSIGNED)"
+	mysqlRestore   = "SET innodb_lock_wait_timeout = CAST(COALESCE(@triumvir_timeout, @@innodb_lock_wait_timeout) AS UNSIGNED)"
+
+	mysqlTable = "CREATE TABLE IF NOT EXISTS triumvir_received (consumer varchar(255), id varchar(255), " +
+		"txn char(36) NOT NULL, at datetime NOT NULL, PRIMARY KEY (consumer, id), INDEX (at)) " +
+		"ENGINE InnoDB CHARSET ascii COLLATE ascii_bin"
+)
+
+// mysql is also MariaDB. The server itself refuses COMMIT and ROLLBACK in an XA transaction.
+type mysql struct {
+	*Branch
+	// Unless XA START has succeeded, the id may be in use: a request that was sent twice must not roll back the work
+	// of the first one.
+	hasStarted bool
+	// A start that fails can leave its isolation level, or somebody else's transaction, to the session's next user.
+	startFailure error
+}
+
+func (m *mysql) xa(verb string) string {
+	return fmt.Sprintf("XA %s '%s','%s',%d", verb, m.Txn, m.Participant, xaFormat)
+}
+
+func (m *mysql) begin(ctx context.Context) error {
+	timeout := mysqlTimeout
+	if m.HasOnce {
+		timeout = mysqlForOnce
+	}
+	if err := m.exec(ctx, timeout); sqlState(err) != "" {
+		return m.wrongDriver()
+	} else if err != nil {
+		return err
+	}
+	return m.start(ctx, m.Isolation)
+}
+
+func (m *mysql) start(ctx context.Context, isolation string) error {
+	var statements []string
+	if isolation != "" {
+		statements = append(statements, "SET TRANSACTION ISOLATION LEVEL "+isolation)
+	}
+	m.startFailure = m.exec(ctx, append(statements, m.xa("START"))...)
+	m.hasStarted = m.startFailure == nil
+	return m.startFailure
+}
+
+func (m *mysql) prepare(ctx context.Context) error {
+	server, err := m.conn.Ask(ctx, "SELECT /*M! 'mariadb', */ 'mysql'")
+	if err != nil {
+		return err
+	}
+	marker := fmt.Sprintf("INSERT INTO triumvir_branch (participant, txn, connection) "+
+		"VALUES ('%s', '%s', /*M! -connection_id() + */ 0)", m.Participant, m.Txn)
+	if err := m.exec(ctx, marker, mysqlRestore, m.xa("END"), m.xa("PREPARE")); err != nil {
+		return err
+	}
+	// MariaDB lets others commit the branch only after its session has ended.
+	m.release(server == "mysql")
+	return nil
+}
+
+func (m *mysql) rollBack(ctx context.Context) error {
+	if err := m.end(ctx); err != nil {
+		return err
+	}
+	return m.exec(ctx, mysqlRestore)
+}
+
+func (m *mysql) end(ctx context.Context) error {
+	if !m.hasStarted {
+		return m.startFailure
+	}
+	_ = m.exec(ctx, m.xa("END")) // It fails after a deadlock.
+	if err := m.exec(ctx, m.xa("ROLLBACK")); err != nil && !slices.Contains(nothingLeft, mysqlNumber(err)) {
+		return err
+	}
+	m.hasStarted = false
+	return nil
+}
+
+// restart runs statements outside the transaction, which has no work yet, and begins it again.
+func (m *mysql) restart(ctx context.Context, isolation string, statements ...string) error {
+	if err := m.end(ctx); err != nil {
+		return err
+	}
+	if err := m.exec(ctx, statements...); err != nil {
+		return err
+	}
+	return m.start(ctx, isolation)
+}
+
+func (m *mysql) Take(ctx context.Context) (bool, error) {
+	if !m.HasOnce {
+		return true, nil
+	}
+	err := m.exec(ctx, fmt.Sprintf("INSERT INTO triumvir_received (consumer, id, txn, at) "+
+		"VALUES ('%s', '%s', '%s', utc_timestamp())", m.Message.Consumer, m.Message.ID, m.Txn), mysqlAfterOnce)
+	switch mysqlNumber(err) {
+	case myDuplicate:
+		return false, m.Message.AlreadyDone()
+	case myLockTimeout, myDeadlock:
+		return false, nil
+	case myNoTable:
+		if err = m.restart(ctx, m.Isolation, mysqlTable); mysqlNumber(err) == myDenied {
+			err = m.named(noTable + mysqlTable)
+		}
+		return false, err
+	}
+	return err == nil, err
+}
+
+// Holder uses a dirty read. The row names its holder, which inserts into triumvir_branch just before XA PREPARE.
+func (m *mysql) Holder(ctx context.Context) (string, error) {
+	if err := m.restart(ctx, "READ UNCOMMITTED"); err != nil {
+		return "", err
+	}
+	holder, err := m.conn.Ask(ctx, "SELECT txn FROM "+m.Message.row())
+	if holder != "" {
+		marker := fmt.Sprintf("triumvir_branch WHERE participant = '%s' AND txn = '%s'", m.Participant, stored(holder))
+		// Without the right to read it, every holder counts as prepared.
+		if prepared, failure := m.conn.Ask(ctx, "SELECT txn FROM "+marker); mysqlNumber(failure) != myDenied {
+			holder, err = prepared, failure
+		}
+	}
+	if err != nil {
+		return "", err
+	}
+	return holder, m.restart(ctx, m.Isolation)
+}

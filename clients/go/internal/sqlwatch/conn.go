@@ -1,0 +1,140 @@
+// Package sqlwatch wraps a connection of a database/sql driver, to see its statements and their errors. Where the
+// driver lacks an optional method, the wrapper does what database/sql would.
+package sqlwatch
+
+import (
+	"context"
+	"database/sql/driver"
+)
+
+// A Conn is a watched connection. database/sql makes one call at a time on it, its statements and its rows.
+type Conn struct {
+	driver.Conn
+	Before   func(ctx context.Context, statement string) error // may refuse the statement
+	After    func(error) error
+	OpenRows int
+}
+
+// New wraps conn, without the watchers that it may have.
+func New(conn driver.Conn) *Conn {
+	if watched, ok := conn.(*Conn); ok {
+		conn = watched.Conn
+	}
+	return &Conn{
+		Conn:   conn,
+		Before: func(context.Context, string) error { return nil },
+		After:  func(err error) error { return err },
+	}
+}
+
+func watch[T any](ctx context.Context, c *Conn, statement string, run func() (T, error)) (result T, err error) {
+	if err = c.Before(ctx, statement); err != nil {
+		return result, err
+	}
+	result, err = run()
+	return result, c.After(err)
+}
+
+func (c *Conn) ExecContext(ctx context.Context, text string, args []driver.NamedValue) (driver.Result, error) {
+	return watch(ctx, c, text, func() (driver.Result, error) {
+		if conn, ok := c.Conn.(driver.ExecerContext); ok {
+			return conn.ExecContext(ctx, text, args)
+		}
+		return nil, driver.ErrSkip
+	})
+}
+
+func (c *Conn) QueryContext(ctx context.Context, text string, args []driver.NamedValue) (driver.Rows, error) {
+	return watch(ctx, c, text, func() (driver.Rows, error) {
+		if conn, ok := c.Conn.(driver.QueryerContext); ok {
+			return c.opened(conn.QueryContext(ctx, text, args))
+		}
+		return nil, driver.ErrSkip
+	})
+}
+
+func (c *Conn) PrepareContext(ctx context.Context, text string) (driver.Stmt, error) {
+	prepared, err := watch(ctx, c, text, func() (driver.Stmt, error) {
+		if conn, ok := c.Conn.(driver.ConnPrepareContext); ok {
+			return conn.PrepareContext(ctx, text)
+		}
+		return c.Prepare(text)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &stmt{prepared, c}, nil
+}
+
+func (c *Conn) BeginTx(ctx context.Context, options driver.TxOptions) (driver.Tx, error) {
+	return watch(ctx, c, "", func() (driver.Tx, error) {
+		if conn, ok := c.Conn.(driver.ConnBeginTx); ok {
+			return conn.BeginTx(ctx, options)
+		}
+		return nil, driver.ErrSkip
+	})
+}
+
+func (c *Conn) CheckNamedValue(value *driver.NamedValue) error {
+	if conn, ok := c.Conn.(driver.NamedValueChecker); ok {
+		return conn.CheckNamedValue(value)
+	}
+	return driver.ErrSkip
+}
+
+func (c *Conn) Ping(ctx context.Context) error {
+	if conn, ok := c.Conn.(driver.Pinger); ok {
+		return conn.Ping(ctx)
+	}
+	return nil
+}
+
+func (c *Conn) ResetSession(ctx context.Context) error {
+	if conn, ok := c.Conn.(driver.SessionResetter); ok {
+		return conn.ResetSession(ctx)
+	}
+	return nil
+}
+
+func (c *Conn) IsValid() bool {
+	conn, ok := c.Conn.(driver.Validator)
+	return !ok || conn.IsValid()
+}
+
+type stmt struct {
+	driver.Stmt
+	conn *Conn
+}
+
+func (s *stmt) ExecContext(ctx context.Context, args []driver.NamedValue) (driver.Result, error) {
+	return watch(ctx, s.conn, "", func() (driver.Result, error) {
+		if stmt, ok := s.Stmt.(driver.StmtExecContext); ok {
+			return stmt.ExecContext(ctx, args)
+		}
+		return s.Exec(values(args))
+	})
+}
+
+func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (driver.Rows, error) {
+	return watch(ctx, s.conn, "", func() (driver.Rows, error) {
+		if stmt, ok := s.Stmt.(driver.StmtQueryContext); ok {
+			return s.conn.opened(stmt.QueryContext(ctx, args))
+		}
+		return s.conn.opened(s.Query(values(args)))
+	})
+}
+
+func (s *stmt) CheckNamedValue(value *driver.NamedValue) error {
+	if stmt, ok := s.Stmt.(driver.NamedValueChecker); ok {
+		return stmt.CheckNamedValue(value)
+	}
+	return s.conn.CheckNamedValue(value)
+}
+
+func values(args []driver.NamedValue) []driver.Value {
+	plain := make([]driver.Value, len(args))
+	for i, arg := range args {
+		plain[i] = arg.Value
+	}
+	return plain
+}

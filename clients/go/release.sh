@@ -1,0 +1,39 @@
+#!/bin/sh
+# Packs the module into DIRECTORY. Then installs it outside the checkout as docs/use/go.md says, from that archive and
+# from the repository's last commit, and commits a transaction there. `triumvir` must be in PATH.
+set -eu
+
+mkdir -p "${1:?usage: release.sh DIRECTORY}"
+name=triumvir-go-0.1.0
+archive=$(realpath "$1")/$name.tar.gz
+module=$(dirname "$(realpath "$0")")
+root=$(realpath "$module/../..")
+temporary=$(mktemp -d)
+trap 'rm -rf "$temporary"' EXIT
+cd "$temporary"
+
+cp -R "$module" $name
+rm -r $name/tests $name/release.sh
+cp "$root/LICENSE" $name
+cp "$root/docs/use/go.md" $name/README.md
+tar --sort=name --owner=0 --group=0 --numeric-owner -czf "$archive" $name
+rm -r $name
+tar -xzf "$archive"
+
+# Git reads only this repository.
+export GOPRIVATE=git.invalid GIT_ALLOW_PROTOCOL=file GIT_CONFIG_COUNT=1
+export GIT_CONFIG_KEY_0="url.file://$root.insteadOf" GIT_CONFIG_VALUE_0=https://git.invalid/triumvir
+
+for source in "$temporary/$name" "git.invalid/triumvir.git/clients/go@$(git -C "$root" rev-parse HEAD)"; do
+    cd "$(mktemp -d -p "$temporary")"
+    cp "$module/tests/installed/main.go" .
+    go mod init shop
+    go mod edit -replace "triumvir.dev/triumvir=$source"
+    go mod tidy
+    if grep indirect go.mod; then
+        echo "the module forces these on its users" >&2
+        exit 1
+    fi
+    go run -race .
+done
+echo "$archive"

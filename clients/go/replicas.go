@@ -1,0 +1,134 @@
+package triumvir
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	// The HTTP addresses of `triumvir dev`.
+	defaultReplicas = "127.0.0.1:7501,127.0.0.1:7502,127.0.0.1:7503"
+	// By default, the HTTP port of a replica is this far above its gRPC port.
+	httpAbove = 100
+	// How long the search for the leader avoids a replica that has not answered.
+	avoided = 30 * time.Second
+)
+
+var addressPattern = regexp.MustCompile(`^(?:http://)?([\w.-]+|\[[\da-fA-F:.]+\]):(\d{1,5})/*$`)
+
+// replicas knows which replica to ask next.
+type replicas struct {
+	given []string
+	// The same with higher ports, if they come from the variable that the command line reads, too.
+	above []string
+
+	mu          sync.Mutex
+	isAbove     bool
+	number      int
+	silent      map[string]time.Time
+	hasAnswered bool
+}
+
+func newReplicas(given []string) (*replicas, error) {
+	text, isShared := defaultReplicas, false
+	switch older, shared := os.Getenv("REPLICAS"), os.Getenv("TRIUMVIR_REPLICAS"); {
+	case len(given) > 0:
+		text = strings.Join(given, ",")
+	case shared != "" && !strings.Contains(older, ":"):
+		text, isShared = shared, true
+	case older != "":
+		text = older
+	}
+	r := &replicas{silent: map[string]time.Time{}}
+	for address := range strings.SplitSeq(text, ",") {
+		match, port := addressPattern.FindStringSubmatch(strings.TrimSpace(address)), 0
+		if match != nil {
+			port, _ = strconv.Atoi(match[2])
+		}
+		if port < 1 || port > 65535 {
+			return nil, fmt.Errorf("triumvir: replicas: %q: an address is HOST:PORT, such as 127.0.0.1:7501", address)
+		}
+		if address = fmt.Sprintf("%s:%d", match[1], port); slices.Contains(r.given, address) {
+			continue
+		}
+		r.given = append(r.given, address)
+		if isShared {
+			r.above = append(r.above, fmt.Sprintf("%s:%d", match[1], port+httpAbove))
+		}
+	}
+	return r, nil
+}
+
+// overlap reports whether both belong to one cluster.
+func (r *replicas) overlap(other *replicas) bool {
+	return r == other || slices.ContainsFunc(slices.Concat(r.given, r.above), func(address string) bool {
+		return slices.Contains(other.given, address) || slices.Contains(other.above, address)
+	})
+}
+
+func (r *replicas) all() []string {
+	if r.isAbove {
+		return r.above
+	}
+	return r.given
+}
+
+func (r *replicas) current() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.all()[r.number]
+}
+
+// answered moves on after the answer of a follower: the leader need not forward the next request.
+func (r *replicas) answered(replica string, isLeader *bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.hasAnswered {
+		r.hasAnswered, r.isAbove = true, !slices.Contains(r.given, replica)
+	}
+	if isLeader == nil || *isLeader {
+		return
+	}
+	all := r.all()
+	for step := range all {
+		r.number = (slices.Index(all, replica) + 1 + step) % len(all)
+		if time.Since(r.silent[all[r.number]]) >= avoided {
+			return
+		}
+	}
+}
+
+// failed chooses the replica after this one. Another goroutine may have moved on already.
+func (r *replicas) failed(replica string, silence *noAnswer) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.number = (slices.Index(r.all(), replica) + 1) % len(r.given)
+	if silence == nil {
+		return
+	}
+	r.silent[replica] = time.Now()
+	if r.hasAnswered || r.above == nil {
+		return
+	}
+	if silence.wasSent {
+		r.isAbove = slices.Contains(r.given, replica) // It may be a gRPC port.
+	} else if r.number == 0 {
+		r.isAbove = false
+	}
+}
+
+// advice says what to check if no replica answers.
+func (r *replicas) advice() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.hasAnswered {
+		return ""
+	}
+	return fmt.Sprintf(". The addresses must be the HTTP ports, by default %d above the gRPC ports", httpAbove)
+}

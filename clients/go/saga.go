@@ -1,0 +1,180 @@
+package triumvir
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"math"
+	"net/url"
+	"regexp"
+	"time"
+)
+
+const (
+	keyMax  = 200
+	dataMax = 16 << 10
+	// How long one request waits for a saga's end. With the replica's own 10 seconds, it is below answerTimeout.
+	endWait = "?wait=4s"
+)
+
+var wordPattern = regexp.MustCompile(`^\w[\w.-]{0,63}$`)
+
+// A Saga is a kind of sagas: lists of steps that can take days, and hold no locks between them.
+type Saga struct {
+	client *Client
+	kind   string
+}
+
+// Saga returns a kind of sagas. Only its workers need its steps: see [Saga.Work].
+func (c *Client) Saga(kind string) *Saga { return &Saga{c, kind} }
+
+// A SagaHandle is one saga. Every call is idempotent, so it can be retried after [ErrUnknown].
+type SagaHandle struct {
+	client *Client
+	path   string
+	err    error // if its name is wrong
+}
+
+// A SagaDescription says where a saga is. Of one that ended long ago, only Name and State are known.
+type SagaDescription struct {
+	Name     string // KIND/KEY
+	State    string // starting, running, waiting, undoing, stuck, done or undone
+	Step     string
+	Undo     bool   // whether it goes backwards
+	Cause    string // why it is undone, or will be
+	Stuck    string // why it needs an operator
+	Failures int    // of attempts at the current step
+	Error    string // why the last one has failed
+	Input    json.RawMessage
+	Results  map[string]json.RawMessage
+	Signals  map[string]json.RawMessage
+}
+
+// Handle returns the saga with this key. It sends no request.
+func (s *Saga) Handle(key string) *SagaHandle {
+	err := checkWord("a saga's kind", s.kind)
+	if key == "" || key == "." || key == ".." || len(key) > keyMax || !isText(key) {
+		err = refusedf("a saga's key has 1 to %d bytes of UTF-8 without control characters, and is not . or ..: %.80q", keyMax, key)
+	}
+	return &SagaHandle{s.client, "/v1/sagas/" + s.kind + "/" + url.PathEscape(key), err}
+}
+
+// Start starts a saga, or finds the one with this key and input. The input is sent as JSON.
+//
+// If ctx carries a transaction, the start is sent with the commit, and holds only if that succeeds.
+func (s *Saga) Start(ctx context.Context, key string, input any) (*SagaHandle, error) {
+	h := s.Handle(key)
+	encoded, err := encodeData("the input", input, dataMax)
+	err = cmp.Or(h.err, err)
+	if t := s.client.around(ctx); t != nil {
+		return h, t.add("the start of "+s.kind, func() error {
+			t.starts = append(t.starts, start{h, encoded})
+			return err
+		})
+	}
+	if err != nil {
+		return h, err
+	}
+	return h, h.change(ctx, "PUT", "", mustEncode(fields{"input": encoded}), &struct{}{})
+}
+
+// A start waits for the commit of its transaction.
+type start struct {
+	saga  *SagaHandle
+	input json.RawMessage
+}
+
+func (t *Transaction) startSagas(ctx context.Context) error {
+	for _, start := range t.starts {
+		t.mayBeBound = true
+		var saga struct{ Transaction string }
+		body := mustEncode(map[string]any{"input": start.input, "transaction": t.id})
+		if err := start.saga.change(ctx, "PUT", "", body, &saga); errors.Is(err, ErrUnknown) {
+			return cmp.Or[error](ctx.Err(), &UnavailableError{message: "nothing is committed: a saga's start had no answer"})
+		} else if err != nil {
+			return err
+		}
+		if saga.Transaction == t.id && len(t.parts) == 0 && t.stepResult == nil {
+			// Only a request with a step commits without parts.
+			t.stepResult = mustEncode(nil)
+		}
+	}
+	return nil
+}
+
+// Describe returns where the saga is now.
+func (h *SagaHandle) Describe(ctx context.Context) (SagaDescription, error) {
+	return h.describe(ctx, "", h.client.config.Patience)
+}
+
+// Wait returns "done" or "undone". It waits until ctx ends, also through an outage, or while the saga is stuck.
+func (h *SagaHandle) Wait(ctx context.Context) (string, error) {
+	for {
+		saga, err := h.describe(ctx, endWait, math.MaxInt64)
+		if err != nil || saga.State == "done" || saga.State == "undone" {
+			return saga.State, err
+		}
+	}
+}
+
+// Signal gives a [Wait] its result, even before the saga reaches it. The first signal wins. It is sent at once, also
+// inside a transaction.
+func (h *SagaHandle) Signal(ctx context.Context, name string, value any) (saga SagaDescription, err error) {
+	body, err := encodeData("the signal", value, dataMax)
+	if err = cmp.Or(checkWord("a signal's name", name), err); err == nil {
+		err = h.change(ctx, "POST", "/signals/"+name, body, &saga)
+	}
+	return saga, err
+}
+
+// Cancel undoes the saga, unless the running attempt takes it past its pivot. After the pivot, it is refused.
+func (h *SagaHandle) Cancel(ctx context.Context) (saga SagaDescription, err error) {
+	err = h.change(ctx, "POST", "/cancel", []byte("{}"), &saga)
+	return saga, err
+}
+
+func (h *SagaHandle) describe(ctx context.Context, query string, patience time.Duration) (saga SagaDescription, err error) {
+	if err = h.err; err == nil {
+		err = h.client.fetch(ctx, &exchange{call: callDescribe, method: "GET", path: h.path + query, patience: patience}, &saga)
+	}
+	return saga, err
+}
+
+func (h *SagaHandle) change(ctx context.Context, method, below string, body []byte, into any) error {
+	if h.err != nil {
+		return h.err
+	}
+	e := &exchange{call: callChange, method: method, path: h.path + below, body: body, patience: h.client.config.Patience}
+	return h.client.fetch(ctx, e, into)
+}
+
+func (c *Client) fetch(ctx context.Context, e *exchange, into any) error {
+	a, err := c.send(ctx, e)
+	if err != nil {
+		return err
+	}
+	if a.status != 200 {
+		return a.refusal()
+	}
+	return json.Unmarshal(a.body, into)
+}
+
+func checkWord(what, text string) error {
+	if !wordPattern.MatchString(text) {
+		return refusedf("%s has 1 to 64 of A-Z a-z 0-9 _ . -, and does not begin with . or -: %.80q", what, text)
+	}
+	return nil
+}
+
+// encodeData returns the JSON of an input, a result or a signal.
+func encodeData(what string, value any, most int) (json.RawMessage, error) {
+	text, err := exact{allowsBytes: true}.encode(value)
+	if err != nil {
+		return nil, refusedf("%s is no JSON value: %v", what, err)
+	}
+	if len(text) > most {
+		return nil, refusedf("%s has %d bytes, and may have %d: store it elsewhere, and pass its id", what, len(text), most)
+	}
+	return text, nil
+}

@@ -1,0 +1,199 @@
+package triumvir
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"triumvir.dev/triumvir/internal/branch"
+)
+
+type phase int
+
+const (
+	open phase = iota
+	committing
+	committed
+	aborted
+	unknown
+	handedOver // to the service that commits
+)
+
+var (
+	errEnded = mistakef("the transaction has ended, so this work cannot be part of it: wait for all goroutines " +
+		"inside the transaction. For separate work, use triumvir.Independent(ctx)")
+	errInterrupted = errors.New("a panic or runtime.Goexit")
+)
+
+// A Transaction is one attempt at some [Work]. It is safe for concurrent use. If At, Add or OnCommit fails, nothing is
+// committed, even if that error is ignored.
+type Transaction struct {
+	client           *Client
+	id, firstAttempt string
+	outer            *Transaction  // in the context of its caller
+	isForeign        bool          // whether another service commits it
+	stepTimeout      time.Duration // if it is an attempt at a step of a saga
+	isCall           bool          // whether that step is a call
+	ended            chan struct{}
+
+	// Only the goroutine that commits uses these.
+	stepResult json.RawMessage
+	mayBeBound bool // whether a saga may wait for its outcome
+
+	mu          sync.Mutex
+	phase       phase
+	failure     error    // why it cannot commit any more
+	running     []string // the blocks and nested calls that have not ended
+	alreadyDone error    // what its own Once has found
+	leak        error    // why work may have been committed outside of it
+	wasLost     bool     // whether a database connection has failed
+	results     json.RawMessage
+
+	// These change only while it is open.
+	parts     map[string]fields
+	prepared  []string // where this process has prepared work, or has tried to
+	starts    []start
+	hooks     []func()
+	additions int            // counts the changes of the four above
+	once      *branch.Branch // the block with Once
+}
+
+func (c *Client) newTransaction(ctx context.Context, id, firstAttempt string) *Transaction {
+	return &Transaction{
+		client: c, id: id, firstAttempt: firstAttempt, outer: innermost(ctx),
+		ended: make(chan struct{}), parts: map[string]fields{},
+	}
+}
+
+// ID returns the id of this attempt.
+func (t *Transaction) ID() string { return t.id }
+
+// FirstAttempt returns the id of the first attempt at the same work.
+func (t *Transaction) FirstAttempt() string { return t.firstAttempt }
+
+// OnCommit calls hook once the transaction is committed, and not at all otherwise.
+func (t *Transaction) OnCommit(hook func()) error {
+	return t.add("OnCommit", func() error {
+		if hook == nil {
+			return mistakef("the function for OnCommit is nil")
+		}
+		t.hooks = append(t.hooks, hook)
+		return nil
+	})
+}
+
+// Result decodes the JSON that a participant has returned, such as the rows of a query. Call it after the commit.
+func (t *Transaction) Result(participant string, into any) error {
+	t.mu.Lock()
+	all := t.results
+	t.mu.Unlock()
+	var results map[string]json.RawMessage
+	if json.Unmarshal(all, &results) != nil || results[participant] == nil {
+		return fmt.Errorf("triumvir: no answer to a commit has brought a result of %q", participant)
+	}
+	return decode(results[participant], into)
+}
+
+func (t *Transaction) currentPhase() phase {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.phase
+}
+
+// change runs f under the lock while the transaction is open. If f fails, so does the transaction.
+func (t *Transaction) change(what string, f func() error) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.phase != open {
+		return errEnded
+	}
+	err := f()
+	t.doom(what, err)
+	return err
+}
+
+// add is change for what only the committing service may add.
+func (t *Transaction) add(what string, f func() error) error {
+	return t.change(what, func() error {
+		if t.isForeign {
+			return mistakef("%s is for the service that commits: this one has only joined the transaction", what)
+		}
+		t.additions++
+		return f()
+	})
+}
+
+// doom needs the lock.
+func (t *Transaction) doom(what string, err error) {
+	if err == nil || t.failure != nil {
+		return
+	}
+	if errors.Is(err, ErrAlreadyDone) {
+		// It may be about another message, and must not get this one acknowledged.
+		err = errors.New(err.Error())
+	}
+	t.failure = mistakef("%s has failed, and the program went on: %w", what, err)
+}
+
+// leave needs the lock.
+func (t *Transaction) leave(what string, err error) {
+	at := slices.Index(t.running, what)
+	t.running = slices.Delete(t.running, at, at+1)
+	t.doom(what, err)
+}
+
+func (t *Transaction) nest(ctx context.Context, work Work) (err error) {
+	const what = "a nested transaction"
+	if err := t.change(what, func() error { t.running = append(t.running, what); return nil }); err != nil {
+		return err
+	}
+	defer func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.leave(what, err)
+	}()
+	err = errInterrupted
+	return work(ctx, t)
+}
+
+// do calls work, and seals the transaction if all of it has succeeded.
+func (t *Transaction) do(ctx context.Context, work Work) error {
+	if err := work(context.WithValue(ctx, contextKey{}, t), t); err != nil {
+		return err
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.running) > 0 {
+		return mistakef("the transaction ends before %s: wait for all goroutines", strings.Join(t.running, ", "))
+	}
+	err := cmp.Or(t.alreadyDone, t.failure, ctx.Err())
+	if err == nil {
+		t.phase = committing
+	}
+	return err
+}
+
+func (t *Transaction) end(as phase, results json.RawMessage) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.phase, t.results = as, results
+	close(t.ended)
+}
+
+func (t *Transaction) mayRetry(err error) bool {
+	t.mu.Lock()
+	leak, wasLost := t.leak, t.wasLost
+	t.mu.Unlock()
+	// Even if RetryOn names the error: the work could be applied twice.
+	if leak != nil || errors.Is(err, ErrUnknown) || errors.Is(err, ErrAlreadyDone) {
+		return false
+	}
+	retryOn := t.client.config.RetryOn
+	return errors.Is(err, ErrConflict) || down(err) != nil || branch.Transient(err, wasLost) || retryOn != nil && retryOn(err)
+}

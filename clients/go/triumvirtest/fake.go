@@ -1,0 +1,274 @@
+package triumvirtest
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"triumvir.dev/triumvir"
+	"triumvir.dev/triumvir/internal/branch"
+)
+
+// A Fake is a cluster inside the test's process. It is the Transport of a [triumvir.Config].
+//
+// Each block is an ordinary transaction that keeps its connection until the commit, so no database needs prepared
+// transactions. The client refuses the same mistakes. Parts and the starts of sagas are recorded, but not run. Isolation
+// levels are ignored, and a deferred constraint can fail after another database has committed.
+type Fake struct {
+	*fakeCluster
+	// Client uses this fake.
+	Client *triumvir.Client
+}
+
+// A Commit is a committed transaction.
+type Commit struct {
+	ID    string
+	Parts map[string]map[string]json.RawMessage // by participant, with the fields of the HTTP API
+}
+
+// A Point is where [Fake.Fail] makes a transaction fail.
+type Point int
+
+const (
+	AtBegin   Point = iota // before the work, for example with triumvir.ErrUnavailable
+	AtPrepare              // at the end of a block
+	AtCommit               // before the decision, for example with triumvir.ErrConflict
+	AtAnswer               // after the commit. Any error becomes triumvir.ErrUnknown
+)
+
+// NewFake returns a fake that rolls back, at the end of the test, what nobody has committed.
+func NewFake(t testing.TB) *Fake {
+	t.Helper()
+	f := &fakeCluster{
+		fields:   []string{"prepared", "sql", "publish", "request", "operations"},
+		failures: map[Point][]error{}, outcomes: map[string]triumvir.Outcome{}, held: map[string]map[string]func(bool) error{},
+		holders: map[branch.Message]*branch.Branch{}, sagas: map[string]fakeStart{},
+	}
+	client, err := triumvir.New(triumvir.Config{Transport: f})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		for id := range f.held {
+			f.abort(id)
+		}
+	})
+	return &Fake{f, client}
+}
+
+// Fail makes the next transaction that reaches the point fail once.
+func (f *Fake) Fail(at Point, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.failures[at] = append(f.failures[at], err)
+}
+
+// Allow accepts fields in the parts of your own participants. Other unknown fields are refused as misspelt.
+func (f *Fake) Allow(fields ...string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.fields = append(f.fields, fields...)
+}
+
+// Committed returns the committed transactions that have done something, in their order.
+func (f *Fake) Committed() []Commit {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Clone(f.committed)
+}
+
+// Started returns the inputs of the started sagas, by KIND/KEY.
+func (f *Fake) Started() map[string]json.RawMessage {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	started := map[string]json.RawMessage{}
+	for name, start := range f.sagas {
+		if start.Transaction == "" || f.outcomes[start.Transaction] == triumvir.Committed {
+			started[name] = start.Input
+		}
+	}
+	return started
+}
+
+// fakeCluster is the side that the client uses.
+type fakeCluster struct {
+	mu        sync.Mutex
+	fields    []string
+	begun     int
+	committed []Commit
+	failures  map[Point][]error
+	outcomes  map[string]triumvir.Outcome
+	held      map[string]map[string]func(commit bool) error // by id and participant
+	holders   map[branch.Message]*branch.Branch
+	sagas     map[string]fakeStart
+}
+
+type fakeStart struct {
+	Input       json.RawMessage
+	Transaction string
+}
+
+type document = map[string]any
+
+// RoundTrip is for the client.
+func (f *fakeCluster) RoundTrip(request *http.Request) (*http.Response, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	answer, err := f.answer(request)
+	if err != nil {
+		return nil, err
+	}
+	recorder := httptest.NewRecorder()
+	if status, ok := answer["status"].(int); ok {
+		recorder.WriteHeader(status)
+	}
+	err = json.NewEncoder(recorder).Encode(answer)
+	return recorder.Result(), err
+}
+
+func (f *fakeCluster) answer(request *http.Request) (document, error) {
+	var body struct {
+		fakeStart
+		Parts []map[string]json.RawMessage
+	}
+	_ = json.NewDecoder(request.Body).Decode(&body) // Requests with other bodies are refused below.
+	path := strings.Split(request.URL.Path, "/")[2:]
+	switch {
+	case request.Method == "PUT":
+		return f.start(strings.Join(path[1:], "/"), body.fakeStart)
+	case path[0] != "transactions":
+		return nil, refused("the fake only records the starts of sagas: run them on a LocalCluster")
+	case len(path) == 1:
+		f.begun++
+		return document{"id": fmt.Sprintf("00000000-0000-7000-8000-%012x", f.begun), "participants": []any{}}, f.reach(AtBegin)
+	case path[2] == "commit":
+		return document{"results": document{}}, f.commit(path[1], body.Parts)
+	case f.outcomes[path[1]] == triumvir.Committed:
+		return document{"status": http.StatusConflict, "retry": "no"}, nil
+	}
+	f.abort(path[1])
+	return document{"outcome": triumvir.Aborted}, nil
+}
+
+func (f *fakeCluster) start(name string, start fakeStart) (document, error) {
+	if earlier, exists := f.sagas[name]; !exists {
+		f.sagas[name] = start
+	} else if !slices.Equal(earlier.Input, start.Input) {
+		return nil, refused("the saga %s exists with another input", name)
+	}
+	return document{"state": "starting", "transaction": f.sagas[name].Transaction}, nil
+}
+
+func (f *fakeCluster) commit(id string, parts []map[string]json.RawMessage) error {
+	commit := Commit{id, map[string]map[string]json.RawMessage{}}
+	for _, part := range parts {
+		commit.Parts[strings.Trim(string(part["at"]), `"`)] = part
+		delete(part, "at")
+	}
+	err := f.check(commit)
+	for _, name := range slices.Sorted(maps.Keys(f.held[id])) {
+		if err == nil {
+			err = f.held[id][name](true)
+			delete(f.held[id], name)
+		}
+	}
+	if err != nil {
+		f.abort(id)
+	} else {
+		f.outcomes[id], f.committed = triumvir.Committed, append(f.committed, commit)
+		delete(f.held, id)
+	}
+	if errors.Is(err, triumvir.ErrUnknown) || err == nil && f.reach(AtAnswer) != nil {
+		return &triumvir.UnknownError{ID: id}
+	}
+	return err
+}
+
+// check refuses what a cluster would refuse.
+func (f *fakeCluster) check(commit Commit) error {
+	if f.outcomes[commit.ID] == triumvir.Aborted {
+		return refused("transaction %s is aborted", commit.ID)
+	}
+	for name := range f.held[commit.ID] {
+		if commit.Parts[name]["prepared"] == nil {
+			return refused("work is prepared at %s, but the transaction lacks Add(%[1]q, triumvir.Prepared())", name)
+		}
+	}
+	for name, part := range commit.Parts {
+		for field := range part {
+			if !slices.Contains(f.fields, field) {
+				return refused("%s: unknown field %q. If the participant is your own, call Fake.Allow", name, field)
+			}
+		}
+	}
+	return f.reach(AtCommit)
+}
+
+func (f *fakeCluster) abort(id string) {
+	for _, end := range f.held[id] {
+		_ = end(false) // If this fails, the connection is closed.
+	}
+	delete(f.held, id)
+	f.outcomes[id] = triumvir.Aborted
+	maps.DeleteFunc(f.holders, func(_ branch.Message, holder *branch.Branch) bool { return holder.Txn == id })
+	maps.DeleteFunc(f.sagas, func(_ string, start fakeStart) bool { return start.Transaction == id })
+}
+
+func (f *fakeCluster) reach(at Point) (err error) {
+	if failures := f.failures[at]; len(failures) > 0 {
+		err, f.failures[at] = failures[0], failures[1:]
+	}
+	return err
+}
+
+// Take is for the client.
+func (f *fakeCluster) Take(b *branch.Branch) (bool, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	holder := f.holders[*b.Message]
+	if holder == nil {
+		f.holders[*b.Message] = b
+	} else if f.outcomes[holder.Txn] == triumvir.Committed {
+		return false, b.Message.AlreadyDone()
+	}
+	return holder == nil, nil
+}
+
+// Drop is for the client.
+func (f *fakeCluster) Drop(b *branch.Branch) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if b.HasOnce && f.holders[*b.Message] == b {
+		delete(f.holders, *b.Message)
+	}
+}
+
+// Hold is for the client.
+func (f *fakeCluster) Hold(b *branch.Branch, end func(commit bool) error) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.outcomes[b.Txn] != "" || f.held[b.Txn][b.Participant] != nil {
+		return refused("transaction %s has ended, or has its work at %s already", b.Txn, b.Participant)
+	}
+	if err := f.reach(AtPrepare); err != nil {
+		return err
+	}
+	if f.held[b.Txn] == nil {
+		f.held[b.Txn] = map[string]func(bool) error{}
+	}
+	f.held[b.Txn][b.Participant] = end
+	return nil
+}
+
+func refused(format string, args ...any) error {
+	return &triumvir.RefusedError{Reason: fmt.Sprintf(format, args...)}
+}
