@@ -1,4 +1,4 @@
-"""What the answers of a cluster mean, without one."""
+"""The details of requests that the script of `test_answers.py` does not reach."""
 
 import asyncio
 import json
@@ -7,13 +7,11 @@ import pytest
 from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
 
-from triumvir import Conflict, Error, Refused, Unavailable, Unknown
+from triumvir import Unavailable, Unknown
 from triumvir.exchange import Answer, Branches, Cluster, NoAnswer, Pause
-from triumvir.ids import new_id
 from triumvir.streams import read
 
 COMMITTED = {"results": {}, "applying": []}
-FORBIDDEN = {"retry": "no", "applied": "not-applied"}
 
 
 def commit(patience=60.0):
@@ -25,42 +23,19 @@ def answer(status, content):
     return Answer(status, json.dumps(content).encode())
 
 
-def test_the_same_request_goes_to_the_next_replica_until_the_answer_is_final():
+def test_the_client_pauses_after_it_has_asked_all_replicas():
     steps = commit()
-    first = next(steps)
-    assert (first.replica, first.path) == ("a:1", "/v1/transactions/new/commit")
-    assert json.loads(first.body) == {"parts": [{"at": "orders", "prepared": True}], "first_attempt": "first"}
-    second = steps.throw(NoAnswer("it is gone"))
-    assert (second.replica, second.path, second.body) == ("b:2", first.path, first.body)
-    # All were asked.
-    assert isinstance(steps.send(answer(503, {"retry": "same-request", "detail": "no leader"})), Pause)
     assert next(steps).replica == "a:1"
-    # A proxy that does not reach its replica.
-    assert steps.send(Answer(502, b"<html>")).replica == "b:2"
-    with pytest.raises(StopIteration):
-        steps.send(answer(202, COMMITTED))
+    assert steps.throw(NoAnswer("gone")).replica == "b:2"
+    assert isinstance(steps.throw(NoAnswer("gone")), Pause)
+    assert next(steps).replica == "a:1"
 
 
-@pytest.mark.parametrize(
-    ("given", "error"),
-    [
-        (answer(409, {"retry": "new-transaction", "detail": "a lock"}), Conflict),
-        (answer(409, {"retry": "no", "detail": "no money"}), Refused),
-        # It is aborted. What the application may have committed by itself is no part of the transaction.
-        (answer(409, {"retry": "no", "applied": "unknown", "detail": "not prepared"}), Refused),
-        (answer(410, {"retry": "no", "applied": "unknown", "detail": "too old"}), Unknown),
-        (answer(500, {"retry": "no", "applied": "unknown", "detail": "ended by hand"}), Unknown),
-        (answer(500, {"retry": "no", "applied": "applied", "detail": "unreadable results"}), Unknown),
-        (answer(403, FORBIDDEN), Refused),
-        (Answer(404, b"<html>"), Refused),
-    ],
-)
-def test_other_answers_are_errors(given, error):
+def test_an_error_that_says_applied_is_no_refusal():
     steps = commit()
     next(steps)
-    with pytest.raises(error) as raised:
-        steps.send(given)
-    assert type(raised.value) is error
+    with pytest.raises(Unknown):
+        steps.send(answer(500, {"retry": "no", "applied": "applied"}))
 
 
 def test_without_an_answer_the_outcome_is_unknown():
@@ -69,24 +44,6 @@ def test_without_an_answer_the_outcome_is_unknown():
     with pytest.raises(Unknown, match=r"a:1, b:2 .* a:1 has not answered \(gone\)") as raised:
         steps.throw(NoAnswer("gone"))
     assert raised.value.id == "new"
-
-
-@pytest.mark.parametrize(
-    ("first", "second", "error"),
-    [
-        (Answer(502, b"<html>"), answer(403, FORBIDDEN), Unknown),
-        (Answer(502, b"<html>"), Answer(404, b"<html>"), Unknown),
-        (Answer(502, b"<html>"), answer(409, {"retry": "new-transaction"}), Conflict),
-        (answer(504, {"retry": "same-request", "applied": "unknown"}), answer(403, FORBIDDEN), Unknown),
-        (answer(503, {"retry": "same-request", "applied": "not-applied"}), answer(403, FORBIDDEN), Refused),
-    ],
-)
-def test_a_refusal_says_nothing_about_the_request_before_it(first, second, error):
-    steps = commit()
-    next(steps)
-    steps.send(first)
-    with pytest.raises(error):
-        steps.send(second)
 
 
 def test_the_commit_belongs_to_the_trace_of_the_application():
@@ -109,41 +66,11 @@ def test_asyncio_reads_answers_in_chunks():
     asyncio.run(main())
 
 
-def finish(steps, *answers):
-    """Gives the answers. Returns the paths of the requests, and the result or the error."""
-    paths, step = [], next(steps)
-    try:
-        for given in answers:
-            step = next(steps) if isinstance(step, Pause) else step
-            paths.append(step.path.rpartition("/")[2])
-            step = steps.throw(given) if isinstance(given, Exception) else steps.send(given)
-    except StopIteration as end:
-        return paths, end.value
-    except Error as error:
-        return paths, type(error)
-    return paths, step
-
-
-AWAY = answer(503, {"retry": "same-request", "applied": "not-applied", "code": "TV0057"})
-TOO_LATE = answer(409, {"retry": "no"})
-
-
-@pytest.mark.parametrize(
-    ("answers", "paths", "result"),
-    [
-        ([AWAY], ["commit"], Unavailable),
-        ([NoAnswer("gone"), AWAY, answer(200, {"outcome": "aborted"})], ["commit", "commit", "abort"], Unavailable),
-        ([NoAnswer("gone"), AWAY, TOO_LATE, answer(200, COMMITTED)], ["commit", "commit", "abort", "commit"], None),
-        ([NoAnswer("gone"), AWAY, answer(403, FORBIDDEN)], ["commit", "commit", "abort"], Unknown),
-    ],
-)
-def test_a_participant_that_is_away_says_nothing_about_the_request_before(answers, paths, result):
-    work = Branches(new_id(1), "first", {"orders": {"prepared": True}})
-    assert finish(Cluster(["a:1", "b:2"], 60).commit(work), *answers) == (paths, result)
-
-
 def test_a_commit_that_has_reached_nobody_is_not_in_doubt():
-    assert finish(commit(patience=-1), NoAnswer("refused", was_sent=False)) == (["commit"], Unavailable)
+    steps = commit(patience=-1)
+    next(steps)
+    with pytest.raises(Unavailable):
+        steps.throw(NoAnswer("refused", was_sent=False))
 
 
 def test_the_client_finds_the_leader_and_avoids_a_silent_replica():
@@ -157,3 +84,12 @@ def test_the_client_finds_the_leader_and_avoids_a_silent_replica():
         with pytest.raises(StopIteration):
             steps.send(answer(200, {**COMMITTED, "leader": len(asked) > 2}))
     assert asked == ["a:1", "c:3", "a:1", "a:1"]
+
+
+def test_a_timeout_of_the_caller_leaves_a_replica_that_hangs():
+    cluster = Cluster(["a:1", "b:2"], 60)
+    steps = cluster.draw()
+    assert next(steps).replica == "a:1"
+    with pytest.raises(asyncio.CancelledError):
+        steps.throw(asyncio.CancelledError())
+    assert next(cluster.draw()).replica == "b:2"

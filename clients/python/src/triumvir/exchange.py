@@ -226,6 +226,10 @@ class Cluster:
                 exchange.in_doubt |= error.was_sent
                 reason = f"{replica} has not answered ({error})"
                 self.replicas.failed(replica, is_silent=True, was_reached=error.was_sent)
+            except BaseException:
+                # Cancelled or interrupted. A caller with a short timeout would otherwise never leave a hung replica.
+                self.replicas.failed(replica, is_silent=False, was_reached=True)
+                raise
             else:
                 exchange.in_doubt |= maybe_applied(content)
                 self.replicas.answered(replica, content.get("leader"))
