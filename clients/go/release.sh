@@ -21,8 +21,9 @@ rm -r $name
 tar -xzf "$archive"
 
 # Git reads only this repository.
-export GOPRIVATE=git.invalid GIT_ALLOW_PROTOCOL=file GIT_CONFIG_COUNT=1
+export GOPRIVATE=git.invalid GIT_CONFIG_COUNT=3
 export GIT_CONFIG_KEY_0="url.file://$root.insteadOf" GIT_CONFIG_VALUE_0=https://git.invalid/triumvir
+export GIT_CONFIG_KEY_1=protocol.allow GIT_CONFIG_VALUE_1=never GIT_CONFIG_KEY_2=protocol.file.allow GIT_CONFIG_VALUE_2=always
 
 for source in "$temporary/$name" "git.invalid/triumvir.git/clients/go@$(git -C "$root" rev-parse HEAD)"; do
     cd "$(mktemp -d -p "$temporary")"

@@ -96,8 +96,8 @@ func (b *Branch) Work(ctx context.Context) error {
 		return cmp.Or(b.Mistake(), ctx.Err(), err)
 	case b.hasEnded && sqlState(err) == "25006":
 		return b.Mistake()
-	case ctx.Err() != nil && sqlState(err) == "57014":
-		// lib/pq reports only that the server has cancelled the statement.
+	case ctx.Err() != nil && (sqlState(err) == "57014" || errors.Is(err, driver.ErrBadConn)):
+		// Some drivers report only what the end of the context has caused.
 		return fmt.Errorf("%w: %w", ctx.Err(), err)
 	}
 	return err
