@@ -18,10 +18,10 @@ pub(crate) trait Client: Send + 'static {
 pub(crate) struct Times {
     /// Measured seconds.
     #[arg(long, default_value_t = 10)]
-    seconds: u64,
+    pub(crate) seconds: u64,
     /// Seconds before the measurement starts.
     #[arg(long, default_value_t = 3)]
-    warmup: u64,
+    pub(crate) warmup: u64,
 }
 
 /// The result of all clients together.

@@ -2,6 +2,7 @@
 
 mod closed_loop;
 mod databases;
+mod packages;
 mod takeover;
 mod waiting_sagas;
 
@@ -46,6 +47,8 @@ enum What {
     Takeover(takeover::Args),
     /// Memory, latency and failover with many waiting sagas, and without.
     WaitingSagas(waiting_sagas::Args),
+    /// The rates of the packages for Go and Node.js, compared with that of the Rust client.
+    Packages(packages::Args),
     /// The CPU time and the memory of idle replicas.
     Idle {
         #[arg(long, default_value_t = 20)]
@@ -106,6 +109,7 @@ async fn main() -> anyhow::Result<()> {
         } => rate(&triumvir, clients, directory, times).await?,
         What::Takeover(args) => takeover::run(&triumvir, &args).await?,
         What::WaitingSagas(args) => waiting_sagas::run(&triumvir, &args).await?,
+        What::Packages(args) => packages::run(&triumvir, &args).await?,
         What::Idle { databases } => idle(&triumvir, databases).await?,
         What::Distance { millis, directory } => distance(&triumvir, millis, directory).await?,
     };

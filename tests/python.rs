@@ -1,12 +1,11 @@
 //! Runs the tests of the package for Python, with real database servers. They start clusters themselves, as those of an
 //! application do.
 
-use std::path::Path;
-
-use anyhow::{Context as _, ensure};
 use tokio::process::Command;
-use triumvir_testkit::{Mariadb, Postgres};
-use triumvir_tests::{PARTICIPANTS, binary, path, python};
+use triumvir_testkit::Postgres;
+use triumvir_tests::{path, python};
+
+use crate::packages::{as_app, tests_of, with_mysql, with_postgres};
 
 const CONTRACT: &str = "tests/test_contract.py";
 const ONCE: &str = "tests/test_once.py";
@@ -81,63 +80,10 @@ async fn soak_careless_programs() -> anyhow::Result<()> {
     tokio::try_join!(with_postgres(postgres), with_mysql(mysql)).map(drop)
 }
 
-async fn with_postgres(tests: Command) -> anyhow::Result<()> {
-    let server = Postgres::start(&[]).await?;
-    let databases = PARTICIPANTS.map(|name| format!("create database {name} owner app"));
-    let statements = [
-        "create role app login createdb",
-        "create role narrow login; grant narrow to app",
-        &databases[0],
-        &databases[1],
-    ];
-    server.psql("postgres", &statements).await?;
-    // As from PostgreSQL 15 on.
-    let only_app =
-        "revoke create on schema public from public; grant create on schema public to app";
-    server.psql("orders", &[only_app]).await?;
-    as_app(tests, &server).await
-}
-
-async fn as_app(mut tests: Command, server: &Postgres) -> anyhow::Result<()> {
-    tests
-        .env("PGHOST", server.address().ip().to_string())
-        .env("PGPORT", server.address().port().to_string())
-        .env("PGUSER", "app");
-    pass(tests).await
-}
-
-async fn with_mysql(mut tests: Command) -> anyhow::Result<()> {
-    let server = Mariadb::start(&[]).await?;
-    let users =
-        "create user app, shop, narrow; grant usage /*!80000 , xa_recover_admin */ on *.* to app";
-    server.sql(users).await?;
-    for name in PARTICIPANTS {
-        let database = format!(
-            "create database {name}; grant all on {name}.* to app with grant option; grant select, insert, update on {name}.* to shop"
-        );
-        server.sql(&database).await?;
-    }
-    tests.env("MYSQL_TCP_PORT", server.address().port().to_string());
-    pass(tests).await
-}
-
-async fn pass(mut tests: Command) -> anyhow::Result<()> {
-    let output = tests.kill_on_drop(true).output().await?;
-    let report = String::from_utf8_lossy(&output.stdout);
-    ensure!(output.status.success(), "{report}");
-    Ok(())
-}
-
 fn pytest(args: &[&str]) -> anyhow::Result<Command> {
     let package = path("clients/python").canonicalize()?;
-    let program = binary();
-    let programs = program.parent().map(Path::as_os_str);
-    let mut search = programs.context("a program has a folder")?.to_owned();
-    search.push(":");
-    search.push(std::env::var_os("PATH").unwrap_or_default());
-
     let line = python("target/python/bin/pytest")?;
-    let mut tests = Command::new(&line[0]);
+    let mut tests = tests_of("python", &line[0])?;
     tests
         .arg(&line[1])
         .args([
@@ -151,23 +97,6 @@ fn pytest(args: &[&str]) -> anyhow::Result<Command> {
     tests
         .env("PYTHONPATH", package.join("src"))
         .env("PYTHONDONTWRITEBYTECODE", "1")
-        .env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
-        .env("PATH", search)
-        .env_remove("MYSQL_TCP_PORT");
-    for wait in [
-        "VOTE_TIMEOUT",
-        "AWAY_AFTER",
-        "APPLIED_WAIT",
-        "UNCLAIMED_WAIT",
-    ] {
-        tests.env(format!("TRIUMVIR_{wait}"), "20s");
-    }
-    // As in `Setup::new`: no timer aborts a transaction, and the leader stays.
-    tests
-        .env("TRIUMVIR_TIMERS_FENCE", "1h")
-        .env("TRIUMVIR_TIMERS_WORK", "1h")
-        .env("TRIUMVIR_RAFT_ELECTION_TIMEOUT_MIN", "2s")
-        .env("TRIUMVIR_RAFT_ELECTION_TIMEOUT_MAX", "3s");
-    tests.current_dir(package);
+        .env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1");
     Ok(tests)
 }

@@ -9,6 +9,7 @@ use anyhow::ensure;
 use tokio::process::Command;
 use triumvir_testkit::{Cluster, Postgres, ProcessSlot};
 use triumvir_tests::{FIRST, PARTICIPANTS, Setup, Shop, path, python};
+use triumvir_transport::Role;
 
 /// The number of books at the start.
 const BOOKS: u32 = 20;
@@ -120,4 +121,12 @@ pub(crate) fn application(
         .env("PYTHONDONTWRITEBYTECODE", "1")
         .kill_on_drop(true);
     command
+}
+
+/// A program of the application, with its certificate.
+pub(crate) fn encrypted(shop: &Shop, line: &[PathBuf]) -> anyhow::Result<Command> {
+    let credentials = shop.system.cluster.issue(Role::Client, "shop")?;
+    let mut command = application(shop, line, ProcessSlot::https_address);
+    command.env("CREDENTIALS", credentials);
+    Ok(command)
 }

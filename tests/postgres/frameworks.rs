@@ -9,9 +9,8 @@ use futures::future::try_join_all;
 use tokio::process::{Child, Command};
 use triumvir_testkit::{Cluster, ProcessSlot};
 use triumvir_tests::{Setup, Shop, System, path, python};
-use triumvir_transport::Role;
 
-use super::example::{application, open};
+use super::example::{application, encrypted, open};
 
 /// The folders of Debian's packages for Go and Java.
 const GO_PACKAGES: &str = "/usr/share/gocode";
@@ -170,14 +169,6 @@ async fn check_traps(shop: &Shop, folder: &Path) -> anyhow::Result<()> {
     complete(encrypted(shop, &python("tests/postgres/traps/traps.py")?)?).await
 }
 
-/// A program of the application, with its certificate.
-fn encrypted(shop: &Shop, line: &[PathBuf]) -> anyhow::Result<Command> {
-    let credentials = shop.system.cluster.issue(Role::Client, "shop")?;
-    let mut command = application(shop, line, ProcessSlot::https_address);
-    command.env("CREDENTIALS", credentials);
-    Ok(command)
-}
-
 /// Starts all programs. `args` returns the arguments for the program with this number.
 fn start(
     shop: &Shop,
@@ -229,13 +220,13 @@ async fn examples(folder: &Path) -> anyhow::Result<Vec<Program>> {
     javac(folder, &sources).await?;
     let sources = [
         "docs/examples/go/triumvir.go",
-        "docs/examples/go/with_database_sql.go",
+        "tests/released/helpers/with_database_sql.go",
     ];
     let mut examples = vec![
         go(folder, "with_database_sql", &sources).await?,
         java(folder, "WithJdbc"),
         java(folder, "WithSpring"),
-        vec!["node".into(), path("docs/examples/node/with_pg.js")],
+        vec!["node".into(), path("tests/released/helpers/with_pg.js")],
     ];
     for name in ["psycopg", "psycopg2", "asyncpg", "sqlalchemy", "django"] {
         examples.push(python(&format!(

@@ -10,10 +10,12 @@ mod deny;
 mod dist;
 mod earlier;
 mod engine;
+mod go;
 mod image;
 mod jars;
 mod java;
 mod model;
+mod node;
 mod process;
 mod python;
 mod release;
@@ -40,6 +42,10 @@ enum Task {
     Tidy,
     /// Check the package for Python, and the examples that use it, with ruff and mypy.
     Python,
+    /// Check all code in Go that uses the package, with gofmt and go vet.
+    Go,
+    /// Check all code for Node.js that uses the package, with tsc and eslint.
+    Node,
     /// Check bans, licences and sources of all dependencies with cargo-deny.
     Deny,
     /// Run the model checker on the protocol core, and check that it detects each broken rule.
@@ -52,14 +58,14 @@ enum Task {
     Dist,
     /// Build the container image, with the program as a static binary.
     Image(image::Args),
-    /// Pack an archive, a Debian package and a package for Python of this version.
+    /// Pack an archive, a Debian package and the packages for Python, Go and Node.js of this version.
     Release(release::Args),
     /// Compare with another system or with other patterns on this machine.
     #[command(subcommand)]
     Compare(compare::With),
     /// Upgrade a running cluster from an earlier revision to this one, under load.
     Upgrade(upgrade::Args),
-    /// Run everything that CI runs: format, tidy, clippy, python, deny, test.
+    /// Run everything that CI runs: format, tidy, clippy, python, go, node, deny, test.
     Ci,
 }
 
@@ -72,6 +78,8 @@ fn main() -> anyhow::Result<()> {
         }
         Task::Tidy => tidy::run(),
         Task::Python => python::check(),
+        Task::Go => go::check(),
+        Task::Node => node::check(),
         Task::Deny => deny::run(),
         Task::Model(args) => model::run(&args),
         Task::Simulate(args) => simulate::run(&args),
@@ -84,16 +92,16 @@ fn main() -> anyhow::Result<()> {
         Task::Ci => {
             let mut steps = Steps::default();
             // These wait for downloads, and need only one core.
-            let python = std::thread::spawn(|| {
+            let packages = std::thread::spawn(|| {
                 let checked = python::check();
                 test::download();
-                checked
+                checked.and(go::check()).and(node::check())
             });
             steps.run("format", || process::cargo(["fmt", "--all", "--check"]));
             steps.run("tidy", tidy::run);
             steps.run("build and clippy", build::lint);
-            steps.run("ruff and mypy", || {
-                python.join().expect("it does not panic")
+            steps.run("lints of Python, Go and Node.js", || {
+                packages.join().expect("it does not panic")
             });
             steps.run("deny", deny::run);
             test::add(&test::Args::default(), &mut steps);

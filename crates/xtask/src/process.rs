@@ -52,6 +52,13 @@ pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
     command
 }
 
+/// The value of `PATH` with `programs` first.
+pub(crate) fn before_path(programs: PathBuf) -> anyhow::Result<PathBuf> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let all = [programs].into_iter().chain(std::env::split_paths(&path));
+    Ok(std::env::join_paths(all)?.into())
+}
+
 /// Runs cargo. Fails if cargo fails.
 pub(crate) fn cargo<S: AsRef<OsStr>>(args: impl IntoIterator<Item = S>) -> anyhow::Result<()> {
     let mut command = cargo_command();

@@ -4,12 +4,13 @@ use crate::process::{self, root};
 use crate::tools;
 
 /// What is checked beside the package. The other examples use one file that applications copy.
-const OTHERS: [&str; 6] = [
+const OTHERS: [&str; 7] = [
     "../../docs/examples/python/client",
     "../../docs/examples/python/django_tests",
     "../../docs/examples/python/fastapi",
     "../../benches/java",
     "../../benches/python",
+    "../../tests/languages",
     "../../tests/messages/receiving",
 ];
 

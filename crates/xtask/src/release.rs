@@ -1,4 +1,4 @@
-//! Packs a release: an archive for every Linux distribution, a Debian package, and a package for Python.
+//! Packs a release: an archive for every Linux distribution, a Debian package, and the packages for Python, Go and Node.js.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -49,7 +49,20 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     let wheel = wheel(&folder, &build)?;
     try_wheel(&wheel, &packed)?;
     println!("{}", wheel.display());
-    Ok(())
+    crate::node::build()?;
+    ["go", "node"]
+        .iter()
+        .try_for_each(|client| pack_client(client, &folder, &program))
+}
+
+/// Runs the script of a package in `clients/`. It packs the package, installs it outside the checkout, and commits there.
+fn pack_client(client: &str, folder: &Path, program: &Path) -> anyhow::Result<()> {
+    let programs = program.parent().context("a program has a directory")?;
+    let mut pack = process::command(root().join("clients").join(client).join("release.sh"));
+    process::run(
+        pack.arg(folder)
+            .env("PATH", process::before_path(programs.into())?),
+    )
 }
 
 /// Packs the client for Python, and the program. Cargo finds that it has built the program already.

@@ -27,8 +27,9 @@ const CONTAINERS: &str = "test(/^containers::/)";
 const OF_KUBERNETES: &str = "test(/^kubernetes::/)";
 /// Those that need neither an engine nor an API server.
 const USUAL: &str = "not test(/^(containers|kubernetes)::/)";
-const OF_POSTGRES: &str = "test(/^(postgres::|(chaos|conformance|python)::.*postgres)/)";
-const OF_MARIADB: &str = "test(/^((copies::)?mariadb::|(chaos|conformance|python)::.*mysql)/)";
+const OF_POSTGRES: &str = "test(/^(postgres::|(chaos|conformance|languages|python)::.*postgres)/)";
+const OF_MARIADB: &str =
+    "test(/^((copies::)?mariadb::|(chaos|conformance|languages|python)::.*mysql)/)";
 /// What MySQL repeats of them for every commit.
 const FEW_OF_MARIADB: &str = "test(/^(mariadb::commit::|(conformance::|python::careless).*mysql)/)";
 const DJANGO: &str = "test(frameworks::the_example_of_each_framework_works)";
@@ -172,7 +173,7 @@ impl Tests {
         };
         step("PostgreSQL", &postgres, POSTGRES, servers.postgres());
         step("MySQL", OF_MARIADB, MYSQL, servers.mysql());
-        let path = servers.mariadb().and_then(before_path);
+        let path = servers.mariadb().and_then(process::before_path);
         step("MariaDB", OF_MARIADB, "PATH", path);
         if servers == Servers::Oldest {
             let [postgres, mysql] = [OF_POSTGRES, OF_MARIADB].map(|of| format!("{of} & {TOO_OLD}"));
@@ -187,13 +188,6 @@ impl Tests {
             steps.not_run("Django (Oldest)", "it needs a newer PostgreSQL");
         }
     }
-}
-
-/// The value of `PATH` with `programs` first.
-fn before_path(programs: PathBuf) -> anyhow::Result<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let all = [programs].into_iter().chain(std::env::split_paths(&path));
-    Ok(std::env::join_paths(all)?.into())
 }
 
 /// Gets the tools ahead of time. The step that needs one reports its error.

@@ -15,7 +15,7 @@ const REQUIREMENTS: &str = "tests/requirements.txt";
 
 /// Programs, and the Debian packages that contain them. The packages of MariaDB contain no service of the
 /// machine.
-const PROGRAMS: [(&str, &str); 14] = [
+const PROGRAMS: [(&str, &str); 15] = [
     ("chromium", "chromium"),
     ("mariadb-install-db", "mariadb-server-core"),
     ("mariadb", "mariadb-client-core"),
@@ -24,6 +24,7 @@ const PROGRAMS: [(&str, &str); 14] = [
     ("promtool", "prometheus"),
     ("kubectl", "kubernetes-client"),
     ("node", "nodejs"),
+    ("npm", "npm"),
     ("javac", "default-jdk-headless"),
     ("mvn", "maven"),
     ("make", "make"),
@@ -68,7 +69,8 @@ pub(crate) fn prepare() -> anyhow::Result<()> {
     node()?;
     jars::fetch_all()?;
     python()?;
-    Ok(())
+    crate::go::build()?;
+    crate::node::build()
 }
 
 /// Finds a subcommand of cargo, such as `cargo-nextest`, or installs it in target/. Returns its path.

@@ -1,0 +1,44 @@
+//! Builds and checks the package for Go, and the programs that use it. All builds have `-race`, so they share one cache.
+
+use std::process::Command;
+
+use anyhow::{Context as _, ensure};
+
+use crate::process::{self, root};
+
+/// The programs outside the module.
+const OTHERS: [&str; 3] = [
+    "../../benches/go/order.go",
+    "../../docs/examples/go/client/main.go",
+    "../../tests/languages/go/main.go",
+];
+
+/// Downloads and compiles the drivers, so that no test has to.
+pub(crate) fn build() -> anyhow::Result<()> {
+    let mut go = in_module("go");
+    go.args([
+        "list",
+        "-race",
+        "-test",
+        "-deps",
+        "-export",
+        "-f={{\"\"}}",
+        "./...",
+    ]);
+    process::run(&mut go).context("this needs the version of Go that clients/go/go.mod names")
+}
+
+pub(crate) fn check() -> anyhow::Result<()> {
+    let format = in_module("gofmt").args(["-d", "."]).args(OTHERS).output();
+    let format = format.context("cannot start gofmt")?;
+    let report = String::from_utf8([format.stdout, format.stderr].concat())?;
+    ensure!(report.is_empty(), "gofmt: {report}");
+    let mut all = ["./..."].into_iter().chain(OTHERS);
+    all.try_for_each(|code| process::run(in_module("go").args(["vet", "-race", code])))
+}
+
+fn in_module(program: &str) -> Command {
+    let mut command = process::command(program);
+    command.current_dir(root().join("clients/go"));
+    command
+}

@@ -1,0 +1,40 @@
+//! Runs the tests of the packages for Go and Node.js, with real database servers.
+
+mod together;
+
+use tokio::process::Command;
+
+use crate::packages::{tests_of, with_mysql, with_postgres};
+
+/// Proves: docs/use/contract.md holds with each driver, and so does the rest of the package's page.
+#[tokio::test(flavor = "multi_thread")]
+async fn go_with_postgres() -> anyhow::Result<()> {
+    with_postgres(go()?).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn go_with_mysql() -> anyhow::Result<()> {
+    with_mysql(go()?).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_with_postgres() -> anyhow::Result<()> {
+    with_postgres(node()?).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_with_mysql() -> anyhow::Result<()> {
+    with_mysql(node()?).await
+}
+
+fn go() -> anyhow::Result<Command> {
+    let mut tests = tests_of("go", "go")?;
+    tests.args(["test", "-race", "-count=1", "-vet=off", "./..."]);
+    Ok(tests)
+}
+
+fn node() -> anyhow::Result<Command> {
+    let mut tests = tests_of("node", "npm")?;
+    tests.arg("test");
+    Ok(tests)
+}
