@@ -111,6 +111,10 @@ func (t *Transaction) change(what string, f func() error) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.phase != open {
+		if t.phase != aborted {
+			// A goroutine that nobody waits for has nobody to tell.
+			t.client.log().Error("triumvir: work came too late for its transaction", "id", t.id, "work", what)
+		}
 		return errEnded
 	}
 	err := f()
