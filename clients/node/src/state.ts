@@ -70,6 +70,9 @@ export class State {
   /** Dooms it, and returns the error for the code that has made the mistake. */
   refuse(mistake: string): NotPrepared {
     this.doom(mistake);
+    if (this.phase !== "open" && this.phase !== "aborted") {
+      this.cluster.warn(`transaction ${this.id} is ${this.phase} without work that came too late: ${mistake}`);
+    }
     return new NotPrepared(mistake);
   }
 
@@ -103,7 +106,7 @@ export class State {
   }
 
   checkOpen(): void {
-    if (this.phase !== "open") throw new NotPrepared(ENDED);
+    if (this.phase !== "open") throw this.refuse(ENDED);
   }
 
   checkOwn(method: string): void {

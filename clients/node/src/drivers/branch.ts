@@ -8,7 +8,7 @@ import type { Key } from "../receiving";
 import type { State } from "../state";
 import { briefly, ignore } from "../waiting";
 import type { Inbox } from "./inbox";
-import { LATE, ROLLED_BACK, SHARED, UNFINISHED } from "./mistakes";
+import { DRIVER_FAILED, LATE, ROLLED_BACK, SHARED, UNFINISHED } from "./mistakes";
 
 /** An object of a driver. The package depends on none, not even for types. */
 // eslint-disable-next-line @typescript-eslint/no-explicit-any
@@ -169,10 +169,13 @@ export abstract class Branch {
     try {
       return start((error, ...results) => {
         settle();
+        // The server does not know of such a failure, and would prepare the rest.
+        if (error && !error.severity && error.sqlState === undefined) this.note(DRIVER_FAILED, error);
         inScope(error && this.observe(error), ...results);
       });
     } catch (error) {
       settle();
+      this.note(DRIVER_FAILED, error);
       throw error;
     }
   }

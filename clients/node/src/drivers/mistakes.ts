@@ -9,6 +9,7 @@ export const NOT_IN_XA =
   "COMMIT, ROLLBACK, BEGIN, XA or a change of the schema inside a distributed transaction. Remove it";
 export const FAILED =
   "a statement in this block has failed, and the program went on. To go on after an error, use a savepoint";
+export const DRIVER_FAILED = "a query has failed in the driver, and the program went on. Let that error pass";
 export const DEADLOCK =
   "the server has rolled back after a deadlock, and the program went on. Let that error pass: then it is retried";
 export const CLOSED = "the connection was closed or reset inside the block";

@@ -162,8 +162,8 @@ export class Postgres extends Branch {
     }).catch((error) => {
       // As in pg: the stack leads to the application, not to the socket.
       Error.captureStackTrace(error);
-      // After an error from the server, the block fails even if nobody awaits this.
-      if (error.severity || this.failure?.severity || !this.isActive) state.reported(result);
+      // The block fails even if nobody awaits this.
+      state.reported(result);
       throw error;
     });
     return result;

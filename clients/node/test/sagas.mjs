@@ -1,0 +1,76 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { after, test } from "node:test";
+import { Malformed, Refused } from "triumvir";
+import { assertRows, behindGateway, ignore, insert, nextNumber, OutOfStock, raise, triumvir } from "./shop.mjs";
+import { withPool } from "./stacks.mjs";
+
+withPool("sagas", (stack) => {
+  const [controller, workers] = [new AbortController(), []];
+  const working = (saga) => (workers.push(saga.work({ concurrency: 2, signal: controller.signal })), saga);
+  after(() => (controller.abort(), Promise.all(workers)));
+
+  test("steps commit once, and a refusal runs the compensations", async () => {
+    const refunded = new Set();
+    const reserve = async (step) => {
+      await triumvir.transact((t) => stack.write(t, "stock", step.input));
+      if (!step.failures) throw new Error("a bug");
+    };
+    const order = triumvir
+      .saga("order")
+      .step("reserve", reserve, { undo: (step) => stack.write(step, "stock", step.input + 1) })
+      .call("charge", (call) => call.sagaKey, { undo: (call) => refunded.add(call.resultOf("charge")) })
+      .wait("approved")
+      .step("place", async (step) => {
+        await stack.write(step, "orders", step.input);
+        if (!step.resultOf("approved")) throw new Refused("not approved", { cause: new OutOfStock() });
+      });
+    working(order);
+    for (const approved of [true, false]) {
+      const n = nextNumber();
+      const saga = await order.start(`a/b?é #${approved}`, n);
+      await saga.signal("approved", approved);
+      assert.equal(await saga.wait(), approved ? "done" : "undone");
+      await (approved ? assertRows(n, [n]) : assertRows(n, [], [n, n + 1]));
+    }
+    assert.deepEqual([...refunded], ["a/b?é #false"]);
+  });
+
+  test("a step that hangs is cancelled, and the package's own refusal undoes nothing", async () => {
+    const n = nextNumber();
+    const hang = (step) => step.failures || once(step.signal, "abort");
+    const write = async (step) => {
+      await stack.at(step, "orders", (db) => db.query(insert(n)));
+      if (!step.failures) await triumvir.saga("none").handle(1).describe();
+    };
+    const slow = working(triumvir.saga("slow").step("hang", hang, { timeout: 1000 }).step("write", write));
+    assert.equal(await (await slow.start(1)).wait(), "done");
+    await assertRows(n, [n], []);
+  });
+
+  test("a start inside a transaction commits with it", async () => {
+    const bound = triumvir.saga("bound");
+    await assert.rejects(
+      triumvir.transact(() => bound.start(1, "first").then(() => raise())),
+      OutOfStock,
+    );
+    const saga = await triumvir.transact(() => bound.start(1, { big: 2n ** 64n }));
+    assert.deepEqual((await saga.describe()).input, { big: "18446744073709551616" });
+    await assert.rejects(bound.start(1, "another"), Refused);
+    await assert.rejects(saga.wait({ signal: AbortSignal.timeout(10) }), { name: "TimeoutError" });
+    await saga.cancel();
+    assert.equal(await saga.wait(), "undone");
+  });
+
+  test("mistakes are refused where they are made", async (test) => {
+    const saga = triumvir.saga("wrong").step("a", ignore);
+    assert.throws(() => triumvir.saga("a/b"), Malformed);
+    assert.throws(() => saga.step("a", ignore), /two steps/);
+    assert.throws(() => saga.step("b", ignore, { compensate: ignore }), /the options are/);
+    assert.throws(() => saga.wait("c", { otherwise: 1 }), /needs `within`/);
+    await assert.rejects(saga.start(".."), Malformed);
+    await assert.rejects(saga.start(1, "x".repeat(20_000)), /store it elsewhere/);
+    const denied = await behindGateway(test, () => [403, { retry: "no", title: "not permitted" }]);
+    await assert.rejects(denied.saga("order").step("a", ignore).work(), /not permitted/);
+  });
+});

@@ -1,0 +1,106 @@
+// The database server of this run, and the cluster that all tests share.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { text } from "node:stream/consumers";
+import { after } from "node:test";
+import { setTimeout } from "node:timers/promises";
+import mysql from "mysql2/promise";
+import pg from "pg";
+import { Triumvir } from "triumvir";
+import { LocalCluster } from "triumvir/testing";
+
+const { MYSQL_TCP_PORT, PGHOST, PGPORT, PGUSER } = process.env;
+assert(MYSQL_TCP_PORT || PGHOST, "the tests need a server: set PGHOST, PGPORT and PGUSER, or MYSQL_TCP_PORT");
+
+export const isMysql = Boolean(MYSQL_TCP_PORT);
+export const DATABASES = ["orders", "stock"];
+
+/** In MySQL, the application's user is not the adapter's, which can neither see nor end its connections. */
+export function settings(database, user = "shop") {
+  return isMysql ? { host: "127.0.0.1", port: Number(MYSQL_TCP_PORT), user, database } : { database };
+}
+
+export function newPool(database, user) {
+  return isMysql ? mysql.createPool(settings(database, user)) : new pg.Pool(settings(database));
+}
+
+export const auditors = { orders: newPool("orders", "app"), stock: newPool("stock", "app") };
+export const rowsOf = (result) => result.rows ?? result[0];
+export const query = async (database, sql) => rowsOf(await auditors[database].query(sql));
+
+for (const database of DATABASES) {
+  await query(database, "drop table if exists t, late, exact, triumvir_received, placed_orders, items");
+  await query(database, "create table t (n int primary key)");
+}
+if (!isMysql) await query("orders", "create table late (n int unique deferrable initially deferred)");
+export const isMariadb = /MariaDB/.test((await query("orders", "select version() as v"))[0].v);
+
+const server = isMysql ? `mysql://app@127.0.0.1:${MYSQL_TCP_PORT}` : `postgres://${PGUSER}@${PGHOST}:${PGPORT}`;
+export const cluster = await LocalCluster.start({ orders: `${server}/orders`, stock: `${server}/stock`, keys: "kv" });
+after(() => Promise.all([cluster.stop(), auditors.orders.end(), auditors.stock.end()]));
+
+export const warnings = [];
+const logger = { warn: (message) => warnings.push(message) };
+export const client = (options) => new Triumvir({ replicas: cluster.replicas, logger, ...options });
+export const triumvir = client();
+
+let last = 0;
+/** Each test writes its own rows: one with this number, and perhaps one with the next. */
+export const nextNumber = () => (last += 2);
+export const insert = (n) => `insert into t values (${n})`;
+export const mistake = (message) => ({ name: "NotPrepared", message });
+export const ignore = () => {};
+export class OutOfStock extends Error {}
+
+export function raise(error = new OutOfStock()) {
+  throw error;
+}
+
+/** A promise with the method `open`, which resolves it. */
+export function gate() {
+  let open;
+  const promise = new Promise((resolve) => (open = resolve));
+  return Object.assign(promise, { open });
+}
+
+export async function until(probe) {
+  const end = performance.now() + 90_000;
+  while (!(await probe())) {
+    assert(performance.now() < end, `this does not happen: ${probe}`);
+    await setTimeout(5);
+  }
+}
+
+/** Waits until nothing is prepared, and then compares the rows of a test. */
+export async function assertRows(n, orders, stock = orders) {
+  await until(async () => !(await query("orders", isMysql ? "xa recover" : "select from pg_prepared_xacts")).length);
+  const select = `select n from t where n in (${n}, ${n + 1}) order by n`;
+  const found = await Promise.all(DATABASES.map(async (name) => (await query(name, select)).map((row) => row.n)));
+  assert.deepEqual(found, [orders, stock]);
+}
+
+/** Starts an HTTP server for one test, and returns its address. */
+export async function serve(test, handle) {
+  const server = createServer(handle).listen(0, "127.0.0.1");
+  server.keepAliveTimeout = 0;
+  await once(server, "listening");
+  test.after(() => server.close().closeAllConnections());
+  return `127.0.0.1:${server.address().port}`;
+}
+
+/** A client behind a gateway. `change` gets the last word of the path, and returns a status and a document. */
+export async function behindGateway(test, change, options) {
+  const address = await serve(test, async (request, response) => {
+    const sent = { method: request.method, headers: { "content-type": "application/json" }, body: await text(request) };
+    const forward = async () => {
+      const answer = await fetch(`http://${cluster.replicas[0]}${request.url}`, sent);
+      const document = await answer.json();
+      return document.retry === "same-request" ? setTimeout(50).then(forward) : [answer.status, document];
+    };
+    const [status, document] = await change(request.url.split("/").at(-1), forward, request);
+    response.writeHead(status).end(JSON.stringify(document));
+  });
+  return client({ replicas: [address], ...options });
+}
