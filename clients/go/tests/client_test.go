@@ -1,0 +1,166 @@
+package tests
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"triumvir.dev/triumvir"
+)
+
+func putKey(_ Context, txn *Transaction) error {
+	return txn.Add("keys", triumvir.Operations(triumvir.Operation{"put": {"key": txn.ID(), "value": []byte{0, 255}}}))
+}
+
+// payments is a service that refuses amounts above 100.
+func payments(w http.ResponseWriter, r *http.Request) {
+	var body struct {
+		Call    string
+		Request int
+	}
+	if json.NewDecoder(r.Body).Decode(&body); body.Call == "prepare" && body.Request > 100 {
+		http.Error(w, `{"word": "no-money", "text": "too much", "retryable": false}`, http.StatusConflict)
+		return
+	}
+	fmt.Fprintf(w, `{"reserved": %d}`, body.Request)
+}
+
+func TestPartsResultsAndHooks(t *testing.T) {
+	var key, payment json.RawMessage
+	r, afterwards := newRow(), newRow()
+	pay := func(amount int) error {
+		return client.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
+			putKey(ctx, txn)
+			txn.Add("keys", triumvir.Operations(triumvir.Operation{"get": {"key": txn.ID()}}))
+			txn.Add("payments", triumvir.Request(amount))
+			txn.OnCommit(func() {
+				ok(t, errors.Join(txn.Result("keys", &key), txn.Result("payments", &payment)))
+				ok(t, client.Transact(ctx, stacks[0].order(afterwards, nil)))
+				equal(t, must(client.Abort(ctx, txn.ID())), triumvir.Committed)
+			})
+			return stacks[0].order(r, nil)(ctx, txn)
+		})
+	}
+	refused := pay(200).(*triumvir.RefusedError)
+	equal(t, []string{refused.Participant, refused.Word, refused.Reason}, []string{"payments", "no-money", "payments refused: no-money: too much"})
+	r.isNowhere(t)
+	afterwards.isNowhere(t)
+	ok(t, pay(20))
+	r.isEverywhere(t)
+	afterwards.isEverywhere(t)
+	equal(t, strings.Contains(string(key), "00ff") && strings.Contains(string(payment), "reserved"), true)
+}
+
+func TestOneRequestWithTheTraceContext(t *testing.T) {
+	const parent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
+	var others atomic.Int32
+	traced := throughGateway(t, triumvir.Config{Trace: func(_ Context, header http.Header) {
+		header.Set("traceparent", parent)
+		header.Set("tracestate", "two\r\nlines")
+		header.Set("Idempotency-Key", "would let net/http replay the request")
+	}}, func(p passage) (int, string) {
+		if p.call == "commit" {
+			equal(t, p.Header.Get("traceparent")+p.Header.Get("tracestate")+p.Header.Get("Idempotency-Key"), parent)
+		} else {
+			others.Add(1)
+		}
+		return p.forward()
+	})
+	until(t, "a transaction needs only its commit request", func() bool {
+		ok(t, traced.Transact(t.Context(), stacks[0].order(newRow(), nil)))
+		return others.Swap(0) == 0
+	})
+}
+
+// If net/http sent the request again by itself, the client would see only the refusal.
+func TestNoReplayAndNoRedirect(t *testing.T) {
+	var commits atomic.Int32
+	fails(t, throughGateway(t, triumvir.Config{}, func(p passage) (int, string) {
+		if p.call != "commit" {
+			return p.forward()
+		} else if commits.Add(1) == 1 {
+			return 0, ""
+		}
+		return http.StatusTemporaryRedirect, ""
+	}).Transact(t.Context(), putKey), triumvir.ErrUnknown, "status 307")
+}
+
+func TestRetryOn(t *testing.T) {
+	once := func(failure error) triumvir.Work {
+		return func(_ Context, txn *Transaction) error {
+			if txn.ID() == txn.FirstAttempt() {
+				return failure
+			}
+			return nil
+		}
+	}
+	always := must(triumvir.New(triumvir.Config{Replicas: cluster.Replicas, RetryOn: func(error) bool { return true }}))
+	defer always.Close()
+	fails(t, client.Transact(t.Context(), once(io.ErrUnexpectedEOF)), io.ErrUnexpectedEOF, "")
+	ok(t, always.Transact(t.Context(), once(io.ErrUnexpectedEOF)))
+	fails(t, always.Transact(t.Context(), once(triumvir.ErrUnknown)), triumvir.ErrUnknown, "")
+}
+
+func TestSettings(t *testing.T) {
+	for _, address := range []string{"", "localhost", "localhost:99999", "localhost:1/path"} {
+		fails(t, errorOf(triumvir.New(triumvir.Config{Replicas: []string{address}})), nil, "HOST:PORT")
+	}
+	fails(t, errorOf(triumvir.New(triumvir.Config{Credentials: t.TempDir()})), nil, "tls.crt")
+
+	t.Setenv("REPLICAS", "3")
+	t.Setenv("TRIUMVIR_REPLICAS", fmt.Sprint("127.0.0.1:", netip.MustParseAddrPort(cluster.Replicas[0]).Port()-100))
+	ok(t, must(triumvir.New(triumvir.Config{})).Transact(t.Context(), putKey))
+}
+
+func run(t *testing.T, program string, args ...string) string {
+	output, err := exec.Command(program, args...).CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s: %v: %s", program, err, output)
+	}
+	return string(output)
+}
+
+func TestMutualTLS(t *testing.T) {
+	onlyWithPostgres(t)
+	ours, theirs, members := t.TempDir(), t.TempDir(), "1="+spareAddress(1)
+	for _, directory := range []string{ours, theirs} {
+		run(t, "triumvir", "cert", "init", directory, "--replicas", members, "--clients", "web=saga.order")
+	}
+	background(t, "triumvir", "server", "--replica", "1", "--initial-cluster", members, "--listen", spareAddress(1),
+		"--http-listen", spareAddress(2), "--data", t.TempDir(), "--tls", filepath.Join(ours, "replica-1"))
+	config := triumvir.Config{Replicas: []string{spareAddress(2)}, Credentials: filepath.Join(ours, "client-web")}
+	web := must(triumvir.New(config))
+	until(t, "a transaction commits", func() bool {
+		return web.Transact(t.Context(), func(ctx Context, _ *Transaction) error { return errorOf(web.Saga("order").Start(ctx, "1", nil)) }) == nil
+	})
+	// The certificate allows no worker.
+	fails(t, web.Saga("order").Work(t.Context(), triumvir.Plan{Steps: []triumvir.AnyStep{triumvir.Wait{Name: "a"}}}), triumvir.ErrRefused, "worker")
+
+	config.Credentials, config.Patience = filepath.Join(theirs, "client-web"), 1
+	fails(t, errorOf(must(triumvir.New(config)).Saga("order").Start(t.Context(), "2", nil)), triumvir.ErrUnavailable, "certificate|deadline|timeout")
+}
+
+func TestTheProgramOfThePage(t *testing.T) {
+	onlyWithPostgres(t)
+	const program = "../../../docs/examples/go/client/main.go"
+	equal(t, strings.Contains(string(must(os.ReadFile("../../../docs/use/go.md"))), "```go\n"+string(must(os.ReadFile(program)))+"```"), true)
+	execute("orders", "drop table if exists placed_orders", "create table placed_orders (number int primary key, item text)")
+	execute("stock", "drop table if exists items", "create table items as select 'book' as name, 10 as in_stock")
+	t.Setenv("REPLICAS", strings.Join(cluster.Replicas, ","))
+	run(t, "go", "run", "-race", program)
+	settle(t)
+	equal(t, hasRow("orders", "table placed_orders") && hasRow("stock", "select from items where in_stock = 9"), true)
+}
+
+func TestNoDriverIsForcedOnAnybody(t *testing.T) {
+	equal(t, run(t, "go", "list", "-deps", "-f", "{{with .Module}}{{if not .Main}}{{.Path}}{{end}}{{end}}", "..", "../triumvirtest"), "")
+}

@@ -1,0 +1,192 @@
+// The tests of the whole module. They share one cluster, and keep the drivers out of the root package's dependencies.
+package tests
+
+import (
+	"bytes"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path"
+	"reflect"
+	"regexp"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"triumvir.dev/triumvir"
+	"triumvir.dev/triumvir/triumvirtest"
+)
+
+type (
+	Context     = context.Context
+	Transaction = triumvir.Transaction
+)
+
+var (
+	isMySQL   = os.Getenv("MYSQL_TCP_PORT") != ""
+	databases = []string{"orders", "stock"}
+	auditors  = map[string]*sql.DB{}
+	cluster   *triumvirtest.LocalCluster
+	client    *triumvir.Client
+
+	errOutOfStock = errors.New("out of stock")
+)
+
+func TestMain(m *testing.M) {
+	if !isMySQL && os.Getenv("PGHOST") == "" {
+		log.Fatal("the tests need a server with the databases orders and stock: set PGHOST, PGPORT and PGUSER, or MYSQL_TCP_PORT")
+	}
+	service := httptest.NewServer(http.HandlerFunc(payments))
+	defer service.Close()
+	participants := map[string]string{"keys": "kv", "payments": service.URL}
+	for _, name := range databases {
+		auditors[name] = must(sql.Open(either("postgres", "mysql"), dsn(name)))
+		execute(name, "drop table if exists t, late, exact", "create table t (n int primary key)")
+		participants[name] = os.ExpandEnv(either("postgres://$PGUSER@$PGHOST:$PGPORT/", "mysql://app@127.0.0.1:$MYSQL_TCP_PORT/")) + name
+	}
+	cluster = must(triumvirtest.StartLocalCluster(context.Background(), participants))
+	defer func() { must(0, cluster.Close()) }()
+	client = must(triumvir.New(triumvir.Config{Replicas: cluster.Replicas}))
+	slog.SetDefault(slog.New(slog.DiscardHandler))
+	for _, s := range stacks {
+		s.connect("")
+	}
+	m.Run()
+}
+
+func either[T any](postgres, mysql T) T {
+	if isMySQL {
+		return mysql
+	}
+	return postgres
+}
+
+func dsn(database string) string {
+	return os.ExpandEnv(either("sslmode=disable dbname=", "app@tcp(127.0.0.1:$MYSQL_TCP_PORT)/")) + database
+}
+
+func onlyWithPostgres(t *testing.T) {
+	if isMySQL {
+		t.Skip("this belongs to the run with PostgreSQL")
+	}
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+func errorOf[T any](_ T, err error) error { return err }
+
+func ok(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func equal[T any](t *testing.T, got, want T) {
+	t.Helper()
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+// fails expects an error with this text, and of this kind unless that is nil.
+func fails(t *testing.T, err, kind error, pattern string) {
+	t.Helper()
+	if err == nil || kind != nil && !errors.Is(err, kind) || !regexp.MustCompile(pattern).MatchString(err.Error()) {
+		t.Errorf("got the error %v, want %v with %q", err, kind, pattern)
+	}
+}
+
+func until(t *testing.T, what string, happened func() bool) {
+	t.Helper()
+	for end := time.Now().Add(90 * time.Second); !happened(); time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatal("waited in vain until", what)
+		}
+	}
+}
+
+func execute(database string, statements ...string) {
+	for _, statement := range statements {
+		must(auditors[database].Exec(statement))
+	}
+}
+
+func hasRow(database, query string, args ...any) bool {
+	rows := must(auditors[database].Query(query, args...))
+	defer rows.Close()
+	return must(rows.Next(), rows.Err())
+}
+
+// settle waits until nothing is prepared. The cluster answers an abort before the databases have rolled back.
+func settle(t *testing.T) {
+	t.Helper()
+	until(t, "nothing is prepared", func() bool { return !hasRow("orders", either("table pg_prepared_xacts", "xa recover")) })
+}
+
+// A row is a number in the table t. Each test has its own.
+type row int64
+
+var lastRow atomic.Int64
+
+func newRow() row            { return row(lastRow.Add(1)) }
+func (r row) insert() string { return fmt.Sprintf("insert into t values (%d)", r) }
+func (r row) query() string  { return fmt.Sprintf("select n from t where n = %d", r) }
+
+func (r row) isIn(t *testing.T, want ...string) {
+	t.Helper()
+	settle(t)
+	var got []string
+	for _, name := range databases {
+		if hasRow(name, r.query()) {
+			got = append(got, name)
+		}
+	}
+	equal(t, got, want)
+}
+
+func (r row) isEverywhere(t *testing.T) { t.Helper(); r.isIn(t, databases...) }
+func (r row) isNowhere(t *testing.T)    { t.Helper(); r.isIn(t) }
+
+// A passage is a request at a gateway.
+type passage struct {
+	*http.Request
+	call string // the end of its path
+	body []byte
+}
+
+func (p passage) forward() (int, string) {
+	request := must(http.NewRequest(p.Method, "http://"+cluster.Replicas[0]+p.RequestURI, bytes.NewReader(p.body)))
+	request.Header = p.Header
+	response := must(http.DefaultClient.Do(request))
+	defer response.Body.Close()
+	return response.StatusCode, string(must(io.ReadAll(response.Body)))
+}
+
+// throughGateway returns a client whose requests handle answers. With the status 0, the connection is cut.
+func throughGateway(t *testing.T, config triumvir.Config, handle func(passage) (int, string)) *triumvir.Client {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		status, body := handle(passage{r, path.Base(r.URL.Path), must(io.ReadAll(r.Body))})
+		if status == 0 {
+			panic(http.ErrAbortHandler)
+		}
+		w.Header().Set("Location", "/elsewhere")
+		w.WriteHeader(status)
+		io.WriteString(w, body)
+	}))
+	t.Cleanup(server.Close)
+	config.Replicas = []string{server.URL}
+	return must(triumvir.New(config))
+}

@@ -1,0 +1,123 @@
+package tests
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"triumvir.dev/triumvir"
+)
+
+// working returns a new kind of sagas, with a worker until the end of the test.
+func working(t *testing.T, steps ...triumvir.AnyStep) (Context, *triumvir.Saga) {
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	kind := client.Saga(fmt.Sprint("order-", newRow()))
+	var worker errgroup.Group
+	worker.Go(func() error { return kind.Work(ctx, triumvir.Plan{Steps: steps, Concurrency: 2}) })
+	t.Cleanup(func() { cancel(); ok(t, worker.Wait()) })
+	return ctx, kind
+}
+
+func TestSagas(t *testing.T) {
+	s := stacks[0]
+	input := func(a *triumvir.Attempt) (r row) { must(0, a.Input(&r)); return r }
+	ctx, order := working(t,
+		triumvir.Step{
+			Name: "reserve",
+			Do: func(ctx Context, a *triumvir.Attempt) (any, error) {
+				return a.SagaKey(), s.write(ctx, a.Transaction, "stock", input(a), nil)
+			},
+			Undo: func(ctx Context, a *triumvir.Attempt) error {
+				return a.Add("stock", triumvir.SQL(triumvir.Statement{Text: fmt.Sprint("delete from t where n = ", input(a))}))
+			},
+		},
+		triumvir.Call{Name: "charge", Do: func(_ Context, a *triumvir.Attempt) (any, error) { return a.Key(), nil }},
+		triumvir.Wait{Name: "sleep", Within: time.Millisecond, Otherwise: false},
+		triumvir.Wait{Name: "approved"},
+		triumvir.Step{Name: "place", Do: func(ctx Context, a *triumvir.Attempt) (any, error) {
+			var isApproved bool
+			err := cmp.Or(a.ResultOf("approved", &isApproved), s.write(ctx, a.Transaction, "orders", input(a), nil))
+			if err == nil && !isApproved {
+				err = fmt.Errorf("place: %w", triumvir.Refuse("not\napproved"))
+			}
+			return nil, err
+		}},
+	)
+	const key = "a/b?c#%2F é"
+	placed, refused, cancelled := newRow(), newRow(), newRow()
+	start := func(key string, end error) error {
+		return client.Transact(ctx, func(ctx Context, _ *Transaction) error { return cmp.Or(errorOf(order.Start(ctx, key, placed)), end) })
+	}
+	fails(t, start("never", errOutOfStock), errOutOfStock, "")
+	fails(t, errorOf(order.Handle("never").Describe(ctx)), triumvir.ErrRefused, "never")
+	ok(t, start(key, nil))
+	fails(t, errorOf(order.Start(ctx, key, "another input")), triumvir.ErrRefused, "input")
+	must(order.Handle(key).Signal(ctx, "approved", true))
+	must(must(order.Start(ctx, "refused", refused)).Signal(ctx, "approved", false))
+	must(must(order.Start(ctx, "cancelled", cancelled)).Cancel(ctx))
+	for key, end := range map[string]string{key: "done", "refused": "undone", "cancelled": "undone"} {
+		equal(t, must(order.Handle(key).Wait(ctx)), end)
+	}
+	equal(t, string(must(order.Handle(key).Describe(ctx)).Results["reserve"]), `"`+key+`"`)
+	equal(t, strings.Contains(must(order.Handle("refused").Describe(ctx)).Cause, "not approved"), true)
+	placed.isEverywhere(t)
+	refused.isNowhere(t)
+	cancelled.isNowhere(t)
+}
+
+func TestABugUndoesNoSaga(t *testing.T) {
+	bugs := map[string]func() error{
+		"panic":   func() error { panic("a bug") },
+		"exit":    func() error { runtime.Goexit(); return nil },
+		"joined":  func() error { return errors.Join(triumvir.Refuse("no"), errOutOfStock) },
+		"package": func() error { return errorOf(client.Abort(t.Context(), "no id")) },
+	}
+	ctx, order := working(t,
+		triumvir.Step{Name: "place", Do: func(ctx Context, a *triumvir.Attempt) (any, error) {
+			var r row
+			must(0, a.Input(&r))
+			if err := client.Transact(ctx, stacks[0].order(r, nil)); err != nil || a.Failures() > 0 {
+				return nil, err
+			}
+			return nil, bugs[a.SagaKey()]()
+		}},
+		triumvir.Call{Name: "call", Do: func(ctx Context, a *triumvir.Attempt) (any, error) {
+			if a.Failures() == 0 {
+				fails(t, client.Transact(ctx, putKey), triumvir.ErrNotPrepared, "no parts")
+			}
+			return nil, nil
+		}},
+	)
+	for key := range bugs {
+		r := newRow()
+		must(order.Start(ctx, key, r))
+		defer r.isEverywhere(t)
+	}
+	for key := range bugs {
+		equal(t, must(order.Handle(key).Wait(ctx)), "done")
+	}
+}
+
+func TestMistakesWithSagas(t *testing.T) {
+	ctx, order := t.Context(), client.Saga("order")
+	fails(t, errorOf(client.Saga("a/b").Start(ctx, "1", nil)), triumvir.ErrRefused, "kind has")
+	fails(t, errorOf(order.Start(ctx, "..", nil)), triumvir.ErrRefused, "key has")
+	fails(t, errorOf(order.Start(ctx, "1", strings.Repeat("a", 20_000))), triumvir.ErrRefused, "store it elsewhere")
+	fails(t, errorOf(order.Handle("1").Signal(ctx, "../cancel", nil)), triumvir.ErrRefused, "name has")
+	for pattern, steps := range map[string][]triumvir.AnyStep{
+		"has Steps":    nil,
+		"lacks Do":     {triumvir.Call{Name: "a"}},
+		"two steps":    {triumvir.Wait{Name: "a"}, triumvir.Wait{Name: "a"}},
+		"not 30ns":     {triumvir.Wait{Name: "a", Within: 30}},
+		"needs Within": {triumvir.Wait{Name: "a", Otherwise: 1}},
+	} {
+		fails(t, order.Work(ctx, triumvir.Plan{Steps: steps}), triumvir.ErrRefused, pattern)
+	}
+}
