@@ -35,10 +35,18 @@ impl Connection {
     /// Inserts a row and prepares the transaction. Each statement is a round trip, as with drivers
     /// and frameworks.
     pub(crate) async fn prepare(&self, txn: TxnId) -> Result<(), tokio_postgres::Error> {
-        self.client.batch_execute("begin").await?;
-        self.client.execute(&self.insert, &[&self.row]).await?;
         let prepare = prepare_statement(self.database, txn, "");
-        self.client.batch_execute(&prepare).await
+        self.insert_between("begin", &prepare).await
+    }
+
+    pub(crate) async fn insert_between(
+        &self,
+        first: &str,
+        last: &str,
+    ) -> Result<(), tokio_postgres::Error> {
+        self.client.batch_execute(first).await?;
+        self.client.execute(&self.insert, &[&self.row]).await?;
+        self.client.batch_execute(last).await
     }
 }
 

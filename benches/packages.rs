@@ -1,64 +1,108 @@
 //! Compares the packages for Go and Node.js with the Rust client. They take turns on one cluster, over mTLS.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::ensure;
 use futures::future::try_join_all;
 use serde_json::{Value, json};
 use tokio::process::Command;
+use tokio::try_join;
+use triumvir_client::Attempt;
 use triumvir_testkit::{Cluster, Postgres};
 use triumvir_transport::Role;
 
 use crate::closed_loop::{self, Times};
-use crate::databases::{DATABASES, client_of, server};
+use crate::databases::{Connection, DATABASES, client_of, server};
 use crate::{Application, cluster, median};
 
 const CLIENTS: usize = 16;
-/// Each package's directory, and the command line of its program there.
-const PACKAGES: [(&str, &[&str]); 2] = [
-    ("go", &["go", "run", "../../benches/go/order.go"]),
-    ("node", &["node", "../../benches/node/order.mjs"]),
-];
+/// A package's directory, and the command line of its program there.
+type Package = (&'static str, &'static [&'static str]);
+const GO: Package = ("go", &["go", "run", "../../benches/go/order.go"]);
+const NODE: Package = ("node", &["node", "../../benches/node/order.mjs"]);
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
     #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u8).range(1..))]
     pairs: u8,
+    /// The warmup of Node.js, which compiles the code while it runs.
+    #[arg(long, default_value_t = 20)]
+    node_warmup: u64,
     #[command(flatten)]
     times: Times,
+}
+
+/// The Rust client as the manual shows it: `transact`, with the guard that the packages send, too.
+struct Guarded(Application);
+
+impl closed_loop::Client for Guarded {
+    async fn operate(&mut self) -> anyhow::Result<()> {
+        let Application {
+            orders,
+            stock,
+            cluster,
+        } = &self.0;
+        let work = |attempt| async move {
+            try_join!(guarded(orders, &attempt), guarded(stock, &attempt)).map(drop)
+        };
+        cluster.transact(work).await?;
+        Ok(())
+    }
+}
+
+async fn guarded(connection: &Connection, attempt: &Attempt) -> Result<(), tokio_postgres::Error> {
+    let branch = attempt.postgres(connection.database);
+    let first = format!("begin;{}", branch.first.join(";"));
+    connection
+        .insert_between(&first, &branch.last.join(";"))
+        .await
 }
 
 pub(crate) async fn run(triumvir: &Path, args: &Args) -> anyhow::Result<Value> {
     let server = server(CLIENTS).await?;
     let cluster = cluster(triumvir, &server, &DATABASES, false).await?;
     let client = client_of(&cluster)?;
-    let (mut rust, mut rates) = (Vec::new(), [Vec::new(), Vec::new()]);
-    for pair in 0..usize::from(args.pairs) {
-        // Rust runs between the two, so that it is a neighbour of each.
-        let [before, after] = [pair % 2, 1 - pair % 2];
-        rates[before].push(rate(PACKAGES[before], &cluster, &server, args.times).await?);
-        let applications =
-            (0..CLIENTS).map(|number| Application::connect(number, &server, &client));
-        rust.push(
-            closed_loop::run(try_join_all(applications).await?, args.times)
-                .await?
-                .per_second,
-        );
-        rates[after].push(rate(PACKAGES[after], &cluster, &server, args.times).await?);
+    let connect =
+        || try_join_all((0..CLIENTS).map(|number| Application::connect(number, &server, &client)));
+    let (times, mut rates) = (args.times, BTreeMap::<_, Vec<_>>::new());
+    let mut order = ["rust_without_guard", "go", "rust", "node"];
+    for _ in 0..args.pairs {
+        for name in order {
+            let per_second = match name {
+                "go" => rate(GO, &cluster, &server, times).await?,
+                "node" => {
+                    rate(
+                        NODE,
+                        &cluster,
+                        &server,
+                        Times {
+                            warmup: args.node_warmup,
+                            ..times
+                        },
+                    )
+                    .await?
+                }
+                "rust" => {
+                    let guarded = connect().await?.into_iter().map(Guarded).collect();
+                    closed_loop::run(guarded, times).await?.per_second
+                }
+                _ => closed_loop::run(connect().await?, times).await?.per_second,
+            };
+            rates.entry(name).or_default().push(per_second);
+        }
+        order.reverse();
     }
-    let [go, node] = rates.map(|rates| {
-        let ratios: Vec<_> = rates
-            .iter()
-            .zip(&rust)
-            .map(|(own, rust)| (100.0 * own / rust).round() / 100.0)
-            .collect();
-        json!({ "per_second": median(rates), "ratios": ratios, "median_ratio": median(ratios) })
+    let reports = rates.iter().map(|(name, own)| {
+        let pairs = own.iter().zip(&rates["rust"]);
+        let ratios: Vec<_> = pairs.map(|(own, rust)| (100.0 * own / rust).round() / 100.0).collect();
+        (*name, json!({ "per_second": median(own.clone()), "ratios": ratios, "median_ratio": median(ratios) }))
     });
-    Ok(json!({ "rust": { "per_second": median(rust) }, "go": go, "node": node }))
+    Ok(reports.collect())
 }
 
 async fn rate(
-    (package, line): (&str, &[&str]),
+    (package, line): Package,
     cluster: &Cluster,
     server: &Postgres,
     times: Times,
