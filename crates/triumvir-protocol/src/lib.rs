@@ -5,7 +5,7 @@
 //! [`Decisions`], which is the replicated state. The leader also runs a [`Coordinator`], which
 //! collects votes and repeats lost messages. It has no durable state. Each participant runs a
 //! [`Participant`], which is a durable acceptor (as in Paxos) for its branches. docs/internals/protocol.md
-//! explains each rule and its reason.
+//! explains how they work together.
 //!
 //! The crate contains no async code, channels, clocks, randomness, serialisation, metrics or
 //! logging. The code that runs a state machine, its *driver*, does all I/O and reports expired

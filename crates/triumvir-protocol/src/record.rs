@@ -9,8 +9,7 @@ use crate::{
     OutsideRecord, ParticipantId, ReplicaId, Terms, TxnId,
 };
 
-/// One change of the replicated state. docs/internals/protocol.md, "The coordinator's records", lists the
-/// condition under which each record has an effect.
+/// One change of the replicated state.
 /// [`Decisions::apply`](crate::Decisions::apply) applies them.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Record {

@@ -1,9 +1,9 @@
-//! Switches for tests. Each switch breaks one rule of docs/internals/protocol.md, so that the tests can show
+//! Switches for tests. Each switch breaks one rule of the protocol, so that the tests can show
 //! what the rule prevents. The text of each switch says what the core does wrong when the switch is
 //! on. The core with one broken rule is called a *mutant*. Tests refer to mutants by the numbers
 //! below. Number 25 belonged to a rule that no longer exists. Rule 27 (an identity belongs to one
 //! disk) has no switch. The conditions 1 to 4 are those of *Non-blocking* in docs/internals/protocol.md.
-//! The numbers with an S are those of docs/internals/sagas.md.
+//! The numbers with an S are rules of sagas.
 
 macro_rules! rules {
     ($($(#[$doc:meta])* $name:ident,)*) => {

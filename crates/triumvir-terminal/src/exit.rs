@@ -1,5 +1,4 @@
-//! Exit statuses. They are a stable interface: a number never changes its meaning. The table is
-//! also in docs/run/command-line.md.
+//! Exit statuses. They are a stable interface: a number never changes its meaning.
 
 use std::process::ExitCode;
 

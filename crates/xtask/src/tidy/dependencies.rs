@@ -1,4 +1,4 @@
-//! Checks the manifests, and that dependencies between crates follow docs/internals/architecture.md.
+//! Checks the manifests, and which crate depends on which.
 
 use toml::{Table, Value};
 
