@@ -17,7 +17,8 @@ pub(crate) fn tests_of(package: &str, runner: impl AsRef<OsStr>) -> anyhow::Resu
     search.push(std::env::var_os("PATH").unwrap_or_default());
 
     let mut tests = Command::new(runner);
-    tests.env("PATH", search);
+    // The program refuses variables of its own name that it does not know.
+    tests.env("PATH", search).env_remove("TRIUMVIR_BIN");
     for server in ["MYSQL_TCP_PORT", "PGHOST", "PGPORT"] {
         tests.env_remove(server);
     }
