@@ -18,6 +18,8 @@ const HANDED_OUT_FROM: u16 = 32_768;
 /// If there are fewer ports than this below the ephemeral range, ports of that range are used as
 /// well.
 const ENOUGH: u16 = 2_000;
+/// The local clusters of the client packages take ports here without a lease. It begins early, for the distances.
+const OF_PACKAGES: Range<u16> = 20_500..24_000;
 
 /// How many ports this process has tried.
 static TRIED: AtomicU32 = AtomicU32::new(0);
@@ -52,7 +54,10 @@ impl PortLease {
         let offset = std::process::id().wrapping_mul(977);
         for _ in 0..TRIES_MAX {
             let step = offset.wrapping_add(TRIED.fetch_add(1, Ordering::Relaxed));
-            let port = range.start + u16::try_from(step % span).expect("less than the span");
+            let mut port = range.start + u16::try_from(step % span).expect("less than the span");
+            if OF_PACKAGES.contains(&port) {
+                port += OF_PACKAGES.end - OF_PACKAGES.start;
+            }
             let leases = distances
                 .iter()
                 .map(|distance| SocketAddrV4::new(Ipv4Addr::LOCALHOST, port + distance))
