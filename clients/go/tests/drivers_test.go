@@ -168,6 +168,7 @@ func TestGORM(t *testing.T) {
 // background runs a program until the end of the test.
 func background(t *testing.T, program string, args ...string) {
 	command := exec.CommandContext(t.Context(), program, args...)
+	command.Env = []string{} // A replica refuses variables of other tests, such as TRIUMVIR_TEST_POSTGRES.
 	command.Stderr = t.Output()
 	ok(t, command.Start())
 	t.Cleanup(func() { command.Wait() })

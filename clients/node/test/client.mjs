@@ -110,7 +110,8 @@ test("mTLS", async (test) => {
     if (server?.exitCode !== null) {
       const port = randomInt(23000, 23900);
       const args = ["server", "--replica=1", `--initial-cluster=1=127.0.0.1:${port}`, "--tls=ours/replica-1"];
-      server = spawn("triumvir", args, { cwd, stdio: "ignore" });
+      // A replica refuses variables of other tests, such as TRIUMVIR_TEST_POSTGRES.
+      server = spawn("triumvir", args, { cwd, env: { PATH: process.env.PATH }, stdio: ["ignore", "ignore", "inherit"] });
       [exit, replicas] = [once(server, "exit"), [`127.0.0.1:${port + 100}`]];
     }
     return start("ours", 1000).catch(ignore);
