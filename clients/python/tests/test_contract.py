@@ -502,6 +502,20 @@ def test_16_an_error_that_does_not_pass_is_not_retried(stack):
     assert (order.calls, order.is_nowhere()) == (1, True)
 
 
+if not IS_MYSQL:
+
+    @having([stacks.DRIVERS[0]])
+    def test_16_a_missing_parameter_is_not_retried(stack):
+        async def forget_one(orders):
+            if order.calls == 1:
+                orders.execute("select %s::int, $2::int", [1])
+
+        order = Order(stack, forget_one)
+        with pytest.raises(Exception, match="supplies 1 parameters"):
+            order.place()
+        assert order.is_nowhere()
+
+
 @every
 def test_16_a_lock_timeout_is_retried(stack):
     async def lock(orders):

@@ -76,7 +76,7 @@ def may_pass(error: BaseException) -> bool:
         if number := mysql_number(cause):
             return number in PASSING_NUMBERS
         if state := sqlstate(cause):
-            return bool(PASSING.match(state))
+            return bool(PASSING.match(state)) and not is_wrong_statement(cause)
         if type(cause).__module__ == "sqlite3":
             return "is locked" in str(cause)
     return any(map(is_lost_connection, chain))
@@ -93,6 +93,12 @@ def causes(error: BaseException | None) -> Iterator[BaseException]:
 
 def sqlstate(error: BaseException) -> str | None:
     return getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)
+
+
+def is_wrong_statement(error: BaseException) -> bool:
+    """A wrong number of parameters is a "protocol violation", too. But it does not end the session."""
+    severity = getattr(getattr(error, "diag", None), "severity_nonlocalized", None)
+    return sqlstate(error) == "08P01" and severity == "ERROR"
 
 
 def mysql_number(error: BaseException) -> int | None:
