@@ -1,8 +1,14 @@
 //! Runs the tests of the packages for Go and Node.js, with real database servers.
 
+mod parts;
 mod together;
 
+use std::path::PathBuf;
+
+use anyhow::ensure;
+use tempfile::TempDir;
 use tokio::process::Command;
+use triumvir_tests::path;
 
 use crate::packages::{tests_of, with_mysql, with_postgres};
 
@@ -37,4 +43,18 @@ fn node() -> anyhow::Result<Command> {
     let mut tests = tests_of("node", "npm")?;
     tests.arg("test");
     Ok(tests)
+}
+
+/// Compiles a program of `tests/languages/go` into `directory`.
+async fn build_go(source: &str, directory: &TempDir) -> anyhow::Result<PathBuf> {
+    let program = directory.path().join("program");
+    let mut build = Command::new("go");
+    build
+        .current_dir(path("clients/go"))
+        .args(["build", "-race", "-o"])
+        .arg(&program)
+        .arg(format!("../../tests/languages/go/{source}"));
+    let built = build.output().await?;
+    ensure!(built.status.success(), "{built:?}");
+    Ok(program)
 }

@@ -5,9 +5,10 @@ use std::process::Stdio;
 
 use anyhow::{Context as _, ensure};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
-use tokio::process::{Child, Command};
+use tokio::process::Child;
 use triumvir_tests::{FIRST, Setup, Shop, path, python};
 
+use super::build_go;
 use crate::postgres::example::encrypted;
 
 const DATABASES: [&str; 3] = ["orders", "stock", "payments"];
@@ -17,18 +18,7 @@ const DATABASES: [&str; 3] = ["orders", "stock", "payments"];
 #[tokio::test(flavor = "multi_thread")]
 async fn three_languages_commit_while_the_leader_is_killed() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    let go = directory.path().join("service");
-    let mut build = Command::new("go");
-    build
-        .current_dir(path("clients/go"))
-        .args(["build", "-race", "-o"])
-        .arg(&go);
-    let built = build
-        .arg("../../tests/languages/go/main.go")
-        .output()
-        .await?;
-    ensure!(built.status.success(), "{built:?}");
-
+    let go = build_go("main.go", &directory).await?;
     let mut shop = open().await?;
     let node = [
         "node".into(),

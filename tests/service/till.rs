@@ -51,6 +51,11 @@ impl Service {
         Ok(service)
     }
 
+    /// `user` is empty, or ends with `@`.
+    pub(crate) fn url(&self, user: &str) -> String {
+        format!("http://{user}{}/triumvir", self.port.address())
+    }
+
     pub(crate) fn restart(&mut self) -> anyhow::Result<()> {
         let mut command = Command::new("python3");
         let port = self.port.address().port().to_string();
@@ -110,9 +115,8 @@ impl Till {
         setup: Setup,
         service: Service,
     ) -> anyhow::Result<Self> {
-        let url = format!("http://{user}{}/triumvir", service.port.address());
         let setup = setup
-            .database(PAYMENTS, url)
+            .database(PAYMENTS, service.url(user))
             .environment("TRIUMVIR_SECRET", SECRET);
         let system = System::start_with(setup).await?;
         Ok(Self { system, service })

@@ -7,10 +7,11 @@ use anyhow::{Context as _, ensure};
 use crate::process::{self, root};
 
 /// The programs outside the module.
-const OTHERS: [&str; 3] = [
+const OTHERS: [&str; 4] = [
     "../../benches/go/order.go",
     "../../docs/examples/go/client/main.go",
     "../../tests/languages/go/main.go",
+    "../../tests/languages/go/parts/main.go",
 ];
 
 /// Downloads and compiles the drivers, so that no test has to.
