@@ -84,7 +84,7 @@ func New(config Config) (c *Client, err error) {
 // Close closes the idle connections to the cluster. The next call opens new ones.
 func (c *Client) Close() {
 	if own := c.transport(); own != nil {
-		own.CloseIdleConnections()
+		own.closeIdle()
 	}
 }
 

@@ -63,7 +63,7 @@ func naming(participants []string) map[string]any {
 // newID asks the cluster if no connection is open, so that no work begins in vain.
 func (c *Client) newID(ctx context.Context) (string, error) {
 	own := c.transport()
-	if clock := c.clock.Load(); clock.isFresh() && own != nil && own.count(c.replicas.current(), 0) > 0 {
+	if clock := c.clock.Load(); clock.isFresh() && own != nil && own.isConnected(c.replicas.current()) {
 		return clock.newID(), ctx.Err()
 	}
 	begun, err := c.begin(ctx)

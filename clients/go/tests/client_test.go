@@ -5,8 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
 	"net/netip"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -92,6 +96,27 @@ func TestNoReplayAndNoRedirect(t *testing.T) {
 		}
 		return http.StatusTemporaryRedirect, ""
 	}).Transact(t.Context(), putKey), triumvir.ErrUnknown, "status 307")
+}
+
+// On a connection that the replica has closed, the commit would count as sent, and its outcome as unknown.
+func TestAClosedConnectionIsNotUsed(t *testing.T) {
+	// The news of the close can be late.
+	until(t, "the client knows that nothing was sent", func() bool {
+		var connections atomic.Int32
+		server := httptest.NewUnstartedServer(httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: cluster.Replicas[0]}))
+		server.Config.ConnContext = func(ctx Context, _ net.Conn) Context { connections.Add(1); return ctx }
+		server.Start()
+		defer server.Close()
+		hasty := must(triumvir.New(triumvir.Config{Replicas: []string{server.URL}, Patience: 1}))
+		if hasty.Transact(t.Context(), putKey) != nil {
+			return false
+		}
+		equal(t, connections.Load(), 1)
+		return errors.Is(hasty.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
+			server.Close()
+			return putKey(ctx, txn)
+		}), triumvir.ErrUnavailable)
+	})
 }
 
 func TestRetryOn(t *testing.T) {

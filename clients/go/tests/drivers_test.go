@@ -42,7 +42,7 @@ func TestUnclosedRows(t *testing.T) {
 		leaveOpen := func(h handle) error { return h.leaveOpen("select n from t") }
 		s.refuses(t, triumvir.ErrNotPrepared, "still open", func(h handle) error { return cmp.Or(leaveOpen(h), h.exec("select 1")) })
 		// As with the driver's own commit.
-		if s.name == "pgx" {
+		if strings.HasPrefix(s.name, "pgx") {
 			s.refuses(t, triumvir.ErrNotPrepared, "still open", leaveOpen)
 		} else {
 			s.commits(t, leaveOpen)

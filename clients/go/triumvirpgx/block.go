@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -32,13 +33,8 @@ func At[DB *pgxpool.Pool | *pgx.Conn](
 //	config.PrepareConn = triumvirpgx.Guard
 func Guard(ctx context.Context, _ *pgx.Conn) (bool, error) { return true, triumvir.CheckOutside(ctx) }
 
-const (
-	readOnly = "default_transaction_read_only"
-	// The key in a connection's CustomData that says that no pooler is in between.
-	isDirect = "triumvir.direct"
-	// The status of a session without a transaction, and with a failed one.
-	idle, failed = 'I', 'E'
-)
+// The status of a session without a transaction, and with a failed one.
+const idle, failed = 'I', 'E'
 
 // owners has the block of each connection that is in one.
 var owners sync.Map
@@ -51,6 +47,11 @@ type block struct {
 	conn   *pgx.Conn
 	branch *branch.Branch
 	inner  pgx.Tx
+
+	opening    []string        // the statements after BEGIN
+	mayDefer   bool            // see canDefer
+	isDeferred atomic.Bool     // whether they have yet to be sent
+	ctx        context.Context // of the work, for calls that have none
 
 	mu       sync.Mutex // held during each call of the application
 	hasEnded bool
@@ -65,6 +66,10 @@ func (b *block) Acquire(ctx context.Context, of *branch.Branch) (err error) {
 		}
 		b.conn = b.pooled.Conn()
 		owners.Store(b.conn, b)
+		if b.mayDefer = b.canDefer(); b.mayDefer {
+			// With the same name in each block, pgx prepares the guard only once.
+			of.Guard = "triumvir_guard"
+		}
 		return nil
 	}
 	if b.conn == nil {
@@ -87,50 +92,22 @@ func (b *block) Acquire(ctx context.Context, of *branch.Branch) (err error) {
 	return err
 }
 
-func (b *block) Begin(ctx context.Context, first string) error {
-	err := b.begin(ctx, "BEGIN; "+b.fence()+first)
-	if session := b.conn.PgConn(); b.branch.Unfence != "" && session.ParameterStatus(readOnly) == "on" {
-		b.branch.IsFenced, session.CustomData()[isDirect] = true, true
-	}
-	return err
-}
-
-// fence makes the session read-only, except for the block's own transaction. Through Tx.Conn, the application can
-// end that unseen, and what follows must not commit.
-func (b *block) fence() string {
-	session := b.conn.PgConn()
-	before := "'off'"
-	switch session.ParameterStatus(readOnly) {
-	case "on":
-		return ""
-	case "": // PostgreSQL 13 does not report it.
-		before = "NULL"
-	}
-	if session.CustomData()[isDirect] != nil {
-		b.branch.Unfence = "SET " + readOnly + " = off; "
-		return "SET " + readOnly + " = on; COMMIT AND CHAIN; "
-	}
-	// Behind a pooler, the driver knows another number. There, a setting would stay behind for other clients.
-	const set = "SELECT set_config('" + readOnly + "', %s, false) WHERE pg_backend_pid() = %d; "
-	b.branch.Unfence = fmt.Sprintf(set, before, session.PID())
-	return fmt.Sprintf(set, "'on'", session.PID()) + "COMMIT AND CHAIN; "
-}
-
-func (b *block) begin(ctx context.Context, statements string) (err error) {
-	b.inner, err = b.conn.BeginTx(ctx, pgx.TxOptions{BeginQuery: statements, CommitQuery: ";"})
-	return err
-}
-
 func (b *block) BeginLocal(ctx context.Context) (driver.Tx, error) {
-	return local{b.conn}, b.begin(ctx, "BEGIN")
+	return local{b.conn}, b.begin(ctx)
 }
 
 func (b *block) Exec(ctx context.Context, statement string) (int64, error) {
+	if err := b.catchUp(ctx); err != nil {
+		return 0, err
+	}
 	tag, err := b.conn.Exec(ctx, statement)
 	return tag.RowsAffected(), err
 }
 
 func (b *block) Ask(ctx context.Context, statement string) (text string, err error) {
+	if err := b.catchUp(ctx); err != nil {
+		return "", err
+	}
 	err = b.conn.QueryRow(ctx, statement, pgx.QueryExecModeExec).Scan(&text)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return "", nil
@@ -152,7 +129,8 @@ func (b *block) Work(ctx context.Context) error {
 			b.branch.Observe(b.inner.Commit(ctx))
 		}
 	}()
-	return b.work(&tx{b, b.inner})
+	b.ctx = ctx
+	return b.work(&tx{block: b})
 }
 
 // check says why the statement must not be sent.
@@ -162,7 +140,7 @@ func (b *block) check(statement string) error {
 		return fmt.Errorf("%w: the block at %s has ended: %w", triumvir.ErrNotPrepared, b.branch.Participant, pgx.ErrTxClosed)
 	case session.IsBusy():
 		return b.branch.Refuse(branch.OpenRows)
-	case session.TxStatus() == idle:
+	case session.TxStatus() == idle && !b.isDeferred.Load():
 		return b.branch.FoundEnded()
 	}
 	return b.branch.Check(statement)
@@ -170,14 +148,18 @@ func (b *block) check(statement string) error {
 
 func (b *block) Release(keep bool) {
 	if !keep {
-		ctx, cancel := context.WithTimeout(context.Background(), branch.CleanUp)
-		defer cancel()
-		_ = b.conn.Close(ctx)
+		b.close()
 	}
 	owners.Delete(b.conn)
 	if b.pooled != nil {
 		b.pooled.Release()
 	}
+}
+
+func (b *block) close() {
+	ctx, cancel := context.WithTimeout(context.Background(), branch.CleanUp)
+	defer cancel()
+	_ = b.conn.Close(ctx)
 }
 
 // local is an ordinary transaction, for the fake.

@@ -1,6 +1,7 @@
 package triumvirpgx
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/jackc/pgx/v5"
@@ -12,11 +13,23 @@ import (
 // tx is the application's handle for a block, or for a savepoint in it.
 type tx struct {
 	block *block
-	inner pgx.Tx
+	point pgx.Tx // the driver's savepoint, or nil
 }
 
-// call runs a method of the driver, unless that would be a mistake.
-func call[T any](t *tx, statement string, method func() (T, error)) (result T, err error) {
+func (t *tx) inner() pgx.Tx { return cmp.Or(t.point, t.block.inner) }
+
+// call is checked for a method that needs the transaction.
+func call[T any](ctx context.Context, t *tx, statement string, method func() (T, error)) (T, error) {
+	return checked(t, statement, func() (result T, err error) {
+		if err = t.block.catchUp(ctx); err != nil {
+			return result, err
+		}
+		return method()
+	})
+}
+
+// checked runs a method of the driver, unless that would be a mistake.
+func checked[T any](t *tx, statement string, method func() (T, error)) (result T, err error) {
 	b := t.block
 	if !b.mu.TryLock() {
 		return result, b.branch.Refuse(branch.Shared)
@@ -25,12 +38,14 @@ func call[T any](t *tx, statement string, method func() (T, error)) (result T, e
 	if err = b.check(statement); err != nil {
 		return result, err
 	}
-	result, err = method()
+	if result, err = method(); err != nil && b.mayDefer {
+		delete(sessionOf(b.conn).known, statement) // So does pgx.
+	}
 	return result, b.branch.Observe(err)
 }
 
 func (t *tx) Begin(ctx context.Context) (pgx.Tx, error) {
-	inner, err := call(t, "", func() (pgx.Tx, error) { return t.inner.Begin(ctx) })
+	inner, err := call(ctx, t, "", func() (pgx.Tx, error) { return t.inner().Begin(ctx) })
 	if err != nil {
 		return nil, err
 	}
@@ -46,11 +61,16 @@ func (t *tx) Rollback(context.Context) error {
 }
 
 func (t *tx) Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error) {
-	return call(t, sql, func() (pgconn.CommandTag, error) { return t.inner.Exec(ctx, sql, args...) })
+	return checked(t, sql, func() (pgconn.CommandTag, error) {
+		if t.block.isDeferred.Load() {
+			return t.block.execFirst(ctx, sql, args)
+		}
+		return t.inner().Exec(ctx, sql, args...)
+	})
 }
 
 func (t *tx) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
-	rows, err := call(t, sql, func() (pgx.Rows, error) { return t.inner.Query(ctx, sql, args...) })
+	rows, err := call(ctx, t, sql, func() (pgx.Rows, error) { return t.inner().Query(ctx, sql, args...) })
 	if rows == nil {
 		// Callers of pgx may leave the error to the rows.
 		return pgx.FailedBatchResults(&pgx.Batch{}, err).Query()
@@ -59,7 +79,7 @@ func (t *tx) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, erro
 }
 
 func (t *tx) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
-	row, err := call(t, sql, func() (pgx.Row, error) { return t.inner.QueryRow(ctx, sql, args...), nil })
+	row, err := call(ctx, t, sql, func() (pgx.Row, error) { return t.inner().QueryRow(ctx, sql, args...), nil })
 	if err != nil {
 		return pgx.FailedBatchResults(&pgx.Batch{}, err).QueryRow()
 	}
@@ -70,7 +90,7 @@ func (t *tx) SendBatch(ctx context.Context, batch *pgx.Batch) pgx.BatchResults {
 	for _, query := range batch.QueuedQueries {
 		_ = t.block.branch.Check(query.SQL) // The branch keeps the mistake.
 	}
-	results, err := call(t, "", func() (pgx.BatchResults, error) { return t.inner.SendBatch(ctx, batch), nil })
+	results, err := call(ctx, t, "", func() (pgx.BatchResults, error) { return t.inner().SendBatch(ctx, batch), nil })
 	if err != nil {
 		return pgx.FailedBatchResults(batch, err)
 	}
@@ -78,11 +98,11 @@ func (t *tx) SendBatch(ctx context.Context, batch *pgx.Batch) pgx.BatchResults {
 }
 
 func (t *tx) CopyFrom(ctx context.Context, table pgx.Identifier, columns []string, rows pgx.CopyFromSource) (int64, error) {
-	return call(t, "", func() (int64, error) { return t.inner.CopyFrom(ctx, table, columns, rows) })
+	return call(ctx, t, "", func() (int64, error) { return t.inner().CopyFrom(ctx, table, columns, rows) })
 }
 
 func (t *tx) Prepare(ctx context.Context, name, sql string) (*pgconn.StatementDescription, error) {
-	return call(t, sql, func() (*pgconn.StatementDescription, error) { return t.inner.Prepare(ctx, name, sql) })
+	return call(ctx, t, sql, func() (*pgconn.StatementDescription, error) { return t.inner().Prepare(ctx, name, sql) })
 }
 
 func (t *tx) LargeObjects() pgx.LargeObjects {
@@ -92,25 +112,41 @@ func (t *tx) LargeObjects() pgx.LargeObjects {
 		// It cannot carry an error, and would work in somebody else's transaction.
 		panic(t.block.check(""))
 	}
+	if t.block.catchUp(t.block.ctx); t.inner() == nil {
+		// BEGIN has failed. This is a closed Tx.
+		var batch pgx.Batch
+		batch.BeginTx(neverCommits)
+		return pgx.FailedBatchResults(&batch, nil).Tx().LargeObjects()
+	}
 	t.block.isLent = true
-	return t.inner.LargeObjects()
+	return t.inner().LargeObjects()
 }
 
-func (t *tx) Conn() *pgx.Conn { return t.block.conn }
+func (t *tx) Conn() *pgx.Conn {
+	b := t.block
+	if b.isDeferred.Load() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		if !b.hasEnded {
+			_ = b.catchUp(b.ctx) // The branch keeps the error, and the connection is closed.
+		}
+	}
+	return b.conn
+}
 
 type savepoint struct {
 	tx
 	isClosed bool
 }
 
-func (s *savepoint) Commit(ctx context.Context) error   { return s.end(ctx, s.inner.Commit) }
-func (s *savepoint) Rollback(ctx context.Context) error { return s.end(ctx, s.inner.Rollback) }
+func (s *savepoint) Commit(ctx context.Context) error   { return s.end(ctx, s.point.Commit) }
+func (s *savepoint) Rollback(ctx context.Context) error { return s.end(ctx, s.point.Rollback) }
 
 func (s *savepoint) end(ctx context.Context, method func(context.Context) error) error {
 	if s.isClosed {
 		return pgx.ErrTxClosed
 	}
 	s.isClosed = true
-	_, err := call(&s.tx, "", func() (any, error) { return nil, method(ctx) })
+	_, err := call(ctx, &s.tx, "", func() (any, error) { return nil, method(ctx) })
 	return err
 }

@@ -22,8 +22,9 @@ const CleanUp = 5 * time.Second
 type Conn interface {
 	// Acquire takes the connection. If it succeeds, Release follows.
 	Acquire(ctx context.Context, b *Branch) error
-	// Begin begins a transaction in PostgreSQL, and runs first in the same round trip.
-	Begin(ctx context.Context, first string) error
+	// Begin begins a transaction in PostgreSQL, and runs first in the same round trip. That may be the one of
+	// the next statement.
+	Begin(ctx context.Context, first []string) error
 	// BeginLocal begins an ordinary transaction, for the fake.
 	BeginLocal(ctx context.Context) (driver.Tx, error)
 	// Exec returns the number of rows.
@@ -58,7 +59,9 @@ type Branch struct {
 	HasOnce          bool          // whether it is this block
 	Fake             Fake
 
+	Guard    string // the name of the guard, if Conn.Acquire has chosen one
 	Unfence  string // undoes what Conn.Begin has set in the session
+	NotBegun error  // why a BEGIN has failed that Conn.Begin has deferred
 	IsFenced bool   // whether the session is read-only outside this transaction
 	WasLost  bool   // whether the connection has failed
 	Leak     error  // why work may have been committed outside the transaction
@@ -92,6 +95,9 @@ func (b *Branch) Begin(ctx context.Context, conn Conn) error {
 func (b *Branch) Work(ctx context.Context) error {
 	err := b.explain(b.conn.Work(ctx))
 	switch {
+	case b.NotBegun != nil && !errors.Is(err, b.NotBegun):
+		// The application may have replaced it by its own error. With both, a lost connection is still retried.
+		return errors.Join(b.NotBegun, err)
 	case err == nil || errors.Is(err, sql.ErrTxDone):
 		return cmp.Or(b.Mistake(), ctx.Err(), err)
 	case b.hasEnded && sqlState(err) == "25006":
@@ -167,17 +173,17 @@ func (b *Branch) Observe(err error) error {
 	case sqlState(err) != "":
 		b.isPostgres.Store(true)
 	case mysqlNumber(err) == myDeadlock:
-		b.note(fmt.Errorf("%w: %w", b.named(deadlock), err))
+		b.Fail(fmt.Errorf("%w: %w", b.named(deadlock), err))
 	case mysqlNumber(err) == myWrongState:
-		b.note(b.explain(err))
+		b.Fail(b.explain(err))
 	case mysqlNumber(err) == 0 && b.Fake == nil:
-		b.note(fmt.Errorf("%w: %w", b.named("a statement has failed in the driver, and the program went on"), err))
+		b.Fail(fmt.Errorf("%w: %w", b.named("a statement has failed in the driver, and the program went on"), err))
 	}
 	return err
 }
 
 // Refuse makes the block fail, and returns its first mistake.
-func (b *Branch) Refuse(mistake string) error { return b.note(b.named(mistake)) }
+func (b *Branch) Refuse(mistake string) error { return b.Fail(b.named(mistake)) }
 
 // FoundEnded is Refuse for a transaction that the application has ended unseen.
 func (b *Branch) FoundEnded() error {
@@ -186,7 +192,7 @@ func (b *Branch) FoundEnded() error {
 		return b.Refuse(RolledBack)
 	}
 	b.Leak = b.named(RolledBack + ". Later statements on the bare connection may have committed by themselves")
-	return b.note(b.Leak)
+	return b.Fail(b.Leak)
 }
 
 // Mistake returns the first mistake, or nil.
@@ -197,7 +203,8 @@ func (b *Branch) Mistake() error {
 	return nil
 }
 
-func (b *Branch) note(err error) error {
+// Fail makes the block fail, and returns its first error.
+func (b *Branch) Fail(err error) error {
 	b.mistake.CompareAndSwap(nil, &err)
 	return b.Mistake()
 }
@@ -219,7 +226,7 @@ func (b *Branch) explain(err error) error {
 	switch state, number, text := sqlState(err), mysqlNumber(err), err.Error(); {
 	case state == "22P02" && strings.Contains(text, guardText):
 		mistake = Committed
-	case state == "22P02" && strings.Contains(text, openText), number == myOutside:
+	case number == myOutside:
 		mistake = AlreadyOpen
 	case state == "25P02":
 		mistake = Failed

@@ -11,13 +11,12 @@ import (
 
 const (
 	guardText = "COMMIT inside a distributed transaction"
-	openText  = "the transaction is older than its block"
-	// For drivers that do not tell whether a transaction is open. Its work would be somebody else's.
-	refuseOpen = "SELECT ('" + openText + ", backend ' || pg_backend_pid())::int WHERE now() <> statement_timestamp()"
 	// No database sees a deadlock that spans two of them. Only a timeout ends it.
-	postgresTimeout = "SELECT set_config('lock_timeout', '5s', true) WHERE current_setting('lock_timeout') = '0'"
+	postgresTimeout = "SELECT CASE current_setting('lock_timeout') WHEN '0' THEN set_config('lock_timeout', '5s', true) END"
+	// For drivers that do not tell whether a transaction is open. Then postgresTimeout gives no row.
+	ifNew = " WHERE now() = statement_timestamp()"
 	// A worker that hangs in a step loses its locks with its attempt.
-	stepTimeout = "; SELECT set_config('idle_in_transaction_session_timeout', '%[1]d', true) " +
+	stepTimeout = "SELECT set_config('idle_in_transaction_session_timeout', '%[1]d', true) " +
 		"WHERE current_setting('idle_in_transaction_session_timeout')::interval NOT BETWEEN '1ms' AND '%[1]dms'"
 
 	postgresTable = `CREATE TABLE IF NOT EXISTS triumvir_received (consumer text COLLATE "C", id text COLLATE "C", ` +
@@ -33,18 +32,20 @@ const (
 type postgres struct{ *Branch }
 
 // guard names a holdable cursor that fails when COMMIT evaluates it. After any end of the transaction, CLOSE fails.
-func (p postgres) guard() string { return "triumvir_" + strings.ReplaceAll(p.Txn, "-", "") }
+func (p postgres) guard() string {
+	return cmp.Or(p.Guard, "triumvir_"+strings.ReplaceAll(p.Txn, "-", ""))
+}
 
-func (p postgres) first() string {
-	first := "DECLARE " + p.guard() + " CURSOR WITH HOLD FOR SELECT ('" + guardText +
-		", backend ' || pg_backend_pid())::int; " + postgresTimeout
+// first ends with postgresTimeout.
+func (p postgres) first() (first []string) {
 	if p.Isolation != "" {
-		first = "SET TRANSACTION ISOLATION LEVEL " + p.Isolation + "; " + first
+		first = append(first, "SET TRANSACTION ISOLATION LEVEL "+p.Isolation)
 	}
+	first = append(first, "DECLARE "+p.guard()+" CURSOR WITH HOLD FOR SELECT ('"+guardText+", backend ' || pg_backend_pid())::int")
 	if p.StepTimeout > 0 {
-		first += fmt.Sprintf(stepTimeout, p.StepTimeout.Milliseconds())
+		first = append(first, fmt.Sprintf(stepTimeout, p.StepTimeout.Milliseconds()))
 	}
-	return first
+	return append(first, postgresTimeout)
 }
 
 func (p postgres) begin(ctx context.Context) error {
@@ -100,7 +101,7 @@ func (p postgres) createTable(ctx context.Context) error {
 	}
 	// IF NOT EXISTS alone fails if two do it at once.
 	alone := fmt.Sprintf("SELECT pg_advisory_xact_lock(%d)", lockNumber("triumvir_received"))
-	err := p.exec(ctx, "ROLLBACK", begin, postgresTimeout, alone, postgresTable, "COMMIT AND CHAIN", p.first())
+	err := p.exec(ctx, "ROLLBACK", begin, postgresTimeout, alone, postgresTable, "COMMIT AND CHAIN", strings.Join(p.first(), "; "))
 	if sqlState(err) == "42501" {
 		return p.named(noTable + postgresTable)
 	}

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"io"
+	"strings"
 
 	"triumvir.dev/triumvir/internal/sqlwatch"
 )
@@ -40,8 +41,12 @@ func (s *SQL) Acquire(ctx context.Context, b *Branch) error {
 	})
 }
 
-func (s *SQL) Begin(ctx context.Context, first string) error {
-	_, err := s.Exec(ctx, "BEGIN; "+first+"; "+refuseOpen)
+func (s *SQL) Begin(ctx context.Context, first []string) error {
+	rows, err := s.Exec(ctx, "BEGIN; "+strings.Join(first, "; ")+ifNew)
+	if err == nil && rows == 0 {
+		// Its work would be somebody else's.
+		return s.branch.named(AlreadyOpen)
+	}
 	return err
 }
 
