@@ -7,6 +7,7 @@ import { claim } from "./drivers/inbox";
 import { type Source, sourceOf } from "./drivers/sources";
 import { shown, unwrapped } from "./errors";
 import { checkedKey, type Key } from "./receiving";
+import { isFinal } from "./retries";
 import type { State } from "./state";
 import type { AtOptions } from "./transaction";
 import { ignore } from "./waiting";
@@ -59,7 +60,8 @@ export async function block<R>(
     state.parts.set(participant, PREPARED);
     return result;
   } catch (thrown) {
-    const error = unwrapped(thrown);
+    const own = unwrapped(thrown);
+    const error = isFinal(own) ? own : (branch?.lostBeforeBegin() ?? own);
     if (!options.savepoint) state.failed(what, error);
     else if (state.additions !== additions) {
       state.doom(`${what} has failed, and its savepoint cannot take back what was added meanwhile`, error);

@@ -2,9 +2,11 @@
 
 import "./contract.mjs";
 import "./careless.mjs";
+import "./begin.mjs";
 import "./once.mjs";
 import "./sagas.mjs";
 import "./fake.mjs";
 import "./client.mjs";
+import "./transport.mjs";
 import "./answers.mjs";
 import "./programs.mjs";

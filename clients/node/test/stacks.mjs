@@ -34,8 +34,15 @@ const callbackPool = (name) => (isMysql ? mysql.createPool(settings(name)) : new
 const connection = (name) => mysql.createConnection(settings(name));
 const single = { isSingle: true, close: isMysql ? destroy : promises.close };
 
+function withParameter(text) {
+  const n = /^insert into t values \((\d+)\)$/.exec(text)?.[1];
+  return n ? ["insert into t values ($1)", [n]] : [text];
+}
+
 const KINDS = {
   "a pool": {},
+  // The inserts share their round trip with BEGIN.
+  ...(!isMysql && { "a pool with parameters": { run: (db, text) => db.query(...withParameter(text)) } }),
   "a pool with callbacks": { ...callbacks, open: callbackPool },
   "a connection": {
     ...single,

@@ -1,13 +1,13 @@
-// Sends requests to replicas, and keeps the connections.
+// Sends requests to replicas, and keeps the connections. It does without node:http, which is much slower.
 
 import { readFileSync } from "node:fs";
-import http from "node:http";
 import net from "node:net";
 import { join } from "node:path";
 import tls from "node:tls";
 import { outside } from "../context";
 import { shown } from "../errors";
-import { onAbort } from "../waiting";
+import { ignore, onAbort } from "../waiting";
+import { ResponseReader } from "./response";
 
 // How long a replica may take to accept a connection, and to answer: it gives up after 10 seconds itself.
 const CONNECT_TIMEOUT = 3000;
@@ -30,90 +30,112 @@ export interface Silence {
 export type Reply = { status: number; text: string } | Silence;
 
 export class Transport {
-  private readonly links = new Map<string, Link>();
+  /** By replica. */
+  private readonly connections = new Map<string, Connection[]>();
 
   constructor(private readonly credentials?: string) {
     certificates(credentials);
   }
 
   isConnected(replica: string): boolean {
-    return Boolean(this.links.get(replica)?.open);
+    return this.connections.get(replica)?.some((one) => one.isEstablished && one.isOpen) ?? false;
   }
 
   send(replica: string, request: Request): Promise<Reply> {
-    let link = this.links.get(replica);
-    if (!link) this.links.set(replica, (link = new Link(replica, this.credentials)));
-    return outside(() => link.send(request));
+    return outside(() => {
+      try {
+        return this.take(replica).send(request);
+      } catch (error) {
+        return Promise.resolve({ reason: (error as Error).message, wasSent: false });
+      }
+    });
   }
 
   close(): void {
-    this.links.forEach((link) => link.agent.destroy());
-    this.links.clear();
+    this.connections.forEach((all) => all.forEach((one) => one.fail("the client is closed")));
+    this.connections.clear();
+  }
+
+  private take(replica: string): Connection {
+    const all = this.connections.get(replica) ?? [];
+    const idle = all.find((one) => one.isIdle);
+    if (idle) return idle;
+    const added = new Connection(replica, certificates(this.credentials));
+    this.connections.set(replica, [...all.filter((one) => one.isOpen), added]);
+    return added;
   }
 }
 
-/** The connections to one replica. */
-class Link {
-  readonly agent = new http.Agent({ keepAlive: true });
-  open = 0;
-  private readonly established = new WeakSet<net.Socket>();
-  private readonly host: string;
-  private readonly port: number;
+/** A connection to a replica, with at most one request at a time. */
+class Connection {
+  isEstablished = false;
+  private readonly socket: net.Socket;
+  private waiting?: { reader: ResponseReader; end(reply: Reply): void };
 
   constructor(
     private readonly replica: string,
-    private readonly credentials?: string,
+    secureContext?: tls.SecureContext,
   ) {
     const colon = replica.lastIndexOf(":");
-    this.host = replica.slice(0, colon).replace(/[[\]]/g, "");
-    this.port = Number(replica.slice(colon + 1));
-    const createConnection = (_options: unknown, fail: (error: unknown) => void) => {
-      try {
-        return this.connect();
-      } catch (error) {
-        return fail(error);
-      }
-    };
-    Object.assign(this.agent, { createConnection });
+    const [host, port] = [replica.slice(0, colon).replace(/[[\]]/g, ""), Number(replica.slice(colon + 1))];
+    const servername = net.isIP(host) ? undefined : host;
+    const timer = setTimeout(() => this.fail("no connection in time"), CONNECT_TIMEOUT).unref();
+    this.socket = secureContext ? tls.connect({ host, port, servername, secureContext }) : net.connect({ host, port });
+    this.socket
+      .setNoDelay()
+      .setKeepAlive(true, 1000)
+      .once(secureContext ? "secureConnect" : "connect", () => {
+        clearTimeout(timer);
+        this.isEstablished = true;
+      })
+      .on("data", (bytes) => this.read(bytes))
+      .on("end", () => this.read())
+      .on("error", (error: NodeJS.ErrnoException) => this.fail(error.message || String(error.code)))
+      .on("close", () => this.fail("the connection is closed"));
+    // The timer of a request keeps the process alive.
+    this.socket.unref();
   }
 
-  send({ method, path, body, headers, signal }: Request): Promise<Reply> {
+  get isOpen(): boolean {
+    return !this.socket.destroyed;
+  }
+
+  get isIdle(): boolean {
+    return !this.waiting && this.isOpen;
+  }
+
+  send({ method, path, body, headers = {}, signal }: Request): Promise<Reply> {
+    let head = `${method} ${path} HTTP/1.1\r\nhost: ${this.replica}\r\ncontent-type: application/json\r\n`;
+    for (const name in headers) head += `${name}: ${headers[name]}\r\n`;
+    this.socket.write(`${head}content-length: ${Buffer.byteLength(body)}\r\n\r\n${body}`);
     return new Promise((resolve) => {
-      const { agent, host, port } = this;
-      headers = { ...headers, host: this.replica, "content-type": "application/json" };
-      const request = http.request({ agent, host, port, method, path, headers });
-      const timer = setTimeout(() => request.destroy(new Error("no answer in time")), ANSWER_TIMEOUT);
-      const forget = onAbort(signal, () => request.destroy());
+      const timer = setTimeout(() => this.fail("no answer in time"), ANSWER_TIMEOUT);
+      let forget = ignore;
       const end = (reply: Reply) => {
+        this.waiting = undefined;
         clearTimeout(timer);
         forget();
         resolve(reply);
       };
-      const fail = (error: NodeJS.ErrnoException) => {
-        const wasSent = request.socket !== null && this.established.has(request.socket);
-        end({ reason: error.message || String(error.code), wasSent });
-      };
-      request.on("error", fail).on("response", (response) => {
-        const chunks: Buffer[] = [];
-        response.on("error", fail).on("data", (chunk) => chunks.push(chunk));
-        response.on("end", () => end({ status: response.statusCode ?? 0, text: Buffer.concat(chunks).toString() }));
-      });
-      request.end(body);
+      this.waiting = { reader: new ResponseReader(), end };
+      forget = onAbort(signal, () => this.fail("the request is cancelled"));
     });
   }
 
-  private connect(): net.Socket {
-    const { host, port } = this;
-    const secureContext = certificates(this.credentials);
-    const servername = net.isIP(host) ? undefined : host;
-    const socket = secureContext ? tls.connect({ host, port, servername, secureContext }) : net.connect({ host, port });
-    const timer = setTimeout(() => socket.destroy(new Error("no connection in time")), CONNECT_TIMEOUT).unref();
-    return socket.setNoDelay().once(secureContext ? "secureConnect" : "connect", () => {
-      clearTimeout(timer);
-      this.established.add(socket);
-      this.open++;
-      socket.once("close", () => this.open--);
-    });
+  fail(reason: string): void {
+    this.socket.destroy();
+    this.waiting?.end({ reason, wasSent: this.isEstablished });
+  }
+
+  private read(bytes?: Buffer): void {
+    const { waiting } = this;
+    try {
+      const response = waiting?.reader.read(bytes);
+      if (response) waiting?.end(response);
+      if (!waiting || !bytes || response?.isKept === false) this.fail("the connection is closed");
+    } catch (error) {
+      this.fail((error as Error).message);
+    }
   }
 }
 

@@ -51,9 +51,9 @@ export abstract class Branch {
   protected hasStreams = false;
   private pending = 0;
   private mistake?: { text: string; cause?: unknown };
-  private lost?: Error;
+  protected lost?: Error;
   // Without a listener, a lost connection would end the process.
-  private readonly onError = (error: Error) => (this.lost ??= error);
+  protected readonly onError = (error: Error) => (this.lost ??= error);
 
   constructor(
     readonly visit: Visit,
@@ -103,6 +103,11 @@ export abstract class Branch {
     if (owners.get(this.connection) !== this) return;
     const isHopeless = this.lost || (this.pending && this.visit.state.isCancelled);
     this.end(!isHopeless && (await briefly(this.rollBack())) === true);
+  }
+
+  /** The error of a BEGIN that the block has not waited for. The application may have replaced it by its own. */
+  lostBeforeBegin(): Error | undefined {
+    return undefined;
   }
 
   error(mistake: string, cause?: unknown): NotPrepared {

@@ -4,12 +4,13 @@
 // application can reach a single client past the handle, so that also gets the *fence*: its session is read-only, except
 // for the block's own transaction.
 
-import type { Failure } from "../errors";
+import { Conflict, type Failure } from "../errors";
 import type { Key } from "../receiving";
 import { ignore } from "../waiting";
 import { Branch, type Driver, type Method, type Native } from "./branch";
 import { PostgresInbox } from "./inbox";
 import { ALREADY_OPEN, CLOSED, FAILED, GUARD_TEXT, ROLLED_BACK } from "./mistakes";
+import { allowPipelines, canPipeline, Pipeline } from "./pipeline";
 import { mistakeIn } from "./statements";
 
 const READ_ONLY = "default_transaction_read_only";
@@ -19,6 +20,10 @@ const IS_NEW = "now() = statement_timestamp()";
 const LOCK_TIMEOUT = "CASE current_setting('lock_timeout') WHEN '0' THEN set_config('lock_timeout', '5s', true) END";
 // Past the application's parsers.
 const AS_TEXT = { getTypeParser: () => String };
+// The guard of a pipeline. With the same name in each block, it is prepared only once.
+const GUARD = "triumvir_guard";
+/** By their BEGIN. */
+const pipelines = new Map<string, Pipeline>();
 
 export const postgres: Driver = {
   kind: "postgres",
@@ -37,7 +42,7 @@ function callbackOf(args: Native[]): Method | undefined {
 }
 
 export class Postgres extends Branch {
-  private readonly guard = `triumvir_${this.visit.state.id.replaceAll("-", "")}`;
+  private guard = `triumvir_${this.visit.state.id.replaceAll("-", "")}`;
   private unfence = "";
   private isOurs = false;
   private hasBegun = false;
@@ -46,6 +51,7 @@ export class Postgres extends Branch {
 
   async begin(): Promise<void> {
     if (this.lender.isSingle) await this.fence();
+    else if (canPipeline(this.connection) && !this.visit.state.step) return this.startAhead();
     await this.start();
   }
 
@@ -78,6 +84,12 @@ export class Postgres extends Branch {
 
   override error(mistake: string, cause?: unknown) {
     return super.error(mistake, (mistake === FAILED && this.failure) || cause);
+  }
+
+  override lostBeforeBegin(): Error | undefined {
+    const lost: Failure | undefined = this.hasBegun ? undefined : this.lost;
+    // A function has run DEALLOCATE unseen.
+    return lost?.code === "26000" ? new Conflict(`${this.visit.participant}: ${lost.message}`) : lost;
   }
 
   protected async rollBack(): Promise<boolean> {
@@ -114,11 +126,11 @@ export class Postgres extends Branch {
   }
 
   private async fence(): Promise<void> {
-    const { _connected, _connecting, processID } = this.connection;
+    const { _connected, _connecting } = this.connection;
     // Its queries would wait for ever.
     if (_connected === false && !_connecting) throw this.error("the client is not connected: await its `connect()`");
-    // Behind a pooler, the driver knows another number. There, a setting would stay behind for other clients.
-    const isDue = `pg_backend_pid() = ${Number(processID) || 0} AND current_setting('${READ_ONLY}') = 'off'`;
+    // Behind a pooler, a setting would stay behind for other clients.
+    const isDue = `${this.isDirect()} AND current_setting('${READ_ONLY}') = 'off'`;
     const set = await this.ask(
       `SELECT CASE WHEN ${isDue} THEN set_config('${READ_ONLY}', 'on', false) END WHERE ${IS_NEW}`,
     );
@@ -126,17 +138,49 @@ export class Postgres extends Branch {
     if (set) this.unfence = `SET ${READ_ONLY} = off; `;
   }
 
+  /** A condition in SQL. Behind a pooler, the driver knows another number. */
+  private isDirect(): string {
+    return `pg_backend_pid() = ${Number(this.connection.processID) || 0}`;
+  }
+
+  private beginning(): string {
+    const { isolation } = this.visit;
+    return `BEGIN${isolation ? ` ISOLATION LEVEL ${isolation}` : ""}${this.unfence && " READ WRITE"}`;
+  }
+
   private async start(): Promise<void> {
-    const { isolation, state } = this.visit;
+    const { step } = this.visit.state;
     this.isOurs = true;
-    const results = await this.send(
-      `BEGIN${isolation ? ` ISOLATION LEVEL ${isolation}` : ""}${this.unfence && " READ WRITE"}; ` +
-        // COMMIT evaluates a holdable cursor, and this one fails. After any end of the transaction, CLOSE fails.
-        `DECLARE ${this.guard} CURSOR WITH HOLD FOR SELECT ('${GUARD_TEXT}, backend ' || pg_backend_pid())::int; ` +
-        `SELECT ${LOCK_TIMEOUT}${state.step ? `, ${idleTimeout(state.step.millis)}` : ""} WHERE ${IS_NEW}`,
+    const isDirect = await this.ask(
+      `${this.beginning()}; ${declaration(this.guard)}; ` +
+        `SELECT (${this.isDirect()})::text, ${LOCK_TIMEOUT}${step ? `, ${idleTimeout(step.millis)}` : ""} WHERE ${IS_NEW}`,
     );
-    if (!results.at(-1).rowCount) throw this.error(ALREADY_OPEN);
+    if (isDirect === undefined) throw this.error(ALREADY_OPEN);
+    if (isDirect === "true" && !this.lender.isSingle) allowPipelines(this.connection);
     this.hasBegun = true;
+  }
+
+  /** As `start`, but the answer comes with that of the first query. */
+  private startAhead(): void {
+    const begin = this.beginning();
+    const pipeline = pipelines.get(begin) ?? new Pipeline([begin, declaration(GUARD), `SELECT ${LOCK_TIMEOUT}`]);
+    pipelines.set(begin, pipeline);
+    this.guard = GUARD;
+    this.isOurs = true;
+    // A query that follows at once gets into the same packet.
+    const { stream } = this.connection.connection;
+    stream.cork();
+    pipeline.send(this.connection, () => (this.hasBegun = true), this.onError);
+    process.nextTick(() => {
+      stream.uncork();
+      // Until it has answered, the server does not apply idle_in_transaction_session_timeout.
+      if (this.isActive) this.fetchAnswers();
+    });
+  }
+
+  /** Ends the pipeline with an empty query, unless another one does. */
+  private fetchAnswers(): void {
+    if (!this.hasBegun && this.connection.readyForQuery) this.call("query", "", ignore);
   }
 
   private query(args: Native[]): unknown {
@@ -147,6 +191,8 @@ export class Postgres extends Branch {
     if (refusal) return postgres.fail(args, refusal, state);
     if (query?.submit) {
       this.hasStreams = true;
+      // Some read the socket themselves, and would take the pipeline's answers for their own.
+      this.fetchAnswers();
       return this.call("query", ...args);
     }
     const start = (done: Method) => {
@@ -168,6 +214,11 @@ export class Postgres extends Branch {
     });
     return result;
   }
+}
+
+/** COMMIT evaluates a holdable cursor, and this one fails. After any end of the transaction, CLOSE fails. */
+function declaration(guard: string): string {
+  return `DECLARE ${guard} CURSOR WITH HOLD FOR SELECT ('${GUARD_TEXT}, backend ' || pg_backend_pid())::int`;
 }
 
 /** A worker that hangs in a step loses its locks with its attempt. */
