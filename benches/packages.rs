@@ -1,12 +1,14 @@
 //! Compares the packages for Go and Node.js with the Rust client. They take turns on one cluster, over mTLS.
 
-use std::collections::BTreeMap;
 use std::path::Path;
+use std::process::Stdio;
+use std::sync::Arc;
 
-use anyhow::ensure;
+use anyhow::Context as _;
 use futures::future::try_join_all;
 use serde_json::{Value, json};
-use tokio::process::Command;
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::process::{Child, Command};
 use tokio::try_join;
 use triumvir_client::Attempt;
 use triumvir_testkit::{Cluster, Postgres};
@@ -17,10 +19,17 @@ use crate::databases::{Connection, DATABASES, client_of, server};
 use crate::{Application, cluster, median};
 
 const CLIENTS: usize = 16;
-/// A package's directory, and the command line of its program there.
-type Package = (&'static str, &'static [&'static str]);
-const GO: Package = ("go", &["go", "run", "../../benches/go/order.go"]);
-const NODE: Package = ("node", &["node", "../../benches/node/order.mjs"]);
+/// The speed of a machine drifts, so the turns are short.
+const TURN: Times = Times {
+    seconds: 1,
+    warmup: 0,
+};
+/// A row of the result, a package's directory, and the command line of its program there.
+const PROGRAMS: [(&str, &str, &str); 3] = [
+    ("go", "go", "go run ../../benches/go/order.go pgxpool"),
+    ("go_sql", "go", "go run ../../benches/go/order.go sql"),
+    ("node", "node", "node ../../benches/node/order.mjs"),
+];
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -33,16 +42,23 @@ pub(crate) struct Args {
     times: Times,
 }
 
-/// The Rust client as the manual shows it: `transact`, with the guard that the packages send, too.
-struct Guarded(Application);
+/// The Rust client. With the guard, which the packages send too, it is used as the manual shows.
+#[derive(Clone)]
+struct Rust {
+    application: Arc<Application>,
+    has_guard: bool,
+}
 
-impl closed_loop::Client for Guarded {
+impl closed_loop::Client for Rust {
     async fn operate(&mut self) -> anyhow::Result<()> {
+        if !self.has_guard {
+            return self.application.order().await.map(drop);
+        }
         let Application {
             orders,
             stock,
             cluster,
-        } = &self.0;
+        } = &*self.application;
         let work = |attempt| async move {
             try_join!(guarded(orders, &attempt), guarded(stock, &attempt)).map(drop)
         };
@@ -59,66 +75,103 @@ async fn guarded(connection: &Connection, attempt: &Attempt) -> Result<(), tokio
         .await
 }
 
-pub(crate) async fn run(triumvir: &Path, args: &Args) -> anyhow::Result<Value> {
-    let server = server(CLIENTS).await?;
-    let cluster = cluster(triumvir, &server, &DATABASES, false).await?;
-    let client = client_of(&cluster)?;
-    let connect =
-        || try_join_all((0..CLIENTS).map(|number| Application::connect(number, &server, &client)));
-    let (times, mut rates) = (args.times, BTreeMap::<_, Vec<_>>::new());
-    let mut order = ["rust_without_guard", "go", "rust", "node"];
-    for _ in 0..args.pairs {
-        for name in order {
-            let per_second = match name {
-                "go" => rate(GO, &cluster, &server, times).await?,
-                "node" => {
-                    rate(
-                        NODE,
-                        &cluster,
-                        &server,
-                        Times {
-                            warmup: args.node_warmup,
-                            ..times
-                        },
-                    )
-                    .await?
-                }
-                "rust" => {
-                    let guarded = connect().await?.into_iter().map(Guarded).collect();
-                    closed_loop::run(guarded, times).await?.per_second
-                }
-                _ => closed_loop::run(connect().await?, times).await?.per_second,
-            };
-            rates.entry(name).or_default().push(per_second);
+/// Sixteen clients. They stay connected between their turns.
+enum Load {
+    Rust(Vec<Rust>),
+    Program(Box<Child>),
+}
+
+impl Load {
+    /// Works for a second, and returns the rate.
+    async fn turn(&mut self) -> anyhow::Result<f64> {
+        match self {
+            Self::Rust(clients) => Ok(closed_loop::run(clients.clone(), TURN).await?.per_second),
+            Self::Program(program) => {
+                let input = program.stdin.as_mut().context("no input")?;
+                input.write_all(b"\n").await?;
+                let output = BufReader::new(program.stdout.as_mut().context("no output")?);
+                let commits = output.lines().next_line().await?;
+                Ok(commits.context("a program has ended")?.parse()?)
+            }
         }
-        order.reverse();
     }
-    let reports = rates.iter().map(|(name, own)| {
-        let pairs = own.iter().zip(&rates["rust"]);
+}
+
+pub(crate) async fn run(triumvir: &Path, args: &Args) -> anyhow::Result<Value> {
+    // The server needs room for the connections of all.
+    let server = server((1 + PROGRAMS.len()) * CLIENTS).await?;
+    let cluster = cluster(triumvir, &server, &DATABASES, false).await?;
+    let mut loads = loads(&cluster, &server).await?;
+    for (name, load) in &mut loads {
+        let is_node = *name == "node";
+        for _ in 0..if is_node {
+            args.node_warmup
+        } else {
+            args.times.warmup
+        } {
+            load.turn().await?;
+        }
+    }
+    let mut rates = vec![vec![0.0; args.pairs.into()]; loads.len()];
+    let mut order: Vec<_> = loads.iter_mut().zip(&mut rates).collect();
+    for pair in 0..args.pairs.into() {
+        for _ in 0..args.times.seconds {
+            for ((_, load), rates) in &mut order {
+                rates[pair] += load.turn().await? / args.times.seconds as f64;
+            }
+            order.reverse();
+        }
+    }
+    let reports = loads.iter().zip(&rates).map(|((name, _), own)| {
+        let pairs = own.iter().zip(&rates[0]);
         let ratios: Vec<_> = pairs.map(|(own, rust)| (100.0 * own / rust).round() / 100.0).collect();
-        (*name, json!({ "per_second": median(own.clone()), "ratios": ratios, "median_ratio": median(ratios) }))
+        (*name, json!({ "per_second": median(own.clone()).round(), "ratios": ratios, "median_ratio": median(ratios) }))
     });
     Ok(reports.collect())
 }
 
-async fn rate(
-    (package, line): Package,
-    cluster: &Cluster,
-    server: &Postgres,
-    times: Times,
-) -> anyhow::Result<f64> {
+/// The others are compared with the first.
+async fn loads(cluster: &Cluster, server: &Postgres) -> anyhow::Result<Vec<(&'static str, Load)>> {
+    let client = client_of(cluster)?;
+    let applications = (0..CLIENTS).map(|number| Application::connect(number, server, &client));
+    let applications: Vec<_> = try_join_all(applications)
+        .await?
+        .into_iter()
+        .map(Arc::new)
+        .collect();
+    let rust = |has_guard| {
+        let each = applications.iter().cloned();
+        Load::Rust(
+            each.map(|application| Rust {
+                application,
+                has_guard,
+            })
+            .collect(),
+        )
+    };
+    let mut loads = vec![("rust", rust(true))];
+    for (name, package, line) in PROGRAMS {
+        let program = start(package, line, cluster, server)?;
+        loads.push((name, Load::Program(program.into())));
+    }
+    loads.push(("rust_without_guard", rust(false)));
+    Ok(loads)
+}
+
+fn start(package: &str, line: &str, cluster: &Cluster, server: &Postgres) -> anyhow::Result<Child> {
     let replicas: Vec<_> = cluster
         .replicas()
         .map(|slot| slot.https_address().to_string())
         .collect();
-    let output = Command::new(line[0])
+    let (program, args) = line.split_once(' ').context("a program has arguments")?;
+    let child = Command::new(program)
         .current_dir(
             Path::new(env!("CARGO_MANIFEST_DIR"))
                 .join("../clients")
                 .join(package),
         )
-        .args(&line[1..])
-        .args([CLIENTS as u64, times.warmup, times.seconds].map(|number| number.to_string()))
+        .args(args.split(' '))
+        .arg(CLIENTS.to_string())
         .env("TRIUMVIR_REPLICAS", replicas.join(","))
         .env(
             "TRIUMVIR_CREDENTIALS",
@@ -127,8 +180,8 @@ async fn rate(
         .env("PGHOST", server.address().ip().to_string())
         .env("PGPORT", server.address().port().to_string())
         .env("PGUSER", "postgres")
-        .output()
-        .await?;
-    ensure!(output.status.success(), "{package}: {output:?}");
-    Ok(String::from_utf8(output.stdout)?.trim().parse()?)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()?;
+    Ok(child)
 }

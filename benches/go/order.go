@@ -1,10 +1,13 @@
-// Commits orders over two databases with the package for Go, and prints the transactions per second.
+// Commits orders over two databases with the package for Go. For each line of its input, it works for a second, and
+// prints the number of commits.
 //
-// Arguments: CLIENTS WARMUP_SECONDS SECONDS
+// Arguments: pgxpool|sql CLIENTS
 package main
 
 import (
+	"bufio"
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"log"
@@ -14,48 +17,77 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	_ "github.com/jackc/pgx/v5/stdlib"
 	"golang.org/x/sync/errgroup"
 
 	"triumvir.dev/triumvir"
 	"triumvir.dev/triumvir/triumvirpgx"
 )
 
+const insert = "insert into work values ($1)"
+
+// A database inserts a row in a block.
+type database func(ctx context.Context, t *triumvir.Transaction, row int) error
+
+var drivers = map[string]func(name string, clients int) database{"pgxpool": withPgxpool, "sql": withSQL}
+
 func main() {
-	if len(os.Args) != 4 {
-		log.Fatal("arguments: CLIENTS WARMUP_SECONDS SECONDS")
+	if len(os.Args) != 3 || drivers[os.Args[1]] == nil {
+		log.Fatal("arguments: pgxpool|sql CLIENTS")
 	}
-	ctx, client := context.Background(), must(triumvir.New(triumvir.Config{}))
+	open, clients := drivers[os.Args[1]], must(strconv.Atoi(os.Args[2]))
+	client, orders, stock := must(triumvir.New(triumvir.Config{})), open("orders", clients), open("stock", clients)
+	order := func(row int) error {
+		return client.Transact(context.Background(), func(ctx context.Context, t *triumvir.Transaction) error {
+			var other errgroup.Group
+			other.Go(func() error { return stock(ctx, t, row) })
+			return errors.Join(orders(ctx, t, row), other.Wait())
+		})
+	}
+	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
+		fmt.Println(must(turn(clients, order)))
+	}
+}
+
+// turn counts the orders that end within a second.
+func turn(clients int, order func(row int) error) (int64, error) {
 	var committed atomic.Int64
-	var isOver atomic.Bool
-	var clients errgroup.Group
-	for row := range must(strconv.Atoi(os.Args[1])) {
-		work := order(ctx, row)
-		clients.Go(func() (err error) {
-			for ; err == nil && !isOver.Load(); committed.Add(1) {
-				err = client.Transact(ctx, work)
+	var group errgroup.Group
+	end := time.Now().Add(time.Second)
+	for row := range clients {
+		group.Go(func() error {
+			for ; ; committed.Add(1) {
+				if err := order(row); err != nil || time.Now().After(end) {
+					return err
+				}
 			}
+		})
+	}
+	err := group.Wait()
+	return committed.Load(), err
+}
+
+func withPgxpool(name string, clients int) database {
+	config := must(pgxpool.ParseConfig("dbname=" + name))
+	config.MaxConns, config.PrepareConn = int32(clients), triumvirpgx.Guard
+	pool := must(pgxpool.NewWithConfig(context.Background(), config))
+	return func(ctx context.Context, t *triumvir.Transaction, row int) error {
+		return triumvirpgx.At(ctx, t, name, pool, func(tx pgx.Tx) error {
+			_, err := tx.Exec(ctx, insert, row)
 			return err
 		})
 	}
-	time.Sleep(must(time.ParseDuration(os.Args[2] + "s")))
-	start, before := time.Now(), committed.Load()
-	time.Sleep(must(time.ParseDuration(os.Args[3] + "s")))
-	rate := float64(committed.Load()-before) / time.Since(start).Seconds()
-	isOver.Store(true)
-	fmt.Printf("%.1f\n", must(rate, clients.Wait()))
 }
 
-// order connects to both databases. Its work inserts a row into both at once.
-func order(ctx context.Context, row int) triumvir.Work {
-	orders, stock := must(pgx.Connect(ctx, "dbname=orders")), must(pgx.Connect(ctx, "dbname=stock"))
-	return func(ctx context.Context, t *triumvir.Transaction) error {
-		insert := func(tx pgx.Tx) error {
-			_, err := tx.Exec(ctx, "insert into work values ($1)", row)
+func withSQL(name string, clients int) database {
+	pool := must(triumvir.Open("pgx", "dbname="+name))
+	pool.SetMaxIdleConns(clients)
+	return func(ctx context.Context, t *triumvir.Transaction, row int) error {
+		return t.At(ctx, name, pool, func(tx *sql.Tx) error {
+			_, err := tx.ExecContext(ctx, insert, row)
 			return err
-		}
-		var other errgroup.Group
-		other.Go(func() error { return triumvirpgx.At(ctx, t, "stock", stock, insert) })
-		return errors.Join(triumvirpgx.At(ctx, t, "orders", orders, insert), other.Wait())
+		})
 	}
 }
 

@@ -1,33 +1,33 @@
-// The work of databases.rs through the package for Node.js. Prints the transactions per second.
-// Arguments: CLIENTS WARMUP_SECONDS SECONDS
+// The work of databases.rs through the package for Node.js. For each line of its input, it works for a second, and
+// prints the number of commits.
+// Argument: CLIENTS
 
 import { createRequire } from "node:module";
-import { setTimeout } from "node:timers/promises";
+import { createInterface } from "node:readline";
 
 const load = createRequire(new URL("../../clients/node/package.json", import.meta.url));
 const { Pool } = load("pg");
 const { managed, Triumvir } = load("triumvir");
 
-const [clients, warmup, seconds] = process.argv.slice(2).map(Number);
-const [orders, stock] = ["orders", "stock"].map((database) => managed(new Pool({ database, max: clients })));
+const clients = Number(process.argv[2]);
+const [orders, stock] = ["orders", "stock"].map((database) =>
+  managed(new Pool({ database, max: clients })),
+);
 const triumvir = new Triumvir();
-let committed = 0;
-let isOver = false;
 
-async function client(number) {
+/** Counts the orders that end in time. */
+async function client(number, end) {
   const insert = (db) => db.query({ name: "insert", text: "insert into work values ($1)", values: [number] });
-  while (!isOver) {
+  for (let committed = 0; ; committed++) {
     await triumvir.transact((t) => Promise.all([t.at("orders", orders, insert), t.at("stock", stock, insert)]));
-    committed++;
+    if (performance.now() > end) return committed;
   }
 }
 
-const running = Array.from({ length: clients }, (_, number) => client(number));
-await setTimeout(warmup * 1000);
-const [before, start] = [committed, performance.now()];
-await setTimeout(seconds * 1000);
-const rate = ((committed - before) * 1000) / (performance.now() - start);
-isOver = true;
-await Promise.all(running);
-await Promise.all([orders.end(), stock.end()]);
-console.log(rate.toFixed(1));
+createInterface(process.stdin)
+  .on("line", async () => {
+    const end = performance.now() + 1000;
+    const counts = await Promise.all(Array.from({ length: clients }, (_, number) => client(number, end)));
+    console.log(String(counts.reduce((sum, count) => sum + count)));
+  })
+  .on("close", () => Promise.all([orders.end(), stock.end()]));
