@@ -48,12 +48,13 @@ impl Checks {
                 let max = link.max_message_size();
                 let closed = link.close().await;
                 closed.map_err(|error| BrokerError::Lost(peer.heard().explain(error)))?;
-                Ok(limits(max))
+                limits(max)
             }
-            Err(NoLink::Refused(error)) => Err(refusal(&record.to, &error)),
+            // The library's detach of a refused link can hit the next one with its handle. So this connection ends.
+            Err(NoLink::Refused(error)) => return Err(refusal(&record.to, &error)),
             Err(NoLink::Lost(why)) => return Err(BrokerError::Lost(why)),
         };
-        if peer.is_classic && limits.is_ok() && record.bytes() > fits {
+        if peer.is_classic && record.bytes() > fits {
             fits = record.bytes();
             let heard = peer.heard().clone();
             let tried = heard
@@ -71,7 +72,7 @@ impl Checks {
         Ok(Route {
             pattern: record.to.clone(),
             last: Vec::new(),
-            limits: limits?,
+            limits,
         })
     }
 

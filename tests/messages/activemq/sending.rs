@@ -149,6 +149,11 @@ async fn refusals(shop: &Shop) -> anyhow::Result<()> {
     ] {
         shop.expect_refusal(JOBS, json!([message]), reason).await?;
     }
+    // One refusal does not spoil the next check.
+    for _ in 0..100 {
+        shop.expect_refusal(JOBS, json!([to("private")]), "private")
+            .await?;
+    }
     shop.expect_no_more(QUEUE).await
 }
 
