@@ -67,11 +67,15 @@ func (p *usedPool) insert(r row) func(pgx.Tx) error {
 	return func(tx pgx.Tx) error { return errorOf(tx.Exec(p.t.Context(), insertRow, r)) }
 }
 
+// canShare is false with PostgreSQL 13, which does not report whether the session is read-only.
+func canShare() bool {
+	return hasRow("orders", "select where current_setting('server_version_num')::int >= 140000")
+}
+
 func TestBeginSharesARoundTrip(t *testing.T) {
 	p, r := newUsedPool(t), newRow()
 	ok(t, p.at(p.insert(r)))
-	// PostgreSQL 13 does not report whether the session is read-only.
-	if !hasRow("orders", "select where current_setting('server_version_num')::int < 140000") {
+	if canShare() {
 		equal(t, p.writes.Load(), 2)
 	}
 	r.isIn(t, "orders")
@@ -144,7 +148,11 @@ func TestNothingCommitsAloneIfBeginFails(t *testing.T) {
 	// The prepared BEGIN is gone, and the one as text takes its place.
 	p, r := newUsedPool(t), newRow()
 	must(p.Exec(t.Context(), "deallocate all"))
-	fails(t, p.at(func(tx pgx.Tx) error { return cmp.Or(p.insert(r)(tx), errOutOfStock) }), errOutOfStock, "")
+	if err := p.at(func(tx pgx.Tx) error { return cmp.Or(p.insert(r)(tx), errOutOfStock) }); canShare() {
+		fails(t, err, errOutOfStock, "")
+	} else {
+		fails(t, err, nil, "26000")
+	}
 
 	for _, first := range []func(pgx.Tx){
 		func(tx pgx.Tx) { tx.Exec(t.Context(), r.insert()) },
