@@ -20,7 +20,7 @@ func main() {
 	if err := client.Transact(context.Background(), func(ctx context.Context, t *triumvir.Transaction) error {
 		return errors.Join(
 			t.At(ctx, "orders", orders, func(tx *sql.Tx) error {
-				_, err := tx.ExecContext(ctx, "insert into placed_orders values ($1, $2)", 3, "book")
+				_, err := tx.ExecContext(ctx, "insert into placed_orders values ($1, $2)", 8, "book")
 				return err
 			}),
 			t.At(ctx, "stock", stock, func(tx *sql.Tx) error {
