@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use redb::{TableDefinition, TableError};
 use triumvir_participant::{Database, StorageError, TxnId, Write};
 
-/// The identity of the database that holds the branches of this data folder.
+/// The identity of the database that holds the branches of this data directory.
 const STORE: TableDefinition<'_, (), &str> = TableDefinition::new("mariadb_store");
 
 #[derive(Debug)]
@@ -55,7 +55,7 @@ impl Branches {
     }
 }
 
-/// The identity of the database in which this data folder has voted. `None` before the first vote.
+/// The identity of the database in which this data directory has voted. `None` before the first vote.
 pub(crate) fn store(database: &Database) -> Result<Option<String>, StorageError> {
     let read = database.read()?;
     let table = match read.open_table(STORE) {

@@ -12,31 +12,21 @@
 //! inserts a row into the table `triumvir_branch`, its *marker*. The transaction is committed if and
 //! only if other connections see its marker.
 
-mod application;
+mod adapter;
 mod branches;
 mod config;
-mod connection;
-mod console;
+mod connect;
+mod directory;
 mod finish;
-mod guard;
 mod journal;
-mod marker;
 mod orphans;
-mod params;
 mod resource;
-mod restored;
-mod results;
-mod runners;
-mod server;
-mod shared;
-mod statements;
-mod tls;
-mod waiters;
+mod vote;
 mod xid;
 
 pub use config::MariadbConfig;
-pub use connection::{DatabaseError, is_denied};
-pub use console::Console;
-pub use guard::{Problem, check};
+pub use connect::commands::Console;
+pub use connect::connection::{DatabaseError, is_denied};
+pub use connect::name_lock::{Problem, check};
 pub use journal::Journal;
 pub use resource::{Mariadb, StartError};

@@ -17,23 +17,21 @@ use triumvir_transport::CredentialsError;
 use triumvir_wire::document::{branch, prepared};
 use triumvir_wire::v1::prepared_work_server::PreparedWorkServer;
 
-use crate::application::Inheritance;
+use crate::adapter::{Inheritance, Listed, MariadbAdapter};
 use crate::branches::{self, Branches};
-use crate::connection::DatabaseError;
-use crate::guard::{Facts, Guard, Problem};
-use crate::orphans::Listed;
-use crate::restored;
-use crate::runners::{NotRun, Runners};
-use crate::server::Server;
-use crate::shared::Shared;
-use crate::statements::{self, refused};
+use crate::connect::connection::DatabaseError;
+use crate::connect::name_lock::{Facts, NameLock, Problem};
+use crate::connect::server::Server;
+use crate::directory::restored;
+use crate::vote::runners::{NotRun, Runners};
+use crate::vote::statements::{self, refused};
 use crate::xid::Xids;
 use crate::{Journal, MariadbConfig};
 
 /// A MariaDB database that takes part in transactions.
 #[derive(Clone, Debug)]
 pub struct Mariadb {
-    shared: Arc<Shared>,
+    adapter: Arc<MariadbAdapter>,
 }
 
 /// Why the adapter cannot start. It has not connected yet.
@@ -54,7 +52,7 @@ pub enum StartError {
     /// The participant's certificate cannot be used.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
-    /// The data folder cannot be read.
+    /// The data directory cannot be read.
     #[error(transparent)]
     Folder(#[from] StorageError),
 }
@@ -71,7 +69,7 @@ impl Mariadb {
     /// How long the branch of an application waits for its commit request, by default.
     pub const ORPHAN_AFTER: Duration = Duration::from_secs(30);
 
-    /// Starts the adapter for the participant that owns `folder`. It connects in the background and
+    /// Starts the adapter for the participant that owns `directory`. It connects in the background and
     /// needs a tokio runtime.
     ///
     /// # Errors
@@ -79,10 +77,10 @@ impl Mariadb {
     /// See [`StartError`].
     pub fn start(
         participant: &triumvir_participant::Config,
-        folder: &DataFolder,
+        directory: &DataFolder,
         config: &MariadbConfig,
     ) -> Result<Self, StartError> {
-        Self::start_with(participant, folder, config, Self::ORPHAN_AFTER)
+        Self::start_with(participant, directory, config, Self::ORPHAN_AFTER)
     }
 
     /// Like [`start`](Self::start), with another time than [`ORPHAN_AFTER`](Self::ORPHAN_AFTER).
@@ -92,20 +90,20 @@ impl Mariadb {
     /// See [`StartError`].
     pub fn start_with(
         participant: &triumvir_participant::Config,
-        folder: &DataFolder,
+        directory: &DataFolder,
         config: &MariadbConfig,
         orphan_after: Duration,
     ) -> Result<Self, StartError> {
         let xids = xids(&participant.name)?;
         let server = Server::of_database(&config.url, config.call_timeout);
-        let guard = Guard {
+        let name_lock = NameLock {
             server: server.map_err(StartError::Url)?,
             participant: participant.name.clone(),
-            store: branches::store(folder.database())?,
+            store: branches::store(directory.database())?,
         };
         let cluster = Cluster::of::<StartError>(participant)?;
-        let frame = Frame::start(participant, folder, cluster, guard);
-        Ok(Self::with(frame, xids, folder, config, orphan_after))
+        let frame = Frame::start(participant, directory, cluster, name_lock);
+        Ok(Self::with(frame, xids, directory, config, orphan_after))
     }
 
     /// The journal for the [copies](triumvir_adapter::copies) of this adapter.
@@ -126,37 +124,37 @@ impl Mariadb {
     /// See [`StartError`].
     pub fn in_term(
         participant: &triumvir_participant::Config,
-        folder: &DataFolder,
+        directory: &DataFolder,
         facts: Facts,
         config: &MariadbConfig,
         orphan_after: Duration,
     ) -> Result<Self, StartError> {
         let xids = xids(&participant.name)?;
-        let frame = Frame::in_term(folder, Cluster::of::<StartError>(participant)?, facts);
-        Ok(Self::with(frame, xids, folder, config, orphan_after))
+        let frame = Frame::in_term(directory, Cluster::of::<StartError>(participant)?, facts);
+        Ok(Self::with(frame, xids, directory, config, orphan_after))
     }
 
     fn with(
-        frame: Frame<Guard, Listed>,
+        frame: Frame<NameLock, Listed>,
         xids: Xids,
-        folder: &DataFolder,
+        directory: &DataFolder,
         config: &MariadbConfig,
         orphan_after: Duration,
     ) -> Self {
-        let shared = Arc::new(Shared {
+        let adapter = Arc::new(MariadbAdapter {
             branches: Branches::new(frame.journal.has_tables()),
             frame,
             xids,
             call_timeout: config.call_timeout,
             orphan_after,
-            database: folder.database().clone(),
+            database: directory.database().clone(),
             runners: Runners::new(config.connections),
             finishers: Pool::new(config.connections),
             known: Mutex::default(),
             inheritance: Inheritance::default(),
         });
-        database::search(&shared);
-        Self { shared }
+        database::search(&adapter);
+        Self { adapter }
     }
 
     /// Waits until the database can be used, but no longer than `time`. Returns false if it cannot
@@ -167,31 +165,31 @@ impl Mariadb {
     ///
     /// The problem that an operator must fix first.
     pub async fn ready(&self, time: Duration) -> Result<bool, Problem> {
-        self.shared.frame.ready(time).await
+        self.adapter.frame.ready(time).await
     }
 
     /// The service for operators. Pass it to
     /// [`Builder::serve`](triumvir_participant::Builder::serve).
     #[must_use]
-    pub fn service(&self) -> PreparedWorkServer<Operators<Shared>> {
-        Operators::service(self.shared.clone())
+    pub fn service(&self) -> PreparedWorkServer<Operators<MariadbAdapter>> {
+        Operators::service(self.adapter.clone())
     }
 
     /// Resolves when the adapter cannot continue until an operator has fixed a problem.
     pub async fn stopped(&self) -> Problem {
-        self.shared.frame.stopped().await
+        self.adapter.frame.stopped().await
     }
 }
 
 impl database::Command for Mariadb {
-    type Database = Shared;
+    type Database = MariadbAdapter;
 
-    fn database(&self) -> &Arc<Shared> {
-        &self.shared
+    fn database(&self) -> &Arc<MariadbAdapter> {
+        &self.adapter
     }
 }
 
-impl Shared {
+impl MariadbAdapter {
     /// Runs statements, prepares them, and votes.
     async fn run(
         self: &Arc<Self>,
@@ -274,7 +272,7 @@ fn parse(payload: &[u8]) -> Result<Option<Statements>, Refusal> {
 
 impl Resource for Mariadb {
     fn kind(&self) -> ParticipantKind {
-        let xid = branch::xid(&self.shared.xids.participant, "{txn}");
+        let xid = branch::xid(&self.adapter.xids.participant, "{txn}");
         ParticipantKind {
             name: "mariadb".into(),
             awaited: true,
@@ -283,62 +281,65 @@ impl Resource for Mariadb {
     }
 
     fn trouble(&self) -> Option<String> {
-        self.shared.frame.trouble()
+        self.adapter.frame.trouble()
     }
 
     fn registered(&self, registered: Registered) {
-        self.shared.frame.set_registered(registered);
+        self.adapter.frame.set_registered(registered);
     }
 
     async fn inherit(&self) {
-        self.shared.frame.checked().await;
+        self.adapter.frame.checked().await;
     }
 
     fn drained(&self, drained: bool) {
-        self.shared.frame.set_drained(drained);
+        self.adapter.frame.set_drained(drained);
     }
 
     async fn unfinished(&self) -> Vec<Unfinished> {
-        triumvir_adapter::unfinished(&*self.shared).await
+        triumvir_adapter::unfinished(&*self.adapter).await
     }
 
     async fn unclaimed(&self, txn: TxnId) -> Vec<String> {
-        let shared = &self.shared;
+        let adapter = &self.adapter;
         // After an error, the participant reports that its database cannot be used. The journal is asked last, because
         // that can block.
-        let is_unclaimed = !shared.branches.is_live(txn)
-            && matches!(shared.is_prepared(txn).await, Ok(true))
-            && !shared.branches.is_live(txn)
+        let is_unclaimed = !adapter.branches.is_live(txn)
+            && matches!(adapter.is_prepared(txn).await, Ok(true))
+            && !adapter.branches.is_live(txn)
             && matches!(
-                shared.frame.journal.branch(txn),
+                adapter.frame.journal.branch(txn),
                 Ok(JournalledBranch::Unknown)
             );
         match is_unclaimed {
-            true => vec![shared.xids.sql(txn)],
+            true => vec![adapter.xids.sql(txn)],
             false => Vec::new(),
         }
     }
 
     fn refused(&self, txn: TxnId) {
-        let shared = self.shared.clone();
+        let adapter = self.adapter.clone();
         tokio::spawn(async move {
-            if shared.branches.is_live(txn) {
+            if adapter.branches.is_live(txn) {
                 return; // The refused request had other content. This branch may still commit.
             }
-            if let Err(error) = shared.undo_refused(txn).await {
+            if let Err(error) = adapter.undo_refused(txn).await {
                 tracing::debug!(%txn, %error, "cannot roll back a refused transaction now; trying later");
             }
         });
     }
 
     fn holds_journal(&self) -> bool {
-        self.shared.has_journal()
+        self.adapter.has_journal()
     }
 
     /// The marker of a live branch is never removed, unless with its table.
     async fn has_committed(&self, txn: TxnId) -> Result<Option<bool>, ResourceError> {
-        let (shared, frame) = (&self.shared, &self.shared.frame);
-        let is_committed = shared.is_committed(txn).await.map_err(ResourceError::new)?;
+        let (adapter, frame) = (&self.adapter, &self.adapter.frame);
+        let is_committed = adapter
+            .is_committed(txn)
+            .await
+            .map_err(ResourceError::new)?;
         let voted_in = frame.journal.note(txn).map_err(ResourceError::new)?;
         let session = frame.session().map_err(ResourceError::new)?;
         let is_same_table = voted_in.is_some_and(|store| store == session.facts.store.as_bytes());
@@ -348,29 +349,29 @@ impl Resource for Mariadb {
     /// The database itself has kept the prepared transactions.
     async fn recover(&self, live: Vec<Recovered>) -> Result<Option<Write>, ResourceError> {
         for Recovered { branch, .. } in live {
-            self.shared.branches.recover(branch.txn);
+            self.adapter.branches.recover(branch.txn);
         }
         Ok(None)
     }
 
     async fn prepare(&self, branch: BranchId, work: Payload) -> Result<Prepared, Refusal> {
         let statements = parse(&work)?;
-        let _voting = self.shared.frame.voting(branch.txn);
+        let _voting = self.adapter.frame.voting(branch.txn);
         let Some(statements) = statements else {
-            return self.shared.vote(branch.txn).await;
+            return self.adapter.vote(branch.txn).await;
         };
-        let vote = self.shared.run(branch.txn, &statements).await;
-        self.shared.runners.voted(branch.txn);
+        let vote = self.adapter.run(branch.txn, &statements).await;
+        self.adapter.runners.voted(branch.txn);
         vote
     }
 
     async fn cancel(&self, txn: TxnId) {
         let cancel = async {
-            let Some(running) = self.shared.runners.connection_of(txn) else {
+            let Some(running) = self.adapter.runners.connection_of(txn) else {
                 return Ok(());
             };
-            let session = self.shared.frame.session()?;
-            let mut lent = self.shared.finisher(&session).await?;
+            let session = self.adapter.frame.session()?;
+            let mut lent = self.adapter.finisher(&session).await?;
             let statement = format!("KILL QUERY {running}");
             lent.connection.execute(&statement).await?;
             lent.give_back();
@@ -382,15 +383,15 @@ impl Resource for Mariadb {
     }
 
     async fn commit(&self, txn: TxnId) -> Result<Option<Write>, ResourceError> {
-        Ok(match self.shared.end(txn, Decision::Commit).await {
+        Ok(match self.adapter.end(txn, Decision::Commit).await {
             (End::Otherwise(_), _) => None,
-            (End::AsDecided, is_own) if self.shared.has_journal() => is_own.then(Write::proven),
+            (End::AsDecided, is_own) if self.adapter.has_journal() => is_own.then(Write::proven),
             (End::AsDecided, _) => Some(restored::remember(txn)),
         })
     }
 
     async fn abort(&self, txn: TxnId) -> Result<Option<Write>, ResourceError> {
-        self.shared.end(txn, Decision::Abort).await;
+        self.adapter.end(txn, Decision::Abort).await;
         Ok(None)
     }
 }

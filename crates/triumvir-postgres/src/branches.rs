@@ -14,11 +14,11 @@ use triumvir_participant::{
 };
 use triumvir_wire::v1::PostgresBranch;
 
-use crate::finish::Sighting;
+use crate::finish::finishers::Sighting;
 
 /// Branches that have voted and have not ended.
 const LIVE: TableDefinition<'_, u128, &[u8]> = TableDefinition::new("postgres_live");
-/// Committed branches, and *inherited* branches, whose votes were in a lost data folder.
+/// Committed branches, and *inherited* branches, whose votes were in a lost data directory.
 const KEPT: TableDefinition<'_, u128, &[u8]> = TableDefinition::new("postgres_kept");
 
 /// A [`Complete`]: system identifier, timeline, and time.
@@ -56,9 +56,9 @@ struct Live {
     sighting: Option<Sighting>,
 }
 
-/// The time since which this data folder has recorded every vote on one server and timeline, in
+/// The time since which this data directory has recorded every vote on one server and timeline, in
 /// milliseconds since the Unix epoch, by the database's clock. Votes before that time may have been
-/// in a data folder that is lost.
+/// in a data directory that is lost.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Complete {
     pub(crate) system: u64,
@@ -290,11 +290,11 @@ mod tests {
 
     #[test]
     fn only_old_branches_are_removed() {
-        let folder = tempfile::tempdir().unwrap();
-        let database = Database::open(folder.path(), &Options::default()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let database = Database::open(directory.path(), &Options::default()).unwrap();
         let writer = Writer::start(&database, Limits::default());
         let (old, new) = (TxnId::from_u128(1), TxnId::from_u128(2));
-        let (sender, forced) = std::sync::mpsc::channel();
+        let (sender, synced) = std::sync::mpsc::channel();
         for (txn, age) in [(old, 2 * KEPT_TIME), (new, KEPT_TIME / 2)] {
             let branch = PostgresBranch {
                 committed_millis: millis(SystemTime::now() - age),
@@ -306,7 +306,7 @@ mod tests {
                 remove_old(write)
             };
             writer.submit(0, commit, move |result| sender.send(result).unwrap());
-            forced.recv().unwrap().unwrap();
+            synced.recv().unwrap().unwrap();
         }
         writer.submit_lazy(0, remove_old);
         writer.shutdown();

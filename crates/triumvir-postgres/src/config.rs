@@ -13,7 +13,7 @@ pub struct PostgresConfig {
     /// Whether the adapter runs SQL from commit requests.
     pub allow_sql: bool,
     /// Number of connections that commit and roll back prepared transactions.
-    /// Commits that run at the same time share the server's forced writes.
+    /// Commits that run at the same time share the server's fsyncs.
     /// It is also the number of connections that run SQL from commit requests.
     pub connections: usize,
     /// How long one statement of the adapter may take before its connection counts as lost.

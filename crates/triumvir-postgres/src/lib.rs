@@ -14,42 +14,22 @@
 //! id in the database*, not by its name. The name is free again after `COMMIT PREPARED`, and an
 //! application that repeats its transaction may have prepared a second copy under it.
 
+mod adapter;
 mod branches;
-mod conclude;
 mod config;
-mod connection;
-mod conninfo;
-mod console;
-mod document;
-mod encryption;
-mod environment;
+mod connect;
+mod directory;
 mod finish;
-mod guard;
 mod journal;
-mod listed;
-mod looks;
-mod mark;
 mod name;
-mod open;
 mod orphans;
 mod resource;
-mod restored;
-mod runners;
-mod server_check;
-mod servers;
-mod shared;
-mod statements;
-mod timeline;
-mod unclaimed;
-mod verifier;
-mod version_1;
-mod votes;
-mod waiters;
+mod vote;
 
 pub use config::PostgresConfig;
-pub use connection::{DatabaseError, is_denied};
-pub use console::Console;
-pub use environment::complete;
-pub use guard::{Problem, check};
+pub use connect::commands::Console;
+pub use connect::connection::{DatabaseError, is_denied};
+pub use connect::environment::complete;
+pub use connect::name_lock::{Problem, check};
 pub use journal::Journal;
 pub use resource::{Postgres, StartError};

@@ -16,18 +16,17 @@ use triumvir_transport::CredentialsError;
 use triumvir_wire::document::prepared;
 use triumvir_wire::v1::prepared_work_server::PreparedWorkServer;
 
+use crate::adapter::PostgresAdapter;
 use crate::branches::Branches;
-use crate::connection::explain;
-use crate::document::{self, Part};
-use crate::finish::Finishers;
-use crate::guard::{Facts, Guard, Problem};
-use crate::listed::Listed;
-use crate::looks;
+use crate::connect::connection::explain;
+use crate::connect::name_lock::{Facts, NameLock, Problem};
+use crate::connect::servers::Servers;
+use crate::directory::restored;
+use crate::finish::finishers::Finishers;
 use crate::name::Names;
-use crate::restored::{self, Noted};
-use crate::runners::Runners;
-use crate::servers::Servers;
-use crate::shared::Shared;
+use crate::orphans::candidates::Listed;
+use crate::vote::part::{self, Part};
+use crate::vote::runners::Runners;
 use crate::{Journal, PostgresConfig};
 
 /// Maximum number of requests that wait for the next query of the prepared transactions.
@@ -36,7 +35,7 @@ const LOOKS_MAX: usize = 4096;
 /// A PostgreSQL database that takes part in transactions.
 #[derive(Clone, Debug)]
 pub struct Postgres {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) adapter: Arc<PostgresAdapter>,
 }
 
 /// Why the adapter cannot start. It has not connected yet.
@@ -66,7 +65,7 @@ pub enum StartError {
 }
 
 impl Postgres {
-    /// Starts the adapter for the participant that owns `folder`. It connects in the background and
+    /// Starts the adapter for the participant that owns `directory`. It connects in the background and
     /// needs a tokio runtime.
     ///
     /// # Errors
@@ -74,7 +73,7 @@ impl Postgres {
     /// See [`StartError`].
     pub fn start(
         participant: &triumvir_participant::Config,
-        folder: &DataFolder,
+        directory: &DataFolder,
         config: PostgresConfig,
     ) -> Result<Self, StartError> {
         let names = names(&participant.name)?;
@@ -82,14 +81,14 @@ impl Postgres {
             let servers = Servers::of(url, &names, config.call_timeout);
             servers.map_err(|error| StartError::Setting(format!("--replication-url: {error}")))
         });
-        let guard = Guard {
+        let name_lock = NameLock {
             servers: Servers::new(&config, &names)?,
             names: names.clone(),
             replication: replication.transpose()?,
         };
         let cluster = Cluster::of::<StartError>(participant)?;
-        let frame = Frame::start(participant, folder, cluster, guard);
-        Ok(Self::with(frame, names, folder, config))
+        let frame = Frame::start(participant, directory, cluster, name_lock);
+        Ok(Self::with(frame, names, directory, config))
     }
 
     /// The journal for the [copies](triumvir_adapter::copies) of this adapter.
@@ -110,36 +109,45 @@ impl Postgres {
     /// See [`StartError`].
     pub fn in_term(
         participant: &triumvir_participant::Config,
-        folder: &DataFolder,
+        directory: &DataFolder,
         facts: Facts,
         config: PostgresConfig,
     ) -> Result<Self, StartError> {
-        let frame = Frame::in_term(folder, Cluster::of::<StartError>(participant)?, facts);
-        Ok(Self::with(frame, names(&participant.name)?, folder, config))
+        let frame = Frame::in_term(directory, Cluster::of::<StartError>(participant)?, facts);
+        Ok(Self::with(
+            frame,
+            names(&participant.name)?,
+            directory,
+            config,
+        ))
     }
 
     fn with(
-        frame: Frame<Guard, Listed>,
+        frame: Frame<NameLock, Listed>,
         names: Names,
-        folder: &DataFolder,
+        directory: &DataFolder,
         config: PostgresConfig,
     ) -> Self {
         let (looks, questions) = mpsc::channel(LOOKS_MAX);
-        tokio::spawn(looks::serve(names.clone(), frame.health(), questions));
-        let notes = Some(folder.journal()).filter(JournalReader::has_tables);
-        let shared = Arc::new(Shared {
-            branches: Branches::new(folder.database().clone(), notes),
+        tokio::spawn(crate::vote::prepared::serve(
+            names.clone(),
+            frame.health(),
+            questions,
+        ));
+        let notes = Some(directory.journal()).filter(JournalReader::has_tables);
+        let adapter = Arc::new(PostgresAdapter {
+            branches: Branches::new(directory.database().clone(), notes),
             looks,
             finishers: Finishers::new(frame.health(), config.connections),
             runners: Runners::new(config.connections),
             alone: Mutex::default(),
-            noted: Noted::default(),
+            noted: tokio::sync::Mutex::default(),
             frame,
             names,
             config,
         });
-        database::search(&shared);
-        Self { shared }
+        database::search(&adapter);
+        Self { adapter }
     }
 
     /// Waits until the database can be used, but no longer than `time`. Returns false if it cannot
@@ -150,33 +158,33 @@ impl Postgres {
     ///
     /// The problem that an operator must fix first.
     pub async fn ready(&self, time: Duration) -> Result<bool, Problem> {
-        self.shared.frame.ready(time).await
+        self.adapter.frame.ready(time).await
     }
 
     /// The service for operators. Pass it to
     /// [`Builder::serve`](triumvir_participant::Builder::serve).
     #[must_use]
-    pub fn service(&self) -> PreparedWorkServer<Operators<Shared>> {
-        Operators::service(self.shared.clone())
+    pub fn service(&self) -> PreparedWorkServer<Operators<PostgresAdapter>> {
+        Operators::service(self.adapter.clone())
     }
 
     /// Resolves when the adapter cannot continue until an operator has fixed a problem.
     pub async fn stopped(&self) -> Problem {
-        self.shared.frame.stopped().await
+        self.adapter.frame.stopped().await
     }
 }
 
 impl database::Command for Postgres {
-    type Database = Shared;
+    type Database = PostgresAdapter;
 
-    fn database(&self) -> &Arc<Shared> {
-        &self.shared
+    fn database(&self) -> &Arc<PostgresAdapter> {
+        &self.adapter
     }
 }
 
 impl Resource for Postgres {
     fn kind(&self) -> ParticipantKind {
-        let name = self.shared.names.participant();
+        let name = self.adapter.names.participant();
         ParticipantKind {
             name: "postgres".into(),
             awaited: true,
@@ -185,99 +193,99 @@ impl Resource for Postgres {
     }
 
     fn registered(&self, registered: Registered) {
-        self.shared.frame.set_registered(registered);
+        self.adapter.frame.set_registered(registered);
     }
 
     async fn inherit(&self) {
-        self.shared.frame.checked().await;
+        self.adapter.frame.checked().await;
     }
 
     fn drained(&self, drained: bool) {
-        self.shared.frame.set_drained(drained);
+        self.adapter.frame.set_drained(drained);
     }
 
     async fn unfinished(&self) -> Vec<Unfinished> {
-        let unfinished = triumvir_adapter::unfinished(&*self.shared).await;
+        let unfinished = triumvir_adapter::unfinished(&*self.adapter).await;
         // The operator may be about to dump a drained database.
-        let frame = &self.shared.frame;
+        let frame = &self.adapter.frame;
         if let (Ok(session), Some(registered)) = (frame.session(), frame.registered()) {
-            if self.shared.mark_in(&session).is_none() {
-                triumvir_adapter::Adapter::search(&*self.shared).await;
+            if self.adapter.mark_in(&session).is_none() {
+                triumvir_adapter::Adapter::search(&*self.adapter).await;
             }
-            restored::note(&self.shared, &session, &registered.writes).await;
+            restored::note(&self.adapter, &session, &registered.writes).await;
         }
         unfinished
     }
 
     fn trouble(&self) -> Option<String> {
-        self.shared.frame.trouble()
+        self.adapter.frame.trouble()
     }
 
     async fn unclaimed(&self, txn: TxnId) -> Vec<String> {
-        self.shared.unclaimed(txn).await
+        self.adapter.unclaimed(txn).await
     }
 
     fn refused(&self, txn: TxnId) {
-        let shared = self.shared.clone();
+        let adapter = self.adapter.clone();
         tokio::spawn(async move {
-            if shared.branches.live(txn).is_some() {
+            if adapter.branches.live(txn).is_some() {
                 return; // The refused request had other content. This branch may still commit.
             }
-            if let Err(error) = shared.undo(txn).await {
+            if let Err(error) = adapter.undo(txn).await {
                 tracing::debug!(%txn, %error, "cannot roll back a refused transaction now; trying later");
             }
         });
     }
 
     fn holds_journal(&self) -> bool {
-        self.shared.frame.journal.has_tables()
+        self.adapter.frame.journal.has_tables()
     }
 
     async fn has_committed(&self, txn: TxnId) -> Result<Option<bool>, ResourceError> {
-        self.shared
+        self.adapter
             .has_committed(txn)
             .await
             .map_err(ResourceError::new)
     }
 
     /// The database itself has kept the prepared transactions. This function only reads the list of
-    /// them from the data folder.
+    /// them from the data directory.
     async fn recover(&self, live: Vec<Recovered>) -> Result<Option<Write>, ResourceError> {
         for Recovered { branch, .. } in live {
-            self.shared.branches.recover(branch.txn)?;
+            self.adapter.branches.recover(branch.txn)?;
         }
         Ok(None)
     }
 
     async fn prepare(&self, branch: BranchId, work: Payload) -> Result<Prepared, Refusal> {
-        let shared = &self.shared;
-        shared.wait_until_server_is_checked().await?;
-        match document::parse(&work)? {
-            Part::Prepared(pieces) => shared.vote(branch.txn, &pieces).await,
-            Part::Sql(_) if !shared.config.allow_sql => {
+        let adapter = &self.adapter;
+        adapter.wait_until_server_is_checked().await?;
+        match part::parse(&work)? {
+            Part::Prepared(pieces) => adapter.vote(branch.txn, &pieces).await,
+            Part::Sql(_) if !adapter.config.allow_sql => {
                 let detail = "this participant runs no SQL from commit requests: start it with \
                               --allow-sql (replicas: --adapters-allow-sql), or prepare the transaction yourself";
                 Err(Refusal::new("sql-not-allowed", detail))
             }
             Part::Sql(statements) => {
-                let _voting = shared.frame.voting(branch.txn);
-                Box::pin(shared.run(branch.txn, &statements)).await
+                let _voting = adapter.frame.voting(branch.txn);
+                Box::pin(adapter.run(branch.txn, &statements)).await
             }
         }
     }
 
     async fn cancel(&self, txn: TxnId) {
-        self.shared.runners.cancel(txn).await;
+        self.adapter.runners.cancel(txn).await;
     }
 
     async fn commit(&self, txn: TxnId) -> Result<Option<Write>, ResourceError> {
-        let is_own = self.shared.end(txn, Decision::Commit).await;
-        Ok(self.shared.branches.committed(txn, is_own))
+        let is_own = self.adapter.end(txn, Decision::Commit).await;
+        Ok(self.adapter.branches.committed(txn, is_own))
     }
 
     async fn abort(&self, txn: TxnId) -> Result<Option<Write>, ResourceError> {
-        self.shared.end(txn, Decision::Abort).await;
-        Ok(self.shared.branches.aborted(txn))
+        self.adapter.end(txn, Decision::Abort).await;
+        Ok(self.adapter.branches.aborted(txn))
     }
 }
 

@@ -12,8 +12,8 @@ use tokio::time::{Instant, sleep};
 use triumvir_adapter::copies::Lock;
 
 use super::locks::Locks;
-use crate::connection::{Connection, DatabaseError};
-use crate::guard::{Kill, end};
+use crate::connect::connection::{Connection, DatabaseError};
+use crate::connect::name_lock::{Kill, end};
 
 /// The pause until a session that is being ended is asked for again.
 const ENDING: Duration = Duration::from_millis(2);

@@ -12,7 +12,7 @@
 use uuid::Uuid;
 
 use super::tables::literal;
-use crate::connection::{Connection, DatabaseError};
+use crate::connect::connection::{Connection, DatabaseError};
 
 /// How many connections can work for a holder. All versions must look at the same slots.
 pub(super) const SLOTS: u32 = 1024;
@@ -26,7 +26,7 @@ pub(super) struct Locks {
 
 /// What a connection needs in order to work in a term.
 #[derive(Clone, Debug)]
-pub(crate) struct Term {
+pub(crate) struct TermLocks {
     locks: Locks,
     own: String,
 }
@@ -88,16 +88,16 @@ impl Locks {
     }
 
     /// Begins a term. `holder` has the main lock.
-    pub(super) async fn begin(&self, holder: &mut Connection) -> Result<Term, DatabaseError> {
+    pub(super) async fn begin(&self, holder: &mut Connection) -> Result<TermLocks, DatabaseError> {
         let random = Uuid::new_v4().as_u64_pair().1;
         let own = format!("{}/term/{random:016x}", self.prefix);
         holder.execute(&format!("DO get_lock('{own}', 0)")).await?;
         let locks = self.clone();
-        Ok(Term { locks, own })
+        Ok(TermLocks { locks, own })
     }
 }
 
-impl Term {
+impl TermLocks {
     /// Takes a slot, and then checks that the term goes on. In this order, a later holder either finds the connection
     /// and ends it, or this fails. A reset of the connection releases the slot.
     pub(crate) async fn join(&self, connection: &mut Connection) -> Result<(), DatabaseError> {

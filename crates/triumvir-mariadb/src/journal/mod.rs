@@ -12,13 +12,14 @@ use triumvir_adapter::database::Missed;
 use triumvir_participant::tables::{BranchRow, Changes, Prune, Stored, Wanted};
 
 use self::link::Link;
-pub(crate) use self::locks::Term;
+pub(crate) use self::locks::TermLocks;
 use self::locks::{Locks, SLOTS};
 use self::tables::{PACKET_MIN, Tables};
-use crate::connection::{Connection, DatabaseError};
-use crate::guard::{self, Facts, Problem};
-use crate::server::Server;
-use crate::{StartError, marker};
+use crate::StartError;
+use crate::connect::connection::{Connection, DatabaseError};
+use crate::connect::name_lock::{self, Facts, Problem};
+use crate::connect::server::Server;
+use crate::finish::marker;
 
 /// A MariaDB or MySQL database that holds the journal of a participant.
 #[derive(Debug)]
@@ -60,7 +61,7 @@ impl Journal {
     }
 
     async fn check(&self, connection: &mut Connection) -> Result<(), Missed<String>> {
-        match guard::inspect(connection, self.has_work).await? {
+        match name_lock::inspect(connection, self.has_work).await? {
             // Prepared transactions can be finished nevertheless.
             Some(problem @ (Problem::Durability { .. } | Problem::Engine(_)))
                 if self.was_accepted.load(Relaxed) =>

@@ -8,9 +8,9 @@ use triumvir_participant::TxnId;
 use triumvir_participant::tables::{BranchRow, Changes, Prune, StateRow, Stored, Wanted};
 
 use super::link::{Link, unexpected, values};
-use crate::connection::{Connection, DatabaseError, is_denied};
-use crate::guard::Problem;
-use crate::marker::{list, parse};
+use crate::connect::connection::{Connection, DatabaseError, is_denied};
+use crate::connect::name_lock::Problem;
+use crate::finish::marker::{list, parse};
 
 /// The tables, and their columns. Binary strings are compared byte by byte, with trailing spaces.
 const TABLES: [(&str, &str); 2] = [

@@ -11,10 +11,10 @@ use triumvir_adapter::copies::{JournalServer, Lock};
 use triumvir_adapter::database::Missed;
 use triumvir_participant::tables::{BranchRow, Changes, Prune, Stored, Wanted};
 
-use crate::connection::{Connection, DatabaseError, application_name};
-use crate::guard::{self, Facts, Guard, LOCK};
+use crate::connect::connection::{Connection, DatabaseError, application_name};
+use crate::connect::name_lock::{self, Facts, LOCK, NameLock};
+use crate::connect::servers::Servers;
 use crate::name::Names;
-use crate::servers::Servers;
 use crate::{Problem, StartError};
 
 /// The plans of prepared statements must not depend on how small the tables were when they were made.
@@ -30,7 +30,7 @@ const IS_SILENT: &str = "a.application_name = $2 and coalesce(clock_timestamp() 
 /// A PostgreSQL database that holds the journal of a participant.
 #[derive(Debug)]
 pub struct Journal {
-    guard: Guard,
+    name_lock: NameLock,
     call_timeout: Duration,
     /// Whether the database also has the participant's work.
     has_work: bool,
@@ -57,7 +57,7 @@ impl Journal {
     pub fn new(participant: &str, url: &str, call_timeout: Duration) -> Result<Self, StartError> {
         let names = Names::new(participant);
         Ok(Self {
-            guard: Guard {
+            name_lock: NameLock {
                 servers: Servers::of(url, &names, call_timeout)?,
                 names,
                 replication: None,
@@ -76,7 +76,7 @@ impl Journal {
     }
 
     fn name(&self) -> &str {
-        self.guard.names.participant()
+        self.name_lock.names.participant()
     }
 
     /// The name of the sessions that stand by or hold the lock. A new holder does not end these.
@@ -115,7 +115,7 @@ impl Journal {
 
     async fn contend(&self, link: &mut Link, idle_max: Duration) -> Result<Lock, DatabaseError> {
         let (connection, client) = (&link.connection, &link.connection.client);
-        let (prefix, name) = (self.guard.names.prefix(), self.session_name());
+        let (prefix, name) = (self.name_lock.names.prefix(), self.session_name());
         let [idle_max, call_max] = [idle_max, self.call_timeout].map(|time| time.as_secs_f64());
         let params: [&(dyn ToSql + Sync); 5] =
             [&prefix, &name, &idle_max, &call_max, &link.holder.0];
@@ -149,7 +149,7 @@ impl Journal {
     async fn check_no_other_role(&self, connection: &Connection) -> Result<(), Missed<String>> {
         let query = "select min(usename::text) from pg_stat_activity \
             where application_name = $1 and usename <> session_user and datname = current_database()";
-        let name = application_name(&self.guard.names);
+        let name = application_name(&self.name_lock.names);
         let params: [&(dyn ToSql + Sync); 1] = [&name];
         let other = connection.client.query_one_scalar(query, &params);
         match connection.run::<Option<String>>(other).await? {
@@ -166,8 +166,8 @@ impl JournalServer for Journal {
     type Facts = Facts;
 
     async fn open(&self) -> Result<Link, Missed<String>> {
-        let connection = self.guard.servers.connect().await.map_err(as_text)?;
-        match guard::problem(&connection).await? {
+        let connection = self.name_lock.servers.connect().await.map_err(as_text)?;
+        match name_lock::problem(&connection).await? {
             Some(Problem::PreparedTransactionsOff) if !self.has_work => {}
             Some(problem) => return Err(Missed::Problem(problem.to_string())),
             None => {}
@@ -182,7 +182,7 @@ impl JournalServer for Journal {
     async fn begin(&self, link: &mut Link) -> Result<Facts, Missed<String>> {
         let connection = &link.connection;
         if self.has_work {
-            guard::end_predecessors(connection, &self.guard.names).await?;
+            name_lock::end_predecessors(connection, &self.name_lock.names).await?;
             self.check_no_other_role(connection).await?;
         }
         let statements = match tables::Statements::prepare(connection).await {
@@ -198,7 +198,7 @@ impl JournalServer for Journal {
             prepared => prepared?,
         };
         link.statements = Some(statements);
-        self.guard
+        self.name_lock
             .facts(connection, None, true)
             .await
             .map_err(as_text)

@@ -8,7 +8,7 @@ use tokio_postgres::{Row, Statement};
 use triumvir_participant::TxnId;
 use triumvir_participant::tables::{BranchRow, Changes, Prune, StateRow, Stored, Wanted};
 
-use crate::connection::{Connection, DatabaseError};
+use crate::connect::connection::{Connection, DatabaseError};
 
 const EXIST: &str = "select to_regclass('triumvir_journal') is not null and to_regclass('triumvir_participant') is not null";
 

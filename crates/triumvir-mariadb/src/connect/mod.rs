@@ -1,0 +1,7 @@
+//! Connections to the server: its URL, encryption, and the lock on the participant's name.
+
+pub(crate) mod commands;
+pub(crate) mod connection;
+pub(crate) mod encryption;
+pub(crate) mod name_lock;
+pub(crate) mod server;

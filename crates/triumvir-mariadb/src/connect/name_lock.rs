@@ -1,0 +1,388 @@
+//! Checks the server, and takes a lock on the participant's name, so that only one adapter works under this name.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+use triumvir_adapter::database::{self, Missed};
+
+use crate::MariadbConfig;
+use crate::connect::connection::{Connection, DatabaseError, ErrorCode};
+use crate::connect::server::Server;
+use crate::finish::marker;
+use crate::journal::TermLocks;
+
+/// How often the session is checked. New transactions are refused from a restart of the server until then.
+const PING: Duration = Duration::from_secs(1);
+
+/// The first version that keeps a prepared transaction when its connection ends.
+const MARIADB_MIN: (u16, u16, u16) = (10, 5, 2);
+/// The oldest version that the tests were run with.
+const MYSQL_MIN: (u16, u16, u16) = (8, 0, 30);
+
+/// A server in a Galera cluster refuses `XA START` with this error number.
+const NOT_SUPPORTED: u16 = 1235;
+/// MySQL refuses `XA RECOVER` with this error number if the user lacks a right.
+const MAY_NOT_RECOVER: u16 = 1401;
+
+/// A problem that an operator must fix. The adapter does not start, or stops.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Problem {
+    /// The server is too old.
+    #[error(
+        "the server is {0}. The adapter needs MariaDB 10.5.2, MySQL 8.0.30, or a later version"
+    )]
+    Version(String),
+    /// The URL leads to a proxy that has its own connections to the server.
+    #[error(
+        "the URL leads to a pooler or proxy such as ProxySQL or MaxScale: the server knows the connection under \
+         another id. The adapter needs sessions of its own: give it the address of the server itself"
+    )]
+    Pooler,
+    /// The server cannot prepare transactions.
+    #[error(
+        "the server refuses XA transactions: {0}. A Galera cluster has none. Use a server with wsrep_on=OFF"
+    )]
+    NoXa(String),
+    /// A crash of the server's machine could lose votes, or only the connection that has voted could commit.
+    #[error(
+        "{name} is {value}, so prepared transactions can be lost or stay locked. Run \
+         `SET GLOBAL {name} = 1` as an administrator, and set it in the server's configuration file"
+    )]
+    Durability {
+        /// The setting.
+        name: &'static str,
+        /// Its value.
+        value: u64,
+    },
+    /// A table has an engine without transactions.
+    #[error(
+        "the table {0} has a storage engine other than InnoDB, so its changes cannot be rolled back. Run \
+         `ALTER TABLE {0} ENGINE = InnoDB`"
+    )]
+    Engine(String),
+    /// The adapter's user may not list prepared transactions.
+    #[error(
+        "the adapter's user may not list prepared transactions. Run \
+         `GRANT XA_RECOVER_ADMIN ON *.* TO {0}` as an administrator"
+    )]
+    Recover(String),
+    /// The table `triumvir_branch` is missing, and the adapter may not create it.
+    #[error(
+        "the adapter's user may not create the table triumvir_branch. Create it as an administrator \
+         in the participant's database, and grant the user SELECT, INSERT and DELETE on it: {0}"
+    )]
+    MissingTable(String),
+    /// This participant has voted in another database.
+    #[error(
+        "this data directory belongs to another database: the table triumvir_branch was created again, or \
+         the URL has changed. Start the adapter with the URL of the right database. If that database is \
+         lost for good, start with an empty data directory and --replace-lost-folder"
+    )]
+    OtherDatabase,
+    /// Another adapter runs under this participant's name.
+    #[error(
+        "another adapter works for the participant {participant} on this server, from {address}. Stop \
+         it first; if its machine is lost, the server releases its lock within half a minute"
+    )]
+    OtherAdapter {
+        /// The participant's name.
+        participant: String,
+        /// The host of the other adapter, and its connection.
+        address: String,
+    },
+}
+
+/// What does not change while the adapter holds the lock.
+#[derive(Debug)]
+pub struct Facts {
+    server: Server,
+    participant: String,
+    holder: Holder,
+    /// The identity of the database.
+    pub(crate) store: String,
+    server_id: u32,
+    /// Whether the server was a replica of the one in the last session.
+    pub(crate) has_failed_over: bool,
+}
+
+/// Who holds the lock.
+#[derive(Debug)]
+enum Holder {
+    /// An adapter with a data directory, on this connection.
+    Directory(u32),
+    /// A copy.
+    Copy(TermLocks),
+}
+
+impl Facts {
+    /// The facts of a copy. Its journal goes back with the database, so a failover changes nothing.
+    pub(crate) fn of_term(
+        server: Server,
+        participant: String,
+        store: String,
+        term: TermLocks,
+    ) -> Self {
+        Self {
+            server,
+            participant,
+            holder: Holder::Copy(term),
+            store,
+            server_id: 0,
+            has_failed_over: false,
+        }
+    }
+
+    /// Resets a connection, so that it can run another transaction.
+    pub(crate) async fn reset(&self, connection: &mut Connection) -> Result<(), DatabaseError> {
+        connection.reset().await?;
+        match &self.holder {
+            Holder::Directory(_) => Ok(()),
+            Holder::Copy(term) => term.join(connection).await,
+        }
+    }
+}
+
+/// The time in which the adapter holds the lock.
+pub(crate) type Session = database::Session<Facts>;
+
+/// The connection that holds the lock on the participant's name.
+async fn holder(
+    connection: &mut Connection,
+    participant: &str,
+) -> Result<Option<u32>, DatabaseError> {
+    let query = format!("SELECT is_used_lock('triumvir/{participant}')");
+    let holder = connection.rows::<Option<u32>>(&query).await?;
+    Ok(holder.into_iter().next().flatten())
+}
+
+/// The id of the server, and the ids of those whose transactions it has replicated last. MySQL does not show them: its
+/// GTIDs look the same after a restore.
+async fn replication(connection: &mut Connection) -> Result<(u32, Vec<u32>), DatabaseError> {
+    let query = "SELECT @@server_id, concat('' /*M! , @@gtid_slave_pos */)";
+    let row = connection.rows::<(u32, String)>(query).await?.pop();
+    let (own, position) = row.unwrap_or_default();
+    // Each GTID is DOMAIN-SERVER-NUMBER.
+    let server = |gtid: &str| gtid.split('-').nth(1)?.parse().ok();
+    Ok((own, position.split(',').filter_map(server).collect()))
+}
+
+/// Checks whether a database can take part in transactions. Takes no lock and changes nothing.
+///
+/// # Errors
+///
+/// The problem that an operator must fix first.
+pub async fn check(config: &MariadbConfig) -> Result<(), String> {
+    let server = Server::new(&config.url, config.call_timeout);
+    let server = server.map_err(|error| format!("the URL cannot be read: {error}"))?;
+    let inspected = async { inspect(&mut server.connect().await?, true).await }.await;
+    match inspected {
+        Ok(None) => Ok(()),
+        Ok(Some(problem)) => Err(problem.to_string()),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+/// What is needed to take the lock.
+#[derive(Debug)]
+pub struct NameLock {
+    pub(crate) server: Server,
+    pub(crate) participant: String,
+    /// The identity of the database in which this participant has voted.
+    pub(crate) store: Option<String>,
+}
+
+impl database::Server for NameLock {
+    type Connection = Connection;
+    type Facts = Facts;
+    type Problem = Problem;
+    type Code = ErrorCode;
+
+    async fn open(&self, last: Option<&Facts>) -> Result<Connection, Missed<Problem>> {
+        let mut connection = self.server.connect().await?;
+        match inspect(&mut connection, true).await? {
+            // Prepared transactions can be finished nevertheless.
+            Some(problem) if last.is_some() && problem != Problem::Pooler => {
+                tracing::error!(%problem, "the server has changed")
+            }
+            Some(problem) => return Err(Missed::Problem(problem)),
+            None => {}
+        }
+        Ok(connection)
+    }
+
+    async fn lock(
+        &self,
+        connection: &mut Connection,
+        last: Option<&Facts>,
+    ) -> Result<Option<String>, Missed<Problem>> {
+        let participant = &self.participant;
+        // After a restart of the server, the same number may belong to somebody else's connection.
+        if let Some(&Holder::Directory(last)) = last.map(|last| &last.holder)
+            && holder(connection, participant).await? == Some(last)
+        {
+            end(connection, last.into()).await?;
+        }
+        let query = format!("SELECT coalesce(get_lock('triumvir/{participant}', 0), 0)");
+        if connection.rows::<u8>(&query).await? == [1] {
+            return Ok(None);
+        }
+        let query = format!(
+            "SELECT coalesce((SELECT host FROM information_schema.processlist \
+                WHERE id = is_used_lock('triumvir/{participant}')), 'an unknown address')"
+        );
+        let address = connection.rows::<String>(&query).await?.pop();
+        Ok(Some(address.unwrap_or_default()))
+    }
+
+    async fn begin(
+        &self,
+        connection: &mut Connection,
+        last: Option<&Facts>,
+    ) -> Result<Facts, Missed<Problem>> {
+        let store = marker::create(connection).await?;
+        let store = store.map_err(Missed::Problem)?;
+        let known = last.map(|last| &last.store).or(self.store.as_ref());
+        if known.is_some_and(|known| *known != store) {
+            return Err(Missed::Problem(Problem::OtherDatabase));
+        }
+        let (server_id, sources) = replication(connection).await?;
+        let has_failed_over = last
+            .is_some_and(|last| last.server_id != server_id && sources.contains(&last.server_id));
+        tracing::info!(has_failed_over, "connected to the database");
+        Ok(Facts {
+            server: self.server.clone(),
+            participant: self.participant.clone(),
+            holder: Holder::Directory(connection.id()),
+            store,
+            server_id,
+            has_failed_over,
+        })
+    }
+
+    async fn ended(&self, mut connection: Connection) -> String {
+        loop {
+            if let Err(error) = connection.ping().await {
+                return error.to_string();
+            }
+            sleep(PING).await;
+        }
+    }
+
+    fn other_adapter(&self, address: String) -> Problem {
+        Problem::OtherAdapter {
+            participant: self.participant.clone(),
+            address,
+        }
+    }
+
+    async fn connect(facts: &Facts) -> Result<Connection, DatabaseError> {
+        let mut connection = facts.server.connect().await?;
+        let id = match &facts.holder {
+            Holder::Directory(id) => *id,
+            Holder::Copy(term) => return term.join(&mut connection).await.map(|()| connection),
+        };
+        match holder(&mut connection, &facts.participant).await? == Some(id) {
+            true => Ok(connection),
+            false => Err(DatabaseError::Unreachable(
+                "the database was restarted, and the adapter is about to connect again".to_owned(),
+            )),
+        }
+    }
+}
+
+/// What the server says about a connection that the adapter wants to end.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Kill {
+    /// It did not exist any more.
+    Gone,
+    /// It is about to end.
+    Ending,
+    /// It is open, and belongs to another user.
+    Denied,
+}
+
+/// Ends a connection. Unlike the process list, the answer also shows those of other users.
+pub(crate) async fn end(connection: &mut Connection, id: u64) -> Result<Kill, DatabaseError> {
+    const UNKNOWN: u16 = 1094;
+    const NOT_OWNER: u16 = 1095;
+    match connection.execute(&format!("KILL CONNECTION {id}")).await {
+        Ok(()) => Ok(Kill::Ending),
+        Err(error) if error.is(&UNKNOWN) => Ok(Kill::Gone),
+        Err(error) if error.is(&NOT_OWNER) => Ok(Kill::Denied),
+        Err(error) => Err(error),
+    }
+}
+
+/// Looks for a reason why the server cannot take part in transactions, or without `has_work`, cannot hold a journal.
+pub(crate) async fn inspect(
+    connection: &mut Connection,
+    has_work: bool,
+) -> Result<Option<Problem>, DatabaseError> {
+    // The greeting of the server has only 32 bits for it.
+    let id = connection.rows::<u32>("SELECT connection_id() & 4294967295");
+    if id.await? != [connection.id()] {
+        return Ok(Some(Problem::Pooler));
+    }
+    let query = "SELECT version(), @@read_only NOT IN ('0', 'OFF'), @@innodb_flush_log_at_trx_commit, \
+         if(@@log_bin, @@sync_binlog, 1)";
+    let facts = connection.rows::<(String, bool, u64, u64)>(query).await?;
+    let Some((version, read_only, flush, sync)) = facts.into_iter().next() else {
+        return Err(DatabaseError::Unreachable("no answer".to_owned()));
+    };
+    let oldest = match version.contains("MariaDB") {
+        true => MARIADB_MIN,
+        false => MYSQL_MIN,
+    };
+    if connection.version() < oldest {
+        return Ok(Some(Problem::Version(version)));
+    }
+    // Galera cannot hold a journal, either: each of its servers has its own named locks.
+    let xid = format!("'triumvir/{}'", connection.id());
+    match connection.execute(&format!("XA START {xid}")).await {
+        Err(error) if error.is(&NOT_SUPPORTED) => {
+            return Ok(Some(Problem::NoXa(error.to_string())));
+        }
+        started => started?,
+    }
+    let end = format!("XA END {xid}; XA ROLLBACK {xid}");
+    connection.execute(&end).await?;
+    match connection.execute("XA RECOVER").await {
+        Err(error) if error.is(&MAY_NOT_RECOVER) && !has_work => {}
+        Err(error) if error.is(&MAY_NOT_RECOVER) => {
+            let user = connection.rows::<String>("SELECT current_user()").await?;
+            let user = user.concat();
+            let (name, host) = user.rsplit_once('@').unwrap_or((&user, "%"));
+            return Ok(Some(Problem::Recover(format!("'{name}'@'{host}'"))));
+        }
+        listed => listed?,
+    }
+    if read_only {
+        let reason = "the server is read-only; it may be a replica".to_owned();
+        return Err(DatabaseError::Unreachable(reason));
+    }
+    // MariaDB has no such setting, and always does it.
+    let detached = match version.contains("MariaDB") || !has_work {
+        true => 1,
+        false => {
+            let detach = connection.rows("SELECT @@global.xa_detach_on_prepare");
+            detach.await?.into_iter().next().unwrap_or_default()
+        }
+    };
+    let settings = [
+        ("innodb_flush_log_at_trx_commit", flush),
+        ("sync_binlog", sync),
+        ("xa_detach_on_prepare", detached),
+    ];
+    if let Some((name, value)) = settings.into_iter().find(|(_, value)| *value != 1) {
+        return Ok(Some(Problem::Durability { name, value }));
+    }
+    if !has_work {
+        return Ok(None);
+    }
+    // The user sees only the tables on which it has rights.
+    let query = "SELECT concat(table_schema, '.', table_name) FROM information_schema.tables \
+         WHERE table_type = 'BASE TABLE' AND engine <> 'InnoDB' AND table_schema NOT IN \
+            ('mysql', 'information_schema', 'performance_schema', 'sys') LIMIT 1";
+    let tables = connection.rows::<String>(query).await?;
+    Ok(tables.into_iter().next().map(Problem::Engine))
+}

@@ -1,0 +1,159 @@
+//! The server: its address, and the settings of every session.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use mysql_async::{Conn, DriverError, Error, Opts, OptsBuilder};
+use tokio::time::timeout;
+use triumvir_participant::certificate::with_remedy;
+use url::Url;
+
+use crate::connect::connection::{Connection, DatabaseError, explain};
+use crate::connect::encryption::{self, Encryption};
+
+/// Settings of the adapter's sessions: everything that it relies on, because an administrator can change every default.
+///
+/// A server that has lost this machine ends its sessions after 20 seconds. Two databases do not see each other's locks,
+/// so only the lock timeouts end a deadlock between them. MySQL skips what is in `/*M! */`, and MariaDB what is in
+/// `/*!80000 */`.
+const SESSION: &str = "SET SESSION TRANSACTION READ WRITE; \
+    SET SESSION autocommit = 1, wait_timeout = 20, \
+    /*M!100300 idle_transaction_timeout = 0, max_statement_time = 0, */ /*!80000 max_execution_time = 0, */ \
+    innodb_lock_wait_timeout = 3, lock_wait_timeout = 3, completion_type = 'NO_CHAIN', @triumvir = 1";
+
+/// The connection settings of a server.
+#[derive(Clone)]
+pub(crate) struct Server {
+    options: Opts,
+    encryption: Option<Encryption>,
+    password_file: Option<PathBuf>,
+    call_timeout: Duration,
+}
+
+/// Without the options, which may have a password.
+impl fmt::Debug for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Server").finish_non_exhaustive()
+    }
+}
+
+impl Server {
+    /// # Errors
+    ///
+    /// The URL cannot be read, or asks for something that this adapter cannot do.
+    pub(crate) fn new(url: &str, call_timeout: Duration) -> Result<Self, String> {
+        let url = match url.strip_prefix("mariadb://") {
+            Some(rest) => format!("mysql://{rest}"),
+            None => url.to_owned(),
+        };
+        let (_, rest) = url.split_once("://").unwrap_or_default();
+        let authority = rest.split(['/', '?']).next().unwrap_or_default();
+        if authority
+            .rsplit('@')
+            .next()
+            .is_some_and(|hosts| hosts.contains(','))
+        {
+            return Err(
+                "it names several hosts. Use one name or address that moves to the new primary"
+                    .to_owned(),
+            );
+        }
+        let mut url = Url::parse(&url).map_err(|error| error.to_string())?;
+        let encryption = encryption::take_settings(&mut url)?;
+        let password_file = take_password_file(&mut url);
+        let options = Opts::from_url(url.as_str()).map_err(|error| error.to_string())?;
+        if password_file.is_some() && options.pass().is_some() {
+            return Err("it has both a password and password-file".to_owned());
+        }
+        if options.ssl_opts().is_some() {
+            return Err("write ssl-mode=REQUIRED in place of require_ssl=true".to_owned());
+        }
+        // The URL has an IPv6 address in brackets.
+        let host = options.ip_or_hostname().trim_matches(['[', ']']).to_owned();
+        let options = OptsBuilder::from_opts(options)
+            .ip_or_hostname(host)
+            // Count the rows that a statement finds, also if it changes no value in them.
+            .client_found_rows(true)
+            .prefer_socket(false)
+            .setup(vec![SESSION]);
+        let options = Opts::from(options);
+        let encryption = match options.socket() {
+            // What goes through a socket does not leave the machine.
+            Some(_) => encryption.map_or(Ok(None), Encryption::at_socket)?,
+            None => encryption,
+        };
+        Ok(Self {
+            options,
+            encryption,
+            password_file,
+            call_timeout,
+        })
+    }
+
+    /// Like [`new`](Self::new), for a URL that must name a database.
+    pub(crate) fn of_database(url: &str, call_timeout: Duration) -> Result<Self, String> {
+        let server = Self::new(url, call_timeout)?;
+        match server.options.db_name() {
+            None | Some("") => Err("it names no database: mysql://USER@HOST/DATABASE".to_owned()),
+            Some(_) => Ok(server),
+        }
+    }
+
+    pub(crate) async fn connect(&self) -> Result<Connection, DatabaseError> {
+        let options = self.options().map_err(DatabaseError::Unreachable)?;
+        match timeout(self.call_timeout, self.open(options)).await {
+            Ok(Ok(conn)) => Ok(Connection {
+                conn,
+                call_timeout: self.call_timeout,
+                slot: None,
+            }),
+            Ok(Err(error)) => Err(DatabaseError::Unreachable(with_remedy(explain(&error)))),
+            Err(_) => {
+                let reason = format!("no connection within {:?}", self.call_timeout);
+                Err(DatabaseError::Unreachable(reason))
+            }
+        }
+    }
+
+    /// Reads the password file each time, so that the password can be rotated.
+    fn options(&self) -> Result<Opts, String> {
+        let options = self.options.clone();
+        let Some(file) = &self.password_file else {
+            return Ok(options);
+        };
+        let text = std::fs::read_to_string(file);
+        let text = text.map_err(|error| format!("password-file={}: {error}", file.display()))?;
+        let password = text.trim_end_matches(['\r', '\n']);
+        Ok(OptsBuilder::from_opts(options).pass(Some(password)).into())
+    }
+
+    async fn open(&self, options: Opts) -> Result<Conn, Error> {
+        let Some(encryption) = &self.encryption else {
+            return Conn::new(options).await;
+        };
+        // New options read the files again: they may have been renewed.
+        let encrypted = OptsBuilder::from_opts(options.clone()).ssl_opts(encryption.options());
+        match Conn::new(encrypted).await {
+            // As for the client `mysql`, a handshake that fails is no reason to go on in clear text.
+            Err(Error::Driver(DriverError::NoClientSslFlagFromServer))
+                if encryption.is_optional() =>
+            {
+                Conn::new(options).await
+            }
+            opened => opened,
+        }
+    }
+}
+
+fn take_password_file(url: &mut Url) -> Option<PathBuf> {
+    let pairs = url.query_pairs().into_owned();
+    let (mut files, others): (Vec<_>, Vec<_>) =
+        pairs.partition(|(name, _)| name.replace('_', "-") == "password-file");
+    let (_, file) = files.pop()?;
+    url.set_query(None);
+    if !others.is_empty() {
+        url.query_pairs_mut().extend_pairs(others);
+    }
+    Some(file.into())
+}

@@ -1,0 +1,242 @@
+//! The table `triumvir_branch`. Each branch inserts one row into it, its *marker*.
+//!
+//! - If other connections see the marker, the branch is committed. The answer to `XA COMMIT` does not
+//!   prove this.
+//! - If the marker exists, but is not committed, the branch is prepared.
+//! - If there is no marker, the branch was rolled back, or never prepared.
+//!
+//! `connection` is the id of the adapter's connection. An application writes the negative id of its own, or 0 in
+//! MySQL, where a prepared branch belongs to no connection.
+//!
+//! The primary key also refuses to run a committed transaction again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, SystemTime};
+
+use triumvir_participant::TxnId;
+use uuid::{NoContext, Timestamp, Uuid};
+
+use crate::connect::connection::{Connection, DatabaseError, is_denied};
+use crate::connect::name_lock::Problem;
+
+const TABLE: &str = "triumvir_branch";
+
+/// How long the marker of a committed transaction is kept.
+const KEPT: Duration = Duration::from_secs(24 * 60 * 60);
+/// How much longer, so that a comparison with them can end.
+const COMPARED: Duration = Duration::from_secs(60 * 60);
+
+/// Maximum number of markers that are removed at once.
+pub(crate) const REMOVED_AT_ONCE: usize = 1000;
+
+/// The error number of the server.
+const TABLE_EXISTS: u16 = 1050;
+
+/// What the markers show about a branch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum State {
+    Committed,
+    /// It is prepared, or is being finished right now.
+    Prepared(Prepared),
+    /// It has changed nothing.
+    Absent,
+}
+
+/// A branch that is not committed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Prepared {
+    /// The connection that has prepared it, if it may still be open. In MariaDB, no other connection can finish the
+    /// branch before it is closed.
+    pub(crate) owner: Option<u64>,
+    /// Whether the adapter has prepared it, and not an application.
+    pub(crate) from_request: bool,
+    pub(crate) age: Duration,
+}
+
+/// Creates the table if it is missing. Returns its comment, which identifies this database: the comment
+/// is chosen when the table is created.
+pub(crate) async fn create(
+    connection: &mut Connection,
+) -> Result<Result<String, Problem>, DatabaseError> {
+    let query = format!(
+        "SELECT table_comment, coalesce(engine, '') FROM information_schema.tables \
+         WHERE table_schema = database() AND table_name = '{TABLE}'"
+    );
+    for _ in 0..2 {
+        match connection.rows::<(String, String)>(&query).await?.pop() {
+            Some((comment, engine)) if engine == "InnoDB" => return Ok(Ok(comment)),
+            Some(_) => return Ok(Err(Problem::Engine(TABLE.to_owned()))),
+            None => {}
+        }
+        let statement = creation();
+        match connection.execute(&statement).await {
+            Ok(()) => {}
+            Err(error) if error.is(&TABLE_EXISTS) => {}
+            Err(error) if is_denied(&error) => {
+                return Ok(Err(Problem::MissingTable(statement)));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Err(DatabaseError::Unreachable(format!(
+        "the table {TABLE} was created, but is not visible"
+    )))
+}
+
+/// The statement that creates the table.
+fn creation() -> String {
+    format!(
+        "CREATE TABLE {TABLE} (participant varchar(40), txn char(36), connection bigint NOT NULL, \
+         began timestamp(3) NOT NULL DEFAULT current_timestamp(3), PRIMARY KEY (participant, txn)) \
+         ENGINE = InnoDB CHARACTER SET ascii COLLATE ascii_bin COMMENT = 'Triumvir {}'",
+        Uuid::new_v4()
+    )
+}
+
+/// The statement that inserts the marker of a branch.
+pub(crate) fn insertion(participant: &str, txn: TxnId) -> String {
+    format!(
+        "INSERT INTO {TABLE} (participant, txn, connection) \
+         VALUES ('{participant}', '{txn}', connection_id())"
+    )
+}
+
+/// The statement that locks the marker of a branch, and so waits until the branch has ended. It locks nothing else.
+pub(crate) fn lock(participant: &str, txn: TxnId) -> String {
+    format!(
+        "SET innodb_lock_wait_timeout = 1; SET TRANSACTION ISOLATION LEVEL READ COMMITTED; \
+         SELECT 1 FROM {TABLE} WHERE participant = '{participant}' AND txn = '{txn}' FOR UPDATE"
+    )
+}
+
+/// Whether the branch is committed. `connection` must have no open transaction.
+pub(crate) async fn is_committed(
+    connection: &mut Connection,
+    participant: &str,
+    txn: TxnId,
+) -> Result<bool, DatabaseError> {
+    // The first statement applies to the next one only. The server's default may be to show rows that are not committed.
+    let query = format!(
+        "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; \
+         SELECT 1 FROM {TABLE} WHERE participant = '{participant}' AND txn = '{txn}'"
+    );
+    Ok(!connection.rows::<u8>(&query).await?.is_empty())
+}
+
+/// What the markers show about a branch. `connection` must have no open transaction.
+pub(crate) async fn state(
+    connection: &mut Connection,
+    participant: &str,
+    txn: TxnId,
+) -> Result<State, DatabaseError> {
+    if is_committed(connection, participant, txn).await? {
+        return Ok(State::Committed);
+    }
+    let prepared = prepared(connection, participant, &[txn])
+        .await?
+        .remove(&txn);
+    Ok(prepared.map_or(State::Absent, State::Prepared))
+}
+
+/// Those of the transactions that have a marker. Some may be committed. `connection` must have no open transaction.
+pub(crate) async fn prepared(
+    connection: &mut Connection,
+    participant: &str,
+    txns: &[TxnId],
+) -> Result<BTreeMap<TxnId, Prepared>, DatabaseError> {
+    if txns.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    // Connection ids begin again when the server starts. So the owner of an older branch is gone. Local time would be
+    // wrong in the night in which clocks are set back.
+    let query = format!(
+        "SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED; \
+         SELECT b.txn, b.connection, CAST(greatest(0, unix_timestamp() - unix_timestamp(b.began)) AS UNSIGNED), \
+            unix_timestamp(b.began) >= unix_timestamp() - (SELECT variable_value \
+                FROM /*M! information_schema. */ /*!80000 performance_schema. */ global_status WHERE variable_name = 'UPTIME') \
+         FROM {TABLE} b WHERE b.participant = '{participant}' AND b.txn IN ({})",
+        list(txns)
+    );
+    let rows = connection.rows::<(String, i64, u64, bool)>(&query).await?;
+    let read = |(id, connection, age, since_start): (String, i64, _, bool)| {
+        let prepared = Prepared {
+            owner: (since_start && connection != 0).then_some(connection.unsigned_abs()),
+            from_request: connection > 0,
+            age: Duration::from_secs(age),
+        };
+        Some((parse(&id)?, prepared))
+    };
+    Ok(rows.into_iter().filter_map(read).collect())
+}
+
+/// The oldest transaction whose marker is kept at the time `now`. Transaction ids are ordered by their time.
+pub(crate) fn oldest(now: SystemTime) -> TxnId {
+    let since = (now - KEPT)
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .unwrap_or_default();
+    let since = Timestamp::from_unix(NoContext, since.as_secs(), 0);
+    TxnId::from_u128(Uuid::new_v7(since).as_u128())
+}
+
+/// The transactions whose markers are old enough to be removed. With `has_journal`, without those whose branch is live
+/// there: only the marker tells the next holder that such a branch is committed.
+pub(crate) async fn old(
+    connection: &mut Connection,
+    participant: &str,
+    has_journal: bool,
+) -> Result<Vec<TxnId>, DatabaseError> {
+    // Somebody may still compare the markers with what was committed.
+    let since = oldest(SystemTime::now() - COMPARED);
+    let not_live = match has_journal {
+        true => format!(
+            "AND txn NOT IN (SELECT txn FROM triumvir_journal WHERE name = '{participant}' AND ended IS NULL)"
+        ),
+        false => String::new(),
+    };
+    let query = format!(
+        "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; \
+         SELECT txn FROM {TABLE} WHERE participant = '{participant}' AND txn < '{since}' {not_live} \
+         LIMIT {REMOVED_AT_ONCE}"
+    );
+    Ok(ids(connection.rows(&query).await?))
+}
+
+/// Those of the transactions that are committed. `connection` must have no open transaction.
+pub(crate) async fn committed(
+    connection: &mut Connection,
+    participant: &str,
+    txns: &[TxnId],
+) -> Result<BTreeSet<TxnId>, DatabaseError> {
+    let query = format!(
+        "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; \
+         SELECT txn FROM {TABLE} WHERE participant = '{participant}' AND txn IN ({})",
+        list(txns)
+    );
+    Ok(ids(connection.rows(&query).await?))
+}
+
+fn ids<T: FromIterator<TxnId>>(found: Vec<String>) -> T {
+    found.iter().filter_map(|id| parse(id)).collect()
+}
+
+pub(crate) fn parse(id: &str) -> Option<TxnId> {
+    Some(TxnId::from_u128(Uuid::parse_str(id).ok()?.as_u128()))
+}
+
+pub(crate) fn list(txns: &[TxnId]) -> String {
+    let txns: Vec<_> = txns.iter().map(|txn| format!("'{txn}'")).collect();
+    txns.join(",")
+}
+
+/// Removes markers.
+pub(crate) async fn remove(
+    connection: &mut Connection,
+    participant: &str,
+    txns: &[TxnId],
+) -> Result<(), DatabaseError> {
+    let statement = format!(
+        "DELETE FROM {TABLE} WHERE participant = '{participant}' AND txn IN ({})",
+        list(txns)
+    );
+    connection.execute(&statement).await
+}
