@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures::{Stream, StreamExt as _};
 use openraft::base::BoxStream;
 use openraft::errors::RPCError;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use openraft::{OptionalSend, RPCTypes};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -32,7 +32,7 @@ const IDLE: Duration = Duration::from_secs(3600);
 /// How long a request without entries waits for the next request.
 const NOTICE_DELAY: Duration = Duration::from_millis(10);
 
-type Item = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
+type Item = Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 /// Opens a stream with the request `first`, within `limit`, and sends `input` through it.
 pub(crate) async fn open<'s, S>(
@@ -121,13 +121,14 @@ where
         }
     }
 
-    async fn next_response(&mut self) -> Result<Option<StreamAppendResult<TypeConfig>>, CallError> {
+    async fn next_response(&mut self) -> Result<Option<AppendResult<TypeConfig>>, CallError> {
         loop {
-            let now = Instant::now();
-            let deadline = self
-                .unanswered
-                .front()
-                .map_or(now + IDLE, |sent| *sent + self.peer.append_timeout);
+            let deadline = match (self.unanswered.front(), &self.input) {
+                (Some(sent), _) => *sent + self.peer.append_timeout,
+                (None, Some(_)) => Instant::now() + IDLE,
+                // openraft polls a stream to its end, and a paused follower would never close it.
+                (None, None) => Instant::now() + self.peer.append_timeout,
+            };
             tokio::select! {
                 biased;
                 response = self.responses.message() => {
@@ -151,6 +152,9 @@ where
                 () = tokio::time::sleep_until(deadline) => {
                     if !self.unanswered.is_empty() {
                         return Err(CallError::Timeout);
+                    }
+                    if self.input.is_none() {
+                        return Ok(None);
                     }
                 }
             }
@@ -215,14 +219,15 @@ pub(crate) fn request_from(
     })
 }
 
-pub(crate) fn result(result: StreamAppendResult<TypeConfig>) -> v1::AppendResponse {
+pub(crate) fn result(result: AppendResult<TypeConfig>) -> v1::AppendResponse {
     use v1::append_response::{Matched, Result};
     let result = match result {
         Ok(last) => Result::Matched(Matched {
             last: last.as_ref().map(codec::log_id),
         }),
-        Err(StreamAppendError::Conflict(at)) => Result::Conflict(codec::log_id(&at)),
-        Err(StreamAppendError::HigherVote(vote)) => Result::HigherVote(codec::vote(&vote)),
+        // Without the hint, the leader finds the last matching entry by a binary search.
+        Err(AppendError::Conflict { log_id, hint: _ }) => Result::Conflict(codec::log_id(&log_id)),
+        Err(AppendError::HigherVote(vote)) => Result::HigherVote(codec::vote(&vote)),
     };
     v1::AppendResponse {
         result: Some(result),
@@ -231,15 +236,16 @@ pub(crate) fn result(result: StreamAppendResult<TypeConfig>) -> v1::AppendRespon
 
 pub(crate) fn result_from(
     response: v1::AppendResponse,
-) -> Result<StreamAppendResult<TypeConfig>, DecodeError> {
+) -> Result<AppendResult<TypeConfig>, DecodeError> {
     use v1::append_response::Result;
     Ok(
         match response.result.ok_or(DecodeError::Missing("result"))? {
             Result::Matched(matched) => Ok(matched.last.map(codec::log_id_from)),
-            Result::Conflict(at) => Err(StreamAppendError::Conflict(codec::log_id_from(at))),
-            Result::HigherVote(vote) => {
-                Err(StreamAppendError::HigherVote(codec::vote_from(Some(vote))?))
-            }
+            Result::Conflict(at) => Err(AppendError::Conflict {
+                log_id: codec::log_id_from(at),
+                hint: None,
+            }),
+            Result::HigherVote(vote) => Err(AppendError::HigherVote(codec::vote_from(Some(vote))?)),
         },
     )
 }

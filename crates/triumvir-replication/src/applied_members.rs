@@ -12,6 +12,7 @@ pub(crate) struct AppliedMembers(Arc<Mutex<Entries>>);
 #[derive(Debug, Default)]
 struct Entries {
     index: u64,
+    stored: StoredMembership,
     members: Members,
     used: BTreeSet<u64>,
 }
@@ -21,6 +22,7 @@ impl AppliedMembers {
     pub(crate) fn apply(&self, membership: &StoredMembership) {
         let mut entries = self.lock();
         entries.index = membership.log_id().as_ref().map_or(0, |id| id.index);
+        entries.stored = membership.clone();
         entries.members = Members::of(membership.membership());
         let nodes: Vec<u64> = membership.membership().nodes().map(|(id, _)| *id).collect();
         entries.used.extend(nodes);
@@ -57,6 +59,11 @@ impl AppliedMembers {
     /// The members.
     pub(crate) fn members(&self) -> Members {
         self.lock().members.clone()
+    }
+
+    /// The members as openraft has them, with the id of their log entry.
+    pub(crate) fn stored(&self) -> StoredMembership {
+        self.lock().stored.clone()
     }
 
     fn lock(&self) -> MutexGuard<'_, Entries> {

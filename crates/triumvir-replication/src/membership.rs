@@ -1,5 +1,5 @@
 //! Changes the members of the cluster. Each change is first checked against the applied members.
-//! openraft changes voters in two steps: between them, the old and the new voters decide together.
+//! Voters change in two steps: between them, the old and the new voters decide together.
 //! [`MembershipError`] lists the errors of every change.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,16 +7,20 @@ use std::time::Duration;
 
 use openraft::ChangeMembers;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
+use openraft::raft::Precondition;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, sleep};
 
 use crate::error::{MembershipError, ReadError};
+use crate::machine::Raft;
 use crate::replicated_log::ReplicatedLog;
 use crate::status::PeerStatus;
-use crate::types::{Member, Members, TypeConfig};
+use crate::types::{Member, Members, Membership, Payload, TypeConfig};
 
 /// Held while the members are checked and changed.
 type ChangeLock = OwnedMutexGuard<()>;
+
+type ChangeError = RaftError<TypeConfig, ClientWriteError<TypeConfig>>;
 
 impl ReplicatedLog {
     /// Adds `replica` as a learner and starts to replicate to it. Does not wait until it has caught
@@ -47,7 +51,7 @@ impl ReplicatedLog {
             });
         }
         let change = ChangeMembers::AddNodes(BTreeMap::from([(replica, member)]));
-        self.run_change(lock, change, true).await.map(drop)
+        self.change_nodes(lock, change).await
     }
 
     /// Records the disk id of the member `replica`, if it has none yet.
@@ -65,7 +69,7 @@ impl ReplicatedLog {
                 let address = member.address.clone();
                 let member = Member { address, disk };
                 let change = ChangeMembers::SetNodes(BTreeMap::from([(replica, member)]));
-                self.run_change(lock, change, true).await.map(drop)
+                self.change_nodes(lock, change).await
             }
             known => Err(MembershipError::OtherDisk { replica, known }),
         }
@@ -85,8 +89,8 @@ impl ReplicatedLog {
             return Ok(());
         }
         self.retry(|| self.check_lag(replica)).await?;
-        let change = ChangeMembers::AddVoterIds(BTreeSet::from([replica]));
-        self.run_change(lock, change, true).await.map(drop)
+        self.change_voters(lock, |voters| voters.insert(replica))
+            .await
     }
 
     /// Removes `replica`, voter or learner, for good; its id cannot be reused. Removing it again
@@ -103,10 +107,9 @@ impl ReplicatedLog {
             Err(MembershipError::Removed { .. }) => return Ok(()),
             known => known?,
         };
-        let nodes = BTreeSet::from([replica]);
         if !members.voters.contains_key(&replica) {
-            let change = ChangeMembers::RemoveNodes(nodes);
-            return self.run_change(lock, change, false).await.map(drop);
+            let change = ChangeMembers::RemoveNodes(BTreeSet::from([replica]));
+            return self.change_nodes(lock, change).await;
         }
         let remaining = members.voters.keys().filter(|voter| **voter != replica);
         let voters = remaining.clone().count();
@@ -135,8 +138,8 @@ impl ReplicatedLog {
         if replica == self.config.replica {
             return Err(MembershipError::IsLeader { replica });
         }
-        let change = ChangeMembers::RemoveVoters(nodes);
-        self.run_change(lock, change, false).await.map(drop)
+        self.change_voters(lock, |voters| voters.remove(&replica))
+            .await
     }
 
     /// Replaces the address of the member `replica`. Its disk id stays.
@@ -150,7 +153,7 @@ impl ReplicatedLog {
         let disk = self.known(&members, replica)?.disk;
         let member = Member { address, disk };
         let change = ChangeMembers::SetNodes(BTreeMap::from([(replica, member)]));
-        self.run_change(lock, change, true).await.map(drop)
+        self.change_nodes(lock, change).await
     }
 
     /// Finishes a change of voters whose leader was lost between its two steps. The leader should
@@ -181,8 +184,8 @@ impl ReplicatedLog {
         self.wait_members_published().await;
         let lock = match self.applied_members.members().changing {
             true => {
-                let finish = ChangeMembers::AddVoterIds(BTreeSet::new());
-                self.run_change(lock, finish, false).await?
+                self.run_change(lock, second_step(self.raft.clone()))
+                    .await?
             }
             false => lock,
         };
@@ -248,22 +251,58 @@ impl ReplicatedLog {
             .is_some_and(|age| Duration::from_millis(age) <= most)
     }
 
-    /// Runs the change to completion even if the caller is cancelled. Returns the lock. If `keep`
-    /// is true, voters that the change removes stay as learners.
-    async fn run_change(
+    /// Adds, changes or removes a member that keeps its role.
+    async fn change_nodes(
         &self,
         lock: ChangeLock,
         change: ChangeMembers<u64, Member>,
-        keep: bool,
-    ) -> Result<ChangeLock, MembershipError> {
+    ) -> Result<(), MembershipError> {
         let raft = self.raft.clone();
+        let change = async move { raft.change_membership(change, true).await.map(drop) };
+        self.run_change(lock, change).await.map(drop)
+    }
+
+    /// Makes both steps. A voter that `change` removes is no member afterwards.
+    ///
+    /// openraft would change a single voter in one step. Earlier releases make two, and replicas of both kinds can lead
+    /// one cluster in turn, so all make two.
+    async fn change_voters(
+        &self,
+        lock: ChangeLock,
+        change: impl FnOnce(&mut BTreeSet<u64>) -> bool,
+    ) -> Result<(), MembershipError> {
+        let applied = self.applied_members.stored();
+        let old: BTreeSet<u64> = applied.membership().voter_ids().collect();
+        let mut new = old.clone();
+        change(&mut new);
+        let nodes = applied.membership().nodes();
+        let nodes: BTreeMap<_, _> = nodes.map(|(id, node)| (*id, node.clone())).collect();
+        let joint =
+            Membership::new(vec![old, new], nodes).map_err(|error| MembershipError::Refused {
+                reason: error.to_string(),
+            })?;
+        let unchanged = Precondition::LastMembershipLogId {
+            last_membership_log_id: *applied.log_id(),
+        };
+        let raft = self.raft.clone();
+        let change = async move {
+            raft.append_membership(joint, Payload::Blank, [unchanged])
+                .await?;
+            second_step(raft).await
+        };
+        self.run_change(lock, change).await.map(drop)
+    }
+
+    /// Runs the change to completion even if the caller is cancelled. Returns the lock.
+    async fn run_change(
+        &self,
+        lock: ChangeLock,
+        change: impl Future<Output = Result<(), ChangeError>> + Send + 'static,
+    ) -> Result<ChangeLock, MembershipError> {
         let before = self.applied_members.index();
-        let changed = tokio::spawn(async move {
-            let changed = raft.change_membership(change, keep).await;
-            (lock, changed)
-        });
+        let changed = tokio::spawn(async move { (lock, change.await) });
         match changed.await {
-            Ok((lock, Ok(_))) => {
+            Ok((lock, Ok(()))) => {
                 self.wait_members_published().await;
                 Ok(lock)
             }
@@ -278,12 +317,15 @@ impl ReplicatedLog {
     }
 }
 
+/// Leaves only the new voters.
+async fn second_step(raft: Raft) -> Result<(), ChangeError> {
+    let none = ChangeMembers::AddVoterIds(BTreeSet::new());
+    raft.change_membership(none, false).await.map(drop)
+}
+
 /// `started` means that at least the first step of the change is in force. Then it is unknown
 /// whether the whole change is.
-fn membership_error(
-    error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>,
-    started: bool,
-) -> MembershipError {
+fn membership_error(error: ChangeError, started: bool) -> MembershipError {
     match error {
         RaftError::Fatal(fatal) => MembershipError::Stopped {
             reason: fatal.to_string(),

@@ -12,7 +12,7 @@ use openraft::network::{
     Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
 };
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderError,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderError,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RPCTypes, RaftNetworkFactory};
@@ -67,7 +67,7 @@ impl PeerClient {
         &self,
         request: AppendEntriesRequest<TypeConfig>,
         limit: Duration,
-    ) -> Result<StreamAppendResult<TypeConfig>, CallError> {
+    ) -> Result<AppendResult<TypeConfig>, CallError> {
         let message = append_stream::request(request, self.envelope());
         let response = self.call(limit, message, async |mut client, request| {
             client.append(request).await
@@ -85,7 +85,8 @@ impl PeerClient {
             envelope: self.envelope(),
             vote: Some(codec::vote(&request.vote)),
             last: request.last_log_id.as_ref().map(codec::log_id),
-            leadership_transfer: request.leadership_transfer,
+            leadership_transfer: request.leadership_transfer_from.is_some(),
+            transferred_by: request.leadership_transfer_from.as_ref().map(codec::vote),
         };
         let response = self
             .call(limit, message, async |mut client, request| match pre_vote {
@@ -117,7 +118,7 @@ impl NetStreamAppend<TypeConfig> for PeerClient {
     ) -> BoxFuture<
         's,
         Result<
-            BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>,
+            BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>,
             RPCError<TypeConfig>,
         >,
     >

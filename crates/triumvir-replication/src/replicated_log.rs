@@ -175,6 +175,10 @@ impl ReplicatedLog {
                 RaftError::APIError(RaftInitializeError::NotInMembers(_)) => {
                     InitializeError::NotAMember
                 }
+                // The only invalid set of equal voters is the empty one.
+                RaftError::APIError(RaftInitializeError::InvalidMembership(_)) => {
+                    InitializeError::NotAMember
+                }
                 RaftError::Fatal(fatal) => InitializeError::Stopped {
                     reason: fatal.to_string(),
                 },

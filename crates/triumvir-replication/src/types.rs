@@ -108,6 +108,8 @@ impl RaftTypeConfig for TypeConfig {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = Vote;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<u64, Member>;
     type Payload = Payload;
     type Entry = Entry;
     type AsyncRuntime = TokioRuntime;
@@ -125,10 +127,10 @@ impl RaftTypeConfig for TypeConfig {
 pub(crate) type LeaderId = leader_id_adv::LeaderId<u64, u64>;
 pub(crate) type LogId = openraft::LogId<LeaderId>;
 pub(crate) type Vote = openraft::Vote<LeaderId>;
-pub(crate) type Payload = openraft::EntryPayload<Data, u64, Member>;
+pub(crate) type Payload = openraft::EntryPayload<Data, Membership>;
 pub(crate) type Entry = openraft::Entry<LeaderId, Payload>;
 pub(crate) type Membership = openraft::Membership<u64, Member>;
-pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, u64, Member>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, u64, Member>;
-pub(crate) type Snapshot = openraft::Snapshot<LeaderId, u64, Member, SnapshotContents>;
+pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
+pub(crate) type Snapshot = openraft::Snapshot<LeaderId, Membership, SnapshotContents>;
 pub(crate) type LogState = openraft::LogState<TypeConfig>;
