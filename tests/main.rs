@@ -1,42 +1,8 @@
-//! The tests with real processes. They are one binary, so that their shared code is compiled and linked once.
+//! The tests with real processes, beyond those in `main_job.rs`. They are one binary, so that their shared code is compiled and linked once.
 
-mod absence;
-mod allow_chaos;
-mod bad_input;
-mod chaos;
-mod clocks;
-mod conformance;
-mod console;
-mod containers;
-mod coordinators;
-mod copies;
-mod costs;
-mod drain;
-mod faults;
-mod health;
-mod holds;
-mod hosted;
-mod http;
-mod identity;
-mod kubernetes;
-mod languages;
-mod leader;
-mod mariadb;
-mod membership;
-mod memory;
-mod messages;
+mod brokers;
+mod clients;
+mod core;
+mod databases;
 mod operations;
-mod outside;
-mod packages;
-mod participants;
-mod partitions;
-mod patterns;
-mod postgres;
-mod python;
-mod recovery;
 mod released;
-mod removal;
-mod sagas;
-mod security;
-mod service;
-mod upgrade;

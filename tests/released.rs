@@ -5,6 +5,7 @@ mod backups;
 mod folders;
 mod interfaces;
 mod servers;
+mod upgrade;
 
 use std::path::PathBuf;
 

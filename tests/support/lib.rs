@@ -10,6 +10,7 @@ mod load;
 mod members;
 mod order;
 mod outcome;
+pub mod packages;
 mod raw;
 mod refusal;
 mod repository;

@@ -27,7 +27,7 @@ pub enum Left {
 
 /// The steps of a transaction at which a process can end: the process, and its failpoints. The first replica leads.
 ///
-/// The other failpoints are not on the way of a transaction. tests/recovery/steps.rs also has changes of members and
+/// The other failpoints are not on the way of a transaction. tests/operations/recovery/steps.rs also has changes of members and
 /// checkpoints. Those of holds end no process, those of the first start come before there is a cluster, and a broker's
 /// outbox is emptied after the commit.
 fn steps() -> Vec<(ProcessName, String)> {

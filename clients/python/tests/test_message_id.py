@@ -1,4 +1,4 @@
-"""The ids of messages, in the classes of the brokers' clients. tests/messages/receiving.rs has real deliveries."""
+"""The ids of messages, in the classes of the brokers' clients. tests/brokers/receiving.rs has real deliveries."""
 
 import uuid
 from types import SimpleNamespace

@@ -1,4 +1,4 @@
-"""`once`, with each driver. tests/messages/receiving.rs kills consumers of real brokers."""
+"""`once`, with each driver. tests/brokers/receiving.rs kills consumers of real brokers."""
 
 import re
 import threading

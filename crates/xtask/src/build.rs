@@ -1,4 +1,5 @@
-//! The one build that lints, tests, the simulator and the model checker share.
+//! The builds. The demo's has the program as users get it. That of the tests adds failpoints and switches for broken
+//! rules, and serves lints, tests, the simulator and the model checker. Both share one build of the dependencies.
 
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -6,21 +7,86 @@ use std::process::{Command, Stdio};
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 
-use crate::process::{self, FEATURES, cargo_command};
+use crate::process::{self, RELEASE, cargo_command, root};
 
 /// The script says what it changes.
 const WRAPPER: &str = "--config=build.rustc-workspace-wrapper='crates/xtask/rustc.sh'";
 
-/// A cargo command for this build. Other packages or features would compile dependencies again.
+/// Process tests use failpoints to stop the binary at a chosen step. The simulator and the model checker break rules.
+const FEATURES: &str = "triumvir-cli/failpoints,triumvir-cli/adapters,triumvir-cli/mutants,triumvir-model/mutants,\
+    triumvir-tests/all";
+
+/// What those features mean for the crates of the first tier.
+const FEATURES_OF_FIRST: &str = "triumvir-adapter/failpoints,triumvir-messages/failpoints,triumvir-participant/mutants,\
+    triumvir-replica/failpoints,triumvir-service/failpoints";
+
+/// The packages that the first tier leaves out. They need the client of a broker or of MariaDB, or take long.
+pub(crate) const NOT_IN_FIRST: [&str; 9] = [
+    "triumvir-activemq",
+    "triumvir-benches",
+    "triumvir-cli",
+    "triumvir-demo",
+    "triumvir-kafka",
+    "triumvir-mariadb",
+    "triumvir-model",
+    "triumvir-nats",
+    "triumvir-rabbitmq",
+];
+
+/// Exists once all tests have been built.
+const BUILT: &str = "target/tests-built";
+
+/// librdkafka ignores cargo's profile. Its own flags, `-g -O2`, take several times as long to compile.
+const KAFKA_FLAGS: (&str, &str) = ("GNUMAKEFLAGS", "CPPFLAGS=-fPIC\\ -I.");
+
+/// A cargo command for the build of the tests. Other packages or features would compile dependencies again.
 pub(crate) fn cargo(subcommand: &[&str]) -> Command {
     let mut command = cargo_command();
+    command.args(subcommand).envs([KAFKA_FLAGS]);
+    command.args(["--workspace", "--locked", WRAPPER, "--features", FEATURES]);
+    command
+}
+
+/// The same for the part of that build which the first tier needs.
+pub(crate) fn first_cargo(subcommand: &[&str]) -> Command {
+    let mut command = cargo_command();
     command.args(subcommand);
+    command.args([
+        "--workspace",
+        "--locked",
+        WRAPPER,
+        "--features",
+        FEATURES_OF_FIRST,
+    ]);
+    command.args(NOT_IN_FIRST.map(|name| format!("--exclude={name}")));
     command
-        .args(["--workspace", "--locked", WRAPPER])
-        .args(FEATURES);
-    // librdkafka ignores cargo's profile. Its own flags, `-g -O2`, take several times as long to compile.
-    command.env("GNUMAKEFLAGS", "CPPFLAGS=-fPIC\\ -I.");
-    command
+}
+
+/// Builds what `cargo run` builds, and returns its path.
+pub(crate) fn demo() -> anyhow::Result<PathBuf> {
+    let mut command = cargo_command();
+    command.args(["build", "--locked", "--bin", "triumvir"]);
+    find(command, "triumvir")
+}
+
+/// Builds the first tier, and returns the path of its program `name`.
+pub(crate) fn first(name: &str) -> anyhow::Result<PathBuf> {
+    find(
+        first_cargo(&["build", "--profile", "test", "--bins", "--tests"]),
+        name,
+    )
+}
+
+/// Whether all tests have been built in this checkout.
+pub(crate) fn exists() -> bool {
+    root().join(BUILT).exists()
+}
+
+/// Compiles the program with exactly the features that `cargo install` selects, up to the generation of code.
+pub(crate) fn check_install() -> anyhow::Result<()> {
+    let mut command = cargo_command();
+    command.args(["check", "--locked", "--package", "triumvir-cli"]);
+    without_warnings(command.args(RELEASE).envs([KAFKA_FLAGS]))
 }
 
 /// Builds the program `name`, and returns its path.
@@ -35,15 +101,20 @@ pub(crate) fn program(name: &str) -> anyhow::Result<PathBuf> {
 pub(crate) fn all() -> anyhow::Result<PathBuf> {
     let mut command = cargo(&["build", "--profile", "test"]);
     command.args(["--lib", "--bins", "--tests", "--examples"]);
-    find(command, "triumvir")
+    let program = find(command, "triumvir")?;
+    std::fs::write(root().join(BUILT), "")?;
+    Ok(program)
 }
 
 /// Builds everything, and fails if rustc or clippy warn.
 pub(crate) fn lint() -> anyhow::Result<()> {
     // Without clippy, the build would pass.
     process::cargo(["clippy", "--version"])?;
-    let mut command = cargo(&["build", "--profile", "test", "--all-targets"]);
-    let (is_built, messages) = messages(command.args(["--message-format", "json"]))?;
+    without_warnings(&mut cargo(&["build", "--profile", "test", "--all-targets"]))
+}
+
+fn without_warnings(build: &mut Command) -> anyhow::Result<()> {
+    let (is_built, messages) = messages(build.args(["--message-format", "json"]))?;
     let texts = messages
         .iter()
         .filter_map(|one| one["message"]["rendered"].as_str());

@@ -10,8 +10,8 @@ use crate::process::{self, root};
 const OTHERS: [&str; 4] = [
     "../../benches/go/order.go",
     "../../docs/examples/go/client/main.go",
-    "../../tests/languages/go/main.go",
-    "../../tests/languages/go/parts/main.go",
+    "../../tests/clients/languages/go/main.go",
+    "../../tests/clients/languages/go/parts/main.go",
 ];
 
 /// Downloads and compiles the drivers, so that no test has to.

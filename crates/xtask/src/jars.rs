@@ -1,4 +1,4 @@
-//! Fetches the brokers that run on Java. `tests/jars/NAME.xml` is a project of Maven, and `target/jars/NAME` gets its
+//! Fetches the brokers that run on Java. `tests/brokers/jars/NAME.xml` is a project of Maven, and `target/jars/NAME` gets its
 //! dependencies.
 
 use std::process::Command;
@@ -18,7 +18,7 @@ pub(crate) fn fetch_all() -> anyhow::Result<()> {
 
 /// Does nothing if the project has not changed since the last time.
 pub(crate) fn fetch(name: &str) -> anyhow::Result<()> {
-    let project = root().join(format!("tests/jars/{name}.xml"));
+    let project = root().join(format!("tests/brokers/jars/{name}.xml"));
     let directory = root().join("target/jars").join(name);
     let wanted = std::fs::read_to_string(&project)?;
     let fetched = directory.join("pom.xml");

@@ -5,6 +5,7 @@
 
 mod build;
 mod chaos_mutants;
+mod check;
 mod compare;
 mod deny;
 mod dist;
@@ -36,8 +37,12 @@ use crate::steps::Steps;
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask")]
 enum Task {
-    /// Run what every commit must pass: unit and process tests, the short model, fixed seeds.
+    /// Run the unit tests, and the main job with real processes. `--all` runs what every commit must pass.
     Test(test::Args),
+    /// Lint and test what your change touches.
+    Check(check::Args),
+    /// Check that the program compiles without warnings as `cargo install` builds it, with all adapters.
+    Installable,
     /// Check dependencies between crates, file sizes, documentation and links.
     Tidy,
     /// Check the package for Python, and the examples that use it, with ruff and mypy.
@@ -65,17 +70,15 @@ enum Task {
     Compare(compare::With),
     /// Upgrade a running cluster from an earlier revision to this one, under load.
     Upgrade(upgrade::Args),
-    /// Run everything that CI runs: format, tidy, clippy, python, go, node, deny, test.
+    /// Run everything that CI runs: `test --all` and `installable`.
     Ci,
 }
 
 fn main() -> anyhow::Result<()> {
     match Task::parse() {
-        Task::Test(args) => {
-            let mut steps = Steps::default();
-            test::add(&args, &mut steps);
-            steps.end()
-        }
+        Task::Test(args) => test::run_tests(&args),
+        Task::Check(args) => check::run_check(&args),
+        Task::Installable => build::check_install(),
         Task::Tidy => tidy::run(),
         Task::Python => python::check(),
         Task::Go => go::check(),
@@ -91,20 +94,8 @@ fn main() -> anyhow::Result<()> {
         Task::Upgrade(args) => upgrade::run_upgrade(&args),
         Task::Ci => {
             let mut steps = Steps::default();
-            // These wait for downloads, and need only one core.
-            let packages = std::thread::spawn(|| {
-                let checked = python::check();
-                test::download();
-                checked.and(go::check()).and(node::check())
-            });
-            steps.run("format", || process::cargo(["fmt", "--all", "--check"]));
-            steps.run("tidy", tidy::run);
-            steps.run("build and clippy", build::lint);
-            steps.run("lints of Python, Go and Node.js", || {
-                packages.join().expect("it does not panic")
-            });
-            steps.run("deny", deny::run);
-            test::add(&test::Args::default(), &mut steps);
+            test::all::add(&mut steps);
+            steps.run("the build of `cargo install`", build::check_install);
             steps.end()
         }
     }

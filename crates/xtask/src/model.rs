@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 
-use crate::test::Tests;
+use crate::test::Suite;
 use crate::{build, process};
 
 #[derive(clap::Args)]
@@ -73,7 +73,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     if let Some(name) = &args.explore {
         return checker(&["explore", name]);
     }
-    let mut tests = Tests::prepare(None)?.of("package(triumvir-model)");
+    let mut tests = Suite::prepare(None)?.of("package(triumvir-model)");
     process::run(tests.arg("--ignore-default-filter"))?;
     checker(&["short"])?;
     if args.long {

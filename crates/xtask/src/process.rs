@@ -6,13 +6,6 @@ use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 
-/// The features for tests and lints, so that both share one build. Process tests use failpoints to
-/// stop the binary at a chosen step. The simulator and the model checker break rules.
-pub(crate) const FEATURES: [&str; 2] = [
-    "--features",
-    "triumvir-cli/failpoints,triumvir-cli/adapters,triumvir-cli/mutants,triumvir-model/mutants,triumvir-simulation/mutants",
-];
-
 /// The features of the program that is deployed.
 pub(crate) const RELEASE: [&str; 2] = ["--features", "triumvir-cli/adapters"];
 
@@ -99,4 +92,26 @@ pub(crate) fn rustc(args: &[&str]) -> anyhow::Result<String> {
     let output = output.context("cannot start rustc")?;
     ensure!(output.status.success(), "rustc {args:?} failed");
     Ok(String::from_utf8(output.stdout)?.trim().to_owned())
+}
+
+/// The output of git with these arguments.
+pub(crate) fn git(args: &[&str]) -> anyhow::Result<String> {
+    let output = command("git").args(args).output();
+    let output = output.context("cannot start git")?;
+    let said = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "git {}: {}", args[0], said.trim());
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+/// All files of the project that git does not ignore, relative to its root.
+pub(crate) fn project_files() -> anyhow::Result<Vec<PathBuf>> {
+    let listed = git(&[
+        "ls-files",
+        "-z",
+        "--cached",
+        "--others",
+        "--exclude-standard",
+    ])?;
+    let files = listed.split_terminator('\0').map(PathBuf::from);
+    Ok(files.filter(|path| root().join(path).exists()).collect())
 }

@@ -10,8 +10,8 @@ const OTHERS: [&str; 7] = [
     "../../docs/examples/python/fastapi",
     "../../benches/java",
     "../../benches/python",
-    "../../tests/languages",
-    "../../tests/messages/receiving",
+    "../../tests/clients/languages",
+    "../../tests/brokers/receiving",
 ];
 
 pub(crate) fn check() -> anyhow::Result<()> {

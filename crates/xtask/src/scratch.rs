@@ -12,26 +12,29 @@ const MEMORY: &str = "/dev/shm";
 /// The room that the tests need for each core, in KiB.
 const ROOM: usize = 2 << 20;
 
-/// It is removed when this is dropped, also what killed tests left in it.
-pub(crate) struct Scratch(TempDir);
+/// It is removed when this is dropped, also what killed tests left in it. By default, the tests use that of the system.
+#[derive(Default)]
+pub(crate) struct Scratch(Option<TempDir>);
 
 impl Scratch {
     /// In memory if that has room, unless `TMPDIR` says where.
-    pub(crate) fn in_memory() -> anyhow::Result<Option<Self>> {
+    pub(crate) fn in_memory() -> anyhow::Result<Self> {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         if std::env::var_os("TMPDIR").is_some() || room().is_none_or(|room| room < cores * ROOM) {
-            return Ok(None);
+            return Ok(Self(None));
         }
         let directory = TempDir::with_prefix_in("tv", MEMORY)?;
         // Database servers run as other users.
         std::fs::set_permissions(directory.path(), Permissions::from_mode(0o1777))?;
-        Ok(Some(Self(directory)))
+        Ok(Self(Some(directory)))
     }
 
     /// Makes the tests use this directory.
     pub(crate) fn serve(&self, tests: &mut Command) {
-        tests.env("TMPDIR", self.0.path());
-        tests.env("TRIUMVIR_TEST_TEMPLATES", self.0.path());
+        if let Some(directory) = &self.0 {
+            tests.env("TMPDIR", directory.path());
+            tests.env("TRIUMVIR_TEST_TEMPLATES", directory.path());
+        }
     }
 }
 

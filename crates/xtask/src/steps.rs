@@ -9,21 +9,41 @@ use anyhow::ensure;
 pub(crate) struct Steps {
     lines: Vec<String>,
     failed: Vec<String>,
+    remarks: String,
 }
 
 impl Steps {
     /// Runs one step, and goes on if it fails.
     pub(crate) fn run(&mut self, name: &str, step: impl FnOnce() -> anyhow::Result<()>) {
+        self.make(name, step);
+    }
+
+    /// Runs a step whose result later ones need. `None` if it fails.
+    pub(crate) fn make<T>(
+        &mut self,
+        name: &str,
+        step: impl FnOnce() -> anyhow::Result<T>,
+    ) -> Option<T> {
         eprintln!("== {name}");
         let began = Instant::now();
         let result = step();
         let verdict = if result.is_ok() { "passed" } else { "FAILED" };
         let seconds = began.elapsed().as_secs();
         self.lines.push(format!("{verdict} {seconds:5} s  {name}"));
-        if let Err(error) = result {
+        if let Err(error) = &result {
             eprintln!("{error:#}");
             self.failed.push(name.to_owned());
         }
+        result.ok()
+    }
+
+    pub(crate) fn have_passed(&self) -> bool {
+        self.failed.is_empty()
+    }
+
+    /// Adds a paragraph below the results.
+    pub(crate) fn remark(&mut self, text: &str) {
+        self.remarks += &format!("\n\n{text}");
     }
 
     /// Notes a step that this machine cannot run.
@@ -33,7 +53,7 @@ impl Steps {
 
     /// Prints all results. Fails if a step has failed.
     pub(crate) fn end(self) -> anyhow::Result<()> {
-        eprintln!("\n{}", self.lines.join("\n"));
+        eprintln!("\n{}{}", self.lines.join("\n"), self.remarks);
         ensure!(self.failed.is_empty(), "failed: {}", self.failed.join(", "));
         Ok(())
     }

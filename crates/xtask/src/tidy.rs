@@ -5,13 +5,14 @@ mod commands;
 mod dependencies;
 mod documents;
 mod failpoints;
+mod features;
 mod sources;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 
-use crate::process::root;
+use crate::process::{project_files, root};
 
 /// Problems, one line each.
 #[derive(Default)]
@@ -25,9 +26,10 @@ impl Findings {
 
 pub(crate) fn run() -> anyhow::Result<()> {
     let mut findings = Findings::default();
-    let files = tracked_files()?;
+    let files = project_files()?;
     dependencies::check(&mut findings)?;
     failpoints::check(&mut findings)?;
+    features::check(&mut findings)?;
     sources::check(&files, &mut findings)?;
     documents::check(&files, &mut findings)?;
     commands::check(&files, &mut findings)?;
@@ -40,22 +42,6 @@ pub(crate) fn run() -> anyhow::Result<()> {
         findings.0.len()
     );
     Ok(())
-}
-
-/// All files of the project that git does not ignore, relative to its root.
-fn tracked_files() -> anyhow::Result<Vec<PathBuf>> {
-    let output = std::process::Command::new("git")
-        .args(["ls-files", "--cached", "--others", "--exclude-standard"])
-        .current_dir(root())
-        .output()
-        .context("cannot start git")?;
-    ensure!(output.status.success(), "git ls-files failed");
-    let listed = String::from_utf8(output.stdout)?;
-    Ok(listed
-        .lines()
-        .map(PathBuf::from)
-        .filter(|path| root().join(path).exists())
-        .collect())
 }
 
 fn read(path: &Path) -> anyhow::Result<String> {

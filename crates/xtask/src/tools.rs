@@ -48,6 +48,17 @@ const FILES: [(&str, &str); 8] = [
 /// The Debian packages with the PostgreSQL driver for Node.js.
 const NODE_PACKAGES: [&str; 2] = ["node-pg", "node-split2"];
 
+/// The Python packages that the first tier needs. All have wheels.
+const FIRST_REQUIREMENTS: [&str; 3] = ["psycopg[", "PyMySQL=", "pytest="];
+
+/// Installs what the first tier lacks.
+pub(crate) fn prepare_first() -> anyhow::Result<()> {
+    postgres()?;
+    let all = std::fs::read_to_string(root().join(REQUIREMENTS))?;
+    let is_needed = |line: &&str| FIRST_REQUIREMENTS.iter().any(|name| line.starts_with(name));
+    python_with(&all.lines().filter(is_needed).collect::<Vec<_>>()).map(drop)
+}
+
 /// Installs the missing tools.
 pub(crate) fn prepare() -> anyhow::Result<()> {
     let runs = |program: &str| Command::new(program).arg("--help").output().is_ok();
@@ -55,16 +66,10 @@ pub(crate) fn prepare() -> anyhow::Result<()> {
     let shared = Path::new("/usr/share");
     // An absolute path replaces the shared folder.
     let files = FILES.iter().filter(|(path, _)| !shared.join(path).exists());
-    let mut missing: Vec<_> = programs.chain(files).map(|(_, name)| *name).collect();
-    if !has_postgres() {
-        missing.push("postgresql");
-    }
+    let missing: Vec<_> = programs.chain(files).map(|(_, name)| *name).collect();
+    postgres()?;
     if !missing.is_empty() {
         install(&missing)?;
-        ensure!(
-            has_postgres(),
-            "postgresql is installed, but its server was not found"
-        );
     }
     node()?;
     jars::fetch_all()?;
@@ -110,6 +115,17 @@ pub(crate) fn conda(packages: &[&str]) -> anyhow::Result<PathBuf> {
     Ok(folder.join("bin"))
 }
 
+fn postgres() -> anyhow::Result<()> {
+    if !has_postgres() {
+        install(&["postgresql"])?;
+    }
+    ensure!(
+        has_postgres(),
+        "postgresql is installed, but its server was not found"
+    );
+    Ok(())
+}
+
 /// Whether PostgreSQL is installed where the tests look for it.
 pub(crate) fn has_postgres() -> bool {
     let debian = std::fs::read_dir("/usr/lib/postgresql")
@@ -122,19 +138,8 @@ pub(crate) fn has_postgres() -> bool {
     folders.any(|folder| folder.join("initdb").exists() && folder.join("postgres").exists())
 }
 
-/// Creates a virtual environment in target/ with the required Python packages. Returns the folder of its programs.
+/// Installs all required Python packages. Returns the directory of their programs.
 pub(crate) fn python() -> anyhow::Result<PathBuf> {
-    let folder = root().join("target/python");
-    let programs = folder.join("bin");
-    let wanted = std::fs::read_to_string(root().join(REQUIREMENTS))?;
-    let installed = folder.join("requirements.txt");
-    if std::fs::read_to_string(&installed).is_ok_and(|installed| installed == wanted) {
-        return Ok(programs);
-    }
-    if !make_environment(&folder) {
-        install(&["python3-venv"])?;
-        ensure!(make_environment(&folder), "python3 -m venv fails");
-    }
     // mysqlclient has no wheel for Linux.
     let runs = |program, arg| {
         Command::new(program)
@@ -147,6 +152,26 @@ pub(crate) fn python() -> anyhow::Result<PathBuf> {
     {
         install(&["libmariadb-dev", "pkg-config", "python3-dev"])?;
     }
+    let all = std::fs::read_to_string(root().join(REQUIREMENTS))?;
+    python_with(&all.lines().collect::<Vec<_>>())
+}
+
+/// Installs packages in a virtual environment in target/, unless they are there. Returns the directory of its programs.
+fn python_with(wanted: &[&str]) -> anyhow::Result<PathBuf> {
+    let folder = root().join("target/python");
+    let programs = folder.join("bin");
+    let list = folder.join("requirements.txt");
+    let installed = std::fs::read_to_string(&list).unwrap_or_default();
+    if wanted
+        .iter()
+        .all(|one| installed.lines().any(|line| line == *one))
+    {
+        return Ok(programs);
+    }
+    if !make_environment(&folder) {
+        install(&["python3-venv"])?;
+        ensure!(make_environment(&folder), "python3 -m venv fails");
+    }
     let mut pip = Command::new(programs.join("python"));
     pip.args([
         "-m",
@@ -155,8 +180,8 @@ pub(crate) fn python() -> anyhow::Result<PathBuf> {
         "--quiet",
         "--disable-pip-version-check",
     ]);
-    process::run(pip.arg("--requirement").arg(root().join(REQUIREMENTS)))?;
-    std::fs::write(installed, wanted)?;
+    process::run(pip.args(wanted))?;
+    std::fs::write(list, wanted.join("\n"))?;
     Ok(programs)
 }
 

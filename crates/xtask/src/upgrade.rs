@@ -2,7 +2,10 @@
 
 use crate::earlier;
 use crate::process::run;
-use crate::test::Tests;
+use crate::test::Suite;
+
+/// The latest revision that counts as released.
+pub(crate) const LAST_RELEASE: &str = "634e3262";
 
 /// The process test reads the path of the earlier binary from this variable.
 const EARLIER: &str = "TRIUMVIR_EARLIER_BIN";
@@ -10,14 +13,19 @@ const EARLIER: &str = "TRIUMVIR_EARLIER_BIN";
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// The earlier revision: a commit, a tag or a branch of this repository.
-    #[arg(long, value_name = "REVISION", default_value = "3045b71")]
+    #[arg(long, value_name = "REVISION", default_value = LAST_RELEASE)]
     from: String,
 }
 
 pub(crate) fn run_upgrade(args: &Args) -> anyhow::Result<()> {
+    from(&args.from, &Suite::prepare(None)?)
+}
+
+pub(crate) fn from(revision: &str, suite: &Suite) -> anyhow::Result<()> {
     // An earlier revision may lack the other features of the tests.
     let features = ["--features", "triumvir-cli/failpoints"];
-    let earlier = earlier::build(&args.from, "debug", &features)?;
-    let mut tests = Tests::prepare(None)?.of("test(/^upgrade::/)");
-    run(tests.env(EARLIER, earlier))
+    let earlier = earlier::build(revision, "debug", &features)?;
+    run(suite
+        .of("test(/^released::upgrade::/)")
+        .env(EARLIER, earlier))
 }

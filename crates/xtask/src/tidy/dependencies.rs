@@ -137,6 +137,7 @@ const TABLE: &[(&str, &[&str])] = &[
             "wire",
         ],
     ),
+    ("triumvir-features", &[]),
     ("xtask", &[]),
 ];
 

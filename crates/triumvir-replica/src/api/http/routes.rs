@@ -128,7 +128,7 @@ async fn ready(State(http): State<Http>) -> Response {
 
 #[cfg(test)]
 mod tests {
-    /// `tests/http.rs` checks that the OpenAPI document describes the server's routes.
+    /// `tests/core/http.rs` checks that the OpenAPI document describes the server's routes.
     #[test]
     fn every_route_has_a_row_in_the_table_of_permissions() {
         let document: serde_json::Value =

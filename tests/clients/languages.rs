@@ -1,0 +1,59 @@
+//! Runs the tests of the packages for Go and Node.js, with real database servers.
+
+mod parts;
+mod together;
+
+use std::path::PathBuf;
+
+use anyhow::ensure;
+use tempfile::TempDir;
+use tokio::process::Command;
+use triumvir_tests::packages::{tests_of, with_mysql, with_postgres};
+use triumvir_tests::path;
+
+/// Proves: docs/use/contract.md holds with each driver, and so does the rest of the package's page.
+#[tokio::test(flavor = "multi_thread")]
+async fn go_with_postgres() -> anyhow::Result<()> {
+    with_postgres(go()?).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn go_with_mysql() -> anyhow::Result<()> {
+    with_mysql(go()?).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_with_postgres() -> anyhow::Result<()> {
+    with_postgres(node()?).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_with_mysql() -> anyhow::Result<()> {
+    with_mysql(node()?).await
+}
+
+fn go() -> anyhow::Result<Command> {
+    let mut tests = tests_of("go", "go")?;
+    tests.args(["test", "-race", "-count=1", "-vet=off", "./..."]);
+    Ok(tests)
+}
+
+fn node() -> anyhow::Result<Command> {
+    let mut tests = tests_of("node", "npm")?;
+    tests.arg("test");
+    Ok(tests)
+}
+
+/// Compiles a program of `tests/clients/languages/go` into `directory`.
+async fn build_go(source: &str, directory: &TempDir) -> anyhow::Result<PathBuf> {
+    let program = directory.path().join("program");
+    let mut build = Command::new("go");
+    build
+        .current_dir(path("clients/go"))
+        .args(["build", "-race", "-o"])
+        .arg(&program)
+        .arg(format!("../../tests/clients/languages/go/{source}"));
+    let built = build.output().await?;
+    ensure!(built.status.success(), "{built:?}");
+    Ok(program)
+}

@@ -1,0 +1,16 @@
+// Places an order with a row, a message and a payment. Prints the id of each attempt when its row is prepared.
+
+import { createRequire } from "node:module";
+
+const load = createRequire(new URL("../../../../clients/node/package.json", import.meta.url));
+const { Pool } = load("pg");
+const { managed, Triumvir } = load("triumvir");
+
+const pool = managed(new Pool({ database: "orders" }));
+await new Triumvir({ patience: 3_600_000 }).transact(async (t) => {
+  await t.at("orders", pool, (db) => db.query("insert into orders (txn) values ($1)", [t.id]));
+  console.log(t.id);
+  t.add("events", { publish: [{ to: "orders.created", data: { item: "bücher" } }] });
+  t.add("payments", { request: { account: "ann", amount: 20 } });
+});
+await pool.end();

@@ -1,0 +1,68 @@
+//! Runs the tests of the package for Python, with real database servers. They start clusters themselves, as those of an
+//! application do.
+
+use triumvir_tests::packages::{pytest, with_mysql, with_postgres};
+
+const CONTRACT: &str = "tests/test_contract.py";
+const ONCE: &str = "tests/test_once.py";
+const CARELESS: &str = "tests/test_careless.py";
+const SAGAS: [&str; 2] = ["tests/test_sagas.py", "tests/test_saga_faults.py"];
+/// The variable with the number of random programs for each driver, and its value for a long run.
+const MANY_PROGRAMS: (&str, &str) = ("TRIUMVIR_PROGRAMS", "400");
+
+/// Proves: what the package promises beside the contract.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_package_for_python_passes_its_tests() -> anyhow::Result<()> {
+    let others = [CONTRACT, CARELESS, SAGAS[0], SAGAS[1]].map(|file| ["--ignore", file]);
+    with_postgres(pytest(others.as_flattened())?).await
+}
+
+/// Proves: each step of a saga commits once, also if its worker is killed or paused, and the fake behaves like a cluster.
+#[tokio::test(flavor = "multi_thread")]
+async fn sagas_run_in_python() -> anyhow::Result<()> {
+    with_postgres(pytest(&SAGAS)?).await
+}
+
+/// Proves: docs/use/contract.md holds with each driver for PostgreSQL.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_contract_holds_with_postgres() -> anyhow::Result<()> {
+    with_postgres(pytest(&[CONTRACT])?).await
+}
+
+/// Proves: docs/use/contract.md holds with each driver for MariaDB and MySQL, and `once` works.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_contract_holds_with_mysql() -> anyhow::Result<()> {
+    with_mysql(pytest(&[CONTRACT, ONCE])?).await
+}
+
+/// Proves: random careless programs, and cancellations at every `await`, commit all or nothing.
+#[tokio::test(flavor = "multi_thread")]
+async fn careless_programs_with_postgres() -> anyhow::Result<()> {
+    with_postgres(pytest(&[CARELESS])?).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn careless_programs_with_mysql() -> anyhow::Result<()> {
+    with_mysql(pytest(&[CARELESS])?).await
+}
+
+/// Proves: the two services of the example for `FastAPI` pass their own tests.
+#[tokio::test(flavor = "multi_thread")]
+async fn two_services_share_a_transaction() -> anyhow::Result<()> {
+    with_postgres(pytest(&["../../docs/examples/python/fastapi"])?).await
+}
+
+/// Proves: the recipe for Django's test databases works.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_django_project_tests_with_a_cluster() -> anyhow::Result<()> {
+    let project = "../../docs/examples/python/django_tests";
+    with_postgres(pytest(&["-p", "pytest_django.plugin", project])?).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_careless_programs() -> anyhow::Result<()> {
+    let [mut postgres, mut mysql] = [pytest(&[CARELESS])?, pytest(&[CARELESS])?];
+    postgres.envs([MANY_PROGRAMS]);
+    mysql.envs([MANY_PROGRAMS]);
+    tokio::try_join!(with_postgres(postgres), with_mysql(mysql)).map(drop)
+}

@@ -1,0 +1,313 @@
+//! Runs the examples in docs/examples for each framework, and does what docs/use/http.md warns
+//! of.
+
+use std::path::{Path, PathBuf};
+use std::process::{Output, Stdio};
+
+use anyhow::{Context as _, ensure};
+use futures::future::try_join_all;
+use tokio::process::{Child, Command};
+use triumvir_testkit::{Cluster, ProcessSlot};
+use triumvir_tests::{Setup, Shop, System, path, python};
+
+use super::example::{application, encrypted, open};
+
+/// The folders of Debian's packages for Go and Java.
+const GO_PACKAGES: &str = "/usr/share/gocode";
+const JAVA_PACKAGES: &str = "/usr/share/java";
+const JARS: [&str; 9] = [
+    "commons-logging",
+    "jackson-annotations",
+    "jackson-core",
+    "jackson-databind",
+    "postgresql",
+    "spring3-beans",
+    "spring3-core",
+    "spring3-jdbc",
+    "spring3-transaction",
+];
+
+/// The command line of a program, up to the arguments that a test adds.
+type Program = Vec<PathBuf>;
+
+/// Proves, for the example of each framework: it places an order in both databases, although its
+/// first transaction is aborted while the example works. If one database refuses an order, nothing
+/// of it is in the other. The traps are as docs/use/http.md describes them. All connections to
+/// the cluster are encrypted.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_example_of_each_framework_works() -> anyhow::Result<()> {
+    let mut shop = open(Setup::new().participants_with(&["--orphan-after", "1h"])).await?;
+    let orders = "create table placed_orders (number int primary key, item text not null)";
+    let items = "create table items (name text primary key, in_stock int not null)";
+    // Each example orders its own book.
+    let books =
+        "insert into items select 'book ' || number, 100 from generate_series(1, 20) number";
+    let as_app = "set role app";
+    shop.server.psql("orders", &[as_app, orders]).await?;
+    shop.server.psql("stock", &[as_app, items, books]).await?;
+    let folder = tempfile::tempdir()?;
+    let examples = examples(folder.path()).await?;
+
+    // Every example prepares its order, and then waits for its book. Only that with Django prepares all of it later.
+    let lock = [
+        "begin",
+        "select from items for update",
+        "prepare transaction 'lock'",
+    ];
+    shop.server.psql("stock", &lock).await?;
+    let book = |number: String| vec![number.clone(), format!("book {number}")];
+    let placing = start(&shop, &examples, book)?;
+    abort_all(&mut shop, examples.len() - 1).await?;
+    let unlock = "rollback prepared 'lock'";
+    shop.server.psql("stock", &[unlock]).await?;
+    for output in end(placing).await? {
+        ensure!(output.status.success(), "{output:?}");
+    }
+    check(&mut shop, examples.len()).await?;
+
+    let gold = |number| vec![format!("10{number}"), "gold".to_owned()];
+    for output in end(start(&shop, &examples, gold)?).await? {
+        let reason = String::from_utf8_lossy(&output.stderr);
+        ensure!(reason.contains("gold is out of stock"), "{output:?}");
+        ensure!(!output.status.success(), "{output:?}");
+    }
+    check(&mut shop, examples.len()).await?;
+
+    check_traps(&shop, folder.path()).await
+}
+
+/// Proves, for the file that applications copy in each language: it commits prepared work together
+/// with a part of a participant that does its work itself. If the commit request is refused, the
+/// prepared work is undone, although the database would wait an hour for another request. A
+/// transaction that may be committed is reported as unknown, not as refused.
+#[tokio::test(flavor = "multi_thread")]
+async fn each_language_can_commit_at_other_participants_too() -> anyhow::Result<()> {
+    let server = Shop::server(&[]).await?;
+    let orders = "create table placed_orders (number int primary key, item text not null)";
+    server.psql("orders", &["set role app", orders]).await?;
+    let setup = Setup::new()
+        .database("orders", server.url_as("app", "orders"))
+        .environment("TRIUMVIR_ORPHAN_AFTER", "1h");
+    let system = System::start_with(setup).await?;
+    let mut shop = Shop { system, server };
+    // What is prepared before this check may be left to an operator.
+    shop.wait_logged("orders", "checked the prepared transactions")
+        .await?;
+    let folder = tempfile::tempdir()?;
+    let programs = others(folder.path()).await?;
+
+    let at_nobody = |number| vec![number, "nobody".to_owned()];
+    for output in end(start(&shop, &programs, at_nobody)?).await? {
+        let reason = String::from_utf8_lossy(&output.stderr);
+        ensure!(reason.contains("nobody"), "{output:?}");
+        ensure!(!output.status.success(), "{output:?}");
+    }
+    check_placed(&mut shop, 0).await?;
+
+    let at_stock = |number| vec![number, "stock".to_owned()];
+    for output in end(start(&shop, &programs, at_stock)?).await? {
+        ensure!(output.status.success(), "{output:?}");
+    }
+    check_placed(&mut shop, programs.len()).await?;
+    for number in 1..=programs.len() {
+        let value = shop.system.value("stock", &number.to_string()).await?;
+        ensure!(
+            value.is_some(),
+            "order {number} is not at the other participant"
+        );
+    }
+
+    let checker = python("tests/databases/postgres/others/unknown.py")?;
+    let check = |program: &Program| {
+        let line = [checker.as_slice(), program].concat();
+        complete(application(&shop, &line, ProcessSlot::http_address))
+    };
+    try_join_all(programs.iter().map(check)).await?;
+    Ok(())
+}
+
+/// Checks that the orders from 1 to `count` are in both databases, and nothing else.
+async fn check(shop: &mut Shop, count: usize) -> anyhow::Result<()> {
+    check_placed(shop, count).await?;
+    let query = "select sum(100 - in_stock) from items";
+    let taken = shop.server.psql("stock", &[query]).await?;
+    ensure!(taken == count.to_string(), "taken: {taken}");
+    Ok(())
+}
+
+/// Checks that the orders from 1 to `count` are placed, and that nothing is prepared.
+async fn check_placed(shop: &mut Shop, count: usize) -> anyhow::Result<()> {
+    shop.wait_nothing_prepared().await?;
+    let query = "select string_agg(number::text, ' ' order by number) from placed_orders";
+    let placed = shop.server.psql("orders", &[query]).await?;
+    let expected: Vec<_> = (1..=count).map(|number| number.to_string()).collect();
+    ensure!(placed == expected.join(" "), "placed: {placed}");
+    Ok(())
+}
+
+/// Checks what happens to an application that makes a typical mistake.
+async fn check_traps(shop: &Shop, folder: &Path) -> anyhow::Result<()> {
+    let traps = [
+        go(
+            folder,
+            "autocommit",
+            &["tests/databases/postgres/traps/autocommit.go"],
+        )
+        .await?,
+        java(folder, "Autocommit"),
+        vec![
+            "node".into(),
+            path("tests/databases/postgres/traps/autocommit.js"),
+        ],
+    ];
+    let trap = |number| vec![format!("20{number}")];
+    for output in end(start(shop, &traps, trap)?).await? {
+        ensure!(output.status.success(), "{output:?}");
+    }
+    ensure!(shop.prepared().await?.is_empty());
+    let query = "select count(*) from placed_orders where item = 'trap'";
+    let stayed = shop.server.psql("orders", &[query]).await?;
+    ensure!(stayed == traps.len().to_string(), "{stayed} rows");
+
+    complete(encrypted(
+        shop,
+        &python("tests/databases/postgres/traps/traps.py")?,
+    )?)
+    .await
+}
+
+/// Starts all programs. `args` returns the arguments for the program with this number.
+fn start(
+    shop: &Shop,
+    programs: &[Program],
+    args: impl Fn(String) -> Vec<String>,
+) -> anyhow::Result<Vec<Child>> {
+    let start = |(number, program): (usize, &Program)| {
+        let mut command = encrypted(shop, program)?;
+        command.args(args(number.to_string()));
+        command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        anyhow::Ok(command.spawn()?)
+    };
+    (1..).zip(programs).map(start).collect()
+}
+
+/// Waits until all programs have ended.
+async fn end(programs: Vec<Child>) -> anyhow::Result<Vec<Output>> {
+    let ends = programs.into_iter().map(Child::wait_with_output);
+    Ok(try_join_all(ends).await?)
+}
+
+/// Waits until `count` orders are prepared, and aborts their transactions.
+async fn abort_all(shop: &mut Shop, count: usize) -> anyhow::Result<()> {
+    let Shop { system, server } = shop;
+    let probe = async |_: &mut Cluster| {
+        let query = "select split_part(gid, '/', 3) from pg_prepared_xacts \
+             where gid like 'triumvir/orders/%'";
+        match server.psql("postgres", &[query]).await {
+            Ok(ids) if ids.lines().count() == count => Ok(ids),
+            other => Err(format!("{other:?}")),
+        }
+    };
+    let waited_for = "all examples to wait for the lock";
+    let ids = system.cluster.wait_until(waited_for, probe).await?;
+    for id in ids.lines() {
+        let output = system.run(&["outcome", id, "--decide"]).await?;
+        ensure!(output.stdout.contains("aborted"), "{output:?}");
+    }
+    Ok(())
+}
+
+/// The example of each framework. Compiles those that need it.
+async fn examples(folder: &Path) -> anyhow::Result<Vec<Program>> {
+    let sources = [
+        "docs/examples/java/WithJdbc.java",
+        "docs/examples/java/WithSpring.java",
+        "tests/databases/postgres/traps/Autocommit.java",
+    ];
+    javac(folder, &sources).await?;
+    let sources = [
+        "docs/examples/go/triumvir.go",
+        "tests/released/helpers/with_database_sql.go",
+    ];
+    let mut examples = vec![
+        go(folder, "with_database_sql", &sources).await?,
+        java(folder, "WithJdbc"),
+        java(folder, "WithSpring"),
+        vec!["node".into(), path("tests/released/helpers/with_pg.js")],
+    ];
+    for name in ["psycopg", "psycopg2", "asyncpg", "sqlalchemy", "django"] {
+        examples.push(python(&format!(
+            "docs/examples/python/client/with_{name}.py"
+        ))?);
+    }
+    Ok(examples)
+}
+
+/// The programs in tests/databases/postgres/others. Compiles those that need it.
+async fn others(folder: &Path) -> anyhow::Result<Vec<Program>> {
+    javac(folder, &["tests/databases/postgres/others/Others.java"]).await?;
+    let sources = [
+        "docs/examples/go/triumvir.go",
+        "tests/databases/postgres/others/others.go",
+    ];
+    Ok(vec![
+        go(folder, "others", &sources).await?,
+        java(folder, "Others"),
+        vec![
+            "node".into(),
+            path("tests/databases/postgres/others/others.js"),
+        ],
+        python("tests/databases/postgres/others/others.py")?,
+    ])
+}
+
+/// Compiles Java programs, and the classes in docs/examples that they use.
+async fn javac(folder: &Path, sources: &[&str]) -> anyhow::Result<()> {
+    let mut javac = Command::new("javac");
+    javac.arg("-d").arg(folder).args(["-cp", &jars()]);
+    javac.arg("-sourcepath").arg(path("docs/examples/java"));
+    javac.args(sources.iter().map(|source| path(source)));
+    complete(javac).await
+}
+
+fn jars() -> String {
+    JARS.map(|name| format!("{JAVA_PACKAGES}/{name}.jar"))
+        .join(":")
+}
+
+fn java(folder: &Path, class: &str) -> Program {
+    let classes = format!("{}:{}", jars(), folder.display());
+    vec!["java".into(), "-cp".into(), classes.into(), class.into()]
+}
+
+/// Compiles a Go program. Copies its files, because Go requires them in one folder.
+async fn go(folder: &Path, name: &str, sources: &[&str]) -> anyhow::Result<Program> {
+    let copies = folder.join(format!("{name}-sources"));
+    std::fs::create_dir(&copies)?;
+    let program = folder.join(name);
+    let mut go = Command::new("go");
+    go.env("GO111MODULE", "off").env("GOPATH", GO_PACKAGES);
+    let cache = path("target/go");
+    std::fs::create_dir_all(&cache)?;
+    // Otherwise two tests would compile Go's library at the same time. Without optimisation, that takes half as long.
+    let turn = std::fs::File::open(&cache)?;
+    let _turn = tokio::task::spawn_blocking(|| turn.lock().map(|()| turn)).await??;
+    go.env("GOCACHE", cache);
+    go.args(["build", "-gcflags=all=-N -l -dwarf=false", "-o"])
+        .arg(&program);
+    for source in sources.iter().map(|source| path(source)) {
+        let copy = copies.join(source.file_name().context("a file")?);
+        std::fs::copy(source, &copy)?;
+        go.arg(copy);
+    }
+    complete(go).await?;
+    Ok(vec![program])
+}
+
+/// Runs a command that must succeed.
+async fn complete(mut command: Command) -> anyhow::Result<()> {
+    let output = command.output().await?;
+    let reason = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{command:?}: {reason}");
+    Ok(())
+}

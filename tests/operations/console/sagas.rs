@@ -1,0 +1,79 @@
+//! The pages of sagas.
+
+use anyhow::{Context as _, ensure};
+use futures::future::try_join_all;
+use reqwest::StatusCode;
+use reqwest::header::LOCATION;
+use serde_json::json;
+use triumvir_tests::{FIRST, Setup, System};
+
+use super::Browser;
+use crate::core::sagas::api::{Orders, step};
+
+const NAME: &str = "order/z/../<b>é ?#%";
+const SEGMENT: &str = "order%2Fz%2F%2E%2E%2F%3Cb%3E%C3%A9%20%3F%23%25";
+
+/// Proves: a stuck saga is listed first, found by its name, retried and skipped. A form that is sent twice skips one step.
+/// An application's text stays text.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stuck_saga_is_retried_and_skipped() -> anyhow::Result<()> {
+    let mut system = System::start_with(Setup::clear_text()).await?;
+    let (orders, plan) = (Orders::at(&system, &FIRST)?, [step("pack"), step("ship")]);
+    let browser = Browser::open(&system).await?;
+    let (sagas, cluster) = (system.client.sagas(), &mut system.cluster);
+    sagas.start(NAME, json!("<b>é")).await?;
+    let others: Vec<_> = (10..31).map(|key| format!("bill/{key}")).collect();
+    try_join_all(others.iter().map(|name| sagas.start(name, 0))).await?;
+    let stop = async || {
+        let why = json!({"stuck": format!("<b>é{}", "x".repeat(300))});
+        orders.abort(&orders.claim(&plan, "pack").await?, why).await
+    };
+    stop().await?;
+
+    browser.wait(cluster, "", &["1 saga is stuck"]).await?;
+    let list = browser
+        .read_with(cluster, "sagas", &[SEGMENT, "bill/29"])
+        .await?;
+    ensure!(list.find(SEGMENT) < list.find("bill/10"), "{list}");
+    let (head, _) = list.split_once("\">Next page").context("no link")?;
+    let next = head
+        .rsplit('/')
+        .next()
+        .unwrap_or_default()
+        .replace("&#38;", "&");
+    let next = browser.read_with(cluster, &next, &["bill/30"]).await?;
+    ensure!(!next.contains("bill/29"), "{next}");
+    browser
+        .wait(cluster, "sagas?show=stuck&kind=bill", &["No saga matches"])
+        .await?;
+
+    let (page, skip) = (format!("saga/{SEGMENT}"), format!("skip/{SEGMENT}/pack"));
+    let search = format!("{}search?id={SEGMENT}", browser.url);
+    let found = browser.client.get(search).send().await?;
+    ensure!(found.headers()[LOCATION].to_str()?.ends_with(&page));
+    let one = browser
+        .read_with(cluster, &page, &["is stuck at pack", "éxxx", &skip])
+        .await?;
+    ensure!(
+        !one.contains("<b>é") && !list.contains("<b>é"),
+        "{one}{list}"
+    );
+    browser.check_screens(["sagas".to_owned(), page.clone()].into_iter())?;
+
+    let retried = browser.press(&format!("retry/{SEGMENT}"), "Retry it")?;
+    ensure!(retried.contains(&format!("{page} ")), "{retried}");
+    stop().await?;
+    for (result, status) in [
+        ("{", StatusCode::CONFLICT),
+        ("7", StatusCode::SEE_OTHER),
+        ("8", StatusCode::SEE_OTHER),
+    ] {
+        let form = [("ends", "done"), ("result", result), ("because", "by hand")];
+        let request = browser.client.post(format!("{}{skip}", browser.url));
+        let answer = request.form(&form).send().await?;
+        ensure!(answer.status() == status, "{}", answer.text().await?);
+    }
+    ensure!(orders.claim(&plan, "ship").await?["results"]["pack"] == 7);
+    browser.wait(cluster, &skip, &["It has moved on"]).await?;
+    browser.wait(cluster, "audit", &["as done: by hand"]).await
+}
