@@ -1,4 +1,6 @@
 //! A MariaDB database as a participant, on a real server. The other participant is a key-value store.
+//!
+//! The replicas host the adapters, or these have a data directory: see `Setup::either_form`.
 
 pub(crate) mod application;
 mod by_hand;

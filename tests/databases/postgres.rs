@@ -1,5 +1,7 @@
 //! PostgreSQL databases as participants, on a real server: orders in one database, stock in
 //! another.
+//!
+//! The replicas host the adapters, or these have a data directory: see `Setup::either_form`.
 
 mod answers;
 mod by_hand;

@@ -6,6 +6,7 @@
 //! stops itself or drops one message, or by pausing processes that the next step needs. Tests wait
 //! for conditions, not for time. The deadline of a wait only ends a test that hangs.
 
+mod form;
 mod load;
 mod members;
 mod order;
@@ -23,6 +24,7 @@ mod wait;
 
 use std::time::Duration;
 
+pub use form::{before_commit, is_hosted, refused_database, refused_start};
 pub use load::Load;
 pub use order::{Pending, ReplicaClient};
 pub use outcome::{Decision, vote_no};

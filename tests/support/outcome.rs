@@ -182,6 +182,25 @@ async fn settled(cluster: &Cluster) -> Result<(), String> {
     for process in cluster.participants().map(ProcessSlot::name) {
         no_doubt(cluster, process).await?;
     }
+    for process in cluster.replicas().map(ProcessSlot::name) {
+        no_hosted_doubt(cluster, process).await?;
+    }
+    Ok(())
+}
+
+/// Checks the copies that a replica hosts. A standby has no such gauge, or NaN.
+async fn no_hosted_doubt(cluster: &Cluster, replica: &ProcessName) -> Result<(), String> {
+    let metrics = cluster.metrics(replica).await;
+    let metrics = metrics.map_err(|error| error.to_string())?;
+    let gauge = "triumvir_participant_branches_in_doubt";
+    for name in metrics.label_values(gauge, "participant") {
+        let in_doubt = metrics.value(gauge, &[("participant", &name), ("side", "participant")]);
+        if in_doubt.is_some_and(|in_doubt| in_doubt > 0.0) {
+            return Err(format!(
+                "{name} in {replica}: {in_doubt:?} branches in doubt"
+            ));
+        }
+    }
     Ok(())
 }
 

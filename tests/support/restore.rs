@@ -169,7 +169,10 @@ impl System {
         self.cluster.kill_all(&running).await?;
         self.restore(left, backup).await?;
         for participant in [orders(), stock()] {
-            self.cluster.restart(&participant)?;
+            // A hosted one has started with the replica.
+            if self.cluster.slot(&participant).is_ok() {
+                self.cluster.restart(&participant)?;
+            }
         }
         Ok(())
     }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use triumvir_testkit::{Cluster, ClusterConfig, ClusterError, Encryption, Limits, ProcessName};
 
+use crate::form::Form;
 use crate::{DEADLINE, FIRST, PARTICIPANTS, shell};
 
 /// Effectively switches a timer off.
@@ -14,6 +15,7 @@ const NEVER: &str = "1h";
 #[derive(Debug)]
 pub struct Setup {
     pub(crate) config: ClusterConfig,
+    pub(crate) form: Form,
 }
 
 impl Setup {
@@ -45,7 +47,8 @@ impl Setup {
     pub fn production() -> Self {
         let mut config = ClusterConfig::new(shell::binary()).with_participants(PARTICIPANTS);
         config.deadline = DEADLINE;
-        Self { config }
+        let form = Form::default();
+        Self { config, form }
     }
 
     /// Sets how long followers wait for their leader. `max` is also the leader's lease.
@@ -211,7 +214,7 @@ impl Setup {
 
     /// The cluster before its first process is started.
     pub fn cluster(self) -> Result<Cluster, ClusterError> {
-        Cluster::new(self.config)
+        Cluster::new(self.in_its_form().config)
     }
 
     /// Whether the first replica must lead because it has failpoints.

@@ -196,20 +196,7 @@ impl Shop {
 
     /// Waits until a participant's log contains `words`. For a hosted one, that is its lines in the log of any replica.
     pub async fn wait_logged(&mut self, participant: &str, words: &str) -> anyhow::Result<()> {
-        let process = triumvir_testkit::ProcessName::participant(participant);
-        if self.system.cluster.slot(&process).is_ok() {
-            return self.system.wait_logged(&process, words).await;
-        }
-        let end = format!(" participant={participant}");
-        let fits = |line: &str| line.contains(words) && line.ends_with(&end);
-        let probe = async |cluster: &mut Cluster| {
-            let logs = cluster.replicas().map(|slot| slot.log());
-            let mut logs = logs.filter_map(|log| std::fs::read_to_string(log).ok());
-            let is_there = logs.any(|log| log.lines().any(fits)).then_some(());
-            is_there.ok_or_else(|| "not yet".to_owned())
-        };
-        let waited_for = format!("a copy of {participant} to log {words:?}");
-        Ok(self.system.cluster.wait_until(&waited_for, probe).await?)
+        self.system.wait_adapter_logged(participant, words).await
     }
 }
 

@@ -13,7 +13,7 @@ use crate::order::BOOK;
 use crate::{DEADLINE, FIRST, PARTICIPANTS, Setup, replicas, wait};
 
 /// The maximum number of clusters that a test starts until the first replica leads one.
-const STARTS_MAX: u32 = 20;
+pub(crate) const STARTS_MAX: u32 = 20;
 
 /// A running cluster and a client of it.
 #[derive(Debug)]
@@ -38,6 +38,10 @@ impl System {
 
     /// Starts a cluster. If the first replica has failpoints, it is the leader.
     pub async fn start_with(setup: Setup) -> anyhow::Result<Self> {
+        let setup = setup.in_its_form();
+        if setup.has_hosted_form() {
+            return Self::start_hosted(&setup).await;
+        }
         // It leads a new cluster unless it stalls. Restarts of the others would not help: they would lose their
         // failpoints, and hand the leadership to each other.
         for _ in 0..STARTS_MAX {
@@ -53,8 +57,16 @@ impl System {
 
     /// A cluster with a client that knows all its replicas.
     pub fn of(cluster: Cluster) -> anyhow::Result<Self> {
-        let addresses = cluster.addresses();
-        let addresses = addresses.into_iter().map(|address| address.to_string());
+        Self::knowing(cluster, |_| true)
+    }
+
+    /// A cluster with a client that knows some of its replicas.
+    pub(crate) fn knowing(
+        cluster: Cluster,
+        is_known: impl Fn(&ProcessName) -> bool,
+    ) -> anyhow::Result<Self> {
+        let known = cluster.replicas().filter(|slot| is_known(slot.name()));
+        let addresses = known.map(|slot| slot.address().to_string());
         let client = Client::builder()
             .replicas(addresses)
             .credentials(cluster.credentials())
@@ -120,6 +132,12 @@ impl System {
 
     /// Starts every process that does not run, and waits until the cluster is ready.
     pub async fn restart_missing(&mut self) -> anyhow::Result<()> {
+        self.start_missing()?;
+        Ok(self.cluster.wait_ready().await?)
+    }
+
+    /// The same without waiting: a hosted participant is not ready while its database is down, or its journal is refused.
+    pub fn start_missing(&mut self) -> anyhow::Result<()> {
         let slots = self
             .cluster
             .slots()
@@ -129,7 +147,7 @@ impl System {
         for process in missing {
             self.cluster.restart(&process)?;
         }
-        Ok(self.cluster.wait_ready().await?)
+        Ok(())
     }
 
     /// Starts another copy of a participant with a [journal](Setup::journal), and waits until it stands by.

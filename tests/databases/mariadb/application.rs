@@ -6,7 +6,7 @@ use anyhow::ensure;
 use triumvir_client::{Branch, Transaction, TxnId, draw_txn, prepared, put};
 use triumvir_mariadb::Console;
 use triumvir_testkit::is_mysql;
-use triumvir_tests::{Setup, stock};
+use triumvir_tests::{Setup, before_commit, stock};
 
 use super::depot::{Depot, USER};
 
@@ -43,7 +43,7 @@ pub(crate) fn order(depot: &Depot, txn: TxnId) -> Transaction {
 /// may do so, and MySQL needs none of that.
 #[tokio::test(flavor = "multi_thread")]
 async fn careless_applications_commit_all_or_nothing() -> anyhow::Result<()> {
-    let mut depot = Depot::open().await?;
+    let mut depot = Depot::open_with(Setup::new().either_form()).await?;
     let txn = draw_txn();
     let nothing = order(&depot, txn).commit().await;
     ensure!(
@@ -90,11 +90,13 @@ async fn careless_applications_commit_all_or_nothing() -> anyhow::Result<()> {
 /// without it.
 #[tokio::test(flavor = "multi_thread")]
 async fn work_without_a_vote_is_rolled_back() -> anyhow::Result<()> {
-    let setup = Setup::new().environment("TRIUMVIR_ORPHAN_AFTER", "1s");
+    let setup = Setup::new()
+        .either_form()
+        .adapters_with("--orphan-after", "1s");
     let mut depot = Depot::open_with(setup).await?;
     // What is prepared at the start of the adapter may be left to an operator. Ages are whole seconds.
     let checked = "checked the prepared transactions";
-    depot.system.wait_logged(&stock(), checked).await?;
+    depot.system.wait_adapter_logged("stock", checked).await?;
     let now = depot.server.sql("select unix_timestamp()").await?;
     let is_later = format!("select unix_timestamp() > {now} + 4");
     depot.wait_sql(&is_later, "1").await?;
@@ -115,20 +117,30 @@ async fn work_without_a_vote_is_rolled_back() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_vote_outlives_the_adapter() -> anyhow::Result<()> {
     for is_lost in [false, true] {
-        let point = "participant::before-ack-sent=return(kill)";
-        let mut depot = Depot::open_with(Setup::no_timeouts().failpoints(stock(), point)).await?;
+        let setup = Setup::no_timeouts();
+        let setup = match is_lost {
+            false => setup
+                .either_form()
+                .with_standby()
+                .failpoints(stock(), &before_commit("return(kill)")),
+            true => setup
+                .directory_form()
+                .failpoints(stock(), "participant::before-ack-sent=return(kill)"),
+        };
+        let mut depot = Depot::open_with(setup).await?;
+        let adapter = depot.system.adapter("stock").await?;
         let txn = draw_txn();
         drop(prepare(&depot, USER, txn, Branch::mysql("stock", txn)).await?);
         let asked = tokio::spawn(order(&depot, txn).commit());
-        depot.system.wait_killed(&stock()).await?;
+        depot.system.wait_killed(&adapter).await?;
         // The acknowledgement of the other participant is enough to decide.
         asked.await??;
         let cluster = &mut depot.system.cluster;
         if is_lost {
-            cluster.wipe(&stock())?;
+            cluster.wipe(&adapter)?;
             cluster.add_participant_args(["--replace-lost-folder"]);
         }
-        cluster.restart(&stock())?;
+        cluster.restart(&adapter)?;
         depot.wait_nothing_prepared().await?;
         depot.check(txn, true).await?;
     }

@@ -3,7 +3,7 @@
 use anyhow::ensure;
 use triumvir_client::{CommitError, Committed, TxnId, draw_txn};
 use triumvir_testkit::Cluster;
-use triumvir_tests::{Setup, orders, stock};
+use triumvir_tests::{Setup, orders};
 
 use super::depot::Depot;
 
@@ -12,7 +12,7 @@ use super::depot::Depot;
 async fn finish_by_hand(
     verb: &str,
 ) -> anyhow::Result<(Depot, TxnId, Result<Committed, CommitError>)> {
-    let mut depot = Depot::open_with(Setup::no_timeouts()).await?;
+    let mut depot = Depot::open_with(Setup::no_timeouts().either_form()).await?;
     let txn = draw_txn();
     depot.system.freeze(&orders()).await?;
     let asked = depot.begin(txn);
@@ -47,7 +47,7 @@ async fn a_rollback_by_hand_is_never_reported_as_committed() -> anyhow::Result<(
     depot.system.cluster.wait_until(waited_for, probe).await?;
     let output = depot.system.run(&["describe", &txn.to_string()]).await?;
     ensure!(output.stdout.contains("rolled it back"), "{output:?}");
-    depot.system.wait_logged(&stock(), "ALARM").await
+    depot.system.wait_adapter_logged("stock", "ALARM").await
 }
 
 /// Proves: committing by hand what the cluster also commits does no harm.

@@ -20,6 +20,7 @@ async fn three_kinds_of_stores_change_together() -> anyhow::Result<()> {
         .psql("postgres", &["create table payments (txn uuid)"])
         .await?;
     let setup = Setup::new()
+        .either_form()
         .database("payments", postgres.url("postgres"))
         .database("stock", mariadb.url_as(USER, "stock"));
     let system = System::start_with(setup).await?;
@@ -54,7 +55,7 @@ async fn three_kinds_of_stores_change_together() -> anyhow::Result<()> {
 /// Proves: results come back as text, and parameters of every kind are accepted.
 #[tokio::test(flavor = "multi_thread")]
 async fn statements_return_their_results() -> anyhow::Result<()> {
-    let depot = Depot::open().await?;
+    let depot = Depot::open_with(Setup::new().either_form()).await?;
     let document = r#"{"parts": [{"at": "stock", "sql": [
         {"text": "insert into stock values (?, ?) returning item, n", "params": ["pen", 7]},
         {"text": "select ? + 0 as yes, ? is null as nothing, cast(? as decimal(9,3)) as price, date '2026-01-02' as day",
@@ -82,7 +83,7 @@ async fn statements_return_their_results() -> anyhow::Result<()> {
 /// refused with the reason. Nothing is left at either participant.
 #[tokio::test(flavor = "multi_thread")]
 async fn wrong_sql_is_refused_and_leaves_nothing() -> anyhow::Result<()> {
-    let mut depot = Depot::open().await?;
+    let mut depot = Depot::open_with(Setup::new().either_form()).await?;
     let procedure = "create procedure stock.ends() commit; grant execute on stock.* to app";
     depot.server.sql(procedure).await?;
     let take = "update stock set n = n - 1";
@@ -120,14 +121,14 @@ async fn wrong_sql_is_refused_and_leaves_nothing() -> anyhow::Result<()> {
 /// are kept.
 #[tokio::test(flavor = "multi_thread")]
 async fn old_markers_are_removed() -> anyhow::Result<()> {
-    let mut depot = Depot::open().await?;
+    let mut depot = Depot::open_with(Setup::new().either_form().apart(&["stock"])).await?;
     let txn = draw_txn();
     depot.order(txn).commit().await?;
     let old = "insert into stock.triumvir_branch values \
          ('stock', '01980000-0000-7000-8000-000000000000', 1, now())";
     depot.server.sql(old).await?;
     // Old markers are removed at the start, and then once a minute.
-    depot.system.cluster.kill(&triumvir_tests::stock()).await?;
+    depot.system.kill_adapters(&["stock"]).await?;
     depot.system.restart_missing().await?;
     let query = "select txn from stock.triumvir_branch";
     depot.wait_sql(query, &txn.to_string()).await

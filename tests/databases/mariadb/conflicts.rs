@@ -1,8 +1,8 @@
 //! Refusals that pass: the same work can succeed in a new transaction.
 
 use anyhow::ensure;
-use triumvir_client::{AbortCause, draw_txn, sql};
-use triumvir_tests::{Setup, vote_no};
+use triumvir_client::{AbortCause, CommitError, draw_txn, sql};
+use triumvir_tests::{Setup, is_hosted, vote_no};
 
 use super::depot::{Depot, wait_sql};
 
@@ -35,7 +35,10 @@ async fn disturbed(depot: &mut Depot, meanwhile: &str, last: &str) -> anyhow::Re
 #[tokio::test(flavor = "multi_thread")]
 async fn conflicts_that_pass_are_retryable() -> anyhow::Result<()> {
     // A statement waits at the gate while several programs run.
-    let setup = Setup::new().environment("TRIUMVIR_CALL_TIMEOUT", "2m");
+    let setup = Setup::new()
+        .either_form()
+        .database_goes_down()
+        .adapters_with("--call-timeout", "2m");
     let mut depot = Depot::open_with(setup).await?;
     let changed = "alter table stock.taken add column note int, algorithm = copy";
     let mut conflicts = vec![("1412", changed, "select * from taken")];
@@ -53,6 +56,22 @@ async fn conflicts_that_pass_are_retryable() -> anyhow::Result<()> {
         ensure!(text.contains(number) && cause.is_retryable(), "{text}");
     }
     depot.server.sql("set global read_only = on").await?;
+    if is_hosted() {
+        // The journal cannot be written either, so the cluster refuses for the adapter.
+        depot.system.wait_away("stock").await?;
+        depot.system.wait_trouble("stock", "read-only").await?;
+        let take = sql("update stock set n = n - 1");
+        let refused = depot
+            .system
+            .client
+            .transaction()
+            .at("stock", take)
+            .commit()
+            .await;
+        let is_right = matches!(&refused, Err(CommitError::Refused(why)) if why.is_retryable());
+        ensure!(is_right, "{refused:?}");
+        return Ok(());
+    }
     let cause = vote_no(depot.order(draw_txn()).commit().await)?;
     let text = format!("{cause:?}");
     ensure!(text.contains("1290") && cause.is_retryable(), "{text}");

@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 use triumvir_client::{Branch, draw_txn};
-use triumvir_tests::{Setup, stock};
+use triumvir_tests::Setup;
 
 use super::application::{order, prepare};
 use super::depot::{Depot, USER, server};
@@ -22,9 +22,11 @@ async fn a_rotated_password_and_a_full_server_stop_no_commit() -> anyhow::Result
         server.url_as(USER, "stock"),
         file.path().display()
     );
-    let mut depot = Depot::open_at(Setup::new(), server, url).await?;
+    let mut depot =
+        Depot::open_at(Setup::new().either_form().apart(&["stock"]), server, url).await?;
+    let adapter = depot.system.adapter("stock").await?;
 
-    depot.system.freeze(&stock()).await?;
+    depot.system.freeze(&adapter).await?;
     std::fs::write(&file, "new\n")?;
     depot
         .server
@@ -35,7 +37,7 @@ async fn a_rotated_password_and_a_full_server_stop_no_commit() -> anyhow::Result
     depot.server.sql(&depot.server.sql(&kill).await?).await?;
     let count = format!("select count(*) {sessions}");
     depot.wait_sql(&count, "0").await?;
-    depot.system.cluster.resume(&stock())?;
+    depot.system.cluster.resume(&adapter)?;
     // One holds the lock, and one each is for commits and questions.
     depot
         .wait_sql(&format!("select count(*) >= 3 {sessions}"), "1")

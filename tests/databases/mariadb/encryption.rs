@@ -82,7 +82,7 @@ async fn connections_are_encrypted_and_checked() -> anyhow::Result<()> {
         let is_right = error.contains(reason) && error.is_empty() == reason.is_empty();
         ensure!(is_right, "{url}: {error:?}");
     }
-    let depot = Depot::open_at(Setup::new(), server, verified).await?;
+    let depot = Depot::open_at(Setup::new().either_form(), server, verified).await?;
     let session = sql(
         "select variable_value from /*M! information_schema. */ /*!80000 performance_schema. */ \
          session_status where variable_name in ('Ssl_cipher', 'Ssl_version')",
@@ -100,7 +100,7 @@ async fn an_ipv6_address_can_be_reached() -> anyhow::Result<()> {
     let server = server(&[]).await?;
     let url = server.url_as(USER, "stock");
     let url = url.replace("127.0.0.1", "[::ffff:127.0.0.1]");
-    let depot = Depot::open_at(Setup::new(), server, url).await?;
+    let depot = Depot::open_at(Setup::new().either_form(), server, url).await?;
     let txn = draw_txn();
     depot.order(txn).commit().await?;
     depot.check(txn, true).await

@@ -78,6 +78,7 @@ async fn replicate(depot: &Depot, replica: &Mariadb) -> anyhow::Result<()> {
 }
 
 /// Proves: if the replica lacks a commit and a later transaction, the adapter commits the first again, and names the second.
+/// Only with a data directory, which outlasts the failover.
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_a_lost_transaction_makes_no_other_one_wait() -> anyhow::Result<()> {
     if is_mysql() {
@@ -86,7 +87,7 @@ async fn soak_a_lost_transaction_makes_no_other_one_wait() -> anyhow::Result<()>
     let (primary, replica) = tokio::try_join!(replicating(1), replicating(2))?;
     let (target, targets) = watch::channel(primary.address());
     let url = format!("mysql://{USER}@{}/stock", moving_address(targets).await?);
-    let mut depot = Depot::open_at(Setup::new(), primary, url).await?;
+    let mut depot = Depot::open_at(Setup::new().directory_form(), primary, url).await?;
     replicate(&depot, &replica).await?;
     depot.system.cluster.wait_ready().await?;
 

@@ -6,7 +6,7 @@ use anyhow::{Context as _, ensure};
 use tokio::task::JoinSet;
 use triumvir_client::{CommitError, draw_txn, sql};
 use triumvir_testkit::{Cluster, Mariadb, is_mysql};
-use triumvir_tests::{PARTICIPANTS, Setup, System, stock, wait};
+use triumvir_tests::{PARTICIPANTS, Setup, System, is_hosted, wait};
 
 use super::depot::{Depot, USER, server};
 
@@ -28,7 +28,8 @@ async fn point(depot: &Depot) -> anyhow::Result<(String, String)> {
 async fn the_binary_log_is_replayed_up_to_a_point() -> anyhow::Result<()> {
     let server = server(&["--log-bin", "--sync-binlog=1"]).await?;
     let url = server.url_as(USER, "stock");
-    let mut depot = Depot::open_at(Setup::new(), server, url).await?;
+    let mut depot =
+        Depot::open_at(Setup::new().either_form().apart(&["stock"]), server, url).await?;
     depot.order(draw_txn()).commit().await?;
     depot.wait_nothing_prepared().await?;
     depot.server.stop().await?;
@@ -42,6 +43,8 @@ async fn the_binary_log_is_replayed_up_to_a_point() -> anyhow::Result<()> {
     };
     wait("the adapter", asked).await?;
     let (file, from) = point(&depot).await?;
+    // A journal in the database has changed since the copy. The file begins with the restart.
+    let from = if is_hosted() { "4".to_owned() } else { from };
     for _ in 0..2 {
         depot.order(draw_txn()).commit().await?;
     }
@@ -64,7 +67,7 @@ async fn the_binary_log_is_replayed_up_to_a_point() -> anyhow::Result<()> {
     let log = read.arg(format!("--stop-position={to}")).arg(file);
     let log = log.output().await?;
     ensure!(log.status.success(), "{log:?}");
-    depot.system.cluster.kill(&stock()).await?;
+    depot.system.kill_adapters(&["stock"]).await?;
     depot.server.stop().await?;
     depot.server.copy_data(true).await?;
     depot.server.restart().await?;
@@ -81,7 +84,9 @@ async fn the_binary_log_is_replayed_up_to_a_point() -> anyhow::Result<()> {
 
 /// What `dump-mariadb.sh` has written, as soon as it is complete.
 async fn dumped(system: &mut System, file: &Path) -> anyhow::Result<String> {
-    let complete = async |_: &mut Cluster| match std::fs::read_to_string(file) {
+    // The rows of a journal are binary.
+    let read = || std::fs::read(file).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+    let complete = async |_: &mut Cluster| match read() {
         Ok(text) if text.contains("\n-- Dump completed") => Ok(()),
         other => Err(format!("{other:?}")),
     };
@@ -89,7 +94,7 @@ async fn dumped(system: &mut System, file: &Path) -> anyhow::Result<String> {
         .cluster
         .wait_until("a complete dump", complete)
         .await?;
-    let text = std::fs::read_to_string(file)?;
+    let text = read()?;
     let rows = text.lines().find(|line| line.contains("'counted'"));
     Ok(rows.context("no rows")?.to_owned())
 }
@@ -107,7 +112,9 @@ async fn dumps_fit_together() -> anyhow::Result<()> {
     }
     let urls = PARTICIPANTS.map(|name| (name.to_owned(), server.url_as("root", name)));
     // On a busy machine, a second can be too short.
-    let setup = Setup::new().replicas_with(&["--hold-max", "10s"]);
+    let setup = Setup::new()
+        .either_form()
+        .replicas_with(&["--hold-max", "10s"]);
     let mut system = System::start_with(setup.databases(urls)).await?;
     let mut writers = JoinSet::new();
     for id in 1..=2 {

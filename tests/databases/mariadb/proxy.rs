@@ -73,7 +73,7 @@ async fn a_reset_connection_loses_no_commit() -> anyhow::Result<()> {
     let resets = Resets::default();
     let proxy = resetting_proxy(server.address(), resets.clone()).await?;
     let url = format!("mysql://{USER}@{proxy}/stock");
-    let mut depot = Depot::open_at(Setup::new(), server, url).await?;
+    let mut depot = Depot::open_at(Setup::new().either_form(), server, url).await?;
     let txn = draw_txn();
     depot.order(txn).commit().await?;
     ensure!(resets.load(Ordering::Relaxed) > 0, "nothing was reset");

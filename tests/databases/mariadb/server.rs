@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use futures::future::{select_all, try_join_all};
-use triumvir_client::draw_txn;
+use triumvir_client::{CommitError, draw_txn, sql};
 use triumvir_mariadb::{Console, MariadbConfig};
-use triumvir_testkit::{Cluster, Mariadb, is_mysql};
-use triumvir_tests::{CommandOutput, DEADLINE, Setup, run, stock, vote_no};
+use triumvir_testkit::{Cluster, is_mysql};
+use triumvir_tests::{
+    DEADLINE, Setup, before_commit, is_hosted, refused_database, refused_start, stock, vote_no,
+};
 
 use super::depot::{Depot, USER, server};
 
@@ -18,7 +20,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// accepted again when the database answers.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hanging_database_refuses_work_and_comes_back() -> anyhow::Result<()> {
-    let mut depot = Depot::open().await?;
+    let mut depot = Depot::open_with(Setup::new().either_form().database_goes_down()).await?;
     depot.server.pause()?;
     let refused = depot.order(draw_txn()).commit().await;
     ensure!(refused.is_err(), "{refused:?}");
@@ -27,7 +29,7 @@ async fn a_hanging_database_refuses_work_and_comes_back() -> anyhow::Result<()> 
     let Depot { system, server } = &mut depot;
     let client = system.client.clone();
     let probe = async |_: &mut Cluster| {
-        let take = triumvir_client::sql("update stock set n = n - 1");
+        let take = sql("update stock set n = n - 1");
         let committed = client.transaction().at("stock", take).commit().await;
         committed.map(drop).map_err(|error| error.to_string())
     };
@@ -42,26 +44,47 @@ async fn a_hanging_database_refuses_work_and_comes_back() -> anyhow::Result<()> 
 /// When the database is back, it finishes the work that it has voted on.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_adapter_starts_without_its_database() -> anyhow::Result<()> {
-    let point = "participant::before-ack-sent=return(kill)";
-    let setup = Setup::no_timeouts().replicas_with(&["--applied-wait", "1s"]);
+    let point = &before_commit("return(kill)");
+    let setup = Setup::no_timeouts()
+        .either_form()
+        .database_goes_down()
+        .replicas_with(&["--applied-wait", "1s"]);
     let mut depot = Depot::open_with(setup.failpoints(stock(), point)).await?;
+    let adapter = depot.system.adapter("stock").await?;
     let txn = draw_txn();
     let asked = depot.begin(txn);
-    depot.system.wait_killed(&stock()).await?;
+    depot.system.wait_killed(&adapter).await?;
     asked.await??;
     depot.server.stop().await?;
-    depot.system.restart_missing().await?;
-    let refused = vote_no(depot.order(draw_txn()).commit().await)?;
-    ensure!(refused.word() == "unavailable", "{refused:?}");
+    if is_hosted() {
+        // The adapter answers nothing, so the cluster refuses for it.
+        depot.system.start_missing()?;
+        depot.system.wait_away("stock").await?;
+        let take = sql("update stock set n = n - 1");
+        let refused = depot
+            .system
+            .client
+            .transaction()
+            .at("stock", take)
+            .commit()
+            .await;
+        let is_right = matches!(&refused, Err(CommitError::Refused(why)) if why.detail.contains("the database cannot be used"));
+        ensure!(is_right, "{refused:?}");
+    } else {
+        depot.system.restart_missing().await?;
+        let refused = vote_no(depot.order(draw_txn()).commit().await)?;
+        ensure!(refused.word() == "unavailable", "{refused:?}");
+    }
     depot.server.restart().await?;
     depot.wait_nothing_prepared().await?;
     depot.check(txn, true).await
 }
 
 /// Proves: if the data of the server is replaced by an older copy, an alarm names what is missing, and nothing else.
+/// The cluster refuses a journal that was in the copy.
 #[tokio::test(flavor = "multi_thread")]
 async fn committed_work_that_an_old_copy_lacks_raises_an_alarm() -> anyhow::Result<()> {
-    let mut depot = Depot::open().await?;
+    let mut depot = Depot::open_with(Setup::new().either_form()).await?;
     let before = draw_txn();
     depot.order(before).commit().await?;
     depot.server.stop().await?;
@@ -80,23 +103,34 @@ async fn committed_work_that_an_old_copy_lacks_raises_an_alarm() -> anyhow::Resu
     depot.server.copy_data(true).await?;
     depot.server.restart().await?;
     let lost = |txn| format!("was restored and has lost this committed transaction txn={txn}");
-    depot.system.wait_logged(&stock(), &lost(after)).await?;
-    let log = std::fs::read_to_string(depot.system.cluster.slot(&stock())?.log())?;
+    depot
+        .system
+        .wait_loss_noticed("stock", &lost(after))
+        .await?;
+    let log = depot.system.adapter_log("stock");
     ensure!(!log.contains(&lost(before)), "{log}");
+    let shown = if is_hosted() {
+        "TV0020".to_owned()
+    } else {
+        after.to_string()
+    };
     let probe = async || {
         let status = depot.system.run(&["cluster", "status"]).await?;
-        let is_shown = status.stdout.contains(&after.to_string());
+        let is_shown = status.stdout.contains(&shown);
         Ok(is_shown.then_some(()).ok_or(status))
     };
     triumvir_tests::wait("the status to show the loss", probe).await
 }
 
 /// Proves: if a copy of the server has work that was only prepared then, the adapter does not commit it, also after a
-/// restart: perhaps all databases were restored, and no other one has the transaction any more.
+/// restart: perhaps all databases were restored, and no other one has the transaction any more. Only with a data
+/// directory, which outlasts the restore.
 #[tokio::test(flavor = "multi_thread")]
 async fn work_that_a_copy_brings_back_waits_for_a_person() -> anyhow::Result<()> {
     let point = "participant::before-pre-committed-forced=return(kill)";
-    let setup = Setup::no_timeouts().replicas_with(&["--applied-wait", "1s"]);
+    let setup = Setup::no_timeouts()
+        .directory_form()
+        .replicas_with(&["--applied-wait", "1s"]);
     let mut depot = Depot::open_with(setup.failpoints(stock(), point)).await?;
     let txn = draw_txn();
     let asked = depot.begin(txn);
@@ -124,16 +158,6 @@ async fn work_that_a_copy_brings_back_waits_for_a_person() -> anyhow::Result<()>
     Ok(())
 }
 
-/// Starts an adapter that must fail.
-async fn start(server: &Mariadb, url: &str) -> anyhow::Result<CommandOutput> {
-    let folder = tempfile::tempdir()?;
-    let folder = folder.path().join("stock").to_string_lossy().into_owned();
-    let line = ["participant", "mariadb", "--name", "stock", "--url", url];
-    let output = run(&[&line[..], &["--data", &folder]].concat()).await?;
-    ensure!(output.status == Some(1), "{}: {output:?}", server.address());
-    Ok(output)
-}
-
 /// Proves: a version that lacks what the adapter needs is refused by name, and no other one. `cargo xtask test --servers
 /// oldest` runs this with MySQL 8.0.29, too.
 #[tokio::test(flavor = "multi_thread")]
@@ -155,7 +179,7 @@ async fn only_old_versions_are_refused() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Proves: if the server is not set up for the adapter, the adapter does not start, and its error
+/// Proves: if the server is not set up for the adapter, the adapter does not work, and its error
 /// contains the statement that helps. With these statements the database can be used.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_that_is_not_set_up_is_refused_with_the_remedy() -> anyhow::Result<()> {
@@ -177,33 +201,27 @@ async fn a_server_that_is_not_set_up_is_refused_with_the_remedy() -> anyhow::Res
         remedies.insert(2, "SET GLOBAL xa_detach_on_prepare = 1");
     }
     for remedy in remedies {
-        let output = start(&server, &url).await?;
-        ensure!(output.stderr.contains(remedy), "{remedy}: {output:?}");
+        refused_database("stock", &url, remedy).await?;
         server.sql(remedy).await?;
     }
-    let output = start(&server, &url).await?;
-    let line = output.stderr.lines().next_back().unwrap_or_default();
-    let report: serde_json::Value = serde_json::from_str(line)?;
-    let message = report["error"]["message"].as_str().unwrap_or_default();
-    let (_, statement) = message
-        .split_once("DELETE on it: ")
-        .context("the statement")?;
-    server.sql(&format!("use stock; {statement}")).await?;
-    let depot = Depot::open_at(Setup::new(), server, url).await?;
+    let mut tables = vec!["DELETE on it: "];
+    tables.extend(is_hosted().then_some("DELETE on them: "));
+    for words in tables {
+        let reason = refused_database("stock", &url, words).await?;
+        let (_, statement) = reason.split_once(words).context("the statement")?;
+        server.sql(&format!("use stock; {statement}")).await?;
+    }
+    let depot = Depot::open_at(Setup::new().either_form(), server, url).await?;
     let txn = draw_txn();
     depot.order(txn).commit().await?;
     depot.check(txn, true).await?;
     // A second adapter for the same name is refused, too.
     let url = depot.server.url_as(USER, "stock");
-    let output = start(&depot.server, &url).await?;
-    ensure!(
-        output.stderr.contains("another adapter works"),
-        "{output:?}"
-    );
+    refused_start("stock", &url, &[], "another adapter works").await?;
     Ok(())
 }
 
-/// Proves: a server that cannot take part at all is refused at the start, with the reason.
+/// Proves: a server that cannot take part at all is refused at once, with the reason.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_that_cannot_take_part_is_refused() -> anyhow::Result<()> {
     let (settings, reason) = match is_mysql() {
@@ -224,8 +242,7 @@ async fn a_server_that_cannot_take_part_is_refused() -> anyhow::Result<()> {
         ),
     };
     let server = server(settings).await?;
-    let output = start(&server, &server.url_as(USER, "stock")).await?;
-    ensure!(output.stderr.contains(reason), "{output:?}");
+    refused_database("stock", &server.url_as(USER, "stock"), reason).await?;
     Ok(())
 }
 
@@ -238,10 +255,12 @@ async fn a_restarted_server_keeps_the_connections_of_others() -> anyhow::Result<
     // The adapter gets a number that the other connections reach again.
     try_join_all((0..OTHERS / 2).map(|_| server.sql("select 1"))).await?;
     let url = server.url_as(USER, "stock");
-    let mut depot = Depot::open_at(Setup::new(), server, url).await?;
+    let mut depot =
+        Depot::open_at(Setup::new().either_form().apart(&["stock"]), server, url).await?;
+    let adapter = depot.system.adapter("stock").await?;
     let lock = "select is_used_lock('triumvir/stock')";
     let lock = depot.server.sql(lock).await?;
-    depot.system.freeze(&stock()).await?;
+    depot.system.freeze(&adapter).await?;
     depot.server.kill().await?;
     depot.server.restart().await?;
     let Depot { system, server } = &mut depot;
@@ -258,7 +277,7 @@ async fn a_restarted_server_keeps_the_connections_of_others() -> anyhow::Result<
         };
         let waited_for = format!("somebody else's connection {lock}");
         system.cluster.wait_until(&waited_for, other).await?;
-        system.cluster.resume(&stock())?;
+        system.cluster.resume(&adapter)?;
         let lock = "select is_used_lock('triumvir/stock') is not null";
         let locked = async |_: &mut Cluster| match server.sql(lock).await {
             Ok(locked) if locked == "1" => Ok(()),

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, ensure};
 use triumvir_client::draw_txn;
-use triumvir_tests::{Setup, stock};
+use triumvir_tests::{Setup, before_commit, stock};
 
 use super::depot::{Depot, USER, server, wait_sql};
 
@@ -17,13 +17,17 @@ async fn defaults_of_sessions_do_not_matter() -> anyhow::Result<()> {
     ] {
         server.sql(default).await?;
     }
-    let point = "participant::before-ack-sent=return(kill)";
-    let setup = Setup::no_timeouts().failpoints(stock(), point);
+    let point = &before_commit("return(kill)");
+    let setup = Setup::no_timeouts()
+        .either_form()
+        .with_standby()
+        .failpoints(stock(), point);
     let url = server.url_as(USER, "stock");
     let mut depot = Depot::open_at(setup, server, url).await?;
+    let adapter = depot.system.adapter("stock").await?;
     let txn = draw_txn();
     let asked = depot.begin(txn);
-    depot.system.wait_killed(&stock()).await?;
+    depot.system.wait_killed(&adapter).await?;
     depot.system.restart_missing().await?;
     asked.await??;
     depot.wait_nothing_prepared().await?;
@@ -50,7 +54,7 @@ async fn clocks_that_are_set_back_do_not_matter() -> anyhow::Result<()> {
     server.sql(NIGHT).await?;
     // This user sees the connections of others.
     let url = server.url_as("root", "stock");
-    let mut depot = Depot::open_at(Setup::new(), server, url).await?;
+    let mut depot = Depot::open_at(Setup::new().either_form(), server, url).await?;
     let Depot { system, server } = &mut depot;
     let other = server.sql("do sleep(3600)");
     let work = async {

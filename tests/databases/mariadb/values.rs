@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use triumvir_client::{CommitError, sql};
 use triumvir_tests::Setup;
 
-use super::depot::{Depot, USER, server};
+use super::depot::Depot;
 
 /// Runs `statements`, in JSON, in the database `stock`. Returns what each returns.
 async fn run(depot: &Depot, statements: &str) -> anyhow::Result<Value> {
@@ -21,7 +21,7 @@ async fn run(depot: &Depot, statements: &str) -> anyhow::Result<Value> {
 /// Proves: a number with a fraction is an exact decimal in every expression, also beside text of another character set.
 #[tokio::test(flavor = "multi_thread")]
 async fn money_is_not_rounded() -> anyhow::Result<()> {
-    let depot = Depot::open().await?;
+    let depot = Depot::open_with(Setup::new().either_form()).await?;
     let table = "use stock; create table money \
          (owner varchar(20) character set latin1 primary key, balance decimal(20,2), changed datetime(3)); \
          insert into money values ('Zoë', 123456789012345678.90, '2026-01-02 03:04:05.120')";
@@ -49,7 +49,7 @@ async fn money_is_not_rounded() -> anyhow::Result<()> {
 /// Proves: columns with one name, and all results of a procedure with its OUT parameters, are returned.
 #[tokio::test(flavor = "multi_thread")]
 async fn all_columns_and_results_are_returned() -> anyhow::Result<()> {
-    let depot = Depot::open().await?;
+    let depot = Depot::open_with(Setup::new().either_form()).await?;
     let procedure = "delimiter //\n use stock//\n\
          create procedure take(in wanted varchar(20), out old int, inout price decimal(9,2)) \
          begin \
@@ -74,9 +74,12 @@ async fn all_columns_and_results_are_returned() -> anyhow::Result<()> {
 /// Proves: what the driver cannot send is no lost connection. Nobody is told to repeat it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_statement_that_cannot_be_sent_is_not_repeated() -> anyhow::Result<()> {
-    let server = server(&["--max-allowed-packet=16384"]).await?;
-    let url = server.url_as(USER, "stock");
-    let depot = Depot::open_at(Setup::new(), server, url).await?;
+    let depot = Depot::open_with(Setup::new().either_form()).await?;
+    // Only for the connections that will run the statements: that of a journal needs larger packets.
+    depot
+        .server
+        .sql("set global max_allowed_packet = 16384")
+        .await?;
     for (text, param) in [
         ("select :item", "book".to_owned()),
         ("select ?", "x".repeat(20_000)),

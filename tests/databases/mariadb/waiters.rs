@@ -59,7 +59,7 @@ async fn wait_shown(
 /// that waits behind another session. Their values are not shown.
 #[tokio::test(flavor = "multi_thread")]
 async fn sessions_are_shown_with_the_work_that_they_wait_for() -> anyhow::Result<()> {
-    let mut depot = Depot::open_with(Setup::no_timeouts()).await?;
+    let mut depot = Depot::open_with(Setup::no_timeouts().either_form()).await?;
     let items = "insert into stock.stock values ('pen', 1000), ('ink', 1000)";
     depot.server.sql(&format!("{items}; {GRANTS}")).await?;
     depot.system.freeze(&orders()).await?;

@@ -4,7 +4,7 @@ use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use triumvir_client::{Code, CommitError, TransactError, TxnId};
 use triumvir_testkit::Cluster;
-use triumvir_tests::{FIRST, PARTICIPANTS, Setup, Shop, gid, replicas};
+use triumvir_tests::{FIRST, PARTICIPANTS, Setup, Shop, gid};
 
 /// Sends a request to the HTTP interface. Returns the status and the body.
 async fn post(shop: &Shop, path: &str, body: &Value) -> anyhow::Result<(u16, Value)> {
@@ -31,7 +31,9 @@ async fn commit(shop: &Shop, txn: TxnId, participants: &[&str]) -> anyhow::Resul
 }
 
 async fn open() -> anyhow::Result<Shop> {
-    let setup = Setup::clear_text().participants_with(&["--orphan-after", "1h"]);
+    let setup = Setup::clear_text()
+        .either_form()
+        .participants_with(&["--orphan-after", "1h"]);
     Shop::open_with(setup).await
 }
 
@@ -127,28 +129,16 @@ async fn transactions_over_a_database_that_is_down_are_refused_at_once() -> anyh
     let stock_server = Shop::server(&[]).await?;
     let server = Shop::server(&[]).await?;
     let [orders, stock] = PARTICIPANTS;
-    let setup = Setup::clear_text().databases(Shop::urls(&server));
+    let setup = Setup::clear_text()
+        .either_form()
+        .databases(Shop::urls(&server));
     let setup = setup.database(stock, Shop::urls(&stock_server)[1].1.clone());
     let setup = setup.replicas_with(&["--away-after", "3s"]);
     let system = triumvir_tests::System::start_with(setup).await?;
     let mut shop = Shop { system, server };
     drop(stock_server);
     // Each replica finds this out by itself, and any of them may lead.
-    let probe = async |cluster: &mut Cluster| {
-        for replica in replicas() {
-            let status = cluster.status(&replica).await;
-            let status = status.map_err(|error| error.to_string())?;
-            match status.participants.iter().find(|known| known.name == stock) {
-                Some(known) if known.trouble.contains("database") && known.away => {}
-                other => return Err(format!("{replica}: {other:?}")),
-            }
-        }
-        Ok(())
-    };
-    shop.system
-        .cluster
-        .wait_until("the database to be away", probe)
-        .await?;
+    shop.system.wait_away(stock).await?;
     let (status, answer) = post(&shop, "", &json!({ "participants": PARTICIPANTS })).await?;
     ensure!(status == 503 && answer["code"] == "TV0057", "{answer}");
     let (status, answer) = post(&shop, "", &json!({ "participants": [orders] })).await?;

@@ -5,19 +5,22 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use triumvir_client::{CommitError, TxnId, draw_txn};
-use triumvir_testkit::{Cluster, ProcessName};
+use triumvir_testkit::{Cluster, ProcessName, ProcessSlot};
 use triumvir_tests::{PARTICIPANTS, Setup, Shop, gid};
 
 /// Prepares an order, waits for the vote of `orders`, and finishes its part by hand before the
 /// decision. Until then `stock` is paused.
 async fn finish_by_hand(verb: &str) -> anyhow::Result<(Shop, TxnId, Result<(), CommitError>)> {
-    let [orders, stock] = PARTICIPANTS.map(ProcessName::participant);
     // The answer must wait until the adapter has found out, and the cluster has recorded it.
-    let setup = Setup::no_timeouts().replicas_with(&["--applied-wait", "1m"]);
+    let setup = Setup::no_timeouts()
+        .either_form()
+        .apart(&["stock"])
+        .replicas_with(&["--applied-wait", "1m"]);
     let mut shop = Shop::open_with(setup).await?;
+    let adapter = shop.system.adapter("stock").await?;
     let txn = draw_txn();
     shop.prepare_both(txn).await?;
-    shop.system.freeze(&stock).await?;
+    shop.system.freeze(&adapter).await?;
     let client = shop.client().clone();
     let asked = tokio::spawn(async move {
         let [orders, stock] = PARTICIPANTS;
@@ -31,8 +34,9 @@ async fn finish_by_hand(verb: &str) -> anyhow::Result<(Shop, TxnId, Result<(), C
     shop.system.wait_branch(txn, "orders", "yes").await?;
     let finish = format!("{verb} prepared '{}'", gid("orders", txn));
     shop.server.psql("orders", &[&finish]).await?;
-    ensure!(shop.system.cluster.slot(&orders)?.is_started());
-    shop.system.cluster.resume(&stock)?;
+    let slots = shop.system.cluster.slots();
+    ensure!(slots.iter().all(ProcessSlot::is_started));
+    shop.system.cluster.resume(&adapter)?;
     let ended = asked.await?.map(drop);
     Ok((shop, txn, ended))
 }
@@ -78,11 +82,11 @@ async fn a_commit_by_hand_of_what_is_committed_is_as_decided() -> anyhow::Result
 /// too.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_after_a_commit_by_hand_is_undone() -> anyhow::Result<()> {
-    let stock = ProcessName::participant("stock");
-    let mut shop = Shop::open_with(Setup::no_timeouts()).await?;
+    let mut shop = Shop::open_with(Setup::no_timeouts().either_form().apart(&["stock"])).await?;
+    let adapter = shop.system.adapter("stock").await?;
     let txn = draw_txn();
     shop.prepare_both(txn).await?;
-    shop.system.freeze(&stock).await?;
+    shop.system.freeze(&adapter).await?;
     let asked = shop.begin_commit(txn);
     shop.system.wait_branch(txn, "orders", "yes").await?;
     // For so long after its vote, the adapter relies on the name.
@@ -90,7 +94,7 @@ async fn a_copy_after_a_commit_by_hand_is_undone() -> anyhow::Result<()> {
     let finish = format!("commit prepared '{}'", gid("orders", txn));
     shop.server.psql("orders", &[&finish]).await?;
     shop.prepare("orders", txn, 2).await?;
-    shop.system.cluster.resume(&stock)?;
+    shop.system.cluster.resume(&adapter)?;
     asked.await??;
     shop.wait_nothing_prepared().await?;
     shop.check(txn, true).await
@@ -100,18 +104,18 @@ async fn a_copy_after_a_commit_by_hand_is_undone() -> anyhow::Result<()> {
 /// nothing was applied and that they may redo the work.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_by_hand_of_what_is_aborted_is_never_reported_as_aborted() -> anyhow::Result<()> {
-    let stock = ProcessName::participant("stock");
-    let mut shop = Shop::open_with(Setup::no_timeouts()).await?;
+    let mut shop = Shop::open_with(Setup::no_timeouts().either_form().apart(&["stock"])).await?;
+    let adapter = shop.system.adapter("stock").await?;
     let txn = draw_txn();
     shop.prepare_both(txn).await?;
-    shop.system.freeze(&stock).await?;
+    shop.system.freeze(&adapter).await?;
     let asked = shop.begin_commit(txn);
     shop.system.wait_branch(txn, "orders", "yes").await?;
     let finish = format!("commit prepared '{}'", gid("orders", txn));
     shop.server.psql("orders", &[&finish]).await?;
     shop.client().abort(txn).await?;
     ensure!(asked.await?.is_err());
-    shop.system.cluster.resume(&stock)?;
+    shop.system.cluster.resume(&adapter)?;
     let client = shop.client().clone();
     let probe = async |_: &mut Cluster| match client.describe(txn).await {
         Ok(report)

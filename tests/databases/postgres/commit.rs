@@ -30,7 +30,7 @@ fn refusal(
 /// applies nothing twice.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_is_visible_in_both_databases() -> anyhow::Result<()> {
-    let shop = Shop::open().await?;
+    let shop = Shop::open_with(Setup::new().either_form()).await?;
     for _ in 0..5 {
         let txn = draw_txn();
         shop.prepare_both(txn).await?;
@@ -51,7 +51,7 @@ async fn a_commit_is_visible_in_both_databases() -> anyhow::Result<()> {
 /// each attempt would write the same rows once more.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_of_unprepared_work_is_refused_and_undone() -> anyhow::Result<()> {
-    let mut shop = Shop::open().await?;
+    let mut shop = Shop::open_with(Setup::new().either_form()).await?;
     let txn = draw_txn();
     shop.prepare("orders", txn, 1).await?;
     let ended = shop.commit(txn).await;
@@ -70,7 +70,7 @@ async fn a_commit_of_unprepared_work_is_refused_and_undone() -> anyhow::Result<(
 /// Proves: an application that has forgotten BEGIN learns that its rows may be committed already.
 #[tokio::test(flavor = "multi_thread")]
 async fn work_without_a_transaction_is_not_called_undone() -> anyhow::Result<()> {
-    let shop = Shop::open().await?;
+    let shop = Shop::open_with(Setup::new().either_form()).await?;
     let txn = draw_txn();
     let insert = format!("insert into orders (attempt, txn) values (1, '{txn}')");
     let work = [
@@ -95,7 +95,7 @@ async fn work_without_a_transaction_is_not_called_undone() -> anyhow::Result<()>
 /// commit request does not list are rolled back.
 #[tokio::test(flavor = "multi_thread")]
 async fn pieces_are_told_apart_by_their_names() -> anyhow::Result<()> {
-    let mut shop = Shop::open().await?;
+    let mut shop = Shop::open_with(Setup::new().either_form()).await?;
     let txn = draw_txn();
     for piece in ["a", "b", "c"] {
         let insert = format!("insert into orders values ('{txn}', 1)");
@@ -116,7 +116,7 @@ async fn pieces_are_told_apart_by_their_names() -> anyhow::Result<()> {
 /// them.
 #[tokio::test(flavor = "multi_thread")]
 async fn work_of_other_roles_is_finished_by_a_member() -> anyhow::Result<()> {
-    let shop = Shop::open().await?;
+    let shop = Shop::open_with(Setup::new().either_form()).await?;
     let grant = [
         "create role clerk",
         "grant clerk to app",
@@ -144,7 +144,9 @@ async fn work_of_other_roles_is_finished_by_a_member() -> anyhow::Result<()> {
 /// an operator and does not block what the adapter can roll back.
 #[tokio::test(flavor = "multi_thread")]
 async fn work_that_cannot_be_finished_is_refused() -> anyhow::Result<()> {
-    let setup = Setup::new().participants_with(&["--orphan-after", "8s"]);
+    let setup = Setup::new()
+        .either_form()
+        .participants_with(&["--orphan-after", "8s"]);
     let mut shop = Shop::open_with(setup).await?;
     let [elsewhere, others, dropped, ours] = [(); 4].map(|()| draw_txn());
     let role = ["create role guest", "create role gone"];
@@ -180,7 +182,7 @@ async fn work_that_cannot_be_finished_is_refused() -> anyhow::Result<()> {
 /// Proves: a step whose work no adapter can roll back is not retried. Each retry would leave one more prepared transaction.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_step_that_cannot_be_finished_makes_its_saga_stuck() -> anyhow::Result<()> {
-    let shop = Shop::open_with(Setup::new()).await?;
+    let shop = Shop::open_with(Setup::new().either_form()).await?;
     shop.server.psql("postgres", &["create role guest"]).await?;
     let (sagas, long) = (shop.client().sagas(), Duration::from_secs(300));
     let plan = SagaPlan::new("order", [SagaStep::step("place").timeout(long)]);

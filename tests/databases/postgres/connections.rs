@@ -7,32 +7,9 @@ use tokio::process::Command;
 use triumvir_client::{draw_txn, prepared};
 use triumvir_postgres::Console;
 use triumvir_testkit::{PortLease, Postgres, Process, ProcessGroup};
-use triumvir_tests::{DEADLINE, Setup, Shop, System, run, stock, wait};
+use triumvir_tests::{DEADLINE, Setup, Shop, System, refused_database, refused_start, wait};
 
 use super::encryption::write;
-
-/// Starts an adapter that must fail with these words.
-async fn refused(flags: &[&str], words: &str) -> anyhow::Result<()> {
-    let folder = tempfile::tempdir()?;
-    let data = folder.path().join("orders").display().to_string();
-    let (own, nobody) = (PortLease::take()?, PortLease::take()?);
-    let [own, nobody] = [&own, &nobody].map(|port| port.address().to_string());
-    let line = [
-        "participant",
-        "postgres",
-        "--name",
-        "orders",
-        "--data",
-        &data,
-    ];
-    let addresses = ["--listen", &own, "--replicas", &nobody];
-    let output = run(&[&line[..], &addresses, flags].concat()).await?;
-    ensure!(
-        output.status == Some(1) && output.stderr.contains(words),
-        "{output:?}"
-    );
-    Ok(())
-}
 
 /// Proves: a URL leads to the same server as in `psql`, however it names its servers.
 #[tokio::test(flavor = "multi_thread")]
@@ -83,11 +60,14 @@ async fn a_standby_in_the_url_misleads_nobody() -> anyhow::Result<()> {
     let (first, second) = (standby.address(), server.address());
     let url = |name: &str| format!("postgres://app@{first},{second}/{name}");
     let orders = url("orders");
-    let flags = ["--url", &orders, "--replication-url", &orders];
-    refused(&flags, "--replication-url does not work").await?;
+    // Only an adapter with a data directory has this flag.
+    let flags = ["--replication-url", &orders];
+    refused_start("orders", &orders, &flags, "--replication-url does not work").await?;
 
     let primary = format!("{}?target_session_attrs=primary", url("stock"));
-    let setup = Setup::new().databases([("stock".to_owned(), primary)]);
+    let setup = Setup::new()
+        .either_form()
+        .databases([("stock".to_owned(), primary)]);
     let system = System::start_with(setup).await?;
     let (at, psql) = (
         format!("stock={}", url("stock")),
@@ -111,7 +91,7 @@ async fn a_standby_in_the_url_misleads_nobody() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Proves: an adapter behind PgBouncer does not start, and says why. This holds also if the pooler ignores the settings
+/// Proves: an adapter behind PgBouncer does not work, and says why. This holds also if the pooler ignores the settings
 /// that it cannot pass on.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pooler_is_refused_by_name() -> anyhow::Result<()> {
@@ -134,7 +114,7 @@ async fn a_pooler_is_refused_by_name() -> anyhow::Result<()> {
         let _pooler = Process::spawn(&mut pooler, &group, &folder.path().join("log"))?;
         wait("PgBouncer", async || Ok(TcpStream::connect(address).await)).await?;
         let url = format!("postgres://postgres@{address}/postgres");
-        refused(&["--url", &url], "pooler such as PgBouncer").await?;
+        refused_database("orders", &url, "pooler such as PgBouncer").await?;
     }
     Ok(())
 }
@@ -154,14 +134,18 @@ async fn a_rotated_password_and_a_full_server_stop_no_commit() -> anyhow::Result
     server
         .psql("postgres", &[role, "select pg_reload_conf()"])
         .await?;
-    let setup = Setup::new().environment("PGPASSFILE", &file.display().to_string());
+    let setup = Setup::new()
+        .either_form()
+        .apart(&["stock"])
+        .environment("PGPASSFILE", &file.display().to_string());
     let setup = setup.database("stock", server.url_as("adapter", "stock"));
     let system = System::start_with(setup).await?;
     let mut shop = Shop { system, server };
+    let adapter = shop.system.adapter("stock").await?;
     shop.wait_logged("stock", "checked the prepared transactions")
         .await?;
 
-    shop.system.freeze(&stock()).await?;
+    shop.system.freeze(&adapter).await?;
     write(folder.path(), "passwords", "*:*:*:adapter:new\n")?;
     let rotate = [
         "alter role adapter password 'new'",
@@ -169,7 +153,7 @@ async fn a_rotated_password_and_a_full_server_stop_no_commit() -> anyhow::Result
     ];
     shop.server.psql("postgres", &rotate).await?;
     let now = shop.server.psql("postgres", &["select now()"]).await?;
-    shop.system.cluster.resume(&stock())?;
+    shop.system.cluster.resume(&adapter)?;
     // One holds the lock, and one each is for questions, commits and votes.
     let kept = format!(
         "select count(*) >= 4 and bool_or(query like 'with now as%split_part%') from pg_stat_activity \

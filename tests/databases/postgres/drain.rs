@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 use triumvir_client::{CommitError, draw_txn};
-use triumvir_tests::{PARTICIPANTS, Setup, Shop, orders, wait};
+use triumvir_tests::{PARTICIPANTS, Setup, Shop, wait};
 
 /// The server's new limit.
 const FEWER: usize = 4;
@@ -12,7 +12,9 @@ const FEWER: usize = 4;
 /// until they are resumed, also after a restart.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_drained_server_restarts_with_fewer_prepared_transactions() -> anyhow::Result<()> {
-    let setup = Setup::new().participants_with(&["--orphan-after", "1h"]);
+    let setup = Setup::new()
+        .either_form()
+        .participants_with(&["--orphan-after", "1h"]);
     let mut shop = Shop::open_with(setup).await?;
     // Without the drain, the server would not start: more transactions are prepared than it allows.
     for _ in 0..=FEWER {
@@ -52,7 +54,7 @@ async fn a_drained_server_restarts_with_fewer_prepared_transactions() -> anyhow:
         .configure(&[("max_prepared_transactions", &FEWER.to_string())])?;
     shop.server.stop().await?;
     shop.server.restart().await?;
-    shop.system.cluster.kill(&orders()).await?;
+    shop.system.kill_adapters(&["orders"]).await?;
     shop.system.restart_missing().await?;
 
     wait_shown_drained(&shop).await?;

@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 use triumvir_client::draw_txn;
-use triumvir_tests::{PARTICIPANTS, Shop, orders, stock};
+use triumvir_tests::{PARTICIPANTS, Setup, Shop};
 
 /// Returns when the databases have a note that they are complete. A drain waits for it.
 pub(crate) async fn note(shop: &Shop) -> anyhow::Result<()> {
@@ -16,10 +16,10 @@ pub(crate) async fn note(shop: &Shop) -> anyhow::Result<()> {
 }
 
 /// Proves: if both databases are created again from dumps, alarms name the transaction that was committed after the
-/// dumps, and not the one before.
+/// dumps, and not the one before. The cluster refuses journals that were in the dumps.
 #[tokio::test(flavor = "multi_thread")]
 async fn committed_work_that_a_dump_lacks_raises_an_alarm() -> anyhow::Result<()> {
-    let mut shop = Shop::open().await?;
+    let mut shop = Shop::open_with(Setup::new().either_form().apart(&PARTICIPANTS)).await?;
     let [before, after] = [draw_txn(), draw_txn()];
     shop.prepare_both(before).await?;
     shop.commit(before).await?;
@@ -35,7 +35,7 @@ async fn committed_work_that_a_dump_lacks_raises_an_alarm() -> anyhow::Result<()
     // The answer does not wait for the journals of the adapters.
     shop.system.wait_settled().await?;
 
-    shop.system.cluster.kill_all(&[orders(), stock()]).await?;
+    shop.system.kill_adapters(&PARTICIPANTS).await?;
     for (name, dump) in dumps {
         let [drop, create] = [
             format!("drop database {name} with (force)"),
@@ -45,11 +45,11 @@ async fn committed_work_that_a_dump_lacks_raises_an_alarm() -> anyhow::Result<()
         let load = format!("\\i {}", dump.display());
         shop.server.psql(name, &[&load]).await?;
     }
-    for participant in [orders(), stock()] {
-        shop.system.cluster.restart(&participant)?;
+    shop.system.start_missing()?;
+    for participant in PARTICIPANTS {
         let lost = format!("may have lost this committed transaction txn={after}");
-        shop.system.wait_logged(&participant, &lost).await?;
-        let log = std::fs::read_to_string(shop.system.cluster.slot(&participant)?.log())?;
+        shop.system.wait_loss_noticed(participant, &lost).await?;
+        let log = shop.system.adapter_log(participant);
         let lost = format!("may have lost this committed transaction txn={before}");
         ensure!(!log.contains(&lost), "{log}");
     }

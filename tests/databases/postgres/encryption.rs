@@ -202,7 +202,8 @@ async fn every_connection_of_the_adapter_is_encrypted() -> anyhow::Result<()> {
         let url = format!("postgres://app:secret@localhost:{port}/{name}?{settings}");
         (name.to_owned(), url)
     });
-    let system = triumvir_tests::System::start_with(Setup::new().databases(urls)).await?;
+    let system =
+        triumvir_tests::System::start_with(Setup::new().either_form().databases(urls)).await?;
     let mut shop = Shop { system, server };
     let txn = draw_txn();
     shop.prepare_both(txn).await?;
@@ -210,7 +211,7 @@ async fn every_connection_of_the_adapter_is_encrypted() -> anyhow::Result<()> {
     shop.wait_nothing_prepared().await?;
     shop.check(txn, true).await?;
     let counts = "select count(*) > 3 and bool_and(ssl) from pg_stat_ssl join pg_stat_activity using (pid) \
-                  where usename = 'app' and application_name like 'triumvir/%'";
+                  where usename = 'app' and application_name like 'triumvir%'";
     let encrypted = shop.server.psql("postgres", &[counts]).await?;
     ensure!(encrypted == "t", "{encrypted}");
     Ok(())
@@ -285,7 +286,9 @@ async fn an_adapter_logs_in_with_a_certificate() -> anyhow::Result<()> {
         );
         (name.to_owned(), url)
     });
-    let setup = Setup::new().environment("SSL_CERT_FILE", &root.display().to_string());
+    let setup = Setup::new()
+        .either_form()
+        .environment("SSL_CERT_FILE", &root.display().to_string());
     let system = triumvir_tests::System::start_with(setup.databases(urls)).await?;
     let mut shop = Shop { system, server };
     let txn = draw_txn();

@@ -20,7 +20,9 @@ const BOOKS: u32 = 20;
 #[tokio::test(flavor = "multi_thread")]
 async fn the_example_places_each_order_once() -> anyhow::Result<()> {
     // The replica dies after the sixth order is decided and before the example is told.
-    let setup = Setup::clear_text().failpoints(FIRST, "leader::after-decision=5*off->return(kill)");
+    let setup = Setup::clear_text()
+        .either_form()
+        .failpoints(FIRST, "leader::after-decision=5*off->return(kill)");
     let mut shop = open(setup).await?;
     ensure!(place(&shop, 12).await? == numbers(12));
     shop.system.wait_killed(&FIRST).await?;

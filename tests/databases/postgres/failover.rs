@@ -1,9 +1,12 @@
 //! Failover to a standby that lacks the latest transactions.
+//!
+//! An adapter with a data directory knows what is missing. The journal of a hosted one goes back with the data, and the
+//! cluster refuses it.
 
 use anyhow::ensure;
 use triumvir_client::{CommitError, TxnId, draw_txn, prepared};
 use triumvir_testkit::{Cluster, Postgres, ProcessName};
-use triumvir_tests::{PARTICIPANTS, Setup, Shop, orders, stock};
+use triumvir_tests::{PARTICIPANTS, Setup, Shop, before_commit, gid, is_hosted, stock};
 
 use super::dump::note;
 use super::encryption::{certificate, encrypt};
@@ -67,12 +70,13 @@ async fn cut_off(shop: &mut Shop, standby: &Postgres) -> anyhow::Result<()> {
 
 /// Proves: if the standby has the prepared work but not its commit, the work is committed again.
 /// This holds even if the old server still accepts connections and never answers, like a hanging
-/// machine.
+/// machine. A hosted adapter is refused, and leaves the work prepared.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_that_the_standby_lacks_is_repeated() -> anyhow::Result<()> {
-    let point = "participant::before-ack-sent=1*return(stop)";
-    let setup = Setup::no_timeouts().participants_with(&SOON);
+    let point = &before_commit("1*return(stop)");
+    let setup = Setup::no_timeouts().either_form().participants_with(&SOON);
     let (mut shop, standby) = open(setup.failpoints(stock(), point)).await?;
+    let adapter = shop.system.adapter("stock").await?;
     let txn = draw_txn();
     shop.prepare("stock", txn, 1).await?;
     let client = shop.client().clone();
@@ -82,13 +86,14 @@ async fn a_commit_that_the_standby_lacks_is_repeated() -> anyhow::Result<()> {
         .at("stock", prepared())
         .commit();
     let asked = tokio::spawn(commit);
-    shop.system.cluster.wait_stopped(&stock()).await?;
+    shop.system.cluster.wait_stopped(&adapter).await?;
     cut_off(&mut shop, &standby).await?;
-    shop.system.cluster.resume(&stock())?;
+    shop.system.cluster.resume(&adapter)?;
     asked.await??;
     shop.wait_nothing_prepared().await?;
+    shop.system.wait_settled().await?;
     // The adapter must not repeat the commit before the test has looked.
-    shop.system.freeze(&stock()).await?;
+    shop.system.freeze(&adapter).await?;
     shop.server.pause()?;
     standby.promote().await?;
     let _hanging = std::mem::replace(&mut shop.server, standby);
@@ -96,17 +101,24 @@ async fn a_commit_that_the_standby_lacks_is_repeated() -> anyhow::Result<()> {
         shop.prepared().await?.len() == 1,
         "the standby was to lack the commit"
     );
-    shop.system.cluster.resume(&stock())?;
-    shop.wait_nothing_prepared().await?;
+    shop.system.cluster.resume(&adapter)?;
+    let (left, applied) = match is_hosted() {
+        true => {
+            shop.system.wait_trouble("stock", "TV0020").await?;
+            (vec![gid("stock", txn)], "")
+        }
+        false => (Vec::new(), "1"),
+    };
+    shop.wait_prepared(&left).await?;
     let [_, taken] = shop.attempts(txn).await?;
-    ensure!(taken == "1", "{taken}");
+    ensure!(taken == applied, "{taken}");
     Ok(())
 }
 
 /// Replaces the data of the server by an older copy, and waits for the alarm that names what is missing. Others have
 /// written more by then than was lost.
-async fn put_back_an_old_copy(on_new_timeline: bool) -> anyhow::Result<()> {
-    let mut shop = Shop::open().await?;
+async fn put_back_an_old_copy(setup: Setup, on_new_timeline: bool) -> anyhow::Result<()> {
+    let mut shop = Shop::open_with(setup.apart(&PARTICIPANTS)).await?;
     note(&shop).await?;
     shop.server.stop().await?;
     shop.server.copy_data(false).await?;
@@ -120,7 +132,7 @@ async fn put_back_an_old_copy(on_new_timeline: bool) -> anyhow::Result<()> {
         }
     };
     note(&shop).await?;
-    shop.system.cluster.kill_all(&[orders(), stock()]).await?;
+    shop.system.kill_adapters(&PARTICIPANTS).await?;
     shop.server.stop().await?;
     shop.server.copy_data(true).await?;
     if on_new_timeline {
@@ -135,12 +147,10 @@ async fn put_back_an_old_copy(on_new_timeline: bool) -> anyhow::Result<()> {
         "create table written as select generate_series(1, 100000)",
     ];
     shop.server.psql("postgres", &others_write).await?;
-    for participant in [orders(), stock()] {
-        shop.system.cluster.restart(&participant)?;
-    }
+    shop.system.start_missing()?;
     for participant in PARTICIPANTS {
         let lost = format!("may have lost this committed transaction txn={txn}");
-        shop.wait_logged(participant, &lost).await?;
+        shop.system.wait_loss_noticed(participant, &lost).await?;
     }
     shop.check(txn, false).await
 }
@@ -148,22 +158,26 @@ async fn put_back_an_old_copy(on_new_timeline: bool) -> anyhow::Result<()> {
 /// Proves: if the data of the server is replaced by an older copy, an alarm names what is missing.
 #[tokio::test(flavor = "multi_thread")]
 async fn committed_work_that_an_old_copy_lacks_raises_an_alarm() -> anyhow::Result<()> {
-    put_back_an_old_copy(false).await
+    put_back_an_old_copy(Setup::new().either_form(), false).await
 }
 
 /// Proves the same if the server begins a new timeline, as after a restore by a backup program, nobody can tell the
-/// adapter where it begins, and others write before the adapter connects.
+/// adapter where it begins, and others write before the adapter connects. Only with a data directory: a hosted adapter
+/// does not compare timelines.
 #[tokio::test(flavor = "multi_thread")]
 async fn committed_work_that_a_backup_lacks_raises_an_alarm() -> anyhow::Result<()> {
-    put_back_an_old_copy(true).await
+    put_back_an_old_copy(Setup::new().directory_form(), true).await
 }
 
 /// Proves: if a server was restored to a point at which work was only prepared, the adapter does not commit it: perhaps
-/// all databases were restored to this point, and no other one has the transaction any more.
+/// all databases were restored to this point, and no other one has the transaction any more. Only with a data directory,
+/// which outlasts the restore.
 #[tokio::test(flavor = "multi_thread")]
 async fn work_that_a_restore_brings_back_waits_for_a_person() -> anyhow::Result<()> {
     let point = "participant::before-ack-sent=1*return(stop)";
-    let setup = Setup::no_timeouts().participants_with(&SOON);
+    let setup = Setup::no_timeouts()
+        .directory_form()
+        .participants_with(&SOON);
     let (mut shop, mut restored) = open(setup.failpoints(stock(), point)).await?;
     let target = [
         ("recovery_target_name", "nightly"),
@@ -198,11 +212,14 @@ async fn work_that_a_restore_brings_back_waits_for_a_person() -> anyhow::Result<
 }
 
 /// Proves the same for a copy of the server's files, such as a snapshot of its volume: no setting and no new timeline
-/// tell of this restore. The work is not taken for an orphan that still waits for its commit request.
+/// tell of this restore. The work is not taken for an orphan that still waits for its commit request. Only with a data
+/// directory, too.
 #[tokio::test(flavor = "multi_thread")]
 async fn work_that_a_copy_brings_back_waits_for_a_person() -> anyhow::Result<()> {
     let point = "participant::before-ack-sent=return(kill)";
-    let setup = Setup::no_timeouts().participants_with(&["--orphan-after", "1h"]);
+    let setup = Setup::no_timeouts()
+        .directory_form()
+        .participants_with(&["--orphan-after", "1h"]);
     let mut shop = Shop::open_with(setup.failpoints(stock(), point)).await?;
     let txn = draw_txn();
     shop.prepare("stock", txn, 1).await?;
@@ -237,7 +254,7 @@ async fn undo_by_hand(shop: &mut Shop, txn: TxnId) -> anyhow::Result<()> {
 /// Proves: if the standby lacks a committed transaction entirely, an alarm names it.
 #[tokio::test(flavor = "multi_thread")]
 async fn committed_work_that_the_standby_lacks_raises_an_alarm() -> anyhow::Result<()> {
-    let (mut shop, standby) = open(Setup::new()).await?;
+    let (mut shop, standby) = open(Setup::new().either_form()).await?;
     let [before, after] = [draw_txn(), draw_txn()];
     shop.prepare_both(before).await?;
     shop.commit(before).await?;
@@ -250,23 +267,27 @@ async fn committed_work_that_the_standby_lacks_raises_an_alarm() -> anyhow::Resu
     standby.promote().await?;
     shop.server = standby;
     for participant in PARTICIPANTS {
-        shop.wait_logged(
-            participant,
-            &format!("may have lost this committed transaction txn={after}"),
-        )
-        .await?;
+        shop.system
+            .wait_loss_noticed(
+                participant,
+                &format!("may have lost this committed transaction txn={after}"),
+            )
+            .await?;
     }
     shop.check(before, true).await?;
     shop.check(after, false).await
 }
 
 /// Proves: if the standby lacks the prepared work, the transaction is never reported as applied. An
-/// operator has to settle it, and the answer is recorded.
+/// operator has to settle it, and the answer is recorded. A hosted adapter is refused.
 #[tokio::test(flavor = "multi_thread")]
 async fn prepared_work_that_the_standby_lacks_needs_an_operator() -> anyhow::Result<()> {
-    let point = "participant::before-ack-sent=1*return(stop)";
-    let setup = Setup::no_timeouts().replicas_with(&["--applied-wait", "1s"]);
+    let point = &before_commit("1*return(stop)");
+    let setup = Setup::no_timeouts()
+        .either_form()
+        .replicas_with(&["--applied-wait", "1s"]);
     let (mut shop, standby) = open(setup.failpoints(stock(), point)).await?;
+    let adapter = shop.system.adapter("stock").await?;
     cut_off(&mut shop, &standby).await?;
     let txn = draw_txn();
     shop.prepare("stock", txn, 1).await?;
@@ -277,7 +298,7 @@ async fn prepared_work_that_the_standby_lacks_needs_an_operator() -> anyhow::Res
         .at("stock", prepared())
         .commit();
     let asked = tokio::spawn(commit);
-    shop.system.cluster.wait_stopped(&stock()).await?;
+    shop.system.cluster.wait_stopped(&adapter).await?;
     shop.server.kill().await?;
     standby.promote().await?;
     shop.server = standby;
@@ -288,7 +309,18 @@ async fn prepared_work_that_the_standby_lacks_needs_an_operator() -> anyhow::Res
             .psql("stock", &["insert into taken values (null, 0)"])
             .await?;
     }
-    shop.system.cluster.resume(&stock())?;
+    shop.system.cluster.resume(&adapter)?;
+    if is_hosted() {
+        // The vote is lost with the work, and the only participant answers nothing any more.
+        shop.system.wait_trouble("stock", "TV0020").await?;
+        let described = client.describe(txn).await?;
+        let is_applied = described
+            .branches
+            .iter()
+            .any(|one| one.state == "committed");
+        ensure!(!is_applied && !asked.is_finished(), "{described:?}");
+        return shop.check(txn, false).await;
+    }
     let committed = asked.await??;
     ensure!(committed.applying == ["stock"], "{committed:?}");
     shop.wait_logged("stock", "ALARM").await?;

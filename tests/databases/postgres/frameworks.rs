@@ -36,7 +36,12 @@ type Program = Vec<PathBuf>;
 /// the cluster are encrypted.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_example_of_each_framework_works() -> anyhow::Result<()> {
-    let mut shop = open(Setup::new().participants_with(&["--orphan-after", "1h"])).await?;
+    let mut shop = open(
+        Setup::new()
+            .either_form()
+            .participants_with(&["--orphan-after", "1h"]),
+    )
+    .await?;
     let orders = "create table placed_orders (number int primary key, item text not null)";
     let items = "create table items (name text primary key, in_stock int not null)";
     // Each example orders its own book.
@@ -86,8 +91,9 @@ async fn each_language_can_commit_at_other_participants_too() -> anyhow::Result<
     let orders = "create table placed_orders (number int primary key, item text not null)";
     server.psql("orders", &["set role app", orders]).await?;
     let setup = Setup::new()
+        .either_form()
         .database("orders", server.url_as("app", "orders"))
-        .environment("TRIUMVIR_ORPHAN_AFTER", "1h");
+        .adapters_with("--orphan-after", "1h");
     let system = System::start_with(setup).await?;
     let mut shop = Shop { system, server };
     // What is prepared before this check may be left to an operator.

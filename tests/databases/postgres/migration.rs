@@ -4,7 +4,7 @@ use anyhow::ensure;
 use tokio::process::Command;
 use triumvir_client::{draw_txn, prepared};
 use triumvir_testkit::{Postgres, ProcessName};
-use triumvir_tests::{Setup, Shop, System, stock, wait};
+use triumvir_tests::{Setup, Shop, System, is_hosted, wait};
 
 const CHECKED: &str = "checked the prepared transactions";
 
@@ -29,15 +29,13 @@ async fn participant(shop: &Shop, act: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Starts the adapter again, and waits until it has compared the database with its data directory.
+/// Starts the adapter again, and waits until it has compared the database with its journal. Returns what it has logged.
 async fn restart(shop: &mut Shop, adapter: &ProcessName) -> anyhow::Result<String> {
-    let cluster = &mut shop.system.cluster;
-    cluster.kill(adapter).await?;
-    let log = cluster.slot(adapter)?.log().to_owned();
-    let before = std::fs::read_to_string(&log)?.len();
-    cluster.restart(adapter)?;
+    shop.system.cluster.kill(adapter).await?;
+    let before = shop.system.adapter_log("stock").len();
+    shop.system.cluster.restart(adapter)?;
     wait("the adapter's check", async || {
-        let new = std::fs::read_to_string(&log)?.split_off(before);
+        let new = shop.system.adapter_log("stock").split_off(before);
         Ok(if new.contains(CHECKED) {
             Ok(new)
         } else {
@@ -70,20 +68,22 @@ async fn a_database_moves_without_ddl_and_without_an_alarm() -> anyhow::Result<(
         .await?;
     let (first, second) = (old.address(), new.address());
     let url = format!("postgres://adapter@{first},{second}/stock?connect_timeout=60");
-    // Somebody has tried the new server with another cluster.
+    // Somebody has tried the new server with another cluster. Its adapter leaves a mark there, and no tables.
     let trial = [("stock".to_owned(), new.url_as("adapter", "stock"))];
-    let mut trial = System::start_with(Setup::new().databases(trial)).await?;
-    trial.wait_logged(&stock(), CHECKED).await?;
+    let mut trial = System::start_with(Setup::new().directory_form().databases(trial)).await?;
+    trial.wait_adapter_logged("stock", CHECKED).await?;
     drop(trial);
 
-    let system = System::start_with(Setup::new().databases([("stock".to_owned(), url)])).await?;
+    let setup = Setup::new().either_form().apart(&["stock"]);
+    let system = System::start_with(setup.databases([("stock".to_owned(), url)])).await?;
     let mut shop = Shop {
         system,
         server: old,
     };
+    let adapter = shop.system.adapter("stock").await?;
     shop.wait_logged("stock", CHECKED).await?;
     shop.server.psql("stock", &COUNT_DDL).await?;
-    restart(&mut shop, &stock()).await?;
+    restart(&mut shop, &adapter).await?;
     shop.system.cluster.wait_ready().await?;
     order(&shop).await?;
     participant(&shop, "drain").await?;
@@ -92,26 +92,28 @@ async fn a_database_moves_without_ddl_and_without_an_alarm() -> anyhow::Result<(
     let remove = ["drop function count_ddl cascade", "drop table ddl"];
     shop.server.psql("stock", &remove).await?;
 
+    // The tables of a journal belong to the adapter's role, which is a member of the owner.
+    let role = if is_hosted() { "adapter" } else { "app" };
     let file = shop.system.cluster.folder().join("stock.dump");
     let mut dump = Command::new(new.program_path("pg_dump"));
     dump.args([
         "--format",
         "custom",
         "--dbname",
-        &shop.server.url_as("app", "stock"),
+        &shop.server.url_as(role, "stock"),
     ]);
     complete(dump.arg("--file").arg(&file)).await?;
     let mut restore = Command::new(new.program_path("pg_restore"));
     restore.args([
         "--single-transaction",
         "--dbname",
-        &new.url_as("app", "stock"),
+        &new.url_as(role, "stock"),
     ]);
     complete(restore.arg(&file)).await?;
-    shop.system.freeze(&stock()).await?;
+    shop.system.freeze(&adapter).await?;
     shop.server = new;
     for _ in 0..2 {
-        let log = restart(&mut shop, &stock()).await?;
+        let log = restart(&mut shop, &adapter).await?;
         ensure!(!log.contains("ALARM"), "{log}");
     }
     participant(&shop, "resume").await?;

@@ -1,5 +1,7 @@
 //! Adapters whose machine is lost. One command starts another one elsewhere, on an empty folder. It finishes what
 //! the lost one had prepared, as the cluster has decided.
+//!
+//! Only with a data directory: a hosted adapter loses no vote with its machine.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -33,7 +35,7 @@ fn start_elsewhere(shop: &mut Shop, lost: &ProcessName) -> anyhow::Result<()> {
 /// and both databases undo their part at once.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_adapter_lost_before_the_decision_aborts() -> anyhow::Result<()> {
-    let mut shop = Shop::open_with(Setup::no_timeouts()).await?;
+    let mut shop = Shop::open_with(Setup::no_timeouts().directory_form()).await?;
     let txn = draw_txn();
     shop.prepare_both(txn).await?;
     shop.system.freeze(&orders()).await?;
@@ -55,7 +57,9 @@ async fn an_adapter_lost_before_the_decision_aborts() -> anyhow::Result<()> {
 /// transactions use the new one, and none waits for the lost one.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_adapter_lost_after_the_decision_loses_no_work() -> anyhow::Result<()> {
-    let setup = Setup::no_timeouts().failpoints(stock(), PRE_COMMITTED);
+    let setup = Setup::no_timeouts()
+        .directory_form()
+        .failpoints(stock(), PRE_COMMITTED);
     let mut shop = Shop::open_with(setup).await?;
     let txn = draw_txn();
     shop.prepare_both(txn).await?;
@@ -87,7 +91,9 @@ async fn an_adapter_lost_after_the_decision_loses_no_work() -> anyhow::Result<()
 /// Proves: if the lost adapter was the only voter, the transaction is committed as the cluster has recorded.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_adapter_that_was_the_only_voter_loses_no_work() -> anyhow::Result<()> {
-    let setup = Setup::no_timeouts().failpoints(stock(), PRE_COMMITTED);
+    let setup = Setup::no_timeouts()
+        .directory_form()
+        .failpoints(stock(), PRE_COMMITTED);
     let mut shop = Shop::open_with(setup).await?;
     let txn = draw_txn();
     shop.prepare("stock", txn, 1).await?;
@@ -111,7 +117,7 @@ async fn a_lost_adapter_that_was_the_only_voter_loses_no_work() -> anyhow::Resul
 #[tokio::test(flavor = "multi_thread")]
 async fn an_adapter_that_was_cut_off_is_replaced_under_load() -> anyhow::Result<()> {
     // The new adapter runs under another name in the test, and so has no certificate.
-    let setup = Setup::new().without_encryption();
+    let setup = Setup::new().directory_form().without_encryption();
     let mut shop = Shop::open_with(setup.replicas_with(&["--vote-timeout", "2s"])).await?;
     let placed_so_far = Arc::<AtomicUsize>::default();
     let mut workers = JoinSet::new();

@@ -4,15 +4,16 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use triumvir_client::{CommitError, TxnId, draw_txn};
-use triumvir_testkit::ProcessName;
-use triumvir_tests::{Setup, Shop, replicas};
+use triumvir_tests::{Setup, Shop, orders, replicas};
 use triumvir_wire::v1;
 
 /// Proves: if an application aborts its transaction, its rows are unlocked at once. The timeout for
 /// abandoned work is an hour here.
 #[tokio::test(flavor = "multi_thread")]
 async fn aborted_work_is_rolled_back_at_once() -> anyhow::Result<()> {
-    let setup = Setup::new().participants_with(&["--orphan-after", "1h"]);
+    let setup = Setup::new()
+        .either_form()
+        .participants_with(&["--orphan-after", "1h"]);
     let mut shop = Shop::open_with(setup).await?;
     let txn = draw_txn();
     shop.prepare("stock", txn, 1).await?;
@@ -28,7 +29,9 @@ async fn aborted_work_is_rolled_back_at_once() -> anyhow::Result<()> {
 /// the same transaction is reported as aborted.
 #[tokio::test(flavor = "multi_thread")]
 async fn abandoned_work_is_rolled_back() -> anyhow::Result<()> {
-    let setup = Setup::new().participants_with(&["--orphan-after", "1s"]);
+    let setup = Setup::new()
+        .either_form()
+        .participants_with(&["--orphan-after", "1s"]);
     let mut shop = Shop::open_with(setup).await?;
     let txn = draw_txn();
     shop.prepare("orders", txn, 1).await?;
@@ -42,7 +45,9 @@ async fn abandoned_work_is_rolled_back() -> anyhow::Result<()> {
 /// The timeout for abandoned work is an hour here.
 #[tokio::test(flavor = "multi_thread")]
 async fn work_that_comes_after_a_commit_without_it_is_rolled_back() -> anyhow::Result<()> {
-    let setup = Setup::new().participants_with(&["--orphan-after", "1h"]);
+    let setup = Setup::new()
+        .either_form()
+        .participants_with(&["--orphan-after", "1h"]);
     let mut shop = Shop::open_with(setup).await?;
     let txn = draw_txn();
     shop.prepare("orders", txn, 1).await?;
@@ -59,7 +64,9 @@ async fn work_that_comes_after_a_commit_without_it_is_rolled_back() -> anyhow::R
 /// Proves: an id from a clock that is far ahead does not keep rows locked until that time.
 #[tokio::test(flavor = "multi_thread")]
 async fn work_under_an_id_of_the_future_is_undone() -> anyhow::Result<()> {
-    let setup = Setup::new().participants_with(&["--orphan-after", "1s"]);
+    let setup = Setup::new()
+        .either_form()
+        .participants_with(&["--orphan-after", "1s"]);
     let mut shop = Shop::open_with(setup).await?;
     let day = 24 * 60 * 60 * 1000;
     let ahead = TxnId::from_u128(draw_txn().as_u128() + (day << 80));
@@ -72,7 +79,9 @@ async fn work_under_an_id_of_the_future_is_undone() -> anyhow::Result<()> {
 /// settle it at once. The timeout for abandoned work is an hour here.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_mistyped_name_is_reported_and_can_be_settled() -> anyhow::Result<()> {
-    let setup = Setup::new().participants_with(&["--orphan-after", "1h"]);
+    let setup = Setup::new()
+        .either_form()
+        .participants_with(&["--orphan-after", "1h"]);
     let mut shop = Shop::open_with(setup).await?;
     let txn = draw_txn();
     let prepare = format!("prepare transaction 'triumvir/order/{txn}'");
@@ -102,7 +111,9 @@ async fn a_mistyped_name_is_reported_and_can_be_settled() -> anyhow::Result<()> 
 /// Proves: a name with a control character is shown, and its work can be settled.
 #[tokio::test(flavor = "multi_thread")]
 async fn work_under_an_invalid_name_can_be_settled() -> anyhow::Result<()> {
-    let setup = Setup::new().participants_with(&["--orphan-after", "1h"]);
+    let setup = Setup::new()
+        .either_form()
+        .participants_with(&["--orphan-after", "1h"]);
     let mut shop = Shop::open_with(setup).await?;
     let txn = draw_txn();
     let prepare = format!("prepare transaction E'triumvir/orders/{txn}\\r'");
@@ -119,7 +130,9 @@ async fn work_under_an_invalid_name_can_be_settled() -> anyhow::Result<()> {
 /// those of the replicas.
 #[tokio::test(flavor = "multi_thread")]
 async fn clocks_that_differ_keep_no_work_locked() -> anyhow::Result<()> {
-    let setup = Setup::new().participants_with(&["--orphan-after", "1s"]);
+    let setup = Setup::new()
+        .either_form()
+        .participants_with(&["--orphan-after", "1s"]);
     let mut shop = Shop::open_with(setup.replicas_with(&["--allow-chaos"])).await?;
     let (hour, lasts) = (60 * 60 * 1000, Duration::from_secs(600));
     for replica in replicas() {
@@ -140,7 +153,9 @@ async fn clocks_that_differ_keep_no_work_locked() -> anyhow::Result<()> {
 /// at once. It cannot be committed after that.
 #[tokio::test(flavor = "multi_thread")]
 async fn prepared_work_is_listed_with_its_locks() -> anyhow::Result<()> {
-    let setup = Setup::new().participants_with(&["--orphan-after", "1h"]);
+    let setup = Setup::new()
+        .either_form()
+        .participants_with(&["--orphan-after", "1h"]);
     let mut shop = Shop::open_with(setup).await?;
     let txn = draw_txn();
     shop.prepare("stock", txn, 1).await?;
@@ -179,14 +194,17 @@ async fn prepared_work_is_listed_with_its_locks() -> anyhow::Result<()> {
 /// an hour here.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_work_of_an_interrupted_vote_is_rolled_back() -> anyhow::Result<()> {
-    let orders = ProcessName::participant("orders");
     let point = "participant::before-vote-forced=return(kill)";
-    let setup = Setup::new().participants_with(&["--allow-sql", "--orphan-after", "1h"]);
-    let mut shop = Shop::open_with(setup.failpoints(orders.clone(), point)).await?;
+    let setup =
+        Setup::new()
+            .either_form()
+            .participants_with(&["--allow-sql", "--orphan-after", "1h"]);
+    let mut shop = Shop::open_with(setup.failpoints(orders(), point)).await?;
+    let adapter = shop.system.adapter("orders").await?;
     let insert = triumvir_client::sql("insert into orders (attempt) values (1)");
     let transaction = shop.client().transaction().at("orders", insert);
     let asked = tokio::spawn(transaction.commit());
-    shop.system.wait_killed(&orders).await?;
+    shop.system.wait_killed(&adapter).await?;
     ensure!(shop.prepared().await?.len() == 1, "nothing is prepared");
     asked.abort();
     let (leader, _) = shop.system.roles().await?;

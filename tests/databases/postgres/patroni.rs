@@ -5,7 +5,7 @@ mod nodes;
 use anyhow::{Context as _, ensure};
 use triumvir_client::{draw_txn, prepare_statement, prepared, put};
 use triumvir_postgres::{Console, PostgresConfig, check};
-use triumvir_tests::{DEADLINE, Setup, System, orders, path, stock, wait};
+use triumvir_tests::{DEADLINE, Setup, System, orders, path, wait};
 
 use self::nodes::Patroni;
 
@@ -102,11 +102,11 @@ async fn soak_votes_outlive_a_switchover_and_a_failover() -> anyhow::Result<()> 
     patroni.wait_role(1, "/synchronous").await?;
 
     let replication = patroni.url("replicator", "postgres");
-    let setup = Setup::new().database("stock", url.clone());
+    let setup = Setup::new().either_form().database("stock", url.clone());
     let mut system =
         System::start_with(setup.environment("TRIUMVIR_REPLICATION_URL", &replication)).await?;
     system
-        .wait_logged(&stock(), "checked the prepared transactions")
+        .wait_adapter_logged("stock", "checked the prepared transactions")
         .await?;
     let switchover = async {
         patroni
@@ -125,7 +125,7 @@ async fn soak_votes_outlive_a_switchover_and_a_failover() -> anyhow::Result<()> 
 
     wait_sql(&url, "select count(*) from taken", "3").await?;
     wait_sql(&url, "select count(*) from pg_prepared_xacts", "0").await?;
-    let log = std::fs::read_to_string(system.cluster.slot(&stock())?.log())?;
+    let log = system.adapter_log("stock");
     ensure!(
         !log.contains("ALARM") && !log.contains("--replication-url"),
         "{log}"

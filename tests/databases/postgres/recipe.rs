@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use anyhow::{bail, ensure};
 use tokio::task::JoinSet;
 use triumvir_client::{Client, CommitError, Outcome, TxnId, draw_txn, prepared};
-use triumvir_testkit::{Cluster, ProcessName};
+use triumvir_testkit::Cluster;
 use triumvir_tests::{PARTICIPANTS, Setup, Shop, Worker};
 
 const WORKERS: u64 = 4;
@@ -101,7 +101,7 @@ async fn run(
 /// applications die at every step and adapters are killed all the time.
 #[tokio::test(flavor = "multi_thread")]
 async fn applications_that_follow_the_recipe_lose_and_repeat_nothing() -> anyhow::Result<()> {
-    let mut shop = Shop::open_with(Setup::new()).await?;
+    let mut shop = Shop::open_with(Setup::new().either_form()).await?;
     let placed_so_far = Arc::<AtomicUsize>::default();
     let mut workers = JoinSet::new();
     for worker in 0..WORKERS {
@@ -130,10 +130,8 @@ async fn applications_that_follow_the_recipe_lose_and_repeat_nothing() -> anyhow
             .cluster
             .wait_until("orders to be placed", probe)
             .await?;
-        let adapter = ProcessName::participant(PARTICIPANTS[turn % 2]);
-        shop.system.cluster.kill(&adapter).await?;
-        shop.system.cluster.restart(&adapter)?;
-        shop.system.cluster.wait_ready().await?;
+        shop.system.kill_adapters(&[PARTICIPANTS[turn % 2]]).await?;
+        shop.system.restart_missing().await?;
         turn += 1;
         while let Some(ended) = workers.try_join_next() {
             placed.extend(ended??);

@@ -3,7 +3,10 @@
 use anyhow::Context as _;
 use triumvir_client::draw_txn;
 use triumvir_testkit::{Cluster, Postgres, ProcessName};
-use triumvir_tests::{FIRST, Left, PARTICIPANTS, Setup, Shop, check_promise, share_of_steps};
+use triumvir_tests::{
+    FIRST, Left, PARTICIPANTS, Setup, Shop, before_commit, check_promise, is_hosted,
+    share_of_steps, stock,
+};
 
 /// Loses everything but the databases when the process has reached the step, and checks all promises.
 async fn lost_at(
@@ -12,9 +15,16 @@ async fn lost_at(
     point: &str,
     left: Left,
 ) -> anyhow::Result<Postgres> {
-    let setup = Setup::short_timers().without_encryption().default_name();
+    let setup = Setup::short_timers()
+        .either_form()
+        .without_encryption()
+        .default_name();
     let setup = setup.failpoints(process.clone(), point);
     let mut shop = Shop::open_at(setup, server).await?;
+    let process = &match *process == stock() {
+        true => shop.system.adapter("stock").await?,
+        false => process.clone(),
+    };
     let backup = shop.system.cluster.folder().join("backup");
     shop.system
         .run_ok(&["backup", "save", &backup.display().to_string()])
@@ -36,7 +46,28 @@ async fn lost_at(
     let next = draw_txn();
     shop.prepare_both(next).await?;
     shop.commit(next).await.context("the next transaction")?;
-    Ok(shop.server)
+    let Shop { system, server } = shop;
+    drop(system);
+    // The next cluster is another one, and would refuse these journals.
+    let forget = "drop table if exists triumvir_journal, triumvir_participant";
+    for name in PARTICIPANTS {
+        server.psql(name, &[forget]).await?;
+    }
+    Ok(server)
+}
+
+/// The failpoints of a step in the form of this run.
+fn in_form(points: String) -> String {
+    let step = points.split('=').next().filter(|_| is_hosted());
+    match step {
+        // A hosted adapter has no disk that could fail, and its commit stands for this record.
+        Some("participant::before-pre-committed-forced") => before_commit("return(kill)"),
+        // It leaves this message out if it has committed before it hears that a client waits.
+        Some("participant::before-visible-sent") => {
+            format!("{points};participant::before-committed-sent=return(kill)")
+        }
+        _ => points,
+    }
 }
 
 /// Waits until both adapters have joined the restored cluster. Until then it may not know their names.
@@ -58,6 +89,7 @@ async fn lost_at_each_step(left: Left, is_soak: bool) -> anyhow::Result<()> {
     let [usual, others] = share_of_steps(left);
     let mut server = Shop::server(&[]).await?;
     for (process, point) in if is_soak { others } else { usual } {
+        let point = in_form(point);
         let lost = lost_at(server, &process, &point, left).await;
         server = lost.with_context(|| format!("{process} at {point}"))?;
     }

@@ -5,20 +5,35 @@ use triumvir_client::{CommitError, draw_txn};
 use triumvir_postgres::{Console, PostgresConfig, check};
 use triumvir_testkit::{Cluster, Postgres};
 use triumvir_tests::{
-    CommandOutput, DEADLINE, PARTICIPANTS, Setup, Shop, System, orders, run, stock, vote_no,
+    DEADLINE, PARTICIPANTS, Setup, Shop, System, before_commit, is_hosted, orders,
+    refused_database, refused_start, stock, vote_no,
 };
 
 /// Proves: a hanging database does not block its adapter. New work is refused with the reason, and
 /// is accepted again when the database answers.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hanging_database_refuses_work_and_comes_back() -> anyhow::Result<()> {
-    let setup = Setup::new().participants_with(&["--call-timeout", "4s"]);
+    let setup = Setup::new()
+        .either_form()
+        .database_goes_down()
+        .participants_with(&["--call-timeout", "4s"]);
     let mut shop = Shop::open_with(setup).await?;
     let before = draw_txn();
     shop.prepare_both(before).await?;
     shop.server.pause()?;
-    let refused = vote_no(shop.commit(before).await)?;
-    ensure!(refused.word() == "unavailable", "{refused:?}");
+    let refused = shop.commit(before).await;
+    if is_hosted() {
+        // The adapter stops answering when its journal hangs, and the cluster gives the vote up.
+        let is_aborted =
+            matches!(&refused, Err(CommitError::Aborted { cause, .. }) if cause.is_retryable());
+        ensure!(is_aborted, "{refused:?}");
+        shop.system
+            .wait_trouble("stock", "the database cannot be used")
+            .await?;
+    } else {
+        let refused = vote_no(refused)?;
+        ensure!(refused.word() == "unavailable", "{refused:?}");
+    }
     shop.server.resume()?;
     shop.wait_nothing_prepared().await?;
     shop.check(before, false).await?;
@@ -28,7 +43,7 @@ async fn a_hanging_database_refuses_work_and_comes_back() -> anyhow::Result<()> 
 /// Proves: somebody who may read everything can dump the database, and so can its owner.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_database_with_an_adapter_can_be_dumped() -> anyhow::Result<()> {
-    let mut shop = Shop::open().await?;
+    let mut shop = Shop::open_with(Setup::new().either_form()).await?;
     let reader = "create role reader login; grant select on all tables in schema public to reader";
     let owner = "create role owner login; alter database orders owner to owner; grant app to owner";
     shop.server.psql("orders", &[reader, owner]).await?;
@@ -55,7 +70,7 @@ async fn a_role_that_may_not_finish_the_work_refuses_it() -> anyhow::Result<()> 
     let roles = ["create role adapter login", grant];
     server.psql("postgres", &roles).await?;
     let urls = PARTICIPANTS.map(|name| (name.to_owned(), server.url_as("adapter", name)));
-    let system = System::start_with(Setup::new().databases(urls)).await?;
+    let system = System::start_with(Setup::new().either_form().databases(urls)).await?;
     let mut shop = Shop { system, server };
     // What is prepared before this check may be left to an operator.
     for participant in PARTICIPANTS {
@@ -97,19 +112,35 @@ async fn commit_soon(shop: &mut Shop) -> anyhow::Result<()> {
 /// work. When the database is back, it finishes the work that it has voted on.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_adapter_starts_without_its_database() -> anyhow::Result<()> {
-    let point = "participant::before-ack-sent=return(kill)";
-    let setup = Setup::no_timeouts().replicas_with(&["--applied-wait", "1s"]);
+    let point = &before_commit("return(kill)");
+    let setup = Setup::no_timeouts()
+        .either_form()
+        .database_goes_down()
+        .replicas_with(&["--applied-wait", "1s"]);
     let mut shop = Shop::open_with(setup.failpoints(stock(), point)).await?;
+    let adapter = shop.system.adapter("stock").await?;
     let txn = draw_txn();
     shop.prepare_both(txn).await?;
     let asked = shop.begin_commit(txn);
-    shop.system.wait_killed(&stock()).await?;
+    shop.system.wait_killed(&adapter).await?;
     asked.await??;
     shop.server.stop().await?;
-    shop.system.restart_missing().await?;
+    shop.system.start_missing()?;
+    let reason = match is_hosted() {
+        true => {
+            for participant in PARTICIPANTS {
+                shop.system.wait_away(participant).await?;
+            }
+            "the database cannot be used"
+        }
+        false => {
+            shop.system.cluster.wait_ready().await?;
+            "the database cannot be reached"
+        }
+    };
     let refused = shop.commit(draw_txn()).await;
     // The adapter refuses, or the cluster does it for the adapter.
-    let named = format!("{refused:?}").contains("the database cannot be reached");
+    let named = format!("{refused:?}").contains(reason);
     ensure!(refused.is_err() && named, "{refused:?}");
     shop.server.restart().await?;
     shop.wait_nothing_prepared().await?;
@@ -121,11 +152,11 @@ async fn an_adapter_starts_without_its_database() -> anyhow::Result<()> {
 async fn lost_connections_lose_and_repeat_nothing() -> anyhow::Result<()> {
     const ORDERS: usize = 20;
     const CONNECTIONS: usize = 100;
-    let mut shop = Shop::open().await?;
+    let mut shop = Shop::open_with(Setup::new().either_form()).await?;
     let operator = shop.server.psql_runner();
     let end = [
         "select count(pg_terminate_backend(pid)) from pg_stat_activity \
-                where application_name like 'triumvir/%'",
+                where application_name like 'triumvir%'",
     ];
     let (mut orders, mut ended) = (0, 0);
     while orders < ORDERS || ended <= CONNECTIONS {
@@ -148,27 +179,18 @@ async fn lost_connections_lose_and_repeat_nothing() -> anyhow::Result<()> {
 /// Proves: the adapters work with fewer connections than they try to open.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_with_few_connections_is_enough() -> anyhow::Result<()> {
+    // Each of the four standbys needs one more.
     let settings = [
-        ("max_connections", "13"),
+        ("max_connections", if is_hosted() { "17" } else { "13" }),
         ("superuser_reserved_connections", "3"),
     ];
     let server = Shop::server(&settings).await?;
-    let mut shop = Shop::open_at(Setup::new(), server).await?;
+    let mut shop = Shop::open_at(Setup::new().either_form(), server).await?;
     // The superuser has reserved connections, so the adapters can use all others.
     for _ in 0..3 {
         commit_soon(&mut shop).await?;
     }
     Ok(())
-}
-
-/// Starts an adapter that must fail.
-async fn start(url: &str) -> anyhow::Result<CommandOutput> {
-    let folder = tempfile::tempdir()?;
-    let folder = folder.path().join("orders").to_string_lossy().into_owned();
-    let line = ["participant", "postgres", "--name", "orders", "--url", url];
-    let output = run(&[&line[..], &["--data", &folder]].concat()).await?;
-    ensure!(output.status == Some(1), "{output:?}");
-    Ok(output)
 }
 
 /// Proves: a version that lacks what the adapter needs is refused by name, and no other one. `cargo xtask test --servers
@@ -193,16 +215,17 @@ async fn only_old_versions_are_refused() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Proves: if the server lacks a setting, the adapter does not start, and its error contains the
+/// Proves: if the server lacks a setting, the adapter does not work, and its error contains the
 /// command that changes the setting.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_without_prepared_transactions_is_refused_with_the_remedy() -> anyhow::Result<()> {
     let server = Shop::server(&[("max_prepared_transactions", "0")]).await?;
-    let output = start(&server.url("orders")).await?;
     let remedy = "ALTER SYSTEM SET max_prepared_transactions";
-    for words in [remedy, "If it has standbys, do this on them first"] {
-        ensure!(output.stderr.contains(words), "{output:?}");
-    }
+    let reason = refused_database("orders", &server.url("orders"), remedy).await?;
+    ensure!(
+        reason.contains("If it has standbys, do this on them first"),
+        "{reason}"
+    );
     Ok(())
 }
 
@@ -210,14 +233,12 @@ async fn a_server_without_prepared_transactions_is_refused_with_the_remedy() -> 
 /// the first one runs.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_second_adapter_for_one_database_is_refused() -> anyhow::Result<()> {
-    let shop = Shop::open().await?;
-    let output = start(&shop.server.url_as("app", "orders")).await?;
-    ensure!(
-        output
-            .stderr
-            .contains("another adapter works for the participant orders"),
-        "{output:?}"
+    let shop = Shop::open_with(Setup::new().either_form()).await?;
+    let (url, words) = (
+        shop.server.url_as("app", "orders"),
+        "another adapter works for the participant orders",
     );
+    refused_start("orders", &url, &[], words).await?;
     let txn = draw_txn();
     shop.prepare_both(txn).await?;
     shop.commit(txn).await?;
@@ -229,17 +250,23 @@ async fn a_second_adapter_for_one_database_is_refused() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn another_cluster_with_the_same_name_undoes_nothing() -> anyhow::Result<()> {
     let server = Shop::server(&[]).await?;
-    let setup = Setup::new().participants_with(&["--orphan-after", "1s"]);
+    // With a journal in the database, only one of the two clusters could use it at all.
+    let setup = Setup::new()
+        .directory_form()
+        .participants_with(&["--orphan-after", "1s"]);
     let mut other = System::start_with(setup.databases(Shop::urls(&server))).await?;
     other.cluster.kill_all(&[orders(), stock()]).await?;
 
-    let point = "participant::before-ack-sent=return(kill)";
-    let setup = Setup::no_timeouts().replicas_with(&["--applied-wait", "1s"]);
+    let point = &before_commit("return(kill)");
+    let setup = Setup::no_timeouts()
+        .either_form()
+        .replicas_with(&["--applied-wait", "1s"]);
     let mut shop = Shop::open_at(setup.failpoints(stock(), point), server).await?;
+    let adapter = shop.system.adapter("stock").await?;
     let txn = draw_txn();
     shop.prepare_both(txn).await?;
     let asked = shop.begin_commit(txn);
-    shop.system.wait_killed(&stock()).await?;
+    shop.system.wait_killed(&adapter).await?;
     asked.await??;
 
     other.cluster.restart(&stock())?;
@@ -261,7 +288,10 @@ async fn another_cluster_with_the_same_name_undoes_nothing() -> anyhow::Result<(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_full_of_prepared_transactions_is_a_retryable_cause() -> anyhow::Result<()> {
     let server = Shop::server(&[("max_prepared_transactions", "1")]).await?;
-    let setup = Setup::new().participants_with(&["--allow-sql", "--orphan-after", "1h"]);
+    let setup =
+        Setup::new()
+            .either_form()
+            .participants_with(&["--allow-sql", "--orphan-after", "1h"]);
     let shop = Shop::open_at(setup, server).await?;
     let first = draw_txn();
     shop.prepare("stock", first, 1).await?;
@@ -289,8 +319,12 @@ async fn a_server_full_of_prepared_transactions_is_a_retryable_cause() -> anyhow
 /// Proves: a question of an operator that the server does not answer in time costs the adapter nothing but a connection.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_answer_for_an_operator_does_not_end_the_session() -> anyhow::Result<()> {
-    let setup = Setup::new().participants_with(&["--call-timeout", "4s"]);
+    let setup = Setup::new()
+        .either_form()
+        .participants_with(&["--call-timeout", "4s"]);
     let shop = Shop::open_with(setup).await?;
+    let sessions = |log: &str| log.matches("connected to the database").count();
+    let before = sessions(&shop.system.adapter_log("orders"));
     // `participant orphans` reads this table, and commits do not.
     let lock = "begin; lock table pg_class in access exclusive mode";
     let holder = Console::connect(&shop.server.url("orders"), DEADLINE).await;
@@ -303,8 +337,9 @@ async fn a_slow_answer_for_an_operator_does_not_end_the_session() -> anyhow::Res
     let txn = draw_txn();
     shop.prepare_both(txn).await?;
     shop.commit(txn).await?;
-    let log = std::fs::read_to_string(shop.system.cluster.slot(&orders())?.log())?;
+    let log = shop.system.adapter_log("orders");
     ensure!(!log.contains("to the database is lost"), "{log}");
+    ensure!(sessions(&log) == before, "{log}");
     shop.check(txn, true).await
 }
 

@@ -6,7 +6,12 @@ use triumvir_tests::{Setup, Shop, vote_no};
 
 /// Opens a shop whose adapters accept SQL.
 async fn open() -> anyhow::Result<Shop> {
-    Shop::open_with(Setup::new().participants_with(&["--allow-sql"])).await
+    Shop::open_with(
+        Setup::new()
+            .either_form()
+            .participants_with(&["--allow-sql"]),
+    )
+    .await
 }
 
 /// Proves: statements run with their parameters and return their results, both from the command
@@ -94,7 +99,9 @@ async fn votes_do_not_follow_weak_defaults() -> anyhow::Result<()> {
     let server = Shop::server(&[]).await?;
     let weak = "alter role app set synchronous_commit = local";
     server.psql("postgres", &[weak]).await?;
-    let setup = Setup::new().participants_with(&["--allow-sql"]);
+    let setup = Setup::new()
+        .either_form()
+        .participants_with(&["--allow-sql"]);
     let shop = Shop::open_at(setup, server).await?;
     let show = "select current_setting('synchronous_commit') as waits";
     let line = ["commit", "--at", "orders", "--sql", show];
@@ -119,7 +126,7 @@ async fn settings_do_not_outlive_their_request() -> anyhow::Result<()> {
 /// Proves: without `--allow-sql`, no SQL is run.
 #[tokio::test(flavor = "multi_thread")]
 async fn sql_is_run_only_where_it_is_allowed() -> anyhow::Result<()> {
-    let shop = Shop::open().await?;
+    let shop = Shop::open_with(Setup::new().either_form()).await?;
     let output = shop
         .system
         .run(&["commit", "--at", "orders", "--sql", "select 1"])

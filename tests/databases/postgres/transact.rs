@@ -8,7 +8,12 @@ use triumvir_tests::{PARTICIPANTS, Setup, Shop};
 /// committed. Nothing of the first attempt is left. The call can run in its own task.
 #[tokio::test(flavor = "multi_thread")]
 async fn transact_retries_until_it_commits() -> anyhow::Result<()> {
-    let shop = Shop::open_with(Setup::new().participants_with(&["--orphan-after", "1h"])).await?;
+    let shop = Shop::open_with(
+        Setup::new()
+            .either_form()
+            .participants_with(&["--orphan-after", "1h"]),
+    )
+    .await?;
     let (client, app) = (shop.client().clone(), shop.worker());
     let task = tokio::spawn(async move {
         let [orders, stock] = PARTICIPANTS;
@@ -42,7 +47,9 @@ async fn transact_retries_until_it_commits() -> anyhow::Result<()> {
 /// error is returned.
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_work_is_rolled_back() -> anyhow::Result<()> {
-    let setup = Setup::new().participants_with(&["--orphan-after", "1h"]);
+    let setup = Setup::new()
+        .either_form()
+        .participants_with(&["--orphan-after", "1h"]);
     let mut shop = Shop::open_with(setup).await?;
     let app = &shop.worker();
     let failed = shop.client().transact(|attempt| async move {
