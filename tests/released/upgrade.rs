@@ -4,11 +4,14 @@
 //! feature level. `cargo xtask upgrade` runs the same tests between two real revisions: then [`EARLIER`]
 //! names the binary of the earlier one.
 
+use std::cell::Cell;
 use std::path::PathBuf;
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
+use futures::future::try_join_all;
+use triumvir_client::{draw_txn, prepared};
 use triumvir_testkit::{Faults, ProcessName};
-use triumvir_tests::{Load, Setup, System, binary, orders, stock};
+use triumvir_tests::{Load, PARTICIPANTS, Setup, Shop, System, binary, orders, replicas, stock};
 
 /// The variable with the path of an earlier version's binary.
 const EARLIER: &str = "TRIUMVIR_EARLIER_BIN";
@@ -115,4 +118,58 @@ async fn a_cluster_is_upgraded_under_load() -> anyhow::Result<()> {
         system.cluster.wait_ready().await?;
     }
     load.end(&system).await
+}
+
+/// Proves: replicas that host the adapters of two databases are upgraded one by one, so that the leader and the holders pass
+/// between the versions. No order is aborted meanwhile, and each is in both databases.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_with_hosted_adapters_is_upgraded_under_load() -> anyhow::Result<()> {
+    let setup = Setup::new().binary(earlier_binary().unwrap_or_else(binary));
+    let mut shop = Shop::open_with(setup.hosted(&PARTICIPANTS)).await?;
+    let (client, worker) = (shop.client().clone(), shop.worker());
+    let (committed, is_over) = (Cell::new(0), Cell::new(false));
+    let customer = async || {
+        while !is_over.get() {
+            let txn = draw_txn();
+            let mut order = client.transaction().id(txn);
+            for name in PARTICIPANTS {
+                worker.prepare(name, txn, 1).await?;
+                order = order.at(name, prepared());
+            }
+            order.commit().await.context("an order")?;
+            committed.set(committed.get() + 1);
+        }
+        Ok(())
+    };
+    let progress = async || {
+        let target = committed.get() + 10;
+        let probe = async || {
+            Ok((committed.get() >= target)
+                .then_some(())
+                .ok_or(committed.get()))
+        };
+        triumvir_tests::wait("orders to be committed", probe).await
+    };
+    let upgrade = async {
+        for replica in replicas() {
+            progress().await?;
+            replace(&mut shop.system, &replica, Version::Later).await?;
+            shop.system.cluster.wait_ready().await?;
+        }
+        progress().await?;
+        is_over.set(true);
+        anyhow::Ok(())
+    };
+    tokio::try_join!(try_join_all([customer(), customer(), customer()]), upgrade)?;
+
+    shop.wait_nothing_prepared().await?;
+    let ids = |table| format!("select txn from {table} order by 1");
+    let ordered = shop.server.psql("orders", &[&ids("orders")]).await?;
+    let taken = shop.server.psql("stock", &[&ids("taken")]).await?;
+    ensure!(
+        ordered == taken && ordered.lines().count() == committed.get(),
+        "{} committed:\n{ordered}\n\n{taken}",
+        committed.get()
+    );
+    Ok(())
 }

@@ -1,11 +1,14 @@
 //! Upgrades a cluster from an earlier revision to this one, under load.
 
 use crate::earlier;
-use crate::process::run;
+use crate::process::{git, run};
 use crate::test::Suite;
 
 /// The latest revision that counts as released.
 pub(crate) const LAST_RELEASE: &str = "634e3262";
+
+/// The first release whose replicas host adapters.
+const HOSTING: &str = "634e3262";
 
 /// The process test reads the path of the earlier binary from this variable.
 const EARLIER: &str = "TRIUMVIR_EARLIER_BIN";
@@ -25,7 +28,12 @@ pub(crate) fn from(revision: &str, suite: &Suite) -> anyhow::Result<()> {
     // An earlier revision may lack the other features of the tests.
     let features = ["--features", "triumvir-cli/failpoints"];
     let earlier = earlier::build(revision, "debug", &features)?;
-    run(suite
-        .of("test(/^released::upgrade::/)")
-        .env(EARLIER, earlier))
+    let mut tests = "test(/^released::upgrade::/)".to_owned();
+    if git(&["merge-base", "--is-ancestor", HOSTING, revision]).is_err() {
+        eprintln!(
+            "{revision} is older than {HOSTING}, so the test with hosted adapters does not run"
+        );
+        tests += " - test(hosted)";
+    }
+    run(suite.of(&tests).env(EARLIER, earlier))
 }

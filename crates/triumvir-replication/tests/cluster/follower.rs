@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tonic::transport::{Channel, Endpoint};
+use triumvir_replication::Config;
 use triumvir_wire::v1;
 use triumvir_wire::v1::replication_client::ReplicationClient;
 
@@ -16,7 +17,11 @@ const VOTE: v1::RaftVote = v1::RaftVote {
 };
 
 async fn follower() -> (Replica, ReplicationClient<Channel>) {
-    let replica = Replica::start(1, |_| {}).await;
+    follower_with(|_| {}).await
+}
+
+async fn follower_with(change: fn(&mut Config)) -> (Replica, ReplicationClient<Channel>) {
+    let replica = Replica::start(1, change).await;
     let endpoint = Endpoint::from_shared(format!("http://{}", replica.address)).unwrap();
     (replica, ReplicationClient::new(endpoint.connect_lazy()))
 }
@@ -105,4 +110,36 @@ async fn a_skipped_snapshot_is_acknowledged_when_the_log_is_on_disk() {
     within(installed).await.unwrap();
     appended.await.unwrap().unwrap();
     replica.stop().await;
+}
+
+/// Proves: an election overrides the leader's lease if that leader has asked for it. A replica of an earlier release says
+/// so without naming the leader.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_the_leaders_own_transfer_overrides_its_lease() {
+    let former = v1::RaftVote { term: 0, ..VOTE };
+    for (leadership_transfer, transferred_by, is_granted) in [
+        (false, None, false),
+        (true, Some(former), false),
+        (true, Some(VOTE), true),
+        (true, None, true),
+    ] {
+        let long_lease =
+            |config: &mut Config| config.election_timeout_max = Duration::from_secs(3600);
+        let (replica, mut client) = follower_with(long_lease).await;
+        client.append(append(1, "a", None)).await.unwrap();
+        let request = v1::RaftVoteRequest {
+            envelope: Some(envelope()),
+            vote: Some(v1::RaftVote {
+                term: 2,
+                replica: 3,
+                granted: false,
+            }),
+            last: Some(log_id(1, 0)),
+            leadership_transfer,
+            transferred_by,
+        };
+        let answer = client.vote(request.clone()).await.unwrap().into_inner();
+        assert_eq!(answer.granted, is_granted, "{request:?}");
+        replica.stop().await;
+    }
 }
