@@ -1,9 +1,13 @@
-//! What a release promises to the ones after it: they open its data directories and backup files, and programs that were
-//! written for it keep working. `released/` has these files and the interfaces. docs/internals/testing.md says how to add to them.
+//! What a release promises to the ones after it: they open its data directories, journals and backup files, and programs that
+//! were written for it keep working. `released/` has these files and the interfaces. docs/internals/testing.md says how to add to them.
 
 mod backups;
 mod folders;
 mod interfaces;
+mod journals;
+mod programs;
+mod recorded;
+mod sagas;
 mod servers;
 mod upgrade;
 
@@ -17,8 +21,13 @@ const RECORD: &str = "TRIUMVIR_RECORD";
 
 /// Committed and confirmed by everybody.
 const ENDED: TxnId = TxnId::from_u128(0x0198_c1f0_7a55_7d2e_9c11_3f5b_0a4e_6c21);
-/// Refused by `orders`, and then aborted by a client.
+/// Refused by `orders`. Its abort has a record.
 const ABORTED: TxnId = TxnId::from_u128(0x0198_c1f0_7a55_7d2e_9c11_3f5b_0a4e_6c22);
+/// Committed, but nobody has done it: a participant is pre-committed or has only voted, or its broker is down.
+const OPEN: TxnId = TxnId::from_u128(0x0198_c1f0_7a55_7d2e_9c11_3f5b_0a4e_6c23);
+
+/// The transaction id in PostgreSQL of the work for [`OPEN`]. It is in the adapter's journal.
+const OPEN_XID: u32 = 3000;
 
 fn file(release: &str, extension: &str) -> PathBuf {
     path(&format!("tests/released/{release}.{extension}"))

@@ -3,31 +3,32 @@
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
-use triumvir_client::{Outcome, add, expect, put};
+use triumvir_client::{Outcome, add, put};
 use triumvir_testkit::PortLease;
 use triumvir_tests::{FIRST, Left, PARTICIPANTS, System, run, wait};
 
-use super::{ABORTED, ENDED, file, setup, to_record};
+use super::recorded::{self, Network};
+use super::{ABORTED, ENDED, file, sagas, setup, to_record};
 
-const RELEASES: [&str; 1] = ["3045b71"];
+const BEFORE_SAGAS: [&str; 1] = ["3045b71"];
+const RELEASES: [&str; 1] = ["634e3262"];
 
-/// Saves a cluster that has a commit, an abort, and an action of an operator.
+/// The timeout of a command, for a busy machine.
+const TIME: &str = "--timeout=60s";
+
+/// Saves a cluster that has a commit, an abort, open sagas, an owed commit, and an action of an operator.
 async fn write(backup: &Path) -> anyhow::Result<()> {
-    let mut system = System::start_with(setup().without_encryption().default_name()).await?;
+    let mut cluster = recorded::cluster(setup().default_name(), Network::Backups).await?;
+    recorded::start(&mut cluster, &[]).await?;
+    let mut system = System::of(cluster)?;
     let [orders, stock] = PARTICIPANTS;
     let sale = system.client.transaction().id(ENDED);
     let sale = sale.at(orders, put("1", "book")).at(stock, add("sold", 1));
     sale.commit().await?;
-    let refused = system.client.transaction().id(ABORTED);
-    ensure!(
-        refused
-            .at(orders, expect("2", "book"))
-            .commit()
-            .await
-            .is_err()
-    );
-    system.client.abort(ABORTED).await?;
+    recorded::record_abort(&system).await?;
     system.wait_settled().await?;
+    // A backup has no data of participants, so the steps have no parts.
+    sagas::leave(&system.client, None).await?;
     system.run_ok(&["participant", "drain", stock]).await?;
     let backup = backup.to_string_lossy();
     system.run_ok(&["backup", "save", &backup]).await?;
@@ -48,7 +49,7 @@ async fn lease_former_addresses(inspected: &str) -> anyhow::Result<Vec<PortLease
     Ok(leases)
 }
 
-async fn restore(backup: &Path) -> anyhow::Result<()> {
+async fn restore(backup: &Path, has_sagas: bool) -> anyhow::Result<()> {
     let inspected = run(&["backup", "inspect", &backup.to_string_lossy()]).await?;
     ensure!(inspected.status == Some(0), "{inspected:?}");
     let _leases = lease_former_addresses(&inspected.stdout).await?;
@@ -66,17 +67,37 @@ async fn restore(backup: &Path) -> anyhow::Result<()> {
     );
     let audit = system.run_ok(&["cluster", "audit"]).await?.stdout;
     ensure!(audit.contains("drain"), "{audit}");
+    if has_sagas {
+        finish(&system).await?;
+    }
     Ok(())
 }
 
+/// Goes on with the open work, as docs/run/sagas.md says.
+async fn finish(system: &System) -> anyhow::Result<()> {
+    sagas::check(&system.client, true).await?;
+    for name in PARTICIPANTS {
+        let remove = ["participant", "remove", name, "--force", TIME];
+        system.run_ok(&remove).await?;
+    }
+    let close = ["backup", "close", "--because", "all are lost", TIME];
+    system.run_ok(&close).await?;
+    system.wait_new_ids().await?;
+    let retry = ["saga", "retry", "--restored", "--yes", TIME];
+    system.run_ok(&retry).await?;
+    sagas::finish(&system.client, None).await
+}
+
 /// Proves: a cluster that is restored from the backup of an earlier release has its outcomes, participants and audit log.
+/// Its sagas go on where they were, and it still owes its commits to outside resources.
 #[tokio::test(flavor = "multi_thread")]
 async fn backups_of_a_release_are_restored() -> anyhow::Result<()> {
     if let Some(backup) = to_record("backup") {
         write(&backup).await?;
     }
-    for release in RELEASES {
-        restore(&file(release, "backup")).await.context(release)?;
+    for release in BEFORE_SAGAS.into_iter().chain(RELEASES) {
+        let (backup, has_sagas) = (file(release, "backup"), RELEASES.contains(&release));
+        restore(&backup, has_sagas).await.context(release)?;
     }
     Ok(())
 }

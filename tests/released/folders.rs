@@ -1,64 +1,35 @@
 //! Data folders of a cluster in which work of every kind is unfinished. Today's program finishes it.
 
-use std::fs::File;
-use std::net::{Ipv4Addr, SocketAddrV4};
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
-use flate2::Compression;
-use flate2::read::GzDecoder;
-use flate2::write::GzEncoder;
-use triumvir_client::{
-    Outcome, Transaction, TxnId, Value, add, expect, prepared, publish, put, request, sql,
-};
-use triumvir_testkit::{Cluster, PortLease, ProcessName};
-use triumvir_tests::{PARTICIPANTS, Setup, System, replicas, stock, wait};
+use triumvir_client::{Outcome, Transaction, TxnId, Value, add, prepared, publish, put, sql};
+use triumvir_testkit::ProcessName;
+use triumvir_tests::{PARTICIPANTS, System, replicas, stock};
 use triumvir_wire::v1::State;
 
+use super::recorded::{self, Network};
 use super::servers::{ADAPTERS, MESSAGES, Servers};
-use super::{ABORTED, ENDED, file, setup, to_record};
+use super::{ABORTED, ENDED, OPEN, OPEN_XID, file, sagas, setup, to_record};
 
-/// The archives. Format 4 is that of 904c7ce. Format 5 is from its first days, and from 3045b71.
-const RELEASES: [&str; 3] = ["format-4", "format-5", "3045b71"];
+/// The archives without sagas. Format 4 is that of 904c7ce. Format 5 is from its first days, and from 3045b71.
+const BEFORE_SAGAS: [&str; 3] = ["format-4", "format-5", "3045b71"];
+/// The later ones, without RabbitMQ and a service. 634e3262 has feature level 7.
+const RELEASES: [&str; 1] = ["634e3262"];
 
-/// Committed, but nobody has done it: a participant is pre-committed or has only voted, or its broker is away.
-const OPEN: TxnId = TxnId::from_u128(0x0198_c1f0_7a55_7d2e_9c11_3f5b_0a4e_6c23);
 /// Some have voted YES. There is no decision, so its message is never published.
 const UNDECIDED: TxnId = TxnId::from_u128(0x0198_c1f0_7a55_7d2e_9c11_3f5b_0a4e_6c24);
 
 /// A participant that an operator has removed.
 const REMOVED: &str = "closed";
 
-/// The transaction id in PostgreSQL of the work for [`OPEN`]. It is in the data folder.
-const OPEN_XID: u32 = 3000;
+/// The key-value participant at which the sagas work.
+const LEDGER: &str = "ledger";
 
-/// A cluster of which no process runs yet. The data folders of the replicas contain their addresses, so only one such
-/// cluster can run at a time.
-async fn cluster(setup: Setup, servers: &Servers) -> anyhow::Result<Cluster> {
-    let mut cluster = servers.join(setup.without_encryption()).cluster()?;
-    for (host, replica) in (1..).zip(replicas()) {
-        let address = SocketAddrV4::new(Ipv4Addr::new(127, 0, 4, host), 7401);
-        let lease = wait("the address of a replica", async || {
-            Ok(PortLease::at(address).ok_or("it is in use"))
-        });
-        cluster.set_address(&replica, lease.await?)?;
-    }
-    Ok(cluster)
-}
-
-fn start(cluster: &mut Cluster, except: &[ProcessName]) -> anyhow::Result<()> {
-    let slots = cluster.slots().iter().map(|slot| slot.name().clone());
-    let processes: Vec<_> = slots.filter(|process| !except.contains(process)).collect();
-    for process in processes {
-        cluster.restart(&process)?;
-    }
-    Ok(())
-}
-
-/// Changes something at every participant that is not removed.
+/// Changes something at every participant but [`REMOVED`] and [`LEDGER`].
 fn sale(system: &System, txn: TxnId) -> Transaction {
     let [orders, stock] = PARTICIPANTS;
-    let [postgres, mariadb, nats, rabbitmq, service] = ADAPTERS;
+    let [postgres, mariadb, nats, ..] = ADAPTERS;
     let insert = sql("insert into sold values (?)").param(txn.to_string());
     let transaction = system.client.transaction().id(txn);
     transaction
@@ -67,18 +38,18 @@ fn sale(system: &System, txn: TxnId) -> Transaction {
         .at(postgres, prepared())
         .at(mariadb, insert)
         .at(nats, publish(MESSAGES, txn.to_string()))
-        .at(rabbitmq, publish(MESSAGES, txn.to_string()))
-        .at(service, request(serde_json::json!("one book")))
 }
 
 /// Runs a cluster until it has unfinished work of every kind, kills it, and packs its data folders.
 async fn write(archive: &Path) -> anyhow::Result<()> {
-    let mut servers = Servers::start().await?;
-    let [postgres, mariadb, nats, rabbitmq, service] = ADAPTERS.map(ProcessName::participant);
+    let mut servers = Servers::start_light().await?;
+    let [postgres, mariadb, nats, ..] = ADAPTERS.map(ProcessName::participant);
+    let ledger = ProcessName::participant(LEDGER);
     // The first transaction passes.
     let at = |step: &str| format!("participant::before-{step}=1*off->return(kill)");
-    let voted = [stock(), postgres, mariadb, service];
+    let voted = [stock(), postgres, mariadb];
     let mut setup = setup()
+        .participant(LEDGER)
         .participants_with(&["--timers-inquire", "1h", "--timers-repeat-max", "1h"])
         .replicas_with(&[
             "--raft-snapshot-every-entries",
@@ -90,19 +61,15 @@ async fn write(archive: &Path) -> anyhow::Result<()> {
     for process in &voted {
         setup = setup.failpoints(process.clone(), &at("pre-committed-forced"));
     }
-    let mut cluster = cluster(setup, &servers).await?;
+    let mut cluster = recorded::cluster(servers.join(setup), Network::Directories).await?;
     cluster.add_slot(ProcessName::participant(REMOVED))?;
-    start(&mut cluster, &[])?;
-    cluster.wait_ready().await?;
+    recorded::start(&mut cluster, &[]).await?;
     let mut system = System::of(cluster)?;
 
-    servers.prepare_postgres(ENDED, 2000).await?;
+    servers.databases.prepare_postgres(ENDED, 2000).await?;
     sale(&system, ENDED).commit().await?;
     system.wait_settled().await?;
-    let refused = system.client.transaction().id(ABORTED);
-    let refused = refused.at(PARTICIPANTS[0], expect("no-such-order", "one book"));
-    ensure!(refused.commit().await.is_err());
-    system.client.abort(ABORTED).await?;
+    recorded::record_abort(&system).await?;
     let removed = system
         .run(&["participant", "remove", REMOVED, "--force"])
         .await?;
@@ -112,44 +79,45 @@ async fn write(archive: &Path) -> anyhow::Result<()> {
         .wait_exit(&ProcessName::participant(REMOVED))
         .await?;
 
+    sagas::leave(&system.client, Some(LEDGER)).await?;
+
     servers.nats.kill().await?;
-    servers.rabbitmq.kill().await?;
-    servers.prepare_postgres(OPEN, OPEN_XID).await?;
+    servers.databases.prepare_postgres(OPEN, OPEN_XID).await?;
     sale(&system, OPEN).commit().await?;
     for process in voted.iter().chain([&triumvir_tests::orders()]) {
         system.wait_killed(process).await?;
     }
-    system.freeze(&rabbitmq).await?;
+    system.freeze(&ledger).await?;
     let undecided = system.client.transaction().id(UNDECIDED);
     let undecided = undecided
         .at(ADAPTERS[2], publish(MESSAGES, "never"))
-        .at(ADAPTERS[3], publish(MESSAGES, "never"));
+        .at(LEDGER, put("never", 1));
     let asked = tokio::spawn(undecided.commit());
     system.wait_vote(UNDECIDED, ADAPTERS[2]).await?;
     system
         .cluster
-        .kill_all(&[replicas(), vec![nats, rabbitmq]].concat())
+        .kill_all(&[replicas(), vec![nats, ledger]].concat())
         .await?;
     asked.abort();
 
-    let mut packed = tar::Builder::new(GzEncoder::new(File::create(archive)?, Compression::best()));
-    for slot in system.cluster.slots() {
-        let name = slot.folder().file_name().context("it has a name")?;
-        packed.append_dir_all(name, slot.folder())?;
-    }
-    packed.into_inner()?.finish()?;
-    Ok(())
+    recorded::pack(&system.cluster, archive)
 }
 
 /// Opens folders that [`write`] has packed, and checks that nothing is lost and everything is finished.
-async fn open(archive: &Path) -> anyhow::Result<()> {
-    let servers = Servers::start().await?;
-    servers.prepare_postgres(OPEN, OPEN_XID).await?;
-    servers.prepare_mariadb(OPEN).await?;
-    let mut cluster = cluster(setup(), &servers).await?;
-    tar::Archive::new(GzDecoder::new(File::open(archive)?)).unpack(cluster.folder())?;
-    start(&mut cluster, &[stock()])?;
-    cluster.wait_ready().await?;
+async fn open(archive: &Path, has_sagas: bool) -> anyhow::Result<()> {
+    let servers = match has_sagas {
+        true => Servers::start_light().await?,
+        false => Servers::start().await?,
+    };
+    servers.databases.prepare_postgres(OPEN, OPEN_XID).await?;
+    servers.databases.prepare_mariadb(OPEN).await?;
+    let (setup, network) = match has_sagas {
+        true => (setup().participant(LEDGER), Network::Directories),
+        false => (setup(), Network::BeforeSagas),
+    };
+    let mut cluster = recorded::cluster(servers.join(setup), network).await?;
+    recorded::unpack(archive, &cluster)?;
+    recorded::start(&mut cluster, &[stock()]).await?;
     let mut system = System::of(cluster)?;
 
     for (txn, committed) in [(ENDED, true), (ABORTED, false)] {
@@ -165,6 +133,14 @@ async fn open(archive: &Path) -> anyhow::Result<()> {
     system.wait_state(OPEN, State::Committed).await?;
     system.cluster.restart(&stock())?;
     system.cluster.wait_ready().await?;
+    if has_sagas {
+        sagas::check(&system.client, false).await?;
+        sagas::finish(&system.client, Some(LEDGER)).await?;
+        for (counter, wanted) in sagas::counters() {
+            let found = system.value(LEDGER, &counter).await?;
+            ensure!(found == Some(Value::from(wanted)), "{counter}: {found:?}");
+        }
+    }
     // The server is new. A directory that remembers its database notices that.
     system
         .wait_settled_despite(&["the database was created again"])
@@ -190,11 +166,23 @@ async fn open(archive: &Path) -> anyhow::Result<()> {
 /// Proves: this program finishes what earlier releases have left in their directories.
 #[tokio::test(flavor = "multi_thread")]
 async fn folders_of_a_release_open() -> anyhow::Result<()> {
+    for release in BEFORE_SAGAS {
+        let archive = file(release, "tar.gz");
+        open(&archive, false).await.context(release)?;
+    }
+    Ok(())
+}
+
+/// Proves: it also finishes their open sagas, each step once, and still owes their commits to outside resources.
+#[tokio::test(flavor = "multi_thread")]
+async fn directories_with_sagas_of_a_release_open() -> anyhow::Result<()> {
     if let Some(archive) = to_record("tar.gz") {
         write(&archive).await?;
     }
     for release in RELEASES {
-        open(&file(release, "tar.gz")).await.context(release)?;
+        open(&file(release, "tar.gz"), true)
+            .await
+            .context(release)?;
     }
     Ok(())
 }

@@ -271,6 +271,25 @@ impl Interfaces {
         }
     }
 
+    /// Runs commands, and adds the fields of what they print.
+    async fn add_outputs(&mut self, system: &System, lines: &[&str]) -> anyhow::Result<()> {
+        for line in lines {
+            let words: Vec<_> = line.split(' ').collect();
+            let output = system.run(&words).await?;
+            let command = words
+                .iter()
+                .take_while(|word| word.chars().all(char::is_alphabetic));
+            let command: Vec<_> = command.take(2).copied().collect();
+            if let Ok(json) = serde_json::from_str(&output.stdout) {
+                self.add_fields(&format!("json of {}", command.join(" ")), "", &json);
+            }
+            if let Ok(json) = serde_json::from_str(output.stderr.trim()) {
+                self.add_fields("json of an error", "", &json);
+            }
+        }
+        Ok(())
+    }
+
     /// Adds what the commands print as JSON, the metrics of every process, and the HTTP interface.
     async fn add_running(&mut self, system: &mut System) -> anyhow::Result<()> {
         let txn = triumvir_client::draw_txn().to_string();
@@ -294,20 +313,7 @@ impl Interfaces {
             &format!("abort {txn}"),
             "abort no-id",
         ];
-        for line in lines {
-            let words: Vec<_> = line.split(' ').collect();
-            let output = system.run(&words).await?;
-            let command = words
-                .iter()
-                .take_while(|word| word.chars().all(char::is_alphabetic));
-            let command: Vec<_> = command.take(2).copied().collect();
-            if let Ok(json) = serde_json::from_str(&output.stdout) {
-                self.add_fields(&format!("json of {}", command.join(" ")), "", &json);
-            }
-            if let Ok(json) = serde_json::from_str(output.stderr.trim()) {
-                self.add_fields("json of an error", "", &json);
-            }
-        }
+        self.add_outputs(system, &lines).await?;
         let replica = system.cluster.replicas().next().context("no replica")?;
         let address = replica.http_address();
         // A replica updates them every second.
@@ -327,7 +333,17 @@ impl Interfaces {
         }
         let replica = system.cluster.replicas().next().context("no replica")?;
         let document = get(replica.http_address(), "/v1/openapi.json").await?.body;
-        self.add_openapi(&serde_json::from_str(&document)?)
+        self.add_openapi(&serde_json::from_str(&document)?)?;
+        // These come last, because the metrics of a saga appear only after a while.
+        let lines = [
+            "saga start order/1 --input 1",
+            "saga signal order/1 approved --value true",
+            "saga show order/1",
+            "saga list",
+            "saga cancel order/1",
+            "outside list",
+        ];
+        self.add_outputs(system, &lines).await
     }
 }
 

@@ -16,6 +16,8 @@ use triumvir_tests::{Setup, gid, wait};
 
 /// The participants with an adapter. Each has the name of its kind.
 pub(crate) const ADAPTERS: [&str; 5] = ["postgres", "mariadb", "nats", "rabbitmq", "service"];
+/// Those of them that are databases.
+pub(crate) const DATABASES: [&str; 2] = [ADAPTERS[0], ADAPTERS[1]];
 /// The subject and the queue of all messages.
 pub(crate) const MESSAGES: &str = "sold";
 
@@ -25,59 +27,42 @@ const BRANCHES: &str = "create table triumvir_branch (participant varchar(40), t
     primary key (participant, txn)) engine = InnoDB character set ascii collate ascii_bin \
     comment = 'Triumvir 0198c1f0-7a55-7d2e-9c11-3f5b0a4e6c20'";
 
-pub(crate) struct Servers {
-    postgres: Postgres,
-    mariadb: Mariadb,
-    pub(crate) nats: Nats,
-    pub(crate) rabbitmq: RabbitMq,
-    service: Service,
+/// The servers of the [`DATABASES`].
+pub(crate) struct Databases {
+    pub(crate) postgres: Postgres,
+    pub(crate) mariadb: Mariadb,
 }
 
-impl Servers {
+impl Databases {
     /// Starts servers on which nothing is sold yet.
     pub(crate) async fn start() -> anyhow::Result<Self> {
-        let (postgres, mariadb, nats, rabbitmq) = tokio::try_join!(
+        let (postgres, mariadb) = tokio::try_join!(
             // Its work in the background would take transaction ids.
             Postgres::start(&[("autovacuum", "off")]),
             Mariadb::start(&[]),
-            Nats::start(),
-            RabbitMq::start(),
         )?;
         let table = "create table sold (txn uuid)";
         postgres.psql("postgres", &[table]).await?;
         let tables =
             format!("create database shop; use shop; create table sold (txn char(36)); {BRANCHES}");
         mariadb.sql(&tables).await?;
-        let context = jetstream::new(async_nats::connect(nats.url()).await?);
-        let stream = stream::Config {
-            name: MESSAGES.to_owned(),
-            ..stream::Config::default()
-        };
-        context.create_stream(stream).await?;
-        let (_connection, channel) = channel(&rabbitmq.url()).await?;
-        let durable = QueueDeclareOptions::durable();
-        let created = channel.queue_declare(MESSAGES.into(), durable, FieldTable::default());
-        created.await?;
-        Ok(Self {
-            postgres,
-            mariadb,
-            nats,
-            rabbitmq,
-            service: Service::start()?,
-        })
+        Ok(Self { postgres, mariadb })
     }
 
-    /// Makes these servers participants.
-    pub(crate) fn join(&self, setup: Setup) -> Setup {
-        let urls = [
+    pub(crate) fn urls(&self) -> [String; 2] {
+        [
             self.postgres.url("postgres"),
             self.mariadb.url_as("root", "shop"),
-            self.nats.url(),
-            self.rabbitmq.url(),
-            format!("http://{}/", self.service.address),
-        ];
-        let joined = ADAPTERS.into_iter().zip(urls);
-        joined.fold(setup, |setup, (name, url)| setup.database(name, url))
+        ]
+    }
+
+    /// The sales that each database has committed, one in a line.
+    pub(crate) async fn sold(&self) -> anyhow::Result<[String; 2]> {
+        let query = "select txn from sold order by 1";
+        Ok([
+            self.postgres.psql("postgres", &[query]).await?,
+            self.mariadb.sql(&format!("use shop; {query}")).await?,
+        ])
     }
 
     /// Prepares the sale `txn` in PostgreSQL, as the transaction that has this id there.
@@ -103,32 +88,80 @@ impl Servers {
         self.mariadb.sql(&statements).await?;
         Ok(())
     }
+}
+
+/// Starts NATS with an empty stream for the [`MESSAGES`].
+pub(crate) async fn start_nats() -> anyhow::Result<Nats> {
+    let nats = Nats::start().await?;
+    let context = jetstream::new(async_nats::connect(nats.url()).await?);
+    let stream = stream::Config {
+        name: MESSAGES.to_owned(),
+        ..stream::Config::default()
+    };
+    context.create_stream(stream).await?;
+    Ok(nats)
+}
+
+pub(crate) struct Servers {
+    pub(crate) databases: Databases,
+    pub(crate) nats: Nats,
+    others: Option<(RabbitMq, Service)>,
+}
+
+impl Servers {
+    /// Starts servers on which nothing is sold yet.
+    pub(crate) async fn start() -> anyhow::Result<Self> {
+        let rabbitmq = async { Ok(RabbitMq::start().await?) };
+        let (servers, rabbitmq) = tokio::try_join!(Self::start_light(), rabbitmq)?;
+        let (_connection, channel) = channel(&rabbitmq.url()).await?;
+        let durable = QueueDeclareOptions::durable();
+        let created = channel.queue_declare(MESSAGES.into(), durable, FieldTable::default());
+        created.await?;
+        let others = Some((rabbitmq, Service::start()?));
+        Ok(Self { others, ..servers })
+    }
+
+    /// The same, without RabbitMQ and the service.
+    pub(crate) async fn start_light() -> anyhow::Result<Self> {
+        let (databases, nats) = tokio::try_join!(Databases::start(), start_nats())?;
+        Ok(Self {
+            databases,
+            nats,
+            others: None,
+        })
+    }
+
+    /// Makes these servers participants.
+    pub(crate) fn join(&self, setup: Setup) -> Setup {
+        let mut urls = Vec::from(self.databases.urls());
+        urls.push(self.nats.url());
+        if let Some((rabbitmq, service)) = &self.others {
+            urls.extend([rabbitmq.url(), format!("http://{}/", service.address)]);
+        }
+        let joined = ADAPTERS.into_iter().zip(urls);
+        joined.fold(setup, |setup, (name, url)| setup.database(name, url))
+    }
 
     /// Waits until `txn` is sold at every server, and nothing else.
     pub(crate) async fn wait_sold(&self, txn: TxnId) -> anyhow::Result<()> {
-        let wanted = [
-            txn.to_string(),
-            txn.to_string(),
-            txn.to_string(),
-            txn.to_string(),
-            format!("commit {txn}"),
-        ];
+        let mut wanted = vec![txn.to_string(); 3];
+        if self.others.is_some() {
+            wanted.extend([txn.to_string(), format!("commit {txn}")]);
+        }
         wait("the sale at every server", async || {
-            let postgres = self.postgres.psql("postgres", &["select txn from sold"]);
-            let found = [
-                postgres.await?,
-                self.mariadb.sql("select txn from shop.sold").await?,
-                published_in_nats(&self.nats.url()).await?.join(" "),
-                published_in_rabbitmq(&self.rabbitmq.url()).await?.join(" "),
-                self.service.calls().join(" "),
-            ];
+            let mut found = Vec::from(self.databases.sold().await?);
+            found.push(published_in_nats(&self.nats.url()).await?.join(" "));
+            if let Some((rabbitmq, service)) = &self.others {
+                found.push(published_in_rabbitmq(&rabbitmq.url()).await?.join(" "));
+                found.push(service.calls().join(" "));
+            }
             Ok(if found == wanted { Ok(()) } else { Err(found) })
         })
         .await
     }
 }
 
-async fn published_in_nats(url: &str) -> anyhow::Result<Vec<String>> {
+pub(crate) async fn published_in_nats(url: &str) -> anyhow::Result<Vec<String>> {
     let context = jetstream::new(async_nats::connect(url).await?);
     let stream = context.get_stream(MESSAGES).await?;
     let mut published = Vec::new();

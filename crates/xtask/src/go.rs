@@ -7,11 +7,12 @@ use anyhow::{Context as _, ensure};
 use crate::process::{self, root};
 
 /// The programs outside the module.
-const OTHERS: [&str; 4] = [
+const OTHERS: [&str; 5] = [
     "../../benches/go/order.go",
     "../../docs/examples/go/client/main.go",
     "../../tests/clients/languages/go/main.go",
     "../../tests/clients/languages/go/parts/main.go",
+    "../../tests/released/634e3262/order.go",
 ];
 
 /// Downloads and compiles the drivers, so that no test has to.

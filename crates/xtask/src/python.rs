@@ -4,7 +4,7 @@ use crate::process::{self, root};
 use crate::tools;
 
 /// What is checked beside the package. The other examples use one file that applications copy.
-const OTHERS: [&str; 7] = [
+const OTHERS: [&str; 8] = [
     "../../docs/examples/python/client",
     "../../docs/examples/python/django_tests",
     "../../docs/examples/python/fastapi",
@@ -12,6 +12,7 @@ const OTHERS: [&str; 7] = [
     "../../benches/python",
     "../../tests/clients/languages",
     "../../tests/brokers/receiving",
+    "../../tests/released",
 ];
 
 pub(crate) fn check() -> anyhow::Result<()> {
