@@ -10,7 +10,8 @@ use crate::process::{self, root};
 /// Those that every run of the tests needs.
 const USUAL: [&str; 3] = ["kafka", "artemis", "classic"];
 
-const COPY: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies";
+/// Maven's plugin that fetches jars.
+pub(crate) const PLUGIN: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1";
 
 pub(crate) fn fetch_all() -> anyhow::Result<()> {
     USUAL.into_iter().try_for_each(fetch)
@@ -32,7 +33,8 @@ pub(crate) fn fetch(name: &str) -> anyhow::Result<()> {
     maven
         .args(["--batch-mode", "--quiet", "--file"])
         .arg(project);
-    maven.args([COPY, &format!("-DoutputDirectory={}", directory.display())]);
+    maven.arg(format!("{PLUGIN}:copy-dependencies"));
+    maven.arg(format!("-DoutputDirectory={}", directory.display()));
     process::run(&mut maven).with_context(|| format!("fetch {name} from Maven Central"))?;
     Ok(std::fs::write(fetched, wanted)?)
 }

@@ -13,6 +13,7 @@ mod earlier;
 mod engine;
 mod go;
 mod image;
+mod interfaces;
 mod jars;
 mod java;
 mod model;
@@ -70,6 +71,8 @@ enum Task {
     Compare(compare::With),
     /// Upgrade a running cluster from an earlier revision to this one, under load.
     Upgrade(upgrade::Args),
+    /// Check that the client packages and the stable crates keep the public interfaces of an earlier revision.
+    Interfaces(interfaces::Args),
     /// Run everything that CI runs: `test --all` and `installable`.
     Ci,
 }
@@ -92,6 +95,7 @@ fn main() -> anyhow::Result<()> {
         Task::Release(args) => release::run(&args),
         Task::Compare(with) => compare::run(&with),
         Task::Upgrade(args) => upgrade::run_upgrade(&args),
+        Task::Interfaces(args) => interfaces::run_interfaces(&args),
         Task::Ci => {
             let mut steps = Steps::default();
             test::all::add(&mut steps);

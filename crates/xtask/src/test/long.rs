@@ -8,7 +8,7 @@ use crate::engine::Engine;
 use crate::process::{self, run};
 use crate::servers::{self, Servers};
 use crate::steps::Steps;
-use crate::{chaos_mutants, simulate, upgrade};
+use crate::{chaos_mutants, interfaces, simulate, upgrade};
 
 /// The tests of PostgreSQL use the server in the directory that this variable names.
 const POSTGRES: &str = "TRIUMVIR_TEST_POSTGRES";
@@ -29,6 +29,7 @@ pub(super) fn add(suite: &Suite, steps: &mut Steps) {
     steps.run("upgrade from the last release", || {
         upgrade::from(upgrade::LAST_RELEASE, suite)
     });
+    interfaces::add_all(upgrade::LAST_RELEASE, steps);
     containers(suite, steps);
     kubernetes(suite, steps);
     java(suite, steps);

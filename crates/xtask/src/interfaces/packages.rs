@@ -1,0 +1,128 @@
+//! Compares the client packages. Each function gets the root of the earlier revision, and its tool prints every break.
+
+use std::ffi::OsString;
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context as _, ensure};
+
+use super::{directory, empty, once};
+use crate::process::{self, root, run};
+use crate::{jars, node};
+
+const GRIFFE: &str = "2.5.0";
+const APIDIFF: &str = "v0.0.0-20261211212107-2c960c75c82f";
+const JAPICMP: &str = "0.23.1";
+
+/// The released modules of `clients/java`.
+const JARS: [&str; 3] = [
+    "triumvir-junit",
+    "triumvir-xa",
+    "triumvir-spring-boot-starter",
+];
+
+pub(super) fn python(earlier: &Path) -> anyhow::Result<()> {
+    let environment = directory().join(format!("griffe-{GRIFFE}"));
+    once(&environment, |partial| {
+        let mut venv = process::command("python3");
+        run(venv.args(["-m", "venv"]).arg(partial))?;
+        let mut pip = process::command(partial.join("bin/python"));
+        pip.args(["-m", "pip", "--disable-pip-version-check", "install"]);
+        run(pip.args(["--quiet", &format!("griffe=={GRIFFE}")]))
+    })?;
+    let mut compare = process::command(environment.join("bin/python"));
+    compare.args(["-B", "clients/python/tests/breaks.py"]);
+    run(compare.args([earlier, &root()].map(|root| root.join("clients/python/src"))))
+}
+
+pub(super) fn go(earlier: &Path) -> anyhow::Result<()> {
+    let tools = directory().join(format!("apidiff-{APIDIFF}"));
+    once(&tools, |partial| {
+        let mut install = process::command("go");
+        install.env("GOBIN", partial).arg("install");
+        run(install.arg(format!("golang.org/x/exp/cmd/apidiff@{APIDIFF}")))
+    })?;
+    let lists = ["earlier.api", "today.api"].map(|name| directory().join(name));
+    for (root, list) in [earlier, &root()].into_iter().zip(&lists) {
+        let mut write = process::command(tools.join("apidiff"));
+        // The tests have compiled the drivers with this flag.
+        write.env("GOFLAGS", "-race");
+        write.current_dir(root.join("clients/go"));
+        run(write
+            .args(["-m", "-w"])
+            .arg(list)
+            .arg("triumvir.dev/triumvir"))?;
+    }
+    let mut compare = process::command(tools.join("apidiff"));
+    let compared = compare.args(["-m", "-incompatible"]).args(lists).output()?;
+    ensure!(compared.status.success(), "apidiff: {compared:?}");
+    // Its status does not show a break.
+    let breaks = String::from_utf8(compared.stdout)?;
+    ensure!(breaks.is_empty(), "incompatible changes:\n{breaks}");
+    Ok(())
+}
+
+pub(super) fn node(earlier: &Path) -> anyhow::Result<()> {
+    node::build()?;
+    let [package, today] = [earlier, &root()].map(|root| root.join("clients/node"));
+    // Both get today's compiler, and today's types of Node.js.
+    let mut declare = process::command(today.join("node_modules/.bin/tsc"));
+    declare.args(["--emitDeclarationOnly", "--noCheck", "--typeRoots"]);
+    declare.arg(today.join("node_modules/@types"));
+    run(declare.current_dir(&package))?;
+    let mut compare = process::command("node");
+    run(compare
+        .arg("test/breaks.mjs")
+        .arg(package)
+        .current_dir(today))
+}
+
+pub(super) fn java(earlier: &Path) -> anyhow::Result<()> {
+    let tools = directory().join(format!("japicmp-{JAPICMP}"));
+    once(&tools, |partial| {
+        let artifact = format!("com.github.siom79.japicmp:japicmp:{JAPICMP}");
+        let mut fetch = process::command("mvn");
+        fetch.args(["--batch-mode", "--quiet", &format!("{}:copy", jars::PLUGIN)]);
+        fetch.arg(format!("-Dartifact={artifact}:jar:jar-with-dependencies"));
+        run(fetch.arg(format!("-DoutputDirectory={}", partial.display())))
+    })?;
+    // A copy, because the usual build would not lint the classes that this one has left.
+    let today = directory().join("java");
+    empty(&today)?;
+    for file in process::project_files()? {
+        if let Ok(inside) = file.strip_prefix("clients/java") {
+            let copy = today.join(inside);
+            fs::create_dir_all(copy.parent().context("a file has a directory")?)?;
+            fs::copy(root().join(&file), copy)?;
+        }
+    }
+    let mut compare = process::command("java");
+    compare
+        .arg("-jar")
+        .arg(tools.join(format!("japicmp-{JAPICMP}-jar-with-dependencies.jar")))
+        .arg("--old")
+        .arg(build_jars(&earlier.join("clients/java"))?)
+        .arg("--new")
+        .arg(build_jars(&today)?)
+        .args(["--exclude", "dev.triumvir.junit.internal"])
+        .args(["--only-incompatible", "--ignore-missing-classes"])
+        .arg("--error-on-binary-incompatibility")
+        .arg("--error-on-source-incompatibility");
+    run(&mut compare)
+}
+
+/// Returns the paths of the [`JARS`], between semicolons.
+fn build_jars(project: &Path) -> anyhow::Result<OsString> {
+    let mut maven = process::command("mvn");
+    maven.args(["--batch-mode", "--quiet", "-Dquick", "-Dmaven.test.skip"]);
+    maven.args(["--also-make", "--projects", &JARS.join(","), "package"]);
+    run(maven.current_dir(project))?;
+    let mut jars = Vec::new();
+    for module in JARS {
+        let mut built = fs::read_dir(project.join(module).join("target"))?.flatten();
+        let jar = built.find(|file| file.path().extension().is_some_and(|end| end == "jar"));
+        let jar = jar.with_context(|| format!("{module} has no jar"))?;
+        jars.push(jar.path().into_os_string());
+    }
+    Ok(jars.join(";".as_ref()))
+}
