@@ -14,9 +14,9 @@ pub(super) enum Lint {
 /// Stands for the tests of the packages for Java, which Maven runs.
 const JAVA: &str = "java";
 
-const PYTHON: &str = "test(/^clients::python::/) | test(the_snippets_of_the_readme_run)";
-const GO: &str = "test(/^clients::languages::(go_|together::|parts::go)/)";
-const NODE: &str = "test(/^clients::languages::(node_|together::|parts::node)/)";
+const PYTHON: &str = "test(/^clients::python::/) | test(the_snippets_of_the_readme_run) | test(programs::python_)";
+const GO: &str = "test(/^clients::languages::(go_|together::|parts::go)/) | test(programs::go_)";
+const NODE: &str = "test(/^clients::languages::(node_|together::|parts::node)/) | test(programs::node_)";
 const README: &str = "test(the_snippets_of_the_readme_run)";
 /// The tests that run the files in `docs/examples`, or programs that import them.
 const EXAMPLES: &str = "test(/^(clients::(python|languages)|brokers::(example|receiving|shipping)|core::service|databases::(postgres::(example|frameworks)|mariadb::point)|operations::(chaos::kinds|conformance))::/)";
@@ -44,6 +44,7 @@ const ROWS: &[(&str, &[&str])] = &[
     ("clients/java/", &[JAVA]),
     ("clients/answers.json", &[PYTHON, GO, NODE, JAVA]),
 
+    ("tests/released/634e3262/Shop.java", &[JAVA]),
     ("tests/main_job.rs", &["binary(=main_job)"]),
     ("benches/", &["package(=triumvir-benches) | test(/^clients::patterns::/)"]),
     ("deploy/", &["test(/^operations::(deploy|kubernetes|recovery)::/) | test(/^(brokers|databases::postgres)::example::/)"]),
