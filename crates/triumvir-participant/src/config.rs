@@ -21,14 +21,14 @@ pub struct Config {
     /// The addresses of the replicas, as `host:port` or `http://host:port`. The participant keeps
     /// one session with each.
     pub replicas: Vec<String>,
-    /// The data folder. Only this participant of this cluster can use it.
+    /// The data directory. Only this participant of this cluster can use it.
     pub data: PathBuf,
     /// The address to listen on, for peers and for the resource's own services. Port 0 picks a free
     /// port.
     pub listen: SocketAddr,
     /// The address at which peers and clients reach this participant, if it is not `listen`.
     pub advertise: Option<String>,
-    /// The folder with `ca.crt`, `tls.crt` and `tls.key`. Without it, connections are in clear text.
+    /// The directory with `ca.crt`, `tls.crt` and `tls.key`. Without it, connections are in clear text.
     pub tls: Option<PathBuf>,
     /// With `tls`: accept connections in clear text, too, and use clear text with processes that have no
     /// TLS yet. Only while a running cluster is moved to TLS.
@@ -43,7 +43,7 @@ pub struct Config {
     pub http_idle_timeout: Duration,
     /// Addresses of peers, by name. They override the addresses that the cluster reports.
     pub peer_addresses: BTreeMap<String, String>,
-    /// Set by the operator if the former data folder of this name is lost for good. The participant then
+    /// Set by the operator if the former data directory of this name is lost for good. The participant then
     /// gets a new id and takes the place of the lost one, and transactions no longer wait for that one.
     pub replace_lost_folder: bool,
     /// Timers of the commit protocol.

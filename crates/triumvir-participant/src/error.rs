@@ -19,15 +19,15 @@ pub enum StartError {
     /// The certificate cannot be used.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
-    /// The data folder cannot be opened.
+    /// The data directory cannot be opened.
     #[error("the data directory cannot be opened")]
     Open(#[from] OpenError),
-    /// The data folder belongs to another participant or cluster.
+    /// The data directory belongs to another participant or cluster.
     #[error("the data directory {path} cannot be used")]
     Identity {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
-        /// The owner of the folder.
+        /// The owner of the directory.
         #[source]
         source: IdentityError,
     },
@@ -58,10 +58,10 @@ pub enum StartError {
 }
 
 /// A running participant has stopped because it can no longer keep its promises. Its branches are
-/// safe in the data folder, and the next start continues them.
+/// safe in the data directory, and the next start continues them.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// Forcing the journal to disk failed. A failed force is never retried.
+    /// Forcing the journal to disk failed. A failed fsync is never retried.
     #[error("the journal cannot be written; the process must stop")]
     Storage(#[from] WriteError),
     /// A newer process runs under the same name.
@@ -70,13 +70,13 @@ pub enum RunError {
     /// The cluster refuses this participant.
     #[error("the cluster refuses this participant: {0}")]
     Refused(Failure),
-    /// The cluster assigned an id that differs from the id in the data folder.
+    /// The cluster assigned an id that differs from the id in the data directory.
     #[error(
         "the data directory belongs to {stored}, but the cluster assigned {given}: the cluster has lost its \
          state, or it is another cluster of the same name"
     )]
     OtherId {
-        /// The id in the folder.
+        /// The id in the directory.
         stored: ParticipantId,
         /// The id that the cluster assigned.
         given: ParticipantId,

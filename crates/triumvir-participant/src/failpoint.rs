@@ -12,7 +12,7 @@
 use nix::sys::signal::{Signal, raise};
 use triumvir_protocol::{Accepted, Answer, Ballot, BranchState, Force, Message, Target};
 
-use crate::frames::Envelope;
+use crate::network::frames::Envelope;
 
 const BEFORE_ACK: &str = "participant::before-ack-sent";
 
@@ -52,7 +52,7 @@ fn signal(point: &str, signal: Signal) {
 }
 
 /// Called before a record is written to the journal.
-pub(crate) fn forcing(force: &Force) {
+pub(crate) fn recording(force: &Force) {
     let Force::Branch(_, branch) = force else {
         return;
     };

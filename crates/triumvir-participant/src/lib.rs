@@ -14,10 +14,10 @@
 //!     data: "orders-data".into(),
 //!     ..Config::default()
 //! };
-//! let folder = DataFolder::open(&config)?;
-//! let store = KvResource::new(&folder, KvConfig::default());
+//! let directory = DataFolder::open(&config)?;
+//! let store = KvResource::new(&directory, KvConfig::default());
 //! let reads = store.service();
-//! let runtime = Runtime::builder(config, folder, store).serve(reads).build().await?;
+//! let runtime = Runtime::builder(config, directory, store).serve(reads).build().await?;
 //! runtime.run(async { /* until a signal */ }).await?;
 //! # Ok(())
 //! # }
@@ -30,44 +30,28 @@
 //! This crate decides nothing about transactions. It drives
 //! [`Participant`](triumvir_protocol::Participant), which makes all decisions.
 
+mod api;
 pub mod certificate;
 mod config;
-mod dial;
-mod directory;
 mod driver;
-mod erased;
 mod error;
-mod error_codes;
 #[cfg(feature = "failpoints")]
 pub mod failpoint;
-mod folder;
-mod frames;
 mod journal;
 mod kv;
-mod lease;
-mod maintenance;
-mod member;
-mod outbox;
-mod peers;
-mod prepared;
-mod register;
-mod replicas;
+mod members;
+mod network;
 mod resource;
 mod runtime;
-mod seen;
-mod server;
-mod session;
 mod simulation;
-mod store;
-mod succession;
-pub mod tables;
-mod write;
 
 pub use config::{Config, ConfigError, Limits, Network, Timers};
 pub use error::{RunError, StartError};
-pub use folder::{DataFolder, JournalReader, JournalledBranch};
+pub use journal::open::{DataFolder, JournalReader, JournalledBranch};
+pub use journal::tables;
+pub use journal::write::{Write, Writes};
 pub use kv::{KvConfig, KvFolder, KvFolderError, KvResource};
-pub use lease::Lease;
+pub use members::lease::Lease;
 pub use resource::{
     BranchId, Prepared, Recovered, RecoveredState, Refusal, Registered, Resource, ResourceError,
     Unfinished,
@@ -77,4 +61,3 @@ pub use runtime::{Builder, Runtime};
 pub use simulation::{OnDisk, Post, run_in_simulation, stored};
 pub use triumvir_protocol::{Decision, ParticipantKind, Payload, TxnId};
 pub use triumvir_storage::{Database, StorageError, WriteBatch, WriteError};
-pub use write::{Write, Writes};

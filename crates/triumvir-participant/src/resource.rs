@@ -26,7 +26,7 @@ use crate::{Write, Writes};
 ///
 /// - A store with its own files or its own database makes the changes durable *before* the call
 ///   returns, and returns no [`Write`].
-/// - A store in the data folder's database returns a [`Write`]. It is committed together with the
+/// - A store in the data directory's database returns a [`Write`]. It is committed together with the
 ///   journal's record, so the store and the journal never disagree, and one fsync is enough for
 ///   both.
 ///
@@ -42,7 +42,7 @@ use crate::{Write, Writes};
 ///
 /// **Recovery.** [`recover`](Self::recover) is called once at each start, before any request is
 /// served, with every branch that has not ended. From then on the store must protect these branches
-/// again, with their changes *and their locks*. A store in the data folder restores both before
+/// again, with their changes *and their locks*. A store in the data directory restores both before
 /// `recover` returns. An external store, such as a database, has kept them itself. It may be
 /// unreachable at this time, and `recover` must not wait for it, because other participants may
 /// need answers from this one. Later calls of `commit` and `abort` may take as long as they need.
@@ -68,7 +68,7 @@ use crate::{Write, Writes};
 ///
 /// # Example
 ///
-/// A counter of tickets, kept in the data folder's own database.
+/// A counter of tickets, kept in the data directory's own database.
 ///
 /// ```no_run
 #[doc = include_str!("../examples/tickets.rs")]
@@ -96,12 +96,12 @@ pub trait Resource: Send + Sync + 'static {
         let _ = txn;
     }
 
-    /// Called if this data folder replaces a lost one, after [`registered`](Self::registered). The lost folder had
-    /// votes, so the store may have prepared work that this folder does not know. Returns once the store has
-    /// recorded this work durably. Then the cluster stops waiting for the lost folder, and the store must finish
+    /// Called if this data directory replaces a lost one, after [`registered`](Self::registered). The lost directory had
+    /// votes, so the store may have prepared work that this directory does not know. Returns once the store has
+    /// recorded this work durably. Then the cluster stops waiting for the lost directory, and the store must finish
     /// the work as the cluster has decided.
     ///
-    /// A store in the data folder has nothing to do: its data was lost together with the votes.
+    /// A store in the data directory has nothing to do: its data was lost together with the votes.
     fn inherit(&self) -> impl Future<Output = ()> + Send {
         async {}
     }
@@ -140,7 +140,7 @@ pub trait Resource: Send + Sync + 'static {
     }
 
     /// Whether the journal is in [tables](crate::tables) of the database that also has the work. Then a commit there is
-    /// its own record, which saves a forced write, and the store must implement [`has_committed`](Self::has_committed).
+    /// its own record, which saves an fsync, and the store must implement [`has_committed`](Self::has_committed).
     fn holds_journal(&self) -> bool {
         false
     }
@@ -166,7 +166,7 @@ pub trait Resource: Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// An error prevents the start. If a store in the data folder does not know a branch, that is
+    /// An error prevents the start. If a store in the data directory does not know a branch, that is
     /// an error: the changes are lost, and this participant would report false outcomes.
     ///
     /// A branch that the store has already committed or undone must be accepted. This happens if
@@ -274,7 +274,7 @@ pub enum Prepared {
     Yes {
         /// The results that the client gets together with the outcome.
         results: Payload,
-        /// What must become durable together with the vote. Only for a store in the data folder's
+        /// What must become durable together with the vote. Only for a store in the data directory's
         /// database.
         write: Option<Write>,
     },
@@ -284,7 +284,7 @@ pub enum Prepared {
         /// The results that the client gets together with the outcome.
         results: Payload,
         /// What must become durable together with the vote, so that the shared locks can be
-        /// restored after a restart. Only for a store in the data folder's database.
+        /// restored after a restart. Only for a store in the data directory's database.
         write: Option<Write>,
     },
 }

@@ -18,22 +18,25 @@ use triumvir_storage::{Limits, Writer};
 use triumvir_transport::{Listener, Protocol};
 
 use crate::Write;
+use crate::api::maintenance::MaintenanceService;
+use crate::api::prepared::PreparedWorkService;
+use crate::api::server;
 use crate::config::Config;
-use crate::directory::Directory;
-use crate::driver::{Driver, Term};
-use crate::erased::AnyResource;
+use crate::driver::erased::AnyResource;
+use crate::driver::{Driver, HolderTerm};
 use crate::error::{RunError, StartError};
-use crate::folder::DataFolder;
-use crate::maintenance::MaintenanceService;
-use crate::member::{Context, Input};
-use crate::outbox::{Outbox, PeerCommand};
-use crate::peers::{self, Hub, PeerService};
-use crate::prepared::PreparedWorkService;
-use crate::register::{Before, register};
-use crate::replicas::Replicas;
+use crate::journal::open::DataFolder;
+use crate::journal::seen::Seen;
+use crate::members::context::{Context, Input};
+use crate::members::registration::{Before, register};
+use crate::members::succession;
+use crate::network::addresses::PeerAddresses;
+use crate::network::peers::{self, Hub, PeerService};
+use crate::network::replicas::Replicas;
+use crate::network::router::{PeerCommand, Router};
+use crate::network::sessions;
+use crate::network::store;
 use crate::resource::Resource;
-use crate::seen::Seen;
-use crate::{server, session, store, succession};
 
 /// How long connections may take to close at shutdown.
 const CLOSE_MAX: Duration = Duration::from_secs(1);
@@ -44,7 +47,7 @@ const ROW_DELAY: Duration = Duration::from_millis(10);
 #[derive(Debug)]
 pub struct Builder<R> {
     config: Config,
-    folder: DataFolder,
+    directory: DataFolder,
     resource: R,
     routes: RoutesBuilder,
     names: Vec<&'static str>,
@@ -63,8 +66,8 @@ pub struct Runtime<R> {
 pub(crate) struct Parts {
     pub(crate) context: Arc<Context>,
     resource: Arc<dyn AnyResource>,
-    folder: DataFolder,
-    term: Option<Term>,
+    directory: DataFolder,
+    term: Option<HolderTerm>,
     writer: Writer,
     listener: Listener,
     local: SocketAddr,
@@ -103,7 +106,13 @@ impl<R: Resource> Builder<R> {
     /// See [`StartError`].
     pub async fn build(self) -> Result<Runtime<R>, StartError> {
         let resource = Arc::new(self.resource);
-        let parts = Parts::start(self.config, self.folder, resource, self.routes, self.names);
+        let parts = Parts::start(
+            self.config,
+            self.directory,
+            resource,
+            self.routes,
+            self.names,
+        );
         Ok(Runtime {
             parts: parts.await?,
             resource: PhantomData,
@@ -112,11 +121,11 @@ impl<R: Resource> Builder<R> {
 }
 
 impl<R: Resource> Runtime<R> {
-    /// Starts to build a participant with the settings `config` and its opened data folder.
-    pub fn builder(config: Config, folder: DataFolder, resource: R) -> Builder<R> {
+    /// Starts to build a participant with the settings `config` and its opened data directory.
+    pub fn builder(config: Config, directory: DataFolder, resource: R) -> Builder<R> {
         Builder {
             config,
-            folder,
+            directory,
             resource,
             routes: RoutesBuilder::default(),
             names: Vec::new(),
@@ -132,13 +141,13 @@ impl<R: Resource> Runtime<R> {
     /// Takes part in transactions until `shutdown` resolves or an error forces the participant to
     /// stop.
     ///
-    /// With a new data folder, the participant first waits until the cluster has registered it.
+    /// With a new data directory, the participant first waits until the cluster has registered it.
     /// With a known one, it serves its peers at once and can end branches in doubt together with
     /// them, even if no replica is running. It accepts new branches only after the cluster has
     /// accepted this start. Until then it does not answer its peers about transactions that are not
     /// in its journal.
     ///
-    /// On return all submitted writes are on disk and the folder is released. The next start
+    /// On return all submitted writes are on disk and the directory is released. The next start
     /// continues the branches that have not ended.
     ///
     /// # Errors
@@ -161,12 +170,12 @@ impl<R: Resource> Runtime<R> {
 impl Parts {
     fn start(
         config: Config,
-        folder: DataFolder,
+        directory: DataFolder,
         resource: Arc<dyn AnyResource>,
         routes: RoutesBuilder,
         names: Vec<&'static str>,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
-        Box::pin(Self::recover(config, folder, resource, routes, names))
+        Box::pin(Self::recover(config, directory, resource, routes, names))
     }
 
     fn run(self, shutdown: CancellationToken) -> BoxFuture<'static, Result<(), RunError>> {
@@ -176,12 +185,12 @@ impl Parts {
     /// Recovers the resource's branches and opens the port.
     async fn recover(
         config: Config,
-        folder: DataFolder,
+        directory: DataFolder,
         resource: Arc<dyn AnyResource>,
         routes: RoutesBuilder,
         names: Vec<&'static str>,
     ) -> Result<Self, StartError> {
-        let (tidy, term) = recover(&folder, &*resource).await?;
+        let (tidy, term) = recover(&directory, &*resource).await?;
         let credentials = config.credentials()?;
         let (listener, local) = bind(config.listen).await?;
         let advertise = config
@@ -193,30 +202,31 @@ impl Parts {
         if term.is_some() {
             limits.delay = ROW_DELAY;
         }
-        let writer = Writer::start(&folder.database, limits);
+        let writer = Writer::start(&directory.database, limits);
         if let Some(write) = tidy {
             submit(&writer, write);
         }
         let (hub, commands) = mpsc::channel(peers::COMMANDS_MAX);
-        let known = folder.journal.directory.clone();
-        let directory = Directory::new(config.peer_addresses.clone(), known, writer.clone());
+        let known = directory.journal.directory.clone();
+        let peer_addresses =
+            PeerAddresses::new(config.peer_addresses.clone(), known, writer.clone());
         let context = Arc::new(Context {
-            disk: folder.disk,
+            disk: directory.disk,
             credentials,
             advertise,
             kind: resource.kind(),
-            directory: Arc::new(directory),
+            peer_addresses: Arc::new(peer_addresses),
             replicas: Replicas::new(
                 config.replicas.clone(),
-                folder.journal.replicas.clone(),
+                directory.journal.replicas.clone(),
                 writer.clone(),
             ),
-            seen: Arc::new(Seen::new(folder.journal.seen)),
-            rows: folder.rows.clone(),
-            outbox: Arc::new(Outbox::new(hub.clone())),
+            seen: Arc::new(Seen::new(directory.journal.seen)),
+            rows: directory.rows.clone(),
+            router: Arc::new(Router::new(hub.clone())),
             inbox: sender,
-            drained: watch::Sender::new(folder.journal.drained),
-            drain_order: folder.journal.drain_order.into(),
+            drained: watch::Sender::new(directory.journal.drained),
+            drain_order: directory.journal.drain_order.into(),
             trouble: watch::Sender::new(resource.trouble().unwrap_or_default()),
             store: Arc::downgrade(&resource),
             config,
@@ -227,7 +237,7 @@ impl Parts {
         Ok(Self {
             context,
             resource,
-            folder,
+            directory,
             term,
             writer,
             listener,
@@ -264,7 +274,7 @@ impl Parts {
 
     /// Starts all tasks. Returns when one of them has ended, because each must run until shutdown.
     async fn take_part(self, running: &mut Running) -> RunError {
-        let before = Before::new(&self.folder.journal);
+        let before = Before::new(&self.directory.journal);
         let (context, writer) = (self.context.clone(), self.writer.clone());
         let health = self.services.health();
         let mut known = None;
@@ -297,7 +307,7 @@ impl Parts {
             // The owner task is gone only when the process is about to stop.
             let _ = context.inbox.send(Input::Registered(registration)).await;
             health.set_service_status("", ServingStatus::Serving).await;
-            let sessions = session::keep_all(context.clone(), registration);
+            let sessions = sessions::keep_all(context.clone(), registration);
             let succession = succession::remove_former(&context, &*resource, replaced);
             tokio::pin!(sessions);
             tokio::select! {
@@ -318,7 +328,7 @@ impl Parts {
         let Self {
             context,
             resource,
-            folder,
+            directory,
             term,
             writer,
             listener,
@@ -328,7 +338,7 @@ impl Parts {
             commands,
             hub,
         } = self;
-        let journal = folder.journal;
+        let journal = directory.journal;
         let mut participant = Participant::restore(
             Rules::of_this_process(),
             id,
@@ -338,13 +348,13 @@ impl Parts {
         if term.is_some() && resource.holds_journal() {
             participant = participant.with_commit_as_acceptance();
         }
-        let outbox = context.outbox.clone();
+        let router = context.router.clone();
         let driver = Driver::new(
             participant,
             resource,
             &context.config,
             writer,
-            outbox,
+            router,
             inbox,
             context.drained.clone(),
         )
@@ -400,16 +410,16 @@ impl Running {
 
 /// Has the resource recover its branches. Returns its write, and what else the driver needs for a journal in tables.
 async fn recover(
-    folder: &DataFolder,
+    directory: &DataFolder,
     resource: &dyn AnyResource,
-) -> Result<(Option<Write>, Option<Term>), StartError> {
-    let branches = folder.live();
+) -> Result<(Option<Write>, Option<HolderTerm>), StartError> {
+    let branches = directory.live();
     let live = branches.len();
     let failed = |source| StartError::Recover { live, source };
     let tidy = resource.recover(branches).await.map_err(failed)?;
-    let term = match folder.rows.clone() {
+    let term = match directory.rows.clone() {
         Some(rows) => Some(
-            Term::begin(rows, &folder.journal, resource)
+            HolderTerm::begin(rows, &directory.journal, resource)
                 .await
                 .map_err(failed)?,
         ),
@@ -446,8 +456,8 @@ fn watch(context: &Arc<Context>, tasks: &mut JoinSet<RunError>) {
 fn submit(writer: &Writer, write: Write) {
     let size = write.size_bytes();
     let (apply, durable) = write.into_parts();
-    writer.submit(size, apply, |forced| {
-        if let (Ok(()), Some(durable)) = (forced, durable) {
+    writer.submit(size, apply, |synced| {
+        if let (Ok(()), Some(durable)) = (synced, durable) {
             durable();
         }
     });

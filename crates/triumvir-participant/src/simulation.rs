@@ -13,10 +13,10 @@ use triumvir_protocol::{
 };
 use triumvir_storage::{Database, StorageError};
 
-use crate::frames::Envelope;
 use crate::journal::Journal;
-use crate::member::Input;
-use crate::outbox::Outbox;
+use crate::members::context::Input;
+use crate::network::frames::Envelope;
+use crate::network::router::Router;
 use crate::{Config, DataFolder, KvConfig, KvResource, Resource, Runtime};
 
 /// Sees the messages of one participant. Each method returns the delays of the copies that arrive: none if the message
@@ -35,14 +35,14 @@ pub trait Post: Debug + Send + Sync {
 #[derive(Clone, Debug)]
 pub(crate) struct Detour {
     post: Arc<dyn Post>,
-    outbox: Weak<Outbox>,
+    router: Weak<Router>,
     runtime: Handle,
 }
 
 impl Detour {
     /// Passes on what the participant sends.
     pub(crate) fn send(&self, messages: Vec<(Target, Envelope)>) {
-        let Some(outbox) = self.outbox.upgrade() else {
+        let Some(router) = self.router.upgrade() else {
             return;
         };
         let mut now = Vec::new();
@@ -50,14 +50,14 @@ impl Detour {
             let (to, (txn, digest, message)) = &sent;
             let delays = self.post.sent(*to, *txn, *digest, message);
             let copy = || {
-                let (outbox, sent) = (outbox.clone(), sent.clone());
-                async move { outbox.route(vec![sent]) }
+                let (router, sent) = (router.clone(), sent.clone());
+                async move { router.route(vec![sent]) }
             };
             if self.schedule(delays, copy) {
                 now.push(sent);
             }
         }
-        outbox.route(now);
+        router.route(now);
     }
 
     /// Passes on what arrives for the owner task. What peers send has been through their own post.
@@ -131,15 +131,15 @@ pub async fn run_in_simulation<R: Resource>(
     post: Arc<dyn Post>,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
-    let folder = DataFolder::on(database, &config)?;
-    let store = KvResource::new(&folder, KvConfig::default());
+    let directory = DataFolder::on(database, &config)?;
+    let store = KvResource::new(&directory, KvConfig::default());
     let reads = store.service();
-    let runtime = Runtime::builder(config, folder, around(store)).serve(reads);
+    let runtime = Runtime::builder(config, directory, around(store)).serve(reads);
     let mut runtime = runtime.build().await?;
-    let outbox = &runtime.parts.context.outbox;
-    let detour = outbox.detour.get_or_init(|| Detour {
+    let router = &runtime.parts.context.router;
+    let detour = router.detour.get_or_init(|| Detour {
         post,
-        outbox: Arc::downgrade(outbox),
+        router: Arc::downgrade(router),
         runtime: Handle::current(),
     });
     let (owner, inbox) = mpsc::channel(runtime.parts.inbox.max_capacity());

@@ -12,10 +12,10 @@ use triumvir_storage::{StorageError, Urgency, Writer};
 use triumvir_wire::stored::encode_branch;
 
 use super::expired::Expired;
-use crate::frames::Envelope;
+use crate::journal::seen::Seen;
 use crate::journal::{Journal, JournalEntry};
-use crate::outbox::Outbox;
-use crate::seen::Seen;
+use crate::network::frames::Envelope;
+use crate::network::router::Router;
 use crate::{Write, Writes};
 
 /// The records, resource writes and messages of one or more calls of the core.
@@ -26,7 +26,7 @@ pub(super) struct Batch {
     send: Vec<(Target, Envelope)>,
     /// Timers that are sent back to the driver when all earlier records are durable.
     confirm: Vec<Expired>,
-    /// How soon the batch must be forced.
+    /// How soon the batch must be fsynced.
     urgency: Urgency,
     size_bytes: usize,
 }
@@ -37,7 +37,7 @@ impl Batch {
         self.send.len() > 4
     }
 
-    pub(super) fn force(&mut self, force: &Force) {
+    pub(super) fn record(&mut self, force: &Force) {
         let entry = match force {
             Force::Branch(txn, branch) => {
                 let urgency = match branch.state {
@@ -106,7 +106,7 @@ impl Batch {
 /// Submits batches to the writer.
 pub(super) struct Submitter {
     writer: Writer,
-    outbox: Arc<Outbox>,
+    router: Arc<Router>,
     in_flight: Arc<InFlight>,
     in_flight_max: usize,
     /// The channel is unbounded but stays short: an expired timer starts again only after it was
@@ -124,13 +124,13 @@ impl Submitter {
     /// The returned receiver gets the expired timers whose earlier records are durable.
     pub(super) fn new(
         writer: Writer,
-        outbox: Arc<Outbox>,
+        router: Arc<Router>,
         in_flight_max: usize,
     ) -> (Self, mpsc::UnboundedReceiver<Expired>) {
         let (confirmed, confirmations) = mpsc::unbounded_channel();
         let submitter = Self {
             writer,
-            outbox,
+            router,
             in_flight: Arc::default(),
             in_flight_max,
             confirmed,
@@ -149,7 +149,7 @@ impl Submitter {
         let mut send = vec![(target, envelope)];
         #[cfg(feature = "failpoints")]
         crate::failpoint::sending(&mut send);
-        self.outbox.deliver(send);
+        self.router.deliver(send);
     }
 
     /// Blocks this thread until the messages of all submissions are sent.
@@ -185,8 +185,8 @@ impl Submitter {
 
     /// Submits a batch.
     ///
-    /// Records of the horizon, of forgotten branches and of released READ votes are not forced at
-    /// once. They become durable together with the next record that is forced. Messages of a batch
+    /// Records of the horizon, of forgotten branches and of released READ votes are not fsynced at
+    /// once. They become durable together with the next record that is fsynced. Messages of a batch
     /// without records are sent when all records that were submitted before are durable.
     pub(super) fn submit(&self, batch: Batch) {
         let Batch {
@@ -216,10 +216,10 @@ impl Submitter {
         }
         let queued = self.in_flight.count.fetch_add(1, Ordering::AcqRel) + 1;
         metrics::gauge!("triumvir_participant_submissions_in_flight").set(queued as f64);
-        let (outbox, in_flight) = (self.outbox.clone(), self.in_flight.clone());
+        let (router, in_flight) = (self.router.clone(), self.in_flight.clone());
         let confirmed = self.confirmed.clone();
         let done = move |result: Result<(), _>| {
-            // A failed force stops the process, so its messages are never sent.
+            // A failed fsync stops the process, so its messages are never sent.
             if result.is_ok() {
                 for durable in durables.into_iter().flatten() {
                     durable();
@@ -230,7 +230,7 @@ impl Submitter {
                     crate::failpoint::sending(&mut send);
                     send
                 };
-                outbox.deliver(send);
+                router.deliver(send);
                 for expired in confirm {
                     // The receiver is gone only when the process is about to stop.
                     let _ = confirmed.send(expired);
@@ -265,12 +265,12 @@ mod tests {
 
     #[test]
     fn nothing_is_confirmed_before_what_was_submitted_earlier_is_durable() {
-        let folder = tempfile::tempdir().unwrap();
-        let database = Database::open(folder.path(), &Options::default()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let database = Database::open(directory.path(), &Options::default()).unwrap();
         let writer = Writer::start(&database, Limits::default());
         let (peers, _commands) = mpsc::channel(1);
-        let outbox = Arc::new(Outbox::new(peers));
-        let (submitter, mut confirmations) = Submitter::new(writer.clone(), outbox, 9);
+        let router = Arc::new(Router::new(peers));
+        let (submitter, mut confirmations) = Submitter::new(writer.clone(), router, 9);
         let (go_on, held) = std::sync::mpsc::channel::<()>();
         let mut earlier = Batch::default();
         earlier.write(

@@ -14,10 +14,12 @@ use futures::stream::{FuturesUnordered, Stream};
 use triumvir_protocol::{Action, TxnId};
 use triumvir_wire::RandomState;
 
-use crate::erased::AnyResource;
-use crate::register::Registration;
+use crate::Write;
+use crate::Writes;
+use crate::driver::erased::AnyResource;
+use crate::members::registration::Registration;
+use crate::network::dial;
 use crate::resource::{BranchId, Prepared, Refusal, Registered, Resource, ResourceError};
-use crate::{Write, Writes, dial};
 
 /// Maximum number of prepares that run at the same time. Each may wait for locks. Further prepares
 /// are refused.

@@ -8,8 +8,8 @@ use triumvir_protocol::{
 
 use super::Driver;
 use crate::Write;
-use crate::frames::Envelope;
-use crate::member::Input;
+use crate::members::context::Input;
+use crate::network::frames::Envelope;
 
 /// When a session comes up, every branch in doubt asks for its outcome within this time. The
 /// requests are spread evenly over it.
@@ -109,9 +109,9 @@ impl Driver {
 
     /// Whether this participant may answer a peer's request about `txn`.
     ///
-    /// Before this participant is registered, its data folder could be an old copy without the
+    /// Before this participant is registered, its data directory could be an old copy without the
     /// latest branches. If a peer then asked about one of them, the participant would refuse it
-    /// permanently, although it may have voted YES. The branches in the folder and the horizon are
+    /// permanently, although it may have voted YES. The branches in the directory and the horizon are
     /// correct even in an old copy, so it may always answer about those.
     fn may_answer(&self, txn: TxnId) -> bool {
         self.registered

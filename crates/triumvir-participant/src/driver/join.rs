@@ -11,7 +11,7 @@ use triumvir_wire::v1;
 use super::Driver;
 use crate::Write;
 use crate::journal::Journal;
-use crate::member::LostQuestion;
+use crate::members::context::LostQuestion;
 
 impl Driver {
     /// Listens to replicas that were restored with the bound `since`, if that is possible.

@@ -96,7 +96,7 @@ impl Memory {
     }
 
     /// Updates the sums for a change that goes into the journal.
-    pub(super) fn forced(&mut self, force: &Force) {
+    pub(super) fn recorded(&mut self, force: &Force) {
         match force {
             Force::Branch(_, branch) if branch.is_live() => {}
             Force::Branch(txn, branch) => self.end(*txn, branch.results.len()),
@@ -151,7 +151,7 @@ mod tests {
         let refused = memory.take_up(txn(3), 1).unwrap_err();
         assert!(refused.retryable && refused.code == "memory-budget");
         for number in 1..=2 {
-            memory.forced(&state(number, BranchState::Committed, 400));
+            memory.recorded(&state(number, BranchState::Committed, 400));
         }
         let mut dropped = Vec::new();
         memory.make_room(|txn| dropped.push(txn));
@@ -169,11 +169,11 @@ mod tests {
             memory.take_up(txn(number), 100).unwrap();
         }
         memory.release(txn(1));
-        memory.forced(&state(2, BranchState::Refused(NoReason::Timeout), 0));
-        memory.forced(&state(3, BranchState::Aborted, 0));
-        memory.forced(&state(4, BranchState::Committed, 500));
+        memory.recorded(&state(2, BranchState::Refused(NoReason::Timeout), 0));
+        memory.recorded(&state(3, BranchState::Aborted, 0));
+        memory.recorded(&state(4, BranchState::Committed, 500));
         assert_eq!((memory.undecided_bytes, memory.ended_bytes), (0, 500));
-        memory.forced(&Force::Forget(txn(4)));
+        memory.recorded(&Force::Forget(txn(4)));
         assert_eq!(memory.ended_bytes, 0);
         assert!(memory.undecided.is_empty() && memory.ended.is_empty());
     }

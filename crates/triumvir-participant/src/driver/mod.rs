@@ -2,16 +2,17 @@
 //! [`Participant`].
 //!
 //! It takes every input that is ready, passes it to the core, and submits the resulting records and
-//! messages as one batch. While that batch is forced to disk, the next one gathers. While too many
+//! messages as one batch. While that batch is written to disk, the next one gathers. While too many
 //! batches wait for the disk, the task reads no further frames. The core makes all decisions.
 
 mod batch;
 pub(crate) mod calls;
+pub(crate) mod erased;
 mod expired;
+mod holder_term;
 mod inputs;
 mod join;
 mod memory;
-mod term;
 #[cfg(test)]
 mod tests;
 mod timers;
@@ -37,17 +38,17 @@ use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
 use self::batch::{Batch, Submitter};
 use self::calls::{Calls, Done};
 use self::expired::Expired;
+pub(crate) use self::holder_term::HolderTerm;
 use self::memory::Memory;
-pub(crate) use self::term::Term;
 use self::timers::TimerQueue;
 use self::watch::Watch;
 use crate::Write;
 use crate::config::Config;
-use crate::erased::AnyResource;
-use crate::member::Input;
-use crate::outbox::Outbox;
+use crate::driver::erased::AnyResource;
+use crate::journal::seen::Seen;
+use crate::members::context::Input;
+use crate::network::router::Router;
 use crate::resource::{Prepared, Refusal};
-use crate::seen::Seen;
 
 /// Maximum number of inputs of each kind in one batch: results of calls, expired timers, and
 /// confirmed timers.
@@ -70,7 +71,7 @@ pub(crate) struct Driver {
     /// *Confirmed* timers: expired timers for which all earlier records are durable.
     confirmations: mpsc::UnboundedReceiver<Expired>,
     inbox: mpsc::Receiver<Input>,
-    /// Whether the cluster has accepted this start. It does so only if the data folder is not an old
+    /// Whether the cluster has accepted this start. It does so only if the data directory is not an old
     /// copy.
     registered: bool,
     /// Whom this participant listens to after a restore: see [`join`](Self::join).
@@ -86,7 +87,7 @@ pub(crate) struct Driver {
     /// Transactions in the frame that is being handled whose client may not use this participant.
     forbidden: HashMap<TxnId, Refusal, RandomState>,
     /// Set if the journal is in tables.
-    term: Option<Term>,
+    term: Option<HolderTerm>,
 }
 
 impl Driver {
@@ -96,7 +97,7 @@ impl Driver {
         resource: Arc<dyn AnyResource>,
         config: &Config,
         writer: Writer,
-        outbox: Arc<Outbox>,
+        router: Arc<Router>,
         inbox: mpsc::Receiver<Input>,
         drained: tokio::sync::watch::Sender<bool>,
     ) -> Self {
@@ -104,7 +105,7 @@ impl Driver {
         let mut memory = Memory::restore(config.limits.memory_budget_bytes, participant.branches());
         memory.make_room(|txn| participant.drop_results(txn));
         let in_flight_max = config.limits.submissions_in_flight_max;
-        let (submitter, confirmations) = Submitter::new(writer, outbox, in_flight_max);
+        let (submitter, confirmations) = Submitter::new(writer, router, in_flight_max);
         Self {
             participant,
             calls: Calls::new(resource),
@@ -137,7 +138,7 @@ impl Driver {
     }
 
     /// Says whether the journal is in tables.
-    pub(crate) fn with_term(self, term: Option<Term>) -> Self {
+    pub(crate) fn with_term(self, term: Option<HolderTerm>) -> Self {
         Self { term, ..self }
     }
 
@@ -328,19 +329,19 @@ impl Driver {
     fn absorb(&mut self, out: ParticipantOutputs, write: Option<Write>) {
         for force in &out.force {
             #[cfg(feature = "failpoints")]
-            crate::failpoint::forcing(force);
-            self.watch.forced(force);
-            self.memory.forced(force);
+            crate::failpoint::recording(force);
+            self.watch.recorded(force);
+            self.memory.recorded(force);
             self.stop_timers(force);
             if let Some(term) = &mut self.term {
-                term.forced(force);
+                term.recorded(force);
             }
             if let Force::Branch(txn, branch) = force
                 && let BranchState::Refused(_) = branch.state
             {
                 self.calls.refused(*txn);
             }
-            self.batch.force(force);
+            self.batch.record(force);
             if let Force::Branch(txn, _) | Force::Forget(txn) = force
                 && self.urgent.remove(txn)
             {

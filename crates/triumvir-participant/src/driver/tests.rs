@@ -13,7 +13,7 @@ use triumvir_protocol::{Branch, ParticipantId};
 use super::*;
 use crate::Resource;
 use crate::journal::Journal;
-use crate::member::LostQuestion;
+use crate::members::context::LostQuestion;
 use crate::resource::{BranchId, Recovered, ResourceError};
 
 /// A resource that must not be called.
@@ -44,8 +44,8 @@ impl Resource for Unasked {
 /// No call reports the end of a READ branch's transaction, so an entry for it would stay for ever.
 #[tokio::test]
 async fn only_branches_with_changes_are_awaited() {
-    let folder = tempfile::tempdir().unwrap();
-    let database = Database::open(folder.path(), &Options::default()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let database = Database::open(directory.path(), &Options::default()).unwrap();
     let writer = Writer::start(&database, Limits::default());
     let (peers, _commands) = mpsc::channel(1);
     let (_inputs, inbox) = mpsc::channel(8);
@@ -78,7 +78,7 @@ async fn only_branches_with_changes_are_awaited() {
         Arc::new(Unasked),
         &Config::default(),
         writer.clone(),
-        Arc::new(Outbox::new(peers)),
+        Arc::new(Router::new(peers)),
         inbox,
         tokio::sync::watch::Sender::new(false),
     );
@@ -98,8 +98,8 @@ async fn only_branches_with_changes_are_awaited() {
 
 #[tokio::test]
 async fn frames_wait_while_too_much_waits_for_the_disk() {
-    let folder = tempfile::tempdir().unwrap();
-    let database = Database::open(folder.path(), &Options::default()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let database = Database::open(directory.path(), &Options::default()).unwrap();
     let writer = Writer::start(&database, Limits::default());
     let mut config = Config::default();
     config.limits.submissions_in_flight_max = 1;
@@ -112,7 +112,7 @@ async fn frames_wait_while_too_much_waits_for_the_disk() {
         Arc::new(Unasked),
         &config,
         writer.clone(),
-        Arc::new(Outbox::new(peers)),
+        Arc::new(Router::new(peers)),
         inbox,
         tokio::sync::watch::Sender::new(false),
     );
@@ -158,7 +158,7 @@ fn prepared(writer: &Writer) -> Driver {
         Arc::new(Unasked),
         &Config::default(),
         writer.clone(),
-        Arc::new(Outbox::new(mpsc::channel(1).0)),
+        Arc::new(Router::new(mpsc::channel(1).0)),
         mpsc::channel(1).1,
         tokio::sync::watch::Sender::new(false),
     )
@@ -166,8 +166,8 @@ fn prepared(writer: &Writer) -> Driver {
 
 #[tokio::test]
 async fn neither_a_bound_below_a_vote_nor_a_lost_cluster_is_joined() {
-    let folder = tempfile::tempdir().unwrap();
-    let database = Database::open(folder.path(), &Options::default()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let database = Database::open(directory.path(), &Options::default()).unwrap();
     let writer = Writer::start(&database, Limits::default());
     let mut driver = prepared(&writer);
     let (never, bound) = (Horizon::default(), Horizon(PREPARED));
@@ -196,8 +196,8 @@ async fn neither_a_bound_below_a_vote_nor_a_lost_cluster_is_joined() {
 
 #[tokio::test]
 async fn a_removed_peer_is_ignored_for_good_before_the_leader_gets_its_answer() {
-    let folder = tempfile::tempdir().unwrap();
-    let database = Database::open(folder.path(), &Options::default()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let database = Database::open(directory.path(), &Options::default()).unwrap();
     let writer = Writer::start(&database, Limits::default());
     let mut driver = prepared(&writer);
     let since = Horizon(PREPARED);
@@ -235,8 +235,8 @@ async fn a_removed_peer_is_ignored_for_good_before_the_leader_gets_its_answer() 
 /// After a crash, the journal would say *prepared* about work that is undone, and a leader could commit it.
 #[tokio::test]
 async fn the_only_yes_voter_undoes_nothing_before_its_acceptance_is_durable() {
-    let folder = tempfile::tempdir().unwrap();
-    let database = Database::open(folder.path(), &Options::default()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let database = Database::open(directory.path(), &Options::default()).unwrap();
     let writer = Writer::start(&database, Limits::default());
     let mut driver = prepared(&writer);
     let answer = Message::Answer(Answer::Read { results: [].into() });

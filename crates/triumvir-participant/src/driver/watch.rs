@@ -55,7 +55,7 @@ impl Watch {
         }
     }
 
-    pub(super) fn forced(&mut self, force: &Force) {
+    pub(super) fn recorded(&mut self, force: &Force) {
         match force {
             Force::Branch(txn, branch) if branch.is_live() => {
                 self.in_doubt.insert(*txn);

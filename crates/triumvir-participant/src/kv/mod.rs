@@ -1,7 +1,7 @@
 //! The key-value [`Resource`]. `triumvir-kv` implements operations and locks; this module stores
 //! its data in the participant's database.
 
-mod folder;
+mod directory;
 mod messages;
 mod payload;
 mod reads;
@@ -25,13 +25,13 @@ use triumvir_storage::Database;
 use triumvir_wire::document::is_document;
 use triumvir_wire::v1::key_value_server::KeyValueServer;
 
-pub use self::folder::{KvFolder, KvFolderError};
+pub use self::directory::{KvFolder, KvFolderError};
 use self::messages::encode_intent;
 use self::reads::KvReads;
-use self::state::{PrepareStep, Shared};
+use self::state::{KvStore, PrepareStep};
 use crate::Write;
-use crate::error_codes::WithErrorCodes;
-use crate::folder::DataFolder;
+use crate::api::error_codes::WithErrorCodes;
+use crate::journal::open::DataFolder;
 use crate::resource::{BranchId, Prepared, Recovered, Refusal, Resource, ResourceError};
 
 /// The settings of the key-value resource.
@@ -68,24 +68,24 @@ impl Default for KvConfig {
 pub struct KvResource {
     config: KvConfig,
     database: Database,
-    shared: Arc<Shared>,
+    kv: Arc<KvStore>,
 }
 
 impl KvResource {
-    /// Creates the resource in `folder`. A folder can hold only one.
+    /// Creates the resource in `directory`. A directory can hold only one.
     #[must_use]
-    pub fn new(folder: &DataFolder, config: KvConfig) -> Self {
-        let database = folder.database().clone();
-        let shared = Arc::new(Shared::new(&database));
+    pub fn new(directory: &DataFolder, config: KvConfig) -> Self {
+        let database = directory.database().clone();
+        let kv = Arc::new(KvStore::new(&database));
         Self {
             config,
             database,
-            shared,
+            kv,
         }
     }
 
     /// The read service for this store. Pass it to [`Builder::serve`](crate::Builder::serve). It
-    /// may outlive the resource and does not keep the folder open.
+    /// may outlive the resource and does not keep the directory open.
     #[must_use]
     pub fn service(
         &self,
@@ -99,7 +99,7 @@ impl KvResource {
     + Send
     + Sync
     + use<> {
-        let reads = KvReads::new(self.config.clone(), self.shared.clone());
+        let reads = KvReads::new(self.config.clone(), self.kv.clone());
         WithErrorCodes::new(KeyValueServer::new(reads))
     }
 
@@ -130,7 +130,7 @@ impl Resource for KvResource {
 
     async fn recover(&self, live: Vec<Recovered>) -> Result<Option<Write>, ResourceError> {
         let mut intents = tables::intents(&self.database).map_err(ResourceError::new)?;
-        let mut state = self.shared.lock();
+        let mut state = self.kv.lock();
         for Recovered {
             branch,
             state: recovered,
@@ -163,15 +163,15 @@ impl Resource for KvResource {
         let BranchId { txn, age } = branch;
         let as_document = is_document(&work);
         let operations = payload::operations(&work).map_err(|refusal| refused(&refusal))?;
-        self.shared.load_for(txn, &operations).await?;
-        let mut waiting = match self.shared.prepare(txn, Age(age), operations)? {
+        self.kv.load_for(txn, &operations).await?;
+        let mut waiting = match self.kv.prepare(txn, Age(age), operations)? {
             PrepareStep::Prepared(prepared) => return Ok(self.vote(txn, &prepared, as_document)),
             PrepareStep::Waiting(waiting) => waiting,
         };
         let verdict = match timeout(self.config.lock_wait, &mut waiting).await {
             Ok(verdict) => verdict,
             Err(_) => {
-                self.shared.expire(txn);
+                self.kv.expire(txn);
                 // The branch was refused, or it got its locks at the last moment.
                 waiting.await
             }
@@ -183,31 +183,31 @@ impl Resource for KvResource {
     }
 
     async fn commit(&self, txn: TxnId) -> Result<Option<Write>, ResourceError> {
-        let Some((number, changes)) = self.shared.commit(txn) else {
+        let Some((number, changes)) = self.kv.commit(txn) else {
             return Ok(Some(forget(txn)));
         };
-        let shared = self.shared.clone();
+        let kv = self.kv.clone();
         let (stored, size) = (changes.clone(), size(&changes));
         let write = Write::new(size, move |write| {
             tables::apply(write, &stored)?;
             tables::remove_intent(write, txn)
         });
-        Ok(Some(write.on_durable(move || {
-            shared.store.on_durable(number, &changes)
-        })))
+        Ok(Some(
+            write.on_durable(move || kv.store.on_durable(number, &changes)),
+        ))
     }
 
     async fn abort(&self, txn: TxnId) -> Result<Option<Write>, ResourceError> {
-        self.shared.end(txn, triumvir_kv::Engine::abort);
+        self.kv.end(txn, triumvir_kv::Engine::abort);
         Ok(Some(forget(txn)))
     }
 
     async fn cancel(&self, txn: TxnId) {
-        self.shared.cancel(txn);
+        self.kv.cancel(txn);
     }
 
     async fn release(&self, txn: TxnId) -> Result<Option<Write>, ResourceError> {
-        self.shared.end(txn, triumvir_kv::Engine::release);
+        self.kv.end(txn, triumvir_kv::Engine::release);
         Ok(Some(forget(txn)))
     }
 }
@@ -320,7 +320,7 @@ mod tests {
         writer.shutdown();
         KvResource {
             config: KvConfig::default(),
-            shared: Arc::new(Shared::new(&database)),
+            kv: Arc::new(KvStore::new(&database)),
             database,
         }
     }
@@ -360,7 +360,7 @@ mod tests {
             release.send(()).unwrap();
             busy.await.unwrap().unwrap();
             assert_eq!(prepare.await.unwrap_err().code, "cancelled");
-            assert!(store.shared.lock().engine.is_idle());
+            assert!(store.kv.lock().engine.is_idle());
         });
     }
 }

@@ -19,7 +19,7 @@ use triumvir_wire::{Code, Failure, ids, v1};
 
 use super::KvConfig;
 use super::messages::wire_value;
-use super::state::{Shared, Values};
+use super::state::{KvStore, Values};
 
 /// Limits of one message of a scan: entries, and approximate bytes.
 const CHUNK_ENTRIES_MAX: usize = 1024;
@@ -31,12 +31,12 @@ const DEADLINE_MARGIN: f64 = 0.1;
 #[derive(Clone, Debug)]
 pub(super) struct KvReads {
     config: KvConfig,
-    shared: Arc<Shared>,
+    kv: Arc<KvStore>,
 }
 
 impl KvReads {
-    pub(super) fn new(config: KvConfig, shared: Arc<Shared>) -> Self {
-        Self { config, shared }
+    pub(super) fn new(config: KvConfig, kv: Arc<KvStore>) -> Self {
+        Self { config, kv }
     }
 
     fn deadline(&self, metadata: &MetadataMap) -> Instant {
@@ -50,9 +50,9 @@ impl KvReads {
     }
 
     async fn read(&self, keys: Vec<Key>, deadline: Instant) -> Result<Vec<Option<Value>>, Failure> {
-        self.shared.load_keys(&keys).await;
+        self.kv.load_keys(&keys).await;
         let asked = keys.clone();
-        let values: Values = match self.shared.read(keys) {
+        let values: Values = match self.kv.read(keys) {
             Ok(values) => values,
             Err(mut waiting) => match timeout_at(deadline, &mut waiting.answer).await {
                 Ok(Ok(values)) => values,
@@ -64,7 +64,7 @@ impl KvReads {
     }
 
     fn in_doubt(&self, keys: &[Key]) -> Failure {
-        let state = self.shared.lock();
+        let state = self.kv.lock();
         let held = keys
             .iter()
             .find_map(|key| Some((key, state.engine.read_blocked_by(key)?)));
@@ -88,16 +88,16 @@ impl KvReads {
         let prefix = &*prefix;
         let awaited: HashSet<TxnId> = match committed {
             true => HashSet::new(),
-            false => self.shared.lock().changing(prefix).into_keys().collect(),
+            false => self.kv.lock().changing(prefix).into_keys().collect(),
         };
         let snapshot = loop {
             let held = {
-                let state = self.shared.lock();
+                let state = self.kv.lock();
                 let mut changing = state.changing(prefix).into_iter();
                 match changing.find(|(txn, _)| awaited.contains(txn)) {
                     Some((_, key)) => key,
                     // The lock is held, so no commit can become visible here.
-                    None => break self.shared.store.snapshot(prefix),
+                    None => break self.kv.store.snapshot(prefix),
                 }
             };
             self.read(vec![held], deadline).await?;
@@ -165,7 +165,7 @@ impl KeyValue for KvReads {
         &self,
         _: Request<v1::LocksRequest>,
     ) -> Result<Response<v1::LocksResponse>, Status> {
-        let state = self.shared.lock();
+        let state = self.kv.lock();
         let mut locks = Vec::new();
         for view in state.engine.locks() {
             for txn in &view.holders {

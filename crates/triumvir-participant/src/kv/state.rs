@@ -21,7 +21,7 @@ pub(super) type Values = Result<Vec<Option<Value>>, StorageError>;
 
 /// Shared by the resource and its read service.
 #[derive(Debug)]
-pub(super) struct Shared {
+pub(super) struct KvStore {
     pub(super) store: Store,
     state: Mutex<State>,
 }
@@ -51,20 +51,20 @@ pub(super) enum PrepareStep {
 
 /// A waiting read. Dropping it cancels the read.
 pub(super) struct WaitingRead<'a> {
-    shared: &'a Shared,
+    kv: &'a KvStore,
     number: u64,
     pub(super) answer: oneshot::Receiver<Values>,
 }
 
 impl Drop for WaitingRead<'_> {
     fn drop(&mut self) {
-        let mut state = self.shared.lock();
+        let mut state = self.kv.lock();
         state.engine.cancel_read(self.number);
         state.reads.remove(&self.number);
     }
 }
 
-impl Shared {
+impl KvStore {
     pub(super) fn new(database: &Database) -> Self {
         Self {
             store: Store::new(database),
@@ -113,9 +113,9 @@ impl Shared {
     }
 
     async fn load(self: &Arc<Self>, keys: Vec<Key>) {
-        let shared = self.clone();
+        let kv = self.clone();
         // Fails only when the process is about to stop.
-        let _ = triumvir_storage::spawn_blocking(move || shared.store.load(&keys)).await;
+        let _ = triumvir_storage::spawn_blocking(move || kv.store.load(&keys)).await;
     }
 
     pub(super) fn prepare(
@@ -209,7 +209,7 @@ impl Shared {
                 );
                 drop(state);
                 Err(WaitingRead {
-                    shared: self,
+                    kv: self,
                     number,
                     answer,
                 })

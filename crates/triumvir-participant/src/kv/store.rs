@@ -273,8 +273,8 @@ mod tests {
 
     #[test]
     fn a_commit_stays_in_the_overlay_until_it_is_durable() {
-        let folder = tempfile::tempdir().unwrap();
-        let database = Database::open(folder.path(), &Options::default()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let database = Database::open(directory.path(), &Options::default()).unwrap();
         let store = Store::new(&database);
         let writer = Writer::start(&database, Limits::default());
         let (one, two) = (
@@ -282,13 +282,13 @@ mod tests {
             changes(&[("a", None)]),
         );
         let stored = one.clone();
-        let (done, forced) = std::sync::mpsc::channel();
+        let (done, synced) = std::sync::mpsc::channel();
         writer.submit(
             0,
             move |write| tables::apply(write, &stored),
             move |result| done.send(result).unwrap(),
         );
-        forced.recv().unwrap().unwrap();
+        synced.recv().unwrap().unwrap();
 
         let key = Key::from("a");
         assert_eq!(store.value(&key).unwrap(), Some(Value::from(1)));

@@ -110,8 +110,8 @@ mod tests {
 
     #[test]
     fn changes_are_read_back_in_key_order() {
-        let folder = tempfile::tempdir().unwrap();
-        let database = Database::open(folder.path(), &Options::default()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let database = Database::open(directory.path(), &Options::default()).unwrap();
         let writer = Writer::start(&database, Limits::default());
         let change = |key: &str, value: Option<i64>| (Key::from(key), value.map(Value::from));
         let changes = [

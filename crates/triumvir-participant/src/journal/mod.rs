@@ -2,6 +2,11 @@
 //! other participants and of the replicas. All writes run in a transaction of the
 //! [`Writer`](triumvir_storage::Writer).
 
+pub(crate) mod open;
+pub(crate) mod seen;
+pub mod tables;
+pub(crate) mod write;
+
 use std::collections::BTreeMap;
 
 use prost::Message as _;
@@ -149,7 +154,7 @@ impl Journal {
         Ok(journal)
     }
 
-    /// The highest transaction that this folder knows, or has forgotten because it is over.
+    /// The highest transaction that this directory knows, or has forgotten because it is over.
     pub(crate) fn newest(&self) -> TxnId {
         let last = self.branches.last_key_value().map(|(txn, _)| *txn);
         last.unwrap_or_default()
@@ -312,8 +317,8 @@ mod tests {
 
     #[test]
     fn what_was_written_is_loaded() {
-        let folder = tempfile::tempdir().unwrap();
-        let database = Database::open(folder.path(), &Options::default()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let database = Database::open(directory.path(), &Options::default()).unwrap();
         assert_eq!(Journal::load(&database).unwrap(), Journal::default());
 
         let branch = Branch {

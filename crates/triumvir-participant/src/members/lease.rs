@@ -26,11 +26,11 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// The lease of the copy that has opened `folder`. That of a data directory never ends.
+    /// The lease of the copy that has opened `directory`. That of a data directory never ends.
     #[must_use]
-    pub fn new(folder: &DataFolder) -> Self {
+    pub fn new(directory: &DataFolder) -> Self {
         Self {
-            rows: folder.rows.clone(),
+            rows: directory.rows.clone(),
             asked: Mutex::default(),
         }
     }

@@ -13,9 +13,9 @@ use triumvir_wire::versions::Versions;
 use triumvir_wire::{Failure, v1};
 
 use super::service;
-use crate::dial;
-use crate::frames::{self, Envelope};
-use crate::member::Context;
+use crate::members::context::Context;
+use crate::network::dial;
+use crate::network::frames::{self, Envelope};
 
 /// Maximum number of messages that wait to form the next frame.
 const FORWARDED_MAX: usize = 1024;
@@ -86,7 +86,11 @@ async fn open(
     own: ParticipantId,
     peer: ParticipantId,
 ) -> Result<Opened, ExchangeError> {
-    let addresses = context.directory.addresses(peer).into_iter().enumerate();
+    let addresses = context
+        .peer_addresses
+        .addresses(peer)
+        .into_iter()
+        .enumerate();
     let mut attempts: FuturesUnordered<_> = addresses
         .map(|(place, address)| async move { (place, open_at(context, own, peer, address).await) })
         .collect();
@@ -109,7 +113,7 @@ async fn open_at(
     address: String,
 ) -> Result<Opened, ExchangeError> {
     let network = &context.config.network;
-    let expected = Expected::named(Role::Participant, context.directory.name(peer));
+    let expected = Expected::named(Role::Participant, context.peer_addresses.name(peer));
     let channel = dial::connect(context, &address, expected)
         .await
         .map_err(|failure| ExchangeError::Connect {
@@ -143,7 +147,7 @@ async fn open_at(
         return Err(ExchangeError::OtherPeer { address, found });
     }
     tracing::info!(
-        peer = context.directory.name(peer),
+        peer = context.peer_addresses.name(peer),
         address,
         "exchange with a peer opened"
     );

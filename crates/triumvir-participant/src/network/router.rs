@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use triumvir_protocol::{ParticipantId, ReplicaId, Target};
 
-use crate::frames::Envelope;
+use crate::network::frames::Envelope;
 use crate::simulation::Detour;
 
 /// A command to the hub, which owns the streams to and from peers.
@@ -26,7 +26,7 @@ pub(crate) enum PeerCommand {
 
 /// Sends all messages of this participant.
 #[derive(Debug)]
-pub(crate) struct Outbox {
+pub(crate) struct Router {
     sessions: Mutex<HashMap<ReplicaId, SessionLink>>,
     peers: mpsc::Sender<PeerCommand>,
     /// Set only in simulations.
@@ -51,7 +51,7 @@ pub(crate) enum Remaining {
     None,
 }
 
-impl Outbox {
+impl Router {
     pub(crate) fn new(peers: mpsc::Sender<PeerCommand>) -> Self {
         Self {
             sessions: Mutex::default(),
@@ -177,12 +177,12 @@ mod tests {
     #[test]
     fn only_the_session_that_does_not_keep_up_is_dropped() {
         let (peers, mut commands) = mpsc::channel(1);
-        let outbox = Outbox::new(peers);
+        let router = Router::new(peers);
         let [(one, mut slow), (two, mut fast)] = [mpsc::channel(1), mpsc::channel(9)];
-        let slow_ended = outbox.open(ReplicaId(1), one);
-        let fast_ended = outbox.open(ReplicaId(2), two);
+        let slow_ended = router.open(ReplicaId(1), one);
+        let fast_ended = router.open(ReplicaId(2), two);
         for _ in 0..2 {
-            outbox.deliver(vec![(Target::AllReplicas, envelope())]);
+            router.deliver(vec![(Target::AllReplicas, envelope())]);
         }
         assert!(slow_ended.is_cancelled() && !fast_ended.is_cancelled());
         assert!(slow.try_recv().is_ok() && slow.try_recv().is_err());
@@ -191,18 +191,18 @@ mod tests {
         // When a newer session has replaced an older one, the end of the older session does not
         // close the newer one.
         let (newer, mut queue) = mpsc::channel(9);
-        let newer_ended = outbox.open(ReplicaId(2), newer);
+        let newer_ended = router.open(ReplicaId(2), newer);
         assert!(fast_ended.is_cancelled());
         assert_eq!(
-            outbox.close(ReplicaId(2), &fast_ended),
+            router.close(ReplicaId(2), &fast_ended),
             Remaining::Replacement
         );
         let peer = triumvir_protocol::ParticipantId(3);
         let messages = [Target::Replica(ReplicaId(2)), Target::Peer(peer)];
-        outbox.deliver(messages.map(|target| (target, envelope())).to_vec());
+        router.deliver(messages.map(|target| (target, envelope())).to_vec());
         assert!(queue.try_recv().is_ok() && !newer_ended.is_cancelled());
-        assert_eq!(outbox.close(ReplicaId(1), &slow_ended), Remaining::Others);
-        assert_eq!(outbox.close(ReplicaId(2), &newer_ended), Remaining::None);
+        assert_eq!(router.close(ReplicaId(1), &slow_ended), Remaining::Others);
+        assert_eq!(router.close(ReplicaId(2), &newer_ended), Remaining::None);
         assert!(matches!(commands.try_recv(), Ok(PeerCommand::Send(to, _)) if to == peer));
     }
 }

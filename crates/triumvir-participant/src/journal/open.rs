@@ -1,4 +1,4 @@
-//! Opens a participant's data folder, checks that it belongs to this participant, and reads its
+//! Opens a participant's data directory, checks that it belongs to this participant, and reads its
 //! journal.
 
 use std::sync::Arc;
@@ -78,7 +78,7 @@ impl JournalReader {
     }
 }
 
-/// An open data folder that belongs to this participant. Only one process can have it open.
+/// An open data directory that belongs to this participant. Only one process can have it open.
 #[derive(Debug)]
 pub struct DataFolder {
     pub(crate) database: Database,
@@ -89,12 +89,12 @@ pub struct DataFolder {
 }
 
 impl DataFolder {
-    /// Opens or creates the folder, and claims it for the participant and the cluster that `config`
+    /// Opens or creates the directory, and claims it for the participant and the cluster that `config`
     /// names.
     ///
     /// # Errors
     ///
-    /// A setting is invalid, the folder cannot be opened or belongs to another participant or
+    /// A setting is invalid, the directory cannot be opened or belongs to another participant or
     /// cluster, or its journal cannot be read.
     pub fn open(config: &Config) -> Result<Self, StartError> {
         config.check()?;
@@ -147,14 +147,14 @@ impl DataFolder {
         })
     }
 
-    /// The folder's database, for a resource that keeps its tables there and writes them through
+    /// The directory's database, for a resource that keeps its tables there and writes them through
     /// [`Write`](crate::Write).
     #[must_use]
     pub fn database(&self) -> &Database {
         &self.database
     }
 
-    /// Whether the cluster has not registered this folder yet.
+    /// Whether the cluster has not registered this directory yet.
     #[must_use]
     pub fn is_new(&self) -> bool {
         self.journal.registration.is_none()

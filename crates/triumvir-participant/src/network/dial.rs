@@ -9,7 +9,7 @@ use triumvir_transport::{Expected, Role};
 use triumvir_wire::status::CODE_METADATA;
 use triumvir_wire::{Code, Failure};
 
-use crate::member::Context;
+use crate::members::context::Context;
 
 /// Connects to `address`, where `expected` must answer.
 pub(crate) async fn connect(

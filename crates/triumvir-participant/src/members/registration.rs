@@ -1,9 +1,9 @@
-//! Registers this start with the cluster. The data folder gets its participant id, and the start
+//! Registers this start with the cluster. The data directory gets its participant id, and the start
 //! its incarnation number.
 //!
 //! The nonce of a registration is on disk before the request is sent, and it is reused until the
 //! response is on disk. So the cluster recognises a start that crashed in between, and does not
-//! treat its folder as an old copy.
+//! treat its directory as an old copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,11 +20,11 @@ use triumvir_wire::v1::participants_client::ParticipantsClient;
 use triumvir_wire::versions::Versions;
 use triumvir_wire::{Code, Failure, ids, v1};
 
-use crate::dial;
 use crate::error::RunError;
 use crate::journal::Journal;
-use crate::member::Context;
-pub(crate) use crate::member::Registration;
+use crate::members::context::Context;
+pub(crate) use crate::members::context::Registration;
+use crate::network::dial;
 
 /// After a takeover, a replica that has not answered is asked again after this time.
 const ASK_AGAIN: Duration = Duration::from_millis(300);
@@ -55,7 +55,7 @@ impl Before {
 }
 
 /// Registers this start with the first replica that accepts it. Retries until a replica accepts it or
-/// the refusal is final. The result is durable on return. Also returns the participants whose lost data folder
+/// the refusal is final. The result is durable on return. Also returns the participants whose lost data directory
 /// this one replaces, if transactions still wait for them.
 pub(crate) async fn register(
     context: &Context,
@@ -105,7 +105,7 @@ async fn register_once(
         if let Some(replicas) = directory.replicas.take() {
             context.replicas.refresh(replicas);
         }
-        context.directory.refresh(directory);
+        context.peer_addresses.refresh(directory);
     }
     let since = response.name_since_millis;
     let since = before
@@ -297,10 +297,10 @@ async fn force(
     + Send
     + 'static,
 ) -> Result<(), WriteError> {
-    let (done, forced) = oneshot::channel();
+    let (done, synced) = oneshot::channel();
     writer.submit(64, write, move |result| {
         // The receiver is gone only when the process is about to stop.
         let _ = done.send(result);
     });
-    forced.await.unwrap_or(Err(WriteError::Closed))
+    synced.await.unwrap_or(Err(WriteError::Closed))
 }

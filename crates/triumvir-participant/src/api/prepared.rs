@@ -16,10 +16,10 @@ use triumvir_wire::v1::prepared_work_server::PreparedWork;
 use triumvir_wire::v1::transactions_client::TransactionsClient;
 use triumvir_wire::{Code, Failure, ids, message, v1};
 
-use crate::dial;
-use crate::erased::AnyResource;
-use crate::maintenance::report_action;
-use crate::member::{Context, Input};
+use crate::api::maintenance::report_action;
+use crate::driver::erased::AnyResource;
+use crate::members::context::{Context, Input};
+use crate::network::dial;
 use crate::resource::Unfinished;
 
 /// How often it is checked whether the work has ended as the operator has said.
@@ -28,7 +28,7 @@ const ENDED_EVERY: Duration = Duration::from_millis(20);
 /// Serves `triumvir.v1.PreparedWork`.
 #[derive(Debug)]
 pub(crate) struct PreparedWorkService {
-    /// A connection can outlive the participant, and must not keep its data folder open.
+    /// A connection can outlive the participant, and must not keep its data directory open.
     resource: Weak<dyn AnyResource>,
     context: Arc<Context>,
 }

@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 use triumvir_wire::{ids, v1};
 
-use crate::member::Context;
+use crate::members::context::Context;
 
 /// How often the store's state is read.
 const READ_EVERY: Duration = Duration::from_millis(250);

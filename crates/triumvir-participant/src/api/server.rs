@@ -16,11 +16,11 @@ use triumvir_wire::v1::maintenance_server::MaintenanceServer;
 use triumvir_wire::v1::peers_server::PeersServer;
 use triumvir_wire::v1::prepared_work_server::PreparedWorkServer;
 
+use crate::api::error_codes::WithErrorCodes;
+use crate::api::maintenance::MaintenanceService;
+use crate::api::prepared::PreparedWorkService;
 use crate::error::{RunError, StartError};
-use crate::error_codes::WithErrorCodes;
-use crate::maintenance::MaintenanceService;
-use crate::peers::PeerService;
-use crate::prepared::PreparedWorkService;
+use crate::network::peers::PeerService;
 
 /// All services except the peer service.
 pub(crate) struct Services {

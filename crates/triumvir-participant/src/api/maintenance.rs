@@ -9,10 +9,10 @@ use triumvir_wire::v1::maintenance_server::Maintenance;
 use triumvir_wire::v1::participants_client::ParticipantsClient;
 use triumvir_wire::{Code, Failure, ids, v1};
 
-use crate::dial;
-use crate::erased::AnyResource;
-use crate::member::{Context, Input};
-use crate::prepared;
+use crate::api::prepared;
+use crate::driver::erased::AnyResource;
+use crate::members::context::{Context, Input};
+use crate::network::dial;
 use crate::resource::Unfinished;
 
 /// Maximum number of transactions in one response.
@@ -21,7 +21,7 @@ const LISTED_MAX: usize = 100;
 /// Serves `triumvir.v1.Maintenance`.
 #[derive(Debug)]
 pub(crate) struct MaintenanceService {
-    /// A connection can outlive the participant, and must not keep its data folder open.
+    /// A connection can outlive the participant, and must not keep its data directory open.
     resource: Weak<dyn AnyResource>,
     context: Arc<Context>,
 }

@@ -10,7 +10,7 @@ use triumvir_wire::v1::KvValue;
 use super::messages::wire_value;
 use super::tables;
 
-/// The committed data in the folder of a key-value participant.
+/// The committed data in the directory of a key-value participant.
 #[derive(Debug)]
 pub struct KvFolder {
     database: Database,
@@ -21,25 +21,25 @@ pub struct KvFolder {
 /// The data cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum KvFolderError {
-    /// The folder cannot be opened, or a participant runs on it.
+    /// The directory cannot be opened, or a participant runs on it.
     #[error(transparent)]
     Open(#[from] OpenError),
     /// The stored data cannot be read.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// The folder belongs to another process.
+    /// The directory belongs to another process.
     #[error("this is not the directory of a participant")]
     NoParticipant,
 }
 
 impl KvFolder {
-    /// Reads a copy of `folder` that is made in `scratch`. The folder itself does not change.
+    /// Reads a copy of `directory` that is made in `scratch`. The directory itself does not change.
     ///
     /// # Errors
     ///
     /// See [`KvFolderError`].
-    pub fn open(folder: &Path, scratch: &Path) -> Result<Self, KvFolderError> {
-        let database = Database::open_copy(folder, scratch, &Options::default())?;
+    pub fn open(directory: &Path, scratch: &Path) -> Result<Self, KvFolderError> {
+        let database = Database::open_copy(directory, scratch, &Options::default())?;
         let identity = Identity::read(&database)?;
         let Some(Process::Participant { name }) = identity.map(|found| found.process) else {
             return Err(KvFolderError::NoParticipant);
@@ -68,7 +68,7 @@ impl KvFolder {
         tables::exist(&self.database.read()?)
     }
 
-    /// The number of transactions whose changes are stored, and of which the folder does not know whether they are
+    /// The number of transactions whose changes are stored, and of which the directory does not know whether they are
     /// committed.
     #[must_use]
     pub fn undecided(&self) -> usize {

@@ -1,4 +1,4 @@
-//! Writes of a resource into the data folder's database. The runtime makes them durable together
+//! Writes of a resource into the data directory's database. The runtime makes them durable together
 //! with the journal.
 
 use std::fmt;
@@ -12,7 +12,7 @@ use crate::tables::NOTES;
 type Apply = Box<dyn FnOnce(&mut WriteBatch<'_>) -> Result<(), StorageError> + Send>;
 type Durable = Box<dyn FnOnce() + Send>;
 
-/// Changes to the resource's tables in the data folder's database. The changes and the journal
+/// Changes to the resource's tables in the data directory's database. The changes and the journal
 /// record to which they belong are committed together, in one database transaction.
 pub struct Write {
     apply: Apply,
@@ -80,7 +80,7 @@ impl Write {
         self.size_bytes
     }
 
-    /// Whether this write may wait until another write is forced.
+    /// Whether this write may wait until another write is fsynced.
     pub(crate) fn can_wait(&self) -> bool {
         self.durable.is_none()
     }
@@ -107,7 +107,7 @@ impl Writes {
     pub async fn force(&self, write: Write) -> Result<(), WriteError> {
         let size = write.size_bytes();
         let (apply, durable) = write.into_parts();
-        let (done, forced) = oneshot::channel();
+        let (done, synced) = oneshot::channel();
         self.0.submit(size, apply, move |result| {
             if let (Ok(()), Some(durable)) = (&result, durable) {
                 durable();
@@ -115,7 +115,7 @@ impl Writes {
             // The receiver is gone only when the process is about to stop.
             let _ = done.send(result);
         });
-        forced.await.unwrap_or(Err(WriteError::Closed))
+        synced.await.unwrap_or(Err(WriteError::Closed))
     }
 }
 

@@ -13,10 +13,10 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use triumvir_protocol::ParticipantId;
 
-use crate::dial;
-use crate::frames::Envelope;
-use crate::member::Context;
-use crate::outbox::{PeerCommand, dropped};
+use crate::members::context::Context;
+use crate::network::dial;
+use crate::network::frames::Envelope;
+use crate::network::router::{PeerCommand, dropped};
 
 pub(crate) use service::PeerService;
 
@@ -108,7 +108,7 @@ impl Hub {
         let (queue, waiting) = mpsc::channel(self.context.config.limits.peer_queue_max);
         let (context, own) = (self.context.clone(), self.id);
         self.dialed.spawn(async move {
-            let name = context.directory.name(peer);
+            let name = context.peer_addresses.name(peer);
             let exchange = outgoing::exchange(&context, own, peer, waiting).await;
             match &exchange {
                 Ok(()) => tracing::debug!(peer = name, "exchange closed"),

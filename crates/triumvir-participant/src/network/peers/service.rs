@@ -13,9 +13,9 @@ use triumvir_wire::v1::peers_server::{Peers, PeersServer};
 use triumvir_wire::versions::Versions;
 use triumvir_wire::{Code, Failure, ids, v1};
 
-use crate::frames;
-use crate::member::{Context, Input};
-use crate::outbox::PeerCommand;
+use crate::members::context::{Context, Input};
+use crate::network::frames;
+use crate::network::router::PeerCommand;
 
 /// Serves `triumvir.v1.Peers`.
 #[derive(Clone, Debug)]
@@ -52,7 +52,7 @@ impl PeerService {
         }
         Versions::supported().agree(hello.versions)?;
         let peer = ids::participant("participant", hello.participant)?;
-        let name = self.context.directory.name(peer);
+        let name = self.context.peer_addresses.name(peer);
         if let Some(caller) = caller.filter(|caller| !caller.is(Role::Participant, &name)) {
             let detail = format!("{caller} says that it is participant {name}");
             return Err(Failure::new(Code::NotPermitted, detail));

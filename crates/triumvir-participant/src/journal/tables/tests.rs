@@ -76,12 +76,12 @@ impl Memory {
     }
 }
 
-struct Term {
+struct HolderTerm {
     opened: Opened,
     writer: Writer,
 }
 
-impl Term {
+impl HolderTerm {
     fn begin(memory: &Arc<Mutex<Memory>>, cluster: &str) -> Result<Self, TablesError> {
         let (jobs, mut queue) = mpsc::unbounded_channel();
         let tables = Tables {
@@ -105,10 +105,10 @@ impl Term {
         &self,
         write: impl FnOnce(&mut WriteBatch<'_>) -> Result<(), StorageError> + Send + 'static,
     ) {
-        let (done, forced) = std::sync::mpsc::channel();
+        let (done, synced) = std::sync::mpsc::channel();
         self.writer
             .submit(0, write, move |result| done.send(result).unwrap());
-        forced.recv().unwrap().unwrap();
+        synced.recv().unwrap().unwrap();
     }
 
     fn append(&self, entries: impl IntoIterator<Item = JournalEntry> + Send + 'static) {
@@ -162,7 +162,7 @@ fn mark(index: u64) -> LogMark {
 /// A journal with a committed and a live branch.
 fn used() -> Arc<Mutex<Memory>> {
     let memory = Arc::default();
-    let term = Term::begin(&memory, "shop").unwrap();
+    let term = HolderTerm::begin(&memory, "shop").unwrap();
     let peer = v1::DirectoryEntry {
         participant: 2,
         name: "stock".to_owned(),
@@ -180,7 +180,7 @@ fn used() -> Arc<Mutex<Memory>> {
 
 /// Checks the next term of [`used`].
 fn check_used(memory: &Arc<Mutex<Memory>>) {
-    let Opened { rows, journal, .. } = Term::begin(memory, "shop").unwrap().opened;
+    let Opened { rows, journal, .. } = HolderTerm::begin(memory, "shop").unwrap().opened;
     assert_eq!(journal.branches, BTreeMap::from([(id(1), prepared())]));
     assert_eq!(
         journal.registration,
@@ -253,15 +253,23 @@ fn format_1_is_read() {
 #[test]
 fn nothing_raises_the_number_before_the_registration() {
     let memory = used();
-    let term = Term::begin(&memory, "shop").unwrap();
+    let term = HolderTerm::begin(&memory, "shop").unwrap();
     term.append([committed(1)]);
     assert_eq!(
-        Term::begin(&memory, "shop").unwrap().opened.rows.number(),
+        HolderTerm::begin(&memory, "shop")
+            .unwrap()
+            .opened
+            .rows
+            .number(),
         2
     );
     term.register();
     assert_eq!(
-        Term::begin(&memory, "shop").unwrap().opened.rows.number(),
+        HolderTerm::begin(&memory, "shop")
+            .unwrap()
+            .opened
+            .rows
+            .number(),
         3
     );
 }
@@ -269,7 +277,7 @@ fn nothing_raises_the_number_before_the_registration() {
 #[test]
 fn ended_rows_outlive_the_horizon_and_are_deleted_only_when_they_are_over() {
     let memory = used();
-    let term = Term::begin(&memory, "shop").unwrap();
+    let term = HolderTerm::begin(&memory, "shop").unwrap();
     term.opened.rows.set_over(HorizonNotice {
         horizon: Horizon(id(9)),
         open: [id(4)].into(),
@@ -299,7 +307,7 @@ fn ended_rows_outlive_the_horizon_and_are_deleted_only_when_they_are_over() {
 #[test]
 fn a_row_that_has_left_memory_is_read_again() {
     let memory = Arc::default();
-    let term = Term::begin(&memory, "shop").unwrap();
+    let term = HolderTerm::begin(&memory, "shop").unwrap();
     term.append((1..=RECENT_MAX as u64 + 1).map(committed));
     for (number, reads) in [(2, 0), (1, 1)] {
         assert!(term.opened.rows.get(id(number)).unwrap().unwrap().committed);
@@ -311,7 +319,7 @@ fn a_row_that_has_left_memory_is_read_again() {
 fn the_journal_of_another_cluster_or_a_later_version_is_refused() {
     let memory = used();
     assert!(matches!(
-        Term::begin(&memory, "bank"),
+        HolderTerm::begin(&memory, "bank"),
         Err(TablesError::OtherCluster { .. })
     ));
     memory
@@ -320,7 +328,7 @@ fn the_journal_of_another_cluster_or_a_later_version_is_refused() {
         .state
         .insert(("journal".to_owned(), b"format".into()), b"2".into());
     assert!(matches!(
-        Term::begin(&memory, "shop"),
+        HolderTerm::begin(&memory, "shop"),
         Err(TablesError::Format(_))
     ));
 }
@@ -337,7 +345,7 @@ fn an_abandoned_journal_keeps_only_what_has_ended() {
         journal,
         rows,
         ..
-    } = Term::begin(&memory, "shop").unwrap().opened;
+    } = HolderTerm::begin(&memory, "shop").unwrap().opened;
     assert!(disk != former && journal.registration.is_none() && journal.branches.is_empty());
     assert!(rows.get(id(2)).unwrap().is_some());
 }

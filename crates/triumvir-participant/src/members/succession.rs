@@ -1,6 +1,6 @@
-//! Takes the place of a participant whose data folder is lost.
+//! Takes the place of a participant whose data directory is lost.
 //!
-//! The lost folder had votes, and transactions wait for the participant that gave them. Its id is removed from
+//! The lost directory had votes, and transactions wait for the participant that gave them. Its id is removed from
 //! the cluster as soon as the resource has recorded what that participant had prepared. Then the transactions
 //! end without it, and the resource finishes the prepared work as the cluster has decided.
 
@@ -9,9 +9,9 @@ use triumvir_wire::v1::cluster_client::ClusterClient;
 use triumvir_wire::v1::remove_participant_request::Who;
 use triumvir_wire::{Failure, v1};
 
-use crate::dial;
-use crate::erased::AnyResource;
-use crate::member::Context;
+use crate::driver::erased::AnyResource;
+use crate::members::context::Context;
+use crate::network::dial;
 
 /// Removes the `former` participants of this name. Retries until the cluster has removed them.
 pub(crate) async fn remove_former(

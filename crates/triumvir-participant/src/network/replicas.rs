@@ -72,7 +72,7 @@ impl Replicas {
         }
     }
 
-    /// Applies a list of members that a replica sent. A newer list is stored with the next forced
+    /// Applies a list of members that a replica sent. A newer list is stored with the next durable
     /// write. A replica that lags behind may send an older list, which is ignored.
     pub(crate) fn refresh(&self, directory: v1::ReplicaDirectory) {
         let mut known = self.lock();
@@ -156,7 +156,7 @@ mod tests {
     use super::*;
     use triumvir_storage::{Database, Limits, Options};
 
-    fn directory(version: u64, members: &[(u64, &str)]) -> v1::ReplicaDirectory {
+    fn reported(version: u64, members: &[(u64, &str)]) -> v1::ReplicaDirectory {
         let entries = members.iter().map(|(replica, address)| v1::ReplicaEntry {
             replica: *replica,
             address: (*address).to_owned(),
@@ -167,22 +167,22 @@ mod tests {
         }
     }
 
-    struct TestFolder {
-        folder: tempfile::TempDir,
+    struct TestDirectory {
+        directory: tempfile::TempDir,
         database: Database,
         writer: Writer,
     }
 
-    impl TestFolder {
+    impl TestDirectory {
         fn new() -> Self {
             Self::open(tempfile::tempdir().unwrap())
         }
 
-        fn open(folder: tempfile::TempDir) -> Self {
-            let database = Database::open(folder.path(), &Options::default()).unwrap();
+        fn open(directory: tempfile::TempDir) -> Self {
+            let database = Database::open(directory.path(), &Options::default()).unwrap();
             let writer = Writer::start(&database, Limits::default());
             Self {
-                folder,
+                directory,
                 database,
                 writer,
             }
@@ -198,10 +198,12 @@ mod tests {
         fn reopened(self) -> Self {
             self.writer.shutdown();
             let Self {
-                folder, database, ..
+                directory,
+                database,
+                ..
             } = self;
             drop(database);
-            Self::open(folder)
+            Self::open(directory)
         }
     }
 
@@ -211,44 +213,44 @@ mod tests {
 
     #[test]
     fn sessions_follow_added_and_removed_members() {
-        let folder = TestFolder::new();
-        let replicas = folder.replicas();
+        let directory = TestDirectory::new();
+        let replicas = directory.replicas();
         replicas.record("one:1", ReplicaId(1));
         replicas.record("b:2", ReplicaId(2));
-        replicas.refresh(directory(5, &[(1, "a:1"), (2, "b:2"), (4, "d:4")]));
+        replicas.refresh(reported(5, &[(1, "a:1"), (2, "b:2"), (4, "d:4")]));
         assert_eq!(addresses(&replicas), ["b:2", "d:4", "one:1"]);
-        replicas.refresh(directory(7, &[(2, "b:2"), (4, "d:4")]));
+        replicas.refresh(reported(7, &[(2, "b:2"), (4, "d:4")]));
         assert_eq!(addresses(&replicas), ["b:2", "d:4"]);
-        replicas.refresh(directory(6, &[(1, "a:1"), (2, "b:2")]));
+        replicas.refresh(reported(6, &[(1, "a:1"), (2, "b:2")]));
         assert_eq!(addresses(&replicas), ["b:2", "d:4"]);
         drop(replicas);
-        let replicas = folder.reopened().replicas();
+        let replicas = directory.reopened().replicas();
         assert_eq!(addresses(&replicas), ["b:2", "d:4", "one:1"]);
     }
 
     #[test]
     fn a_restored_replica_keeps_its_session_until_it_reports_the_members() {
-        let folder = TestFolder::new();
-        let replicas = folder.replicas();
-        replicas.refresh(directory(5, &[(1, "a:1"), (2, "b:2")]));
+        let directory = TestDirectory::new();
+        let replicas = directory.replicas();
+        replicas.refresh(reported(5, &[(1, "a:1"), (2, "b:2")]));
         replicas.record("one:1", ReplicaId(101));
         assert_eq!(addresses(&replicas), ["a:1", "b:2", "one:1"]);
     }
 
     #[test]
     fn a_new_member_at_the_address_of_a_removed_one_gets_a_session() {
-        let folder = TestFolder::new();
-        let replicas = folder.replicas();
+        let directory = TestDirectory::new();
+        let replicas = directory.replicas();
         replicas.record("b:2", ReplicaId(2));
-        replicas.refresh(directory(5, &[(1, "one:1"), (4, "b:2")]));
+        replicas.refresh(reported(5, &[(1, "one:1"), (4, "b:2")]));
         assert_eq!(addresses(&replicas), ["b:2", "one:1"]);
     }
 
     #[test]
     fn a_replica_with_two_addresses_gets_one_session() {
-        let folder = TestFolder::new();
-        let replicas = folder.replicas();
-        replicas.refresh(directory(5, &[(1, "a:1"), (2, "b:2")]));
+        let directory = TestDirectory::new();
+        let replicas = directory.replicas();
+        replicas.refresh(reported(5, &[(1, "a:1"), (2, "b:2")]));
         assert_eq!(addresses(&replicas), ["a:1", "b:2", "one:1"]);
         replicas.record("one:1", ReplicaId(1));
         assert_eq!(addresses(&replicas), ["b:2", "one:1"]);
@@ -256,13 +258,13 @@ mod tests {
 
     #[test]
     fn a_replica_that_has_moved_gets_a_session_at_its_new_address() {
-        let folder = TestFolder::new();
-        let replicas = folder.replicas();
+        let directory = TestDirectory::new();
+        let replicas = directory.replicas();
         replicas.record("one:1", ReplicaId(1));
-        replicas.refresh(directory(5, &[(1, "one:1")]));
+        replicas.refresh(reported(5, &[(1, "one:1")]));
         replicas.missing("one:1");
         assert_eq!(addresses(&replicas), ["b:2", "one:1"]);
-        replicas.refresh(directory(6, &[(1, "new:1")]));
+        replicas.refresh(reported(6, &[(1, "new:1")]));
         assert_eq!(addresses(&replicas), ["b:2", "one:1"]);
         replicas.missing("one:1");
         assert_eq!(addresses(&replicas), ["b:2", "new:1", "one:1"]);

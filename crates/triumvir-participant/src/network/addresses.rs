@@ -18,13 +18,13 @@ const COPIES_MAX: usize = 32;
 
 /// The names and addresses of all known participants.
 #[derive(Debug)]
-pub(crate) struct Directory {
+pub(crate) struct PeerAddresses {
     overrides: BTreeMap<String, String>,
     known: Mutex<BTreeMap<ParticipantId, v1::DirectoryEntry>>,
     writer: Writer,
 }
 
-impl Directory {
+impl PeerAddresses {
     pub(crate) fn new(
         overrides: BTreeMap<String, String>,
         stored: BTreeMap<ParticipantId, v1::DirectoryEntry>,
@@ -37,7 +37,7 @@ impl Directory {
         }
     }
 
-    /// Applies a directory that a replica sent. New entries are stored with the next forced write.
+    /// Applies a directory that a replica sent. New entries are stored with the next durable write.
     /// A replica that lags behind may report the address of an earlier start; such an entry is
     /// ignored.
     pub(crate) fn refresh(&self, directory: v1::Directory) {
@@ -112,10 +112,10 @@ mod tests {
 
     #[test]
     fn an_address_from_an_earlier_start_is_ignored() {
-        let folder = tempfile::tempdir().unwrap();
-        let database = Database::open(folder.path(), &Options::default()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let database = Database::open(directory.path(), &Options::default()).unwrap();
         let writer = Writer::start(&database, Limits::default());
-        let directory = Directory::new(BTreeMap::new(), BTreeMap::new(), writer.clone());
+        let addresses = PeerAddresses::new(BTreeMap::new(), BTreeMap::new(), writer.clone());
         let peer = ParticipantId(3);
         for (incarnation, address, expected) in [(4, "b", "b"), (3, "a", "b"), (5, "c", "c")] {
             let entry = v1::DirectoryEntry {
@@ -125,11 +125,11 @@ mod tests {
                 incarnation,
                 ..v1::DirectoryEntry::default()
             };
-            directory.refresh(v1::Directory {
+            addresses.refresh(v1::Directory {
                 entries: vec![entry],
                 replicas: None,
             });
-            assert_eq!(directory.addresses(peer), [expected]);
+            assert_eq!(addresses.addresses(peer), [expected]);
         }
         writer.shutdown();
         let stored = Journal::load(&database).unwrap().directory;

@@ -14,12 +14,12 @@ use triumvir_transport::Credentials;
 use triumvir_wire::v1;
 
 use crate::Config;
-use crate::directory::Directory;
-use crate::erased::AnyResource;
-use crate::outbox::Outbox;
-use crate::replicas::Replicas;
+use crate::driver::erased::AnyResource;
+use crate::journal::seen::Seen;
+use crate::network::addresses::PeerAddresses;
+use crate::network::replicas::Replicas;
+use crate::network::router::Router;
 use crate::resource::{Refusal, Unfinished};
-use crate::seen::Seen;
 use crate::tables::Rows;
 
 /// The identity that the cluster assigned to this start.
@@ -36,7 +36,7 @@ pub(crate) struct Registration {
 /// An input of the owner task, which runs the driver.
 #[derive(Debug)]
 pub(crate) enum Input {
-    /// The cluster has accepted the data folder and this start.
+    /// The cluster has accepted the data directory and this start.
     Registered(Registration),
     /// An operator drains this participant, or resumes it. The reply has the undecided transactions. It is sent
     /// once the change and all earlier records are durable.
@@ -104,12 +104,12 @@ pub(crate) struct Context {
     pub(crate) advertise: String,
     /// The description of the resource that applications see.
     pub(crate) kind: ParticipantKind,
-    pub(crate) directory: Arc<Directory>,
+    pub(crate) peer_addresses: Arc<PeerAddresses>,
     pub(crate) replicas: Replicas,
     pub(crate) seen: Arc<Seen>,
     /// Set if the journal is in tables.
     pub(crate) rows: Option<Arc<Rows>>,
-    pub(crate) outbox: Arc<Outbox>,
+    pub(crate) router: Arc<Router>,
     pub(crate) inbox: mpsc::Sender<Input>,
     /// Whether an operator has drained this participant.
     pub(crate) drained: watch::Sender<bool>,

@@ -13,15 +13,15 @@ use triumvir_storage::StorageError;
 use triumvir_wire::ids;
 
 use super::Driver;
-use crate::erased::AnyResource;
+use crate::driver::erased::AnyResource;
 use crate::journal::Journal;
-use crate::member::Input;
+use crate::members::context::Input;
 use crate::resource::ResourceError;
 use crate::tables::{self, RECENT_MAX, Rows, Wanted};
 
 /// The time in which this process holds the database's lock.
 #[derive(Debug)]
-pub(crate) struct Term {
+pub(crate) struct HolderTerm {
     rows: Arc<Rows>,
     /// A transaction at or below this may have a row although its branch is not in memory.
     floor: TxnId,
@@ -33,7 +33,7 @@ pub(crate) struct Term {
     notice: Option<HorizonNotice>,
 }
 
-impl Term {
+impl HolderTerm {
     /// Asks the resource about every branch that the journal has as prepared.
     pub(crate) async fn begin(
         rows: Arc<Rows>,
@@ -56,7 +56,7 @@ impl Term {
     }
 
     /// Notes a change that goes into the journal.
-    pub(super) fn forced(&mut self, force: &Force) {
+    pub(super) fn recorded(&mut self, force: &Force) {
         if let Force::Branch(txn, branch) = force
             && !branch.is_live()
         {

@@ -19,16 +19,19 @@ use triumvir_wire::versions::Versions;
 use triumvir_wire::{Code, Failure, ids, v1};
 
 use crate::error::RunError;
-use crate::member::{Context, Input, LostQuestion, Registration};
-use crate::outbox::Remaining;
+use crate::members::context::{Context, Input, LostQuestion, Registration};
+use crate::members::registration;
+use crate::network::dial;
+use crate::network::frames;
+use crate::network::router::Remaining;
+use crate::network::store;
 use crate::resource::Refusal;
-use crate::{dial, frames, register, store};
 
 /// How many answers to a replica's questions may wait for the next frame of a session.
 const ANSWERS_MAX: usize = 64;
 
 /// Keeps a session with every replica in
-/// [`Replicas::addresses`](crate::replicas::Replicas::addresses). Returns only when this process
+/// [`Replicas::addresses`](crate::network::replicas::Replicas::addresses). Returns only when this process
 /// must stop.
 pub(crate) async fn keep_all(context: Arc<Context>, registration: Registration) -> RunError {
     let mut sessions = JoinSet::new();
@@ -89,7 +92,7 @@ async fn keep(
             }
             End::Refused(failure) if failure.code == Code::NotRegistered => {
                 tracing::warn!(replica = address, %end, "the cluster does not know this start");
-                match register::repeat(&context, registration).await {
+                match registration::repeat(&context, registration).await {
                     Ok(()) => {}
                     // Its branches can still end with its peers, and it joins when the cluster is restored.
                     Err(RunError::Refused(failure)) if failure.code == Code::WrongCluster => {
@@ -159,7 +162,7 @@ impl From<tokio::time::error::Elapsed> for End {
 }
 
 impl End {
-    /// Whether the process must stop: the cluster knows this data folder and no longer accepts it.
+    /// Whether the process must stop: the cluster knows this data directory and no longer accepts it.
     ///
     /// Another cluster name or version is not final. The cluster has accepted the registration, so
     /// only this address is wrong, or this replica has another version.
@@ -193,7 +196,7 @@ async fn run(
         Ok(opened) => opened,
         Err(end) => return end,
     };
-    let ended = context.outbox.open(replica, queue);
+    let ended = context.router.open(replica, queue);
     *was_up = true;
     context.replicas.record(address, replica);
     tracing::info!(address, %replica, "session up");
@@ -205,7 +208,7 @@ async fn run(
         () = removed.cancelled() => End::Removed,
         end = receive(context, from, seen, first, &mut incoming, &answers) => end,
     };
-    match context.outbox.close(replica, &ended) {
+    match context.router.close(replica, &ended) {
         Remaining::Replacement if !end.is_final() => return End::Replaced,
         Remaining::Replacement | Remaining::Others => {}
         Remaining::None => {
@@ -248,7 +251,7 @@ async fn open(
         program: env!("CARGO_PKG_VERSION").to_owned(),
         answers_unclaimed: true,
         knows_restores: true,
-        peers: context.directory.all(),
+        peers: context.peer_addresses.all(),
         seen: seen.map(Into::into),
     };
     let reports = frames::Reports {
@@ -360,7 +363,7 @@ async fn take(
         if let Some(replicas) = directory.replicas.take() {
             context.replicas.refresh(replicas);
         }
-        context.directory.refresh(directory);
+        context.peer_addresses.refresh(directory);
     }
     let horizon = frame.horizon.map(TryInto::try_into).transpose();
     let horizon = horizon.map_err(|error: triumvir_wire::WireError| End::Refused(error.into()))?;
