@@ -58,6 +58,8 @@ pub use resource::{
 };
 pub use runtime::{Builder, Runtime};
 #[doc(hidden)]
-pub use simulation::{OnDisk, Post, run_in_simulation, stored};
+pub use simulation::{
+    OnDisk, Post, park_in_simulation, run_in_simulation, stored, stored_in_tables,
+};
 pub use triumvir_protocol::{Decision, ParticipantKind, Payload, TxnId};
 pub use triumvir_storage::{Database, StorageError, WriteBatch, WriteError};

@@ -17,7 +17,6 @@ use triumvir_protocol::{Participant, ParticipantId, Rules};
 use triumvir_storage::{Limits, Writer};
 use triumvir_transport::{Listener, Protocol};
 
-use crate::Write;
 use crate::api::maintenance::MaintenanceService;
 use crate::api::prepared::PreparedWorkService;
 use crate::api::server;
@@ -37,6 +36,8 @@ use crate::network::router::{PeerCommand, Router};
 use crate::network::sessions;
 use crate::network::store;
 use crate::resource::Resource;
+use crate::simulation::Post;
+use crate::{Write, Writes};
 
 /// How long connections may take to close at shutdown.
 const CLOSE_MAX: Duration = Duration::from_secs(1);
@@ -51,13 +52,14 @@ pub struct Builder<R> {
     resource: R,
     routes: RoutesBuilder,
     names: Vec<&'static str>,
+    post: Option<Arc<dyn Post>>,
 }
 
 /// A participant that is ready to run. Its resource has recovered all live branches, and its port
 /// is open. It answers no request before [`run`](Self::run).
 #[derive(Debug)]
 pub struct Runtime<R> {
-    pub(crate) parts: Parts,
+    parts: Parts,
     resource: PhantomData<Arc<R>>,
 }
 
@@ -68,7 +70,7 @@ pub(crate) struct Parts {
     resource: Arc<dyn AnyResource>,
     directory: DataFolder,
     term: Option<HolderTerm>,
-    writer: Writer,
+    writes: Writes,
     listener: Listener,
     local: SocketAddr,
     services: server::Services,
@@ -99,6 +101,14 @@ impl<R: Resource> Builder<R> {
         self
     }
 
+    /// Takes all messages through the `post` of a simulation.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn through(mut self, post: Arc<dyn Post>) -> Self {
+        self.post = Some(post);
+        self
+    }
+
     /// Recovers the resource's branches and opens the port.
     ///
     /// # Errors
@@ -113,8 +123,12 @@ impl<R: Resource> Builder<R> {
             self.routes,
             self.names,
         );
+        let mut parts = parts.await?;
+        if let Some(post) = self.post {
+            parts.detour(post);
+        }
         Ok(Runtime {
-            parts: parts.await?,
+            parts,
             resource: PhantomData,
         })
     }
@@ -129,6 +143,7 @@ impl<R: Resource> Runtime<R> {
             resource,
             routes: RoutesBuilder::default(),
             names: Vec::new(),
+            post: None,
         }
     }
 
@@ -203,13 +218,14 @@ impl Parts {
             limits.delay = ROW_DELAY;
         }
         let writer = Writer::start(&directory.database, limits);
+        let writes = Writes::new(writer, directory.journal.clone());
         if let Some(write) = tidy {
-            submit(&writer, write);
+            drop(writes.submit(write));
         }
         let (hub, commands) = mpsc::channel(peers::COMMANDS_MAX);
-        let known = directory.journal.directory.clone();
+        let known = directory.contents.peers.clone();
         let peer_addresses =
-            PeerAddresses::new(config.peer_addresses.clone(), known, writer.clone());
+            PeerAddresses::new(config.peer_addresses.clone(), known, writes.clone());
         let context = Arc::new(Context {
             disk: directory.disk,
             credentials,
@@ -218,15 +234,15 @@ impl Parts {
             peer_addresses: Arc::new(peer_addresses),
             replicas: Replicas::new(
                 config.replicas.clone(),
-                directory.journal.replicas.clone(),
-                writer.clone(),
+                directory.contents.replicas.clone(),
+                writes.clone(),
             ),
-            seen: Arc::new(Seen::new(directory.journal.seen)),
+            seen: Arc::new(Seen::new(directory.contents.seen)),
             rows: directory.rows.clone(),
             router: Arc::new(Router::new(hub.clone())),
             inbox: sender,
-            drained: watch::Sender::new(directory.journal.drained),
-            drain_order: directory.journal.drain_order.into(),
+            drained: watch::Sender::new(directory.contents.drained),
+            drain_order: directory.contents.drain_order.into(),
             trouble: watch::Sender::new(resource.trouble().unwrap_or_default()),
             store: Arc::downgrade(&resource),
             config,
@@ -239,7 +255,7 @@ impl Parts {
             resource,
             directory,
             term,
-            writer,
+            writes,
             listener,
             local,
             services,
@@ -250,7 +266,7 @@ impl Parts {
     }
 
     async fn run_until(self, shutdown: CancellationToken) -> Result<(), RunError> {
-        let writer = self.writer.clone();
+        let writer = self.writes.writer.clone();
         let (failure, failed) = oneshot::channel();
         writer.on_failure(|error| {
             // The receiver is gone only when the process is about to stop.
@@ -274,8 +290,8 @@ impl Parts {
 
     /// Starts all tasks. Returns when one of them has ended, because each must run until shutdown.
     async fn take_part(self, running: &mut Running) -> RunError {
-        let before = Before::new(&self.directory.journal);
-        let (context, writer) = (self.context.clone(), self.writer.clone());
+        let before = Before::new(&self.directory.contents);
+        let (context, writes) = (self.context.clone(), self.writes.clone());
         let health = self.services.health();
         let mut known = None;
         let waits = context
@@ -284,7 +300,7 @@ impl Parts {
             .is_some_and(|rows| rows.registers_first);
         let id = match before.registration.filter(|_| !waits) {
             Some((id, _)) => id,
-            None => match register(&context, &writer, before).await {
+            None => match register(&context, &writes, before).await {
                 Ok(registered) => {
                     let id = registered.0.id;
                     known = Some(registered);
@@ -298,7 +314,7 @@ impl Parts {
         running.tasks.spawn(async move {
             let registered = match known {
                 Some(registered) => Ok(registered),
-                None => register(&context, &writer, before).await,
+                None => register(&context, &writes, before).await,
             };
             let (registration, replaced) = match registered {
                 Ok(registered) => registered,
@@ -330,7 +346,7 @@ impl Parts {
             resource,
             directory,
             term,
-            writer,
+            writes,
             listener,
             local,
             services,
@@ -338,7 +354,7 @@ impl Parts {
             commands,
             hub,
         } = self;
-        let journal = directory.journal;
+        let journal = directory.contents;
         let mut participant = Participant::restore(
             Rules::of_this_process(),
             id,
@@ -353,7 +369,7 @@ impl Parts {
             participant,
             resource,
             &context.config,
-            writer,
+            writes,
             router,
             inbox,
             context.drained.clone(),
@@ -419,7 +435,7 @@ async fn recover(
     let tidy = resource.recover(branches).await.map_err(failed)?;
     let term = match directory.rows.clone() {
         Some(rows) => Some(
-            HolderTerm::begin(rows, &directory.journal, resource)
+            HolderTerm::begin(rows, &directory.contents, resource)
                 .await
                 .map_err(failed)?,
         ),
@@ -449,16 +465,5 @@ fn watch(context: &Arc<Context>, tasks: &mut JoinSet<RunError>) {
     tasks.spawn(async move {
         store::watch(context).await;
         RunError::Panicked("the store is not watched any more".to_owned())
-    });
-}
-
-/// Submits a resource's write that belongs to no journal record.
-fn submit(writer: &Writer, write: Write) {
-    let size = write.size_bytes();
-    let (apply, durable) = write.into_parts();
-    writer.submit(size, apply, |synced| {
-        if let (Ok(()), Some(durable)) = (synced, durable) {
-            durable();
-        }
     });
 }

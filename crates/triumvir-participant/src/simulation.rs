@@ -1,9 +1,13 @@
-//! Runs a participant on the disk of a simulation, which also sees its messages and decides when they arrive.
+//! Runs a participant on the disk or the tables of a simulation, which also sees its messages and decides when they
+//! arrive.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt::Debug;
+use std::pin::pin;
 use std::sync::{Arc, Weak};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
@@ -13,10 +17,12 @@ use triumvir_protocol::{
 };
 use triumvir_storage::{Database, StorageError};
 
-use crate::journal::Journal;
+use crate::journal::Contents;
 use crate::members::context::Input;
 use crate::network::frames::Envelope;
 use crate::network::router::Router;
+use crate::runtime::Parts;
+use crate::tables::{self, Stored, Tables, TablesError};
 use crate::{Config, DataFolder, KvConfig, KvResource, Resource, Runtime};
 
 /// Sees the messages of one participant. Each method returns the delays of the copies that arrive: none if the message
@@ -135,18 +141,55 @@ pub async fn run_in_simulation<R: Resource>(
     let store = KvResource::new(&directory, KvConfig::default());
     let reads = store.service();
     let runtime = Runtime::builder(config, directory, around(store)).serve(reads);
-    let mut runtime = runtime.build().await?;
-    let router = &runtime.parts.context.router;
-    let detour = router.detour.get_or_init(|| Detour {
-        post,
-        router: Arc::downgrade(router),
-        runtime: Handle::current(),
-    });
-    let (owner, inbox) = mpsc::channel(runtime.parts.inbox.max_capacity());
-    let inbox = std::mem::replace(&mut runtime.parts.inbox, inbox);
-    tokio::spawn(detour.clone().receive(inbox, owner));
-    runtime.run(shutdown).await?;
+    runtime.through(post).build().await?.run(shutdown).await?;
     Ok(())
+}
+
+impl Parts {
+    /// Takes all messages through `post`.
+    pub(crate) fn detour(&mut self, post: Arc<dyn Post>) {
+        let router = &self.context.router;
+        let detour = router.detour.get_or_init(|| Detour {
+            post,
+            router: Arc::downgrade(router),
+            runtime: Handle::current(),
+        });
+        let (owner, inbox) = mpsc::channel(self.inbox.max_capacity());
+        let inbox = std::mem::replace(&mut self.inbox, inbox);
+        tokio::spawn(detour.clone().receive(inbox, owner));
+    }
+}
+
+/// How a thread of a simulation waits.
+type Parking = (Waker, Box<dyn Fn()>);
+
+thread_local! {
+    static PARKING: OnceCell<Parking> = const { OnceCell::new() };
+}
+
+/// From now on, this thread calls `park` while it waits for the tables of a journal, and an answer wakes `waker`. So a
+/// simulation decides when the thread goes on.
+#[doc(hidden)]
+pub fn park_in_simulation(waker: Waker, park: impl Fn() + 'static) {
+    PARKING.with(|parking| {
+        parking.get_or_init(|| (waker, Box::new(park)));
+    });
+}
+
+/// Blocks this thread until `future` is ready.
+pub(crate) fn block_on<F: Future>(future: F) -> F::Output {
+    PARKING.with(|parking| {
+        let Some((waker, park)) = parking.get() else {
+            return futures::executor::block_on(future);
+        };
+        let mut future = pin!(future);
+        loop {
+            match future.as_mut().poll(&mut Context::from_waker(waker)) {
+                Poll::Ready(output) => return output,
+                Poll::Pending => park(),
+            }
+        }
+    })
 }
 
 /// What a participant has on its disk.
@@ -166,11 +209,42 @@ pub struct OnDisk {
 /// The journal cannot be read.
 #[doc(hidden)]
 pub fn stored(database: &Database) -> Result<Option<(ParticipantId, OnDisk)>, StorageError> {
-    let journal = Journal::load(database)?;
-    let disk = OnDisk {
-        horizon: journal.horizon,
-        joined: journal.joined.bound,
-        branches: journal.branches,
+    Ok(on_disk(Contents::load(database)?))
+}
+
+/// Like [`stored`], for the tables of a journal in `cluster`. Each row of `all` counts, also an ended one.
+///
+/// # Errors
+///
+/// The journal cannot be read.
+#[doc(hidden)]
+pub fn stored_in_tables(
+    all: Stored,
+    cluster: &str,
+) -> Result<Option<(ParticipantId, OnDisk)>, TablesError> {
+    let branches = all
+        .branches
+        .iter()
+        .map(|row| Ok((row.txn, tables::decode(row)?)));
+    let branches = branches.collect::<Result<_, StorageError>>()?;
+    let tables = Tables {
+        stored: all,
+        jobs: mpsc::unbounded_channel().0,
+        registers_first: false,
+        before_write: Box::new(|| {}),
     };
-    Ok(journal.registration.map(|(id, _)| (id, disk)))
+    let contents = tables::Rows::open(tables, cluster)?.contents;
+    Ok(on_disk(Contents {
+        branches,
+        ..contents
+    }))
+}
+
+fn on_disk(contents: Contents) -> Option<(ParticipantId, OnDisk)> {
+    let disk = OnDisk {
+        horizon: contents.horizon,
+        joined: contents.joined.bound,
+        branches: contents.branches,
+    };
+    contents.registration.map(|(id, _)| (id, disk))
 }

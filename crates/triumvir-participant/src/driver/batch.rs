@@ -8,12 +8,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::{Notify, mpsc, oneshot};
 use triumvir_protocol::{Answer, BranchState, Force, Message, Target, TxnId};
-use triumvir_storage::{StorageError, Urgency, Writer};
-use triumvir_wire::stored::encode_branch;
+use triumvir_storage::{StorageError, Urgency};
 
 use super::expired::Expired;
+use crate::journal::JournalEntry;
 use crate::journal::seen::Seen;
-use crate::journal::{Journal, JournalEntry};
 use crate::network::frames::Envelope;
 use crate::network::router::Router;
 use crate::{Write, Writes};
@@ -50,7 +49,7 @@ impl Batch {
                     _ => Urgency::Immediate,
                 };
                 self.urgency = self.urgency.max(urgency);
-                JournalEntry::Branch(*txn, encode_branch(branch))
+                JournalEntry::Branch(*txn, branch.clone())
             }
             Force::Horizon(horizon) => JournalEntry::Horizon(*horizon),
             Force::Forget(txn) => JournalEntry::Forget(*txn),
@@ -105,7 +104,7 @@ impl Batch {
 
 /// Submits batches to the writer.
 pub(super) struct Submitter {
-    writer: Writer,
+    writes: Writes,
     router: Arc<Router>,
     in_flight: Arc<InFlight>,
     in_flight_max: usize,
@@ -123,13 +122,13 @@ struct InFlight {
 impl Submitter {
     /// The returned receiver gets the expired timers whose earlier records are durable.
     pub(super) fn new(
-        writer: Writer,
+        writes: Writes,
         router: Arc<Router>,
         in_flight_max: usize,
     ) -> (Self, mpsc::UnboundedReceiver<Expired>) {
         let (confirmed, confirmations) = mpsc::unbounded_channel();
         let submitter = Self {
-            writer,
+            writes,
             router,
             in_flight: Arc::default(),
             in_flight_max,
@@ -140,7 +139,7 @@ impl Submitter {
 
     /// Lets the resource write data that belongs to no branch.
     pub(super) fn writes(&self) -> Writes {
-        Writes::new(self.writer.clone())
+        self.writes.clone()
     }
 
     /// Sends a message that needs no record.
@@ -156,21 +155,23 @@ impl Submitter {
     #[cfg(feature = "failpoints")]
     pub(super) fn block_until_sent(&self) {
         let (sent, wait) = std::sync::mpsc::channel::<()>();
-        self.writer.barrier(move |_| drop(sent));
+        self.writes.writer.barrier(move |_| drop(sent));
         let _ = wait.recv();
     }
 
     /// Waits until all submitted records are durable.
     pub(super) async fn wait_until_durable(&self) -> Result<(), StorageError> {
         let (done, durable) = oneshot::channel();
-        self.writer.barrier(move |result| drop(done.send(result)));
+        self.writes
+            .writer
+            .barrier(move |result| drop(done.send(result)));
         let durable = durable.await.is_ok_and(|result| result.is_ok());
         durable.then_some(()).ok_or(StorageError::Closed)
     }
 
     /// Stops the participant like a failed write.
     pub(super) fn fail(&self, error: StorageError) {
-        self.writer.submit(0, |_| Err(error), |_| {});
+        self.writes.writer.submit(0, |_| Err(error), |_| {});
     }
 
     /// Whether the limit of submissions that wait for the disk is reached.
@@ -203,16 +204,9 @@ impl Submitter {
         if !has_writes && silent {
             return;
         }
-        let (applies, durables): (Vec<_>, Vec<_>) =
-            writes.into_iter().map(Write::into_parts).unzip();
-        let write = move |write: &mut triumvir_storage::WriteBatch<'_>| {
-            if !journal.is_empty() {
-                Journal::append(write, journal)?;
-            }
-            applies.into_iter().try_for_each(|apply| apply(write))
-        };
+        let (write, durables) = self.writes.join(journal, writes);
         if silent && urgency == Urgency::Lazy {
-            return self.writer.submit_lazy(size_bytes, write);
+            return self.writes.writer.submit_lazy(size_bytes, write);
         }
         let queued = self.in_flight.count.fetch_add(1, Ordering::AcqRel) + 1;
         metrics::gauge!("triumvir_participant_submissions_in_flight").set(queued as f64);
@@ -221,7 +215,7 @@ impl Submitter {
         let done = move |result: Result<(), _>| {
             // A failed fsync stops the process, so its messages are never sent.
             if result.is_ok() {
-                for durable in durables.into_iter().flatten() {
+                for durable in durables {
                     durable();
                 }
                 #[cfg(feature = "failpoints")]
@@ -242,10 +236,10 @@ impl Submitter {
         };
         match urgency {
             Urgency::Delayed if confirms_nothing => {
-                self.writer.submit_delayed(size_bytes, write, done)
+                self.writes.writer.submit_delayed(size_bytes, write, done)
             }
-            _ if !has_writes => self.writer.barrier(done),
-            _ => self.writer.submit(size_bytes, write, done),
+            _ if !has_writes => self.writes.writer.barrier(done),
+            _ => self.writes.writer.submit(size_bytes, write, done),
         }
     }
 }
@@ -261,16 +255,16 @@ pub(super) fn has_live_branch(forces: &[Force], txn: TxnId) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use triumvir_storage::{Database, Limits, Options};
+    use triumvir_storage::{Database, Options};
 
     #[test]
     fn nothing_is_confirmed_before_what_was_submitted_earlier_is_durable() {
         let directory = tempfile::tempdir().unwrap();
         let database = Database::open(directory.path(), &Options::default()).unwrap();
-        let writer = Writer::start(&database, Limits::default());
+        let writes = Writes::in_redb(&database);
         let (peers, _commands) = mpsc::channel(1);
         let router = Arc::new(Router::new(peers));
-        let (submitter, mut confirmations) = Submitter::new(writer.clone(), router, 9);
+        let (submitter, mut confirmations) = Submitter::new(writes.clone(), router, 9);
         let (go_on, held) = std::sync::mpsc::channel::<()>();
         let mut earlier = Batch::default();
         earlier.write(
@@ -288,6 +282,6 @@ mod tests {
         assert!(confirmations.try_recv().is_err());
         go_on.send(()).unwrap();
         assert_eq!(confirmations.blocking_recv(), Some(expired));
-        writer.shutdown();
+        writes.writer.shutdown();
     }
 }

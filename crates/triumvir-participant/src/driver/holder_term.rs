@@ -14,7 +14,7 @@ use triumvir_wire::ids;
 
 use super::Driver;
 use crate::driver::erased::AnyResource;
-use crate::journal::Journal;
+use crate::journal::Contents;
 use crate::members::context::Input;
 use crate::resource::ResourceError;
 use crate::tables::{self, RECENT_MAX, Rows, Wanted};
@@ -37,18 +37,20 @@ impl HolderTerm {
     /// Asks the resource about every branch that the journal has as prepared.
     pub(crate) async fn begin(
         rows: Arc<Rows>,
-        journal: &Journal,
+        contents: &Contents,
         resource: &dyn AnyResource,
     ) -> Result<Self, ResourceError> {
-        let prepared = journal.branches.iter().filter(|(_, branch)| {
-            resource.holds_journal() && matches!(branch.state, BranchState::Prepared { .. })
-        });
+        let asks = resource.holds_journal() && follows("copy::ask-fate");
+        let prepared = contents
+            .branches
+            .iter()
+            .filter(|(_, branch)| asks && matches!(branch.state, BranchState::Prepared { .. }));
         let ask = async |txn: TxnId| Ok((txn, resource.has_committed(txn).await?));
         let mut fates = try_join_all(prepared.map(|(txn, _)| ask(*txn))).await?;
         fates.retain(|(_, fate)| *fate != Some(false));
         Ok(Self {
             rows,
-            floor: journal.highest,
+            floor: contents.highest,
             ended: VecDeque::new(),
             fates: fates.into_iter().collect(),
             notice: None,
@@ -69,6 +71,16 @@ impl HolderTerm {
     pub(super) fn notified(&mut self, notice: HorizonNotice) {
         self.notice = Some(notice);
     }
+}
+
+/// Whether the rule with this failpoint is followed. Only the simulator breaks one.
+fn follows(rule: &str) -> bool {
+    #[cfg(feature = "failpoints")]
+    if !crate::failpoint::reach(rule) {
+        return false;
+    }
+    let _ = rule;
+    true
 }
 
 impl Driver {
@@ -115,7 +127,8 @@ impl Driver {
 
     /// Reads the rows that `input` is about, if they are not in memory. Nothing else happens meanwhile.
     pub(super) async fn load_for(&mut self, input: &Input) {
-        let Some(wanted) = self.wanted_by(input) else {
+        let wanted = self.wanted_by(input);
+        let Some(wanted) = wanted.filter(|_| follows("copy::read-ended")) else {
             return;
         };
         if let Err(error) = Box::pin(self.load(wanted)).await {

@@ -10,7 +10,7 @@ use triumvir_wire::v1;
 
 use super::Driver;
 use crate::Write;
-use crate::journal::Journal;
+use crate::journal::JournalEntry;
 use crate::members::context::LostQuestion;
 
 impl Driver {
@@ -62,7 +62,6 @@ impl Driver {
     }
 
     fn write_joined(&self) -> Write {
-        let joined = self.joined.clone();
-        Write::new(64, move |write| Journal::put_joined(write, &joined))
+        Write::of(JournalEntry::Joined(self.joined.clone()))
     }
 }

@@ -31,7 +31,6 @@ use triumvir_protocol::{
     Action, BranchState, Force, Joined, Message, Participant, ParticipantOutputs, ParticipantTimer,
     PrepareResult, ReplicaId, Target, TxnId,
 };
-use triumvir_storage::Writer;
 use triumvir_wire::RandomState;
 use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
 
@@ -42,13 +41,13 @@ pub(crate) use self::holder_term::HolderTerm;
 use self::memory::Memory;
 use self::timers::TimerQueue;
 use self::watch::Watch;
-use crate::Write;
 use crate::config::Config;
 use crate::driver::erased::AnyResource;
 use crate::journal::seen::Seen;
 use crate::members::context::Input;
 use crate::network::router::Router;
 use crate::resource::{Prepared, Refusal};
+use crate::{Write, Writes};
 
 /// Maximum number of inputs of each kind in one batch: results of calls, expired timers, and
 /// confirmed timers.
@@ -96,7 +95,7 @@ impl Driver {
         mut participant: Participant,
         resource: Arc<dyn AnyResource>,
         config: &Config,
-        writer: Writer,
+        writes: Writes,
         router: Arc<Router>,
         inbox: mpsc::Receiver<Input>,
         drained: tokio::sync::watch::Sender<bool>,
@@ -105,7 +104,7 @@ impl Driver {
         let mut memory = Memory::restore(config.limits.memory_budget_bytes, participant.branches());
         memory.make_room(|txn| participant.drop_results(txn));
         let in_flight_max = config.limits.submissions_in_flight_max;
-        let (submitter, confirmations) = Submitter::new(writer, router, in_flight_max);
+        let (submitter, confirmations) = Submitter::new(writes, router, in_flight_max);
         Self {
             participant,
             calls: Calls::new(resource),

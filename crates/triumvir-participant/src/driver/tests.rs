@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use triumvir_protocol::{
     Answer, Ballot, Digest, Epoch, Horizon, Mode, NotJoined, Request, Rules, Terms,
 };
-use triumvir_storage::{Database, Limits, Options};
+use triumvir_storage::{Database, Options};
 use triumvir_wire::v1;
 
 use triumvir_protocol::{Branch, ParticipantId};
 
 use super::*;
 use crate::Resource;
-use crate::journal::Journal;
+use crate::journal::Contents;
 use crate::members::context::LostQuestion;
 use crate::resource::{BranchId, Recovered, ResourceError};
 
@@ -46,7 +46,7 @@ impl Resource for Unasked {
 async fn only_branches_with_changes_are_awaited() {
     let directory = tempfile::tempdir().unwrap();
     let database = Database::open(directory.path(), &Options::default()).unwrap();
-    let writer = Writer::start(&database, Limits::default());
+    let writes = Writes::in_redb(&database);
     let (peers, _commands) = mpsc::channel(1);
     let (_inputs, inbox) = mpsc::channel(8);
     let [reader, writing] = [1, 2].map(TxnId::from_u128);
@@ -77,7 +77,7 @@ async fn only_branches_with_changes_are_awaited() {
         Participant::restore(Rules::default(), id, Horizon::default(), branches),
         Arc::new(Unasked),
         &Config::default(),
-        writer.clone(),
+        writes.clone(),
         Arc::new(Router::new(peers)),
         inbox,
         tokio::sync::watch::Sender::new(false),
@@ -93,14 +93,14 @@ async fn only_branches_with_changes_are_awaited() {
         forbidden: Vec::new(),
     });
     assert_eq!(driver.awaited.into_keys().collect::<Vec<_>>(), [writing]);
-    writer.shutdown();
+    writes.writer.shutdown();
 }
 
 #[tokio::test]
 async fn frames_wait_while_too_much_waits_for_the_disk() {
     let directory = tempfile::tempdir().unwrap();
     let database = Database::open(directory.path(), &Options::default()).unwrap();
-    let writer = Writer::start(&database, Limits::default());
+    let writes = Writes::in_redb(&database);
     let mut config = Config::default();
     config.limits.submissions_in_flight_max = 1;
     let (peers, _commands) = mpsc::channel(1);
@@ -111,7 +111,7 @@ async fn frames_wait_while_too_much_waits_for_the_disk() {
         Participant::restore(Rules::default(), id, Horizon::default(), none),
         Arc::new(Unasked),
         &config,
-        writer.clone(),
+        writes.clone(),
         Arc::new(Router::new(peers)),
         inbox,
         tokio::sync::watch::Sender::new(false),
@@ -132,14 +132,14 @@ async fn frames_wait_while_too_much_waits_for_the_disk() {
     driver.submitter.wait_for_submission().await;
     driver.gather().await;
     assert_eq!(driver.inbox.len(), 0);
-    writer.shutdown();
+    writes.writer.shutdown();
 }
 
 const PREPARED: TxnId = TxnId::from_u128(5);
 const DIGEST: Digest = Digest([7; 32]);
 
 /// The driver of participant 1, which has prepared a transaction with participant 2.
-fn prepared(writer: &Writer) -> Driver {
+fn prepared(writes: &Writes) -> Driver {
     let ids = [1, 2].map(ParticipantId);
     let state = BranchState::Prepared {
         terms: Terms::from_parts(Mode::ThreePhase, DIGEST, ids).unwrap(),
@@ -157,7 +157,7 @@ fn prepared(writer: &Writer) -> Driver {
         Participant::restore(Rules::default(), ids[0], Horizon::default(), branches),
         Arc::new(Unasked),
         &Config::default(),
-        writer.clone(),
+        writes.clone(),
         Arc::new(Router::new(mpsc::channel(1).0)),
         mpsc::channel(1).1,
         tokio::sync::watch::Sender::new(false),
@@ -168,8 +168,8 @@ fn prepared(writer: &Writer) -> Driver {
 async fn neither_a_bound_below_a_vote_nor_a_lost_cluster_is_joined() {
     let directory = tempfile::tempdir().unwrap();
     let database = Database::open(directory.path(), &Options::default()).unwrap();
-    let writer = Writer::start(&database, Limits::default());
-    let mut driver = prepared(&writer);
+    let writes = Writes::in_redb(&database);
+    let mut driver = prepared(&writes);
     let (never, bound) = (Horizon::default(), Horizon(PREPARED));
     let low = Horizon(PREPARED.before());
     assert_eq!(driver.join(low), Err(NotJoined::TooEarly(PREPARED)));
@@ -189,8 +189,8 @@ async fn neither_a_bound_below_a_vote_nor_a_lost_cluster_is_joined() {
     });
     assert_eq!(driver.calls.len(), 0);
     driver.submit();
-    writer.shutdown();
-    let journal = Journal::load(&database).unwrap();
+    writes.writer.shutdown();
+    let journal = Contents::load(&database).unwrap();
     assert_eq!((journal.joined.bound, journal.horizon), (bound, bound));
 }
 
@@ -198,8 +198,8 @@ async fn neither_a_bound_below_a_vote_nor_a_lost_cluster_is_joined() {
 async fn a_removed_peer_is_ignored_for_good_before_the_leader_gets_its_answer() {
     let directory = tempfile::tempdir().unwrap();
     let database = Database::open(directory.path(), &Options::default()).unwrap();
-    let writer = Writer::start(&database, Limits::default());
-    let mut driver = prepared(&writer);
+    let writes = Writes::in_redb(&database);
+    let mut driver = prepared(&writes);
     let since = Horizon(PREPARED);
     driver.join(since).unwrap();
     let (reply, mut frames) = mpsc::channel(1);
@@ -221,7 +221,7 @@ async fn a_removed_peer_is_ignored_for_good_before_the_leader_gets_its_answer() 
     assert!(report.answer.is_some());
 
     let restarted =
-        prepared(&writer).with_marks(Journal::load(&database).unwrap().joined, Arc::default());
+        prepared(&writes).with_marks(Contents::load(&database).unwrap().joined, Arc::default());
     for mut driver in [driver, restarted] {
         driver.on_input(Input::Peer {
             from: ParticipantId(2),
@@ -229,7 +229,7 @@ async fn a_removed_peer_is_ignored_for_good_before_the_leader_gets_its_answer() 
         });
         assert_eq!(driver.calls.len(), 0);
     }
-    writer.shutdown();
+    writes.writer.shutdown();
 }
 
 /// After a crash, the journal would say *prepared* about work that is undone, and a leader could commit it.
@@ -237,8 +237,8 @@ async fn a_removed_peer_is_ignored_for_good_before_the_leader_gets_its_answer() 
 async fn the_only_yes_voter_undoes_nothing_before_its_acceptance_is_durable() {
     let directory = tempfile::tempdir().unwrap();
     let database = Database::open(directory.path(), &Options::default()).unwrap();
-    let writer = Writer::start(&database, Limits::default());
-    let mut driver = prepared(&writer);
+    let writes = Writes::in_redb(&database);
+    let mut driver = prepared(&writes);
     let answer = Message::Answer(Answer::Read { results: [].into() });
     let read = || Input::Peer {
         from: ParticipantId(2),
@@ -262,5 +262,5 @@ async fn the_only_yes_voter_undoes_nothing_before_its_acceptance_is_durable() {
     let expired = confirmed(&mut driver).await;
     driver.on_confirmed(expired);
     assert_eq!(driver.calls.len(), 1);
-    writer.shutdown();
+    writes.writer.shutdown();
 }

@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 
 use super::Driver;
 use crate::Write;
-use crate::journal::Journal;
+use crate::journal::JournalEntry;
 use crate::resource::Unfinished;
 
 impl Driver {
@@ -25,7 +25,7 @@ impl Driver {
             }
             self.calls.drained(drained);
         }
-        let write = Write::new(64, move |write| Journal::put_drained(write, drained, order));
+        let write = Write::of(JournalEntry::Drained { drained, order });
         self.report_undecided(write, reply);
     }
 

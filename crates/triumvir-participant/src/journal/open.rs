@@ -8,13 +8,18 @@ use triumvir_storage::{Database, Identity, Options, Process, StorageError};
 
 use crate::config::Config;
 use crate::error::StartError;
-use crate::journal::Journal;
+use crate::journal::in_redb::InRedb;
+use crate::journal::{Contents, Journal};
 use crate::resource::{BranchId, Recovered, RecoveredState};
 use crate::tables::{Opened, Rows, Tables, TablesError};
 
 /// Reads single branches from the journal.
 #[derive(Clone, Debug)]
-pub struct JournalReader(Database, Option<Arc<Rows>>);
+pub struct JournalReader {
+    database: Database,
+    journal: Arc<dyn Journal>,
+    has_tables: bool,
+}
 
 /// The state of a branch in the journal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -37,25 +42,7 @@ impl JournalReader {
     ///
     /// The journal cannot be read.
     pub fn branch(&self, txn: TxnId) -> Result<JournalledBranch, StorageError> {
-        if let Some(rows) = &self.1 {
-            return Ok(match rows.get(txn)? {
-                None => JournalledBranch::Unknown,
-                Some(row) if row.ended.is_none() => JournalledBranch::Live,
-                Some(row) if row.committed => JournalledBranch::Committed,
-                Some(_) => JournalledBranch::Refused,
-            });
-        }
-        let branch = Journal::branch(&self.0, txn)?;
-        Ok(match branch.map(|branch| branch.state) {
-            None => JournalledBranch::Unknown,
-            Some(BranchState::Committed) => JournalledBranch::Committed,
-            Some(BranchState::Aborted | BranchState::Refused(_)) => JournalledBranch::Refused,
-            Some(
-                BranchState::Prepared { .. }
-                | BranchState::PreCommitted { .. }
-                | BranchState::Read { .. },
-            ) => JournalledBranch::Live,
-        })
+        self.journal.branch(&self.database, txn)
     }
 
     /// The durable [`Write::note`](crate::Write::note) of `txn`. Blocks like [`branch`](Self::branch).
@@ -64,17 +51,13 @@ impl JournalReader {
     ///
     /// The journal cannot be read.
     pub fn note(&self, txn: TxnId) -> Result<Option<Vec<u8>>, StorageError> {
-        let row = self.1.as_ref().map(|rows| rows.get(txn)).transpose()?;
-        Ok(row
-            .flatten()
-            .map(|row| row.note)
-            .filter(|note| !note.is_empty()))
+        self.journal.note(txn)
     }
 
     /// Whether the journal is in tables of a database.
     #[must_use]
     pub fn has_tables(&self) -> bool {
-        self.1.is_some()
+        self.has_tables
     }
 }
 
@@ -83,7 +66,8 @@ impl JournalReader {
 pub struct DataFolder {
     pub(crate) database: Database,
     pub(crate) disk: DiskId,
-    pub(crate) journal: Journal,
+    pub(crate) journal: Arc<dyn Journal>,
+    pub(crate) contents: Contents,
     /// Set if the journal is in tables. Then `database` is in memory.
     pub(crate) rows: Option<Arc<Rows>>,
 }
@@ -115,11 +99,12 @@ impl DataFolder {
                 path: config.data.clone(),
                 source,
             })?;
-        let journal = Journal::load(&database).map_err(StartError::Journal)?;
+        let contents = Contents::load(&database).map_err(StartError::Journal)?;
         Ok(Self {
             database,
             disk: DiskId(identity.disk),
-            journal,
+            journal: Arc::new(InRedb),
+            contents,
             rows: None,
         })
     }
@@ -137,12 +122,13 @@ impl DataFolder {
             rows,
             database,
             disk,
-            journal,
+            contents,
         } = Rows::open(tables, &config.cluster)?;
         Ok(Self {
             database,
             disk: DiskId(disk),
-            journal,
+            journal: rows.clone(),
+            contents,
             rows: Some(rows),
         })
     }
@@ -157,13 +143,17 @@ impl DataFolder {
     /// Whether the cluster has not registered this directory yet.
     #[must_use]
     pub fn is_new(&self) -> bool {
-        self.journal.registration.is_none()
+        self.contents.registration.is_none()
     }
 
     /// A reader of the journal, for a resource that compares it with its own store.
     #[must_use]
     pub fn journal(&self) -> JournalReader {
-        JournalReader(self.database.clone(), self.rows.clone())
+        JournalReader {
+            database: self.database.clone(),
+            journal: self.journal.clone(),
+            has_tables: self.rows.is_some(),
+        }
     }
 
     /// The branches that the resource must recover.
@@ -178,7 +168,7 @@ impl DataFolder {
             } => Some((*age, RecoveredState::Read)),
             _ => None,
         };
-        let branches = self.journal.branches.iter();
+        let branches = self.contents.branches.iter();
         let live = branches.filter_map(|(txn, branch)| {
             let (age, state) = live(branch)?;
             Some(Recovered {

@@ -2,12 +2,14 @@
 //! with the journal.
 
 use std::fmt;
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::Arc;
 
 use tokio::sync::oneshot;
 use triumvir_protocol::TxnId;
 use triumvir_storage::{StorageError, WriteBatch, WriteError, Writer};
 
-use crate::tables::NOTES;
+use super::{Journal, JournalEntry};
 
 type Apply = Box<dyn FnOnce(&mut WriteBatch<'_>) -> Result<(), StorageError> + Send>;
 type Durable = Box<dyn FnOnce() + Send>;
@@ -16,6 +18,7 @@ type Durable = Box<dyn FnOnce() + Send>;
 /// record to which they belong are committed together, in one database transaction.
 pub struct Write {
     apply: Apply,
+    entry: Option<JournalEntry>,
     durable: Option<Durable>,
     size_bytes: usize,
     is_proven: bool,
@@ -34,6 +37,7 @@ impl Write {
     ) -> Self {
         Self {
             apply: Box::new(apply),
+            entry: None,
             durable: None,
             size_bytes,
             is_proven: false,
@@ -44,9 +48,16 @@ impl Write {
     /// in tables.
     #[must_use]
     pub fn note(txn: TxnId, note: Vec<u8>) -> Self {
-        Self::new(note.len(), move |write| {
-            write.insert(NOTES, txn.as_u128(), &*note)
-        })
+        Self::of(JournalEntry::Note(txn, note))
+    }
+
+    /// A write that only appends `entry` to the journal.
+    pub(crate) fn of(entry: JournalEntry) -> Self {
+        let size_bytes = entry.size_bytes();
+        Self {
+            entry: Some(entry),
+            ..Self::new(size_bytes, |_| Ok(()))
+        }
     }
 
     /// The result of a commit that needs no record to be acknowledged. Only if [`Resource::holds_journal`], and the
@@ -84,19 +95,73 @@ impl Write {
     pub(crate) fn can_wait(&self) -> bool {
         self.durable.is_none()
     }
-
-    pub(crate) fn into_parts(self) -> (Apply, Option<Durable>) {
-        (self.apply, self.durable)
-    }
 }
 
 /// Makes a resource's writes durable that belong to no branch.
 #[derive(Clone, Debug)]
-pub struct Writes(Writer);
+pub struct Writes {
+    pub(crate) writer: Writer,
+    journal: Arc<dyn Journal>,
+}
+
+// Only the writer uses the journal through this handle, and it stops after a panic.
+impl UnwindSafe for Writes {}
+impl RefUnwindSafe for Writes {}
 
 impl Writes {
-    pub(crate) fn new(writer: Writer) -> Self {
-        Self(writer)
+    pub(crate) fn new(writer: Writer, journal: Arc<dyn Journal>) -> Self {
+        Self { writer, journal }
+    }
+
+    /// Starts the writer of a data directory.
+    #[cfg(test)]
+    pub(crate) fn in_redb(database: &triumvir_storage::Database) -> Self {
+        let writer = Writer::start(database, triumvir_storage::Limits::default());
+        Self::new(writer, Arc::new(super::in_redb::InRedb))
+    }
+
+    /// Joins `entries` and `writes` into one submission to the writer. Also returns what to call once that is durable.
+    pub(crate) fn join(
+        &self,
+        mut entries: Vec<JournalEntry>,
+        writes: Vec<Write>,
+    ) -> (Apply, Vec<Durable>) {
+        let (mut applies, mut durables) = (Vec::new(), Vec::new());
+        for write in writes {
+            entries.extend(write.entry);
+            applies.push(write.apply);
+            durables.extend(write.durable);
+        }
+        let journal = self.journal.clone();
+        let apply = move |batch: &mut WriteBatch<'_>| {
+            for entry in entries {
+                journal.append(batch, entry)?;
+            }
+            applies.into_iter().try_for_each(|apply| apply(batch))
+        };
+        (Box::new(apply), durables)
+    }
+
+    /// Appends `entries` together with the next write that cannot wait.
+    pub(crate) fn append_lazily(&self, entries: Vec<JournalEntry>) {
+        let size = entries.iter().map(JournalEntry::size_bytes).sum();
+        self.writer
+            .submit_lazy(size, self.join(entries, Vec::new()).0);
+    }
+
+    /// Submits `write`. The receiver learns whether it is durable.
+    pub(crate) fn submit(&self, write: Write) -> oneshot::Receiver<Result<(), WriteError>> {
+        let size = write.size_bytes();
+        let (apply, durables) = self.join(Vec::new(), vec![write]);
+        let (done, synced) = oneshot::channel();
+        self.writer.submit(size, apply, move |result| {
+            if result.is_ok() {
+                durables.into_iter().for_each(|durable| durable());
+            }
+            // Nobody may be waiting for it.
+            let _ = done.send(result);
+        });
+        synced
     }
 
     /// Writes `write` and returns once it is on stable storage.
@@ -105,17 +170,7 @@ impl Writes {
     ///
     /// The write is not durable, and the process is about to stop.
     pub async fn force(&self, write: Write) -> Result<(), WriteError> {
-        let size = write.size_bytes();
-        let (apply, durable) = write.into_parts();
-        let (done, synced) = oneshot::channel();
-        self.0.submit(size, apply, move |result| {
-            if let (Ok(()), Some(durable)) = (&result, durable) {
-                durable();
-            }
-            // The receiver is gone only when the process is about to stop.
-            let _ = done.send(result);
-        });
-        synced.await.unwrap_or(Err(WriteError::Closed))
+        self.submit(write).await.unwrap_or(Err(WriteError::Closed))
     }
 }
 

@@ -10,10 +10,8 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use tokio::sync::oneshot;
 use tokio::time::Instant;
 use triumvir_protocol::{Incarnation, ParticipantId, TxnId};
-use triumvir_storage::{WriteError, Writer};
 use triumvir_transport::{Expected, Role};
 use triumvir_wire::limits::FRAME_BYTES_MAX;
 use triumvir_wire::v1::participants_client::ParticipantsClient;
@@ -21,10 +19,11 @@ use triumvir_wire::versions::Versions;
 use triumvir_wire::{Code, Failure, ids, v1};
 
 use crate::error::RunError;
-use crate::journal::Journal;
+use crate::journal::{Contents, JournalEntry};
 use crate::members::context::Context;
 pub(crate) use crate::members::context::Registration;
 use crate::network::dial;
+use crate::{Write, Writes};
 
 /// After a takeover, a replica that has not answered is asked again after this time.
 const ASK_AGAIN: Duration = Duration::from_millis(300);
@@ -44,7 +43,7 @@ pub(crate) struct Before {
 }
 
 impl Before {
-    pub(crate) fn new(journal: &Journal) -> Self {
+    pub(crate) fn new(journal: &Contents) -> Self {
         Self {
             registration: journal.registration,
             name_since_millis: journal.name_since_millis,
@@ -59,10 +58,10 @@ impl Before {
 /// this one replaces, if transactions still wait for them.
 pub(crate) async fn register(
     context: &Context,
-    writer: &Writer,
+    writes: &Writes,
     before: Before,
 ) -> Result<(Registration, Vec<ParticipantId>), RunError> {
-    let registered = register_once(context, writer, before).await?;
+    let registered = register_once(context, writes, before).await?;
     if before.nonce.is_none() || context.rows.is_none() {
         return Ok(registered);
     }
@@ -74,12 +73,12 @@ pub(crate) async fn register(
         nonce: None,
         ..before
     };
-    Ok((register_once(context, writer, before).await?.0, replaced))
+    Ok((register_once(context, writes, before).await?.0, replaced))
 }
 
 async fn register_once(
     context: &Context,
-    writer: &Writer,
+    writes: &Writes,
     before: Before,
 ) -> Result<(Registration, Vec<ParticipantId>), RunError> {
     let stored = before.registration;
@@ -87,7 +86,7 @@ async fn register_once(
         Some(nonce) => nonce,
         None => {
             let nonce = rand::random();
-            force(writer, move |write| Journal::put_nonce(write, nonce)).await?;
+            writes.force(Write::of(JournalEntry::Nonce(nonce))).await?;
             nonce
         }
     };
@@ -111,10 +110,12 @@ async fn register_once(
     let since = before
         .name_since_millis
         .map_or(since, |known| known.min(since));
-    force(writer, move |write| {
-        Journal::put_registration(write, id, incarnation, since)
-    })
-    .await?;
+    let entry = JournalEntry::Registration {
+        id,
+        incarnation,
+        name_since_millis: since,
+    };
+    writes.force(Write::of(entry)).await?;
     tracing::info!(name = context.config.name, %id, %incarnation, "registered");
     let registration = Registration {
         id,
@@ -286,21 +287,4 @@ fn is_final(code: Code) -> bool {
             | Code::NotPermitted
             | Code::Malformed
     )
-}
-
-/// Writes and waits until the write is on disk.
-async fn force(
-    writer: &Writer,
-    write: impl FnOnce(
-        &mut triumvir_storage::WriteBatch<'_>,
-    ) -> Result<(), triumvir_storage::StorageError>
-    + Send
-    + 'static,
-) -> Result<(), WriteError> {
-    let (done, synced) = oneshot::channel();
-    writer.submit(64, write, move |result| {
-        // The receiver is gone only when the process is about to stop.
-        let _ = done.send(result);
-    });
-    synced.await.unwrap_or(Err(WriteError::Closed))
 }

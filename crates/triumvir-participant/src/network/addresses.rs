@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 use triumvir_protocol::ParticipantId;
-use triumvir_storage::Writer;
 use triumvir_wire::v1;
 
-use crate::journal::Journal;
+use crate::Writes;
+use crate::journal::JournalEntry;
 
 /// How many addresses of copies are kept for one participant.
 const COPIES_MAX: usize = 32;
@@ -21,19 +21,19 @@ const COPIES_MAX: usize = 32;
 pub(crate) struct PeerAddresses {
     overrides: BTreeMap<String, String>,
     known: Mutex<BTreeMap<ParticipantId, v1::DirectoryEntry>>,
-    writer: Writer,
+    writes: Writes,
 }
 
 impl PeerAddresses {
     pub(crate) fn new(
         overrides: BTreeMap<String, String>,
         stored: BTreeMap<ParticipantId, v1::DirectoryEntry>,
-        writer: Writer,
+        writes: Writes,
     ) -> Self {
         Self {
             overrides,
             known: Mutex::new(stored),
-            writer,
+            writes,
         }
     }
 
@@ -51,15 +51,11 @@ impl PeerAddresses {
             };
             if known.get(&id) != Some(&peer) {
                 known.insert(id, peer.clone());
-                news.push(peer);
+                news.push(JournalEntry::Peer(peer));
             }
         }
         if !news.is_empty() {
-            let size = news.len() * 128;
-            self.writer.submit_lazy(size, move |write| {
-                news.iter()
-                    .try_for_each(|peer| Journal::put_peer(write, peer))
-            });
+            self.writes.append_lazily(news);
         }
     }
 
@@ -108,14 +104,15 @@ fn merge(have: &v1::DirectoryEntry, mut told: v1::DirectoryEntry) -> v1::Directo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use triumvir_storage::{Database, Limits, Options};
+    use crate::journal::Contents;
+    use triumvir_storage::{Database, Options};
 
     #[test]
     fn an_address_from_an_earlier_start_is_ignored() {
         let directory = tempfile::tempdir().unwrap();
         let database = Database::open(directory.path(), &Options::default()).unwrap();
-        let writer = Writer::start(&database, Limits::default());
-        let addresses = PeerAddresses::new(BTreeMap::new(), BTreeMap::new(), writer.clone());
+        let writes = Writes::in_redb(&database);
+        let addresses = PeerAddresses::new(BTreeMap::new(), BTreeMap::new(), writes.clone());
         let peer = ParticipantId(3);
         for (incarnation, address, expected) in [(4, "b", "b"), (3, "a", "b"), (5, "c", "c")] {
             let entry = v1::DirectoryEntry {
@@ -131,8 +128,8 @@ mod tests {
             });
             assert_eq!(addresses.addresses(peer), [expected]);
         }
-        writer.shutdown();
-        let stored = Journal::load(&database).unwrap().directory;
+        writes.writer.shutdown();
+        let stored = Contents::load(&database).unwrap().peers;
         assert_eq!(stored[&peer].incarnation, 5);
     }
 

@@ -6,10 +6,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::watch;
 use triumvir_protocol::ReplicaId;
-use triumvir_storage::Writer;
 use triumvir_wire::v1;
 
-use crate::journal::Journal;
+use crate::Writes;
+use crate::journal::JournalEntry;
 
 /// The known replicas.
 #[derive(Debug)]
@@ -18,7 +18,7 @@ pub(crate) struct Replicas {
     configured: Vec<String>,
     known: Mutex<KnownReplicas>,
     changed: watch::Sender<()>,
-    writer: Writer,
+    writes: Writes,
 }
 
 #[derive(Debug, Default)]
@@ -58,7 +58,7 @@ impl Replicas {
     pub(crate) fn new(
         configured: Vec<String>,
         stored: Option<v1::ReplicaDirectory>,
-        writer: Writer,
+        writes: Writes,
     ) -> Self {
         let known = KnownReplicas {
             members: stored.map(Into::into),
@@ -68,7 +68,7 @@ impl Replicas {
             configured,
             known: Mutex::new(known),
             changed: watch::Sender::new(()),
-            writer,
+            writes,
         }
     }
 
@@ -83,9 +83,8 @@ impl Replicas {
         known.members = Some(directory.clone().into());
         known.answered_since.clear();
         drop(known);
-        let size = directory.entries.len() * 64;
-        self.writer
-            .submit_lazy(size, move |write| Journal::put_replicas(write, &directory));
+        self.writes
+            .append_lazily(vec![JournalEntry::Replicas(directory)]);
         self.changed.send_replace(());
     }
 
@@ -154,7 +153,8 @@ impl Replicas {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use triumvir_storage::{Database, Limits, Options};
+    use crate::journal::Contents;
+    use triumvir_storage::{Database, Options};
 
     fn reported(version: u64, members: &[(u64, &str)]) -> v1::ReplicaDirectory {
         let entries = members.iter().map(|(replica, address)| v1::ReplicaEntry {
@@ -170,7 +170,7 @@ mod tests {
     struct TestDirectory {
         directory: tempfile::TempDir,
         database: Database,
-        writer: Writer,
+        writes: Writes,
     }
 
     impl TestDirectory {
@@ -180,23 +180,23 @@ mod tests {
 
         fn open(directory: tempfile::TempDir) -> Self {
             let database = Database::open(directory.path(), &Options::default()).unwrap();
-            let writer = Writer::start(&database, Limits::default());
+            let writes = Writes::in_redb(&database);
             Self {
                 directory,
                 database,
-                writer,
+                writes,
             }
         }
 
         fn replicas(&self) -> Replicas {
             let configured = vec!["one:1".to_owned(), "b:2".to_owned()];
-            let stored = Journal::load(&self.database).unwrap().replicas;
-            Replicas::new(configured, stored, self.writer.clone())
+            let stored = Contents::load(&self.database).unwrap().replicas;
+            Replicas::new(configured, stored, self.writes.clone())
         }
 
         /// Closes the database and opens it again, like a restart of the process.
         fn reopened(self) -> Self {
-            self.writer.shutdown();
+            self.writes.writer.shutdown();
             let Self {
                 directory,
                 database,

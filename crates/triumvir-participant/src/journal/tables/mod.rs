@@ -5,6 +5,7 @@
 //! that a data directory would have. This module says what is stored. Whoever holds the database's lock carries out the
 //! [`Job`]s, in order, and through the connection that has the lock.
 
+mod commit;
 mod rows;
 #[cfg(test)]
 mod tests;
@@ -13,7 +14,7 @@ use futures::channel::oneshot;
 use tokio::sync::mpsc;
 use triumvir_protocol::TxnId;
 
-pub(crate) use self::rows::{NOTES, Opened, RECENT_MAX, Rows, decode};
+pub(crate) use self::rows::{Opened, RECENT_MAX, Rows, decode};
 
 /// One branch.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

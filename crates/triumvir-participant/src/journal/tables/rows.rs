@@ -1,26 +1,25 @@
-//! Turns the batches of the writer into rows, and knows which rows there are.
+//! The [`Journal`] in tables. It knows which rows there are.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{fmt, io};
 
 use futures::channel::oneshot;
-use futures::executor::block_on;
 use prost::Message as _;
-use redb::{TableDefinition, TableHandle as _};
 use tokio::sync::mpsc;
-use triumvir_protocol::{Branch, BranchState, HorizonNotice, LogMark, TxnId};
-use triumvir_storage::{Database, Remote, Row, StorageError};
+use triumvir_protocol::{Branch, HorizonNotice, LogMark, TxnId};
+use triumvir_storage::{Database, Remote, Row, StorageError, WriteBatch};
 use triumvir_wire::stored::decode_branch;
 use triumvir_wire::{RandomState, v1};
 
+use super::commit::Writing;
 use super::{BranchRow, Changes, Job, Prune, StateRow, Stored, Tables, TablesError, Wanted};
-use crate::journal::{self, Journal};
+use crate::JournalledBranch;
+use crate::journal::{Contents, Journal, JournalEntry};
+use crate::simulation::block_on;
 
-/// Stands for [`BranchRow::note`] in a batch.
-pub(crate) const NOTES: TableDefinition<'_, u128, &[u8]> = TableDefinition::new("journal_notes");
 /// How many ended branches stay in memory.
 pub(crate) const RECENT_MAX: usize = 10_000;
 
@@ -32,7 +31,7 @@ pub(super) const DEV: &str = "dev";
 const CLUSTER: &str = "cluster";
 const FORMAT: &str = "format";
 pub(super) const NUMBER: &str = "number";
-const SEEN: &str = "seen";
+pub(super) const SEEN: &str = "seen";
 
 const FORMAT_VERSION: &str = "1";
 /// Ended rows that are over stay for this time, unless there are more than [`KEPT_MAX`].
@@ -55,8 +54,10 @@ pub(crate) struct Rows {
     known: Mutex<Known>,
     /// The latest notice that was submitted to the writer.
     notice: Mutex<Option<HorizonNotice>>,
-    /// Locked while a batch is written.
+    /// Only the writer uses it.
     writing: Mutex<Writing>,
+    /// The number and the time of the last [`Job::Prune`].
+    pruned: Mutex<Option<(u64, SystemTime)>>,
 }
 
 #[derive(Default)]
@@ -68,24 +69,12 @@ struct Known {
     floor: TxnId,
 }
 
-#[derive(Default)]
-struct Writing {
-    /// Rows that go with the next write.
-    pending: Vec<StateRow>,
-    /// Until the cluster has checked the number, nothing may raise it.
-    is_registered: bool,
-    seen: Vec<u8>,
-    names: HashMap<u32, String>,
-    /// The number and the time of the last [`Job::Prune`].
-    pruned: Option<(u64, SystemTime)>,
-}
-
 /// What a term begins with.
 pub(crate) struct Opened {
     pub(crate) rows: Arc<Rows>,
     pub(crate) database: Database,
     pub(crate) disk: u128,
-    pub(crate) journal: Journal,
+    pub(crate) contents: Contents,
 }
 
 impl Rows {
@@ -106,33 +95,24 @@ impl Rows {
             }),
             notice: Mutex::default(),
             writing: Mutex::default(),
+            pruned: Mutex::default(),
         });
         let state = stored.state.iter().filter(|row| row.part != OWN);
         let state: Option<Vec<_>> = state.map(key_of_directory).collect();
         let state = state.ok_or_else(|| malformed("a row of its state is empty"))?;
         let database = Database::remote(state, rows.clone())?;
-        let mut journal = Journal::load(&database)?;
+        let mut contents = Contents::load(&database)?;
         for row in live {
-            journal.branches.insert(row.txn, decode(row)?);
+            contents.branches.insert(row.txn, decode(row)?);
         }
-        journal.highest = stored.highest.unwrap_or_default();
-        journal.seen = latest_mark(&stored);
-        let names = journal.directory.values();
-        *lock(&rows.writing) = Writing {
-            pending,
-            seen: journal
-                .seen
-                .map_or_else(Vec::new, |mark| v1::LogMark::from(mark).encode_to_vec()),
-            names: names
-                .map(|peer| (peer.participant, peer.name.clone()))
-                .collect(),
-            ..Writing::default()
-        };
+        contents.highest = stored.highest.unwrap_or_default();
+        contents.seen = latest_mark(&stored);
+        *lock(&rows.writing) = Writing::new(&contents, pending);
         Ok(Opened {
             rows,
             database,
             disk,
-            journal,
+            contents,
         })
     }
 
@@ -165,88 +145,11 @@ impl Rows {
         rows.await.map_err(|_| term_ended())
     }
 
-    /// The rows that `changes` lead to. Leaves those in the list that the database in memory needs.
-    fn translate(
-        &self,
-        writing: &mut Writing,
-        changes: &mut Vec<Row<'_>>,
-    ) -> Result<(Changes, u64), StorageError> {
-        let mut state = BTreeMap::new();
-        let mut branches = BTreeMap::<TxnId, (Option<Option<&[u8]>>, Option<&[u8]>)>::new();
-        let mut has_mark = false;
-        for row in std::mem::take(changes) {
-            if row.table == journal::BRANCHES.name() {
-                let (branch, _) = branches.entry(txn_of(&row)?).or_default();
-                // A branch that ends and is forgotten in one batch keeps its row, like all others.
-                let has_ended = |bytes| decode_branch(bytes).is_ok_and(|own| !own.is_live());
-                if row.value.is_some() || !branch.flatten().is_some_and(has_ended) {
-                    *branch = Some(row.value);
-                }
-            } else if row.table == NOTES.name() {
-                branches.entry(txn_of(&row)?).or_default().1 = row.value;
-            } else if row.table == journal::SEEN.name() {
-                (writing.seen, has_mark) = (row.value.unwrap_or_default().to_vec(), true);
-            } else {
-                state.insert((row.table, row.key), row);
-                changes.push(row);
-            }
-        }
-        let mut out = Changes::default();
-        let before = self.number();
-        let mut number = before;
-        for row in state.into_values() {
-            if row.table == journal::DIRECTORY.name()
-                && let Some(Ok(peer)) = row.value.map(v1::DirectoryEntry::decode)
-            {
-                writing.names.insert(peer.participant, peer.name);
-            }
-            if is_mark(&row, journal::INCARNATION) {
-                (writing.is_registered, number) = (true, number + 1);
-            }
-            let (part, key) = (row.table.to_owned(), row.key.to_vec());
-            match row.value.map(|value| [&[row.kind], value].concat()) {
-                Some(value) => out.put_state.push(StateRow { part, key, value }),
-                None => out.delete_state.push((part, key)),
-            }
-        }
-        let registers = number > before;
-        let known = lock(&self.known);
-        for (txn, (branch, note)) in branches {
-            let old = known.rows.get(&txn);
-            match (branch, old) {
-                (Some(None), Some(old)) if old.ended.is_none() => out.delete_branches.push(txn),
-                (Some(None), _) | (None, None) => {}
-                (Some(Some(branch)), _) => {
-                    let row = writing.row(txn, branch, note, old)?;
-                    number += u64::from(row.ended.is_some() && writing.is_registered);
-                    out.put_branches.push(row);
-                }
-                (None, Some(old)) if old.ended.is_none() => {
-                    let row = writing.row(txn, &old.branch, note, Some(old))?;
-                    out.put_branches.push(row);
-                }
-                (None, Some(_)) => {}
-            }
-        }
-        for row in &mut out.put_branches {
-            row.ended = row.ended.map(|_| number);
-        }
-        // The rows of branches carry both values, so that no row of the state changes with each batch. Rows are deleted
-        // only after a horizon was stored.
-        let has_horizon = changes.iter().any(|row| is_mark(row, journal::HORIZON));
-        let is_lost = has_mark && out.put_branches.is_empty() || !out.delete_branches.is_empty();
-        if registers || has_horizon || is_lost {
-            out.put_state.push(own(NUMBER, number.to_be_bytes()));
-            out.put_state.push(own(SEEN, writing.seen.clone()));
-        }
-        out.put_state.append(&mut writing.pending);
-        Ok((out, number))
-    }
-
     /// Has old rows deleted, if that is due. The horizon `stored` has just become durable, together with the number.
-    fn prune(&self, writing: &mut Writing, stored: TxnId) {
+    fn prune(&self, stored: TxnId) {
         let (now, number) = (SystemTime::now(), self.number());
-        let (before, at) = writing.pruned.unwrap_or((number, UNIX_EPOCH));
+        let mut pruned = lock(&self.pruned);
+        let (before, at) = pruned.unwrap_or((number, UNIX_EPOCH));
         if number - before < PRUNE_EVERY
             && now.duration_since(at).is_ok_and(|time| time < PRUNE_AFTER)
         {
@@ -255,7 +158,7 @@ impl Rows {
         let Some(notice) = lock(&self.notice).take() else {
             return;
         };
-        writing.pruned = Some((number, now));
+        *pruned = Some((number, now));
         let old = now
             .duration_since(UNIX_EPOCH + KEPT_TIME)
             .unwrap_or_default();
@@ -270,67 +173,51 @@ impl Rows {
     }
 }
 
-impl Remote for Rows {
-    fn force(&self, changes: &mut Vec<Row<'_>>) -> Result<(), StorageError> {
-        (self.before_write)();
-        let mut writing = lock(&self.writing);
-        let (out, number) = self.translate(&mut writing, changes)?;
-        if out == Changes::default() {
-            return Ok(());
-        }
-        let (put, deleted) = (out.put_branches.clone(), out.delete_branches.clone());
-        let (answer, durable) = oneshot::channel();
-        let _ = self.jobs.send(Job::Write(out, answer));
-        block_on(durable).map_err(|_| term_ended())?;
-        self.number.store(number, Ordering::Release);
-        lock(&self.known).update(put, &deleted);
-        if changes.iter().any(|row| is_mark(row, journal::INCARNATION)) {
-            let _ = self.jobs.send(Job::Registered);
-        }
-        let horizon = changes.iter().rfind(|row| is_mark(row, journal::HORIZON));
-        if let Some(Ok(bytes)) = horizon.and_then(|row| row.value).map(TryInto::try_into) {
-            self.prune(&mut writing, TxnId::from_u128(u128::from_le_bytes(bytes)));
-        }
-        Ok(())
+impl Journal for Rows {
+    fn append(&self, batch: &mut WriteBatch<'_>, entry: JournalEntry) -> Result<(), StorageError> {
+        lock(&self.writing).append(batch, entry)
+    }
+
+    fn branch(&self, _: &Database, txn: TxnId) -> Result<JournalledBranch, StorageError> {
+        Ok(match self.get(txn)? {
+            None => JournalledBranch::Unknown,
+            Some(row) if row.ended.is_none() => JournalledBranch::Live,
+            Some(row) if row.committed => JournalledBranch::Committed,
+            Some(_) => JournalledBranch::Refused,
+        })
+    }
+
+    fn note(&self, txn: TxnId) -> Result<Option<Vec<u8>>, StorageError> {
+        let note = self.get(txn)?.map(|row| row.note);
+        Ok(note.filter(|note| !note.is_empty()))
     }
 }
 
-impl Writing {
-    /// The row of an encoded `branch`, which follows the row `old`. If it has ended, the caller sets the number.
-    fn row(
-        &self,
-        txn: TxnId,
-        branch: &[u8],
-        note: Option<&[u8]>,
-        old: Option<&BranchRow>,
-    ) -> Result<BranchRow, StorageError> {
-        let decoded = decode_branch(branch).map_err(|error| malformed(&error.to_string()))?;
-        let name = |id: &triumvir_protocol::ParticipantId| {
-            let name = self.names.get(&id.0).cloned();
-            name.unwrap_or_else(|| id.to_string()) + ","
-        };
-        let at = match (old, decoded.live()) {
-            (Some(old), _) => old.at.clone(),
-            (None, Some((terms, _))) => {
-                format!(
-                    ",{}",
-                    terms.participants.iter().map(name).collect::<String>()
-                )
-            }
-            (None, None) => String::new(),
-        };
-        Ok(BranchRow {
-            txn,
-            ended: (!decoded.is_live()).then_some(0),
-            committed: decoded.state == BranchState::Committed,
-            at,
-            branch: branch.to_vec(),
-            note: note
-                .or(old.map(|old| &*old.note))
-                .unwrap_or_default()
-                .to_vec(),
-            seen: self.seen.clone(),
-        })
+impl Remote for Rows {
+    /// Commits the entries of the batch and its `keys` in one transaction of the database.
+    fn force(&self, keys: &mut Vec<Row<'_>>) -> Result<(), StorageError> {
+        (self.before_write)();
+        let commit = lock(&self.writing).take(keys, &lock(&self.known).rows, self.number());
+        let changes = commit.changes;
+        if changes == Changes::default() {
+            return Ok(());
+        }
+        let (put, deleted) = (
+            changes.put_branches.clone(),
+            changes.delete_branches.clone(),
+        );
+        let (answer, durable) = oneshot::channel();
+        let _ = self.jobs.send(Job::Write(changes, answer));
+        block_on(durable).map_err(|_| term_ended())?;
+        self.number.store(commit.number, Ordering::Release);
+        lock(&self.known).update(put, &deleted);
+        if commit.registers {
+            let _ = self.jobs.send(Job::Registered);
+        }
+        if let Some(horizon) = commit.horizon {
+            self.prune(horizon.0);
+        }
+        Ok(())
     }
 }
 
@@ -416,18 +303,6 @@ pub(super) fn own(key: &str, value: impl Into<Vec<u8>>) -> StateRow {
         key: key.into(),
         value: value.into(),
     }
-}
-
-fn is_mark(row: &Row<'_>, name: &str) -> bool {
-    row.table == journal::MARKS.name() && row.key == name.as_bytes()
-}
-
-fn txn_of(row: &Row<'_>) -> Result<TxnId, StorageError> {
-    let bytes = row
-        .key
-        .try_into()
-        .map_err(|_| malformed("a key is no id"))?;
-    Ok(TxnId::from_u128(u128::from_le_bytes(bytes)))
 }
 
 fn malformed(why: &str) -> StorageError {

@@ -7,12 +7,12 @@ use triumvir_protocol::{
     Ballot, Branch, BranchState, ClusterId, Digest, Horizon, HorizonNotice, Incarnation, LogMark,
     Mode, ParticipantId, Terms,
 };
-use triumvir_storage::{Limits, StorageError, WriteBatch, Writer};
-use triumvir_wire::stored::encode_branch;
+use triumvir_storage::{Limits, Writer};
 use triumvir_wire::v1;
 
 use super::*;
-use crate::journal::{Journal, JournalEntry};
+use crate::journal::JournalEntry;
+use crate::{Write, Writes};
 
 /// Tables in memory.
 #[derive(Default, Debug)]
@@ -78,7 +78,7 @@ impl Memory {
 
 struct HolderTerm {
     opened: Opened,
-    writer: Writer,
+    writes: Writes,
 }
 
 impl HolderTerm {
@@ -98,25 +98,29 @@ impl HolderTerm {
         });
         let opened = Rows::open(tables, cluster)?;
         let writer = Writer::start(&opened.database, Limits::default());
-        Ok(Self { opened, writer })
+        let writes = Writes::new(writer, opened.rows.clone());
+        Ok(Self { opened, writes })
     }
 
-    fn force(
-        &self,
-        write: impl FnOnce(&mut WriteBatch<'_>) -> Result<(), StorageError> + Send + 'static,
-    ) {
+    /// Returns when `entries` and `writes` are durable.
+    fn commit(&self, entries: Vec<JournalEntry>, writes: Vec<Write>) {
         let (done, synced) = std::sync::mpsc::channel();
-        self.writer
-            .submit(0, write, move |result| done.send(result).unwrap());
+        let (apply, _) = self.writes.join(entries, writes);
+        let done = move |result| done.send(result).unwrap();
+        self.writes.writer.submit(0, apply, done);
         synced.recv().unwrap().unwrap();
     }
 
-    fn append(&self, entries: impl IntoIterator<Item = JournalEntry> + Send + 'static) {
-        self.force(|write| Journal::append(write, entries));
+    fn append(&self, entries: impl IntoIterator<Item = JournalEntry>) {
+        self.commit(entries.into_iter().collect(), Vec::new());
     }
 
     fn register(&self) {
-        self.force(|write| Journal::put_registration(write, ParticipantId(1), Incarnation(1), 5));
+        self.append([JournalEntry::Registration {
+            id: ParticipantId(1),
+            incarnation: Incarnation(1),
+            name_since_millis: 5,
+        }]);
     }
 }
 
@@ -143,11 +147,11 @@ fn prepared() -> Branch {
 }
 
 fn voted(number: u64) -> JournalEntry {
-    JournalEntry::Branch(id(number), encode_branch(&prepared()))
+    JournalEntry::Branch(id(number), prepared())
 }
 
 fn committed(number: u64) -> JournalEntry {
-    JournalEntry::Branch(id(number), encode_branch(&branch(BranchState::Committed)))
+    JournalEntry::Branch(id(number), branch(BranchState::Committed))
 }
 
 fn mark(index: u64) -> LogMark {
@@ -168,27 +172,25 @@ fn used() -> Arc<Mutex<Memory>> {
         name: "stock".to_owned(),
         ..v1::DirectoryEntry::default()
     };
-    term.force(move |write| Journal::put_peer(write, &peer));
+    term.append([JournalEntry::Peer(peer)]);
     term.register();
-    term.force(|write| {
-        Journal::append(write, [voted(1), voted(2), JournalEntry::Seen(mark(8))])?;
-        write.insert(NOTES, id(2).as_u128(), &b"xid"[..])
-    });
+    let votes = vec![voted(1), voted(2), JournalEntry::Seen(mark(8))];
+    term.commit(votes, vec![Write::note(id(2), b"xid".into())]);
     term.append([committed(2), JournalEntry::Seen(mark(9))]);
     memory
 }
 
 /// Checks the next term of [`used`].
 fn check_used(memory: &Arc<Mutex<Memory>>) {
-    let Opened { rows, journal, .. } = HolderTerm::begin(memory, "shop").unwrap().opened;
-    assert_eq!(journal.branches, BTreeMap::from([(id(1), prepared())]));
+    let Opened { rows, contents, .. } = HolderTerm::begin(memory, "shop").unwrap().opened;
+    assert_eq!(contents.branches, BTreeMap::from([(id(1), prepared())]));
     assert_eq!(
-        journal.registration,
+        contents.registration,
         Some((ParticipantId(1), Incarnation(1)))
     );
-    assert_eq!(journal.directory[&ParticipantId(2)].name, "stock");
+    assert_eq!(contents.peers[&ParticipantId(2)].name, "stock");
     assert_eq!(
-        (journal.seen, journal.newest(), rows.number()),
+        (contents.seen, contents.newest(), rows.number()),
         (Some(mark(9)), id(2), 2)
     );
     let row = rows.get(id(2)).unwrap().unwrap();
@@ -218,8 +220,8 @@ fn the_next_term_has_all_that_was_written() {
     );
 }
 
-#[test]
-fn format_1_is_read() {
+/// What [`used`] has written in the first release with tables.
+fn format_1() -> Memory {
     let bytes = |hex: &str| {
         let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
         (0..hex.len()).step_by(2).map(byte).collect::<Vec<_>>()
@@ -247,7 +249,45 @@ fn format_1_is_read() {
             _ => panic!("{line}"),
         }
     }
-    check_used(&Arc::new(Mutex::new(memory)));
+    memory
+}
+
+#[test]
+fn format_1_is_read() {
+    check_used(&Arc::new(Mutex::new(format_1())));
+}
+
+#[test]
+fn format_1_is_written() {
+    let (used, mut released) = (used(), format_1());
+    let written = used.lock().unwrap();
+    let id = ("journal".to_owned(), b"id".to_vec());
+    released
+        .state
+        .insert(id.clone(), written.state[&id].clone());
+    assert_eq!(written.state, released.state);
+    assert_eq!(written.branches, released.branches);
+}
+
+#[test]
+fn a_vote_and_the_writes_of_the_resource_are_one_transaction() {
+    const OUTBOX: redb::TableDefinition<'_, u64, u64> = redb::TableDefinition::new("outbox");
+    let memory = used();
+    let term = HolderTerm::begin(&memory, "shop").unwrap();
+    let write = Write::new(16, |batch| batch.insert(OUTBOX, 1, 2));
+    term.commit(vec![voted(3)], vec![write]);
+    let last = memory.lock().unwrap().writes.pop().unwrap();
+    assert_eq!(
+        (last.put_branches[0].txn, &*last.put_state[0].part),
+        (id(3), "outbox")
+    );
+    for opened in [
+        term.opened,
+        HolderTerm::begin(&memory, "shop").unwrap().opened,
+    ] {
+        let table = opened.database.read().unwrap().open_table(OUTBOX).unwrap();
+        assert_eq!(table.get(1).unwrap().unwrap().value(), 2);
+    }
 }
 
 #[test]
@@ -342,10 +382,10 @@ fn an_abandoned_journal_keeps_only_what_has_ended() {
     assert_eq!(stored, memory.lock().unwrap().stored());
     let Opened {
         disk,
-        journal,
+        contents,
         rows,
         ..
     } = HolderTerm::begin(&memory, "shop").unwrap().opened;
-    assert!(disk != former && journal.registration.is_none() && journal.branches.is_empty());
+    assert!(disk != former && contents.registration.is_none() && contents.branches.is_empty());
     assert!(rows.get(id(2)).unwrap().is_some());
 }
