@@ -2,6 +2,7 @@
 //! runs until it waits for something.
 
 mod absence;
+mod copies;
 mod gone_back;
 mod split;
 
@@ -23,15 +24,16 @@ use triumvir_chaos::watch::Watch;
 use triumvir_client::Client;
 use triumvir_replica::recovery::LastState;
 
+use crate::copies::Copies;
 use crate::disk::{End, Folder};
-use crate::faults::{Fault, Kind, goes_back, has_sagas, has_storm, is_split, plan};
+use crate::faults::{Fault, Kind, goes_back, has_copies, has_sagas, has_storm, is_split, plan};
 use crate::judge::Judge;
 use crate::loss::lose_cluster;
 use crate::network::{Network, NodeId, set_running};
 use crate::node::{Node, Program, advance, runtime};
 use crate::outside::Application;
 use crate::post::{Post, Weather};
-use crate::setup::{add_spare, programs};
+use crate::setup::{add_spare, programs, take_participant};
 use crate::trace::Trace;
 use crate::twins::Twins;
 use crate::{host, operator, verdict};
@@ -55,6 +57,8 @@ pub(crate) struct Settings {
     pub(crate) lies: bool,
     /// Whether recovery at outside resources scans before it asks what is owed.
     pub(crate) scans_first: bool,
+    /// The rule that is broken.
+    pub(crate) broken: Option<String>,
     /// An empty folder.
     pub(crate) folder: PathBuf,
 }
@@ -63,6 +67,8 @@ struct Cluster {
     now: Duration,
     random: StdRng,
     nodes: Vec<Node>,
+    /// The participant that runs as copies. It is not among the `nodes`.
+    copies: Option<Copies>,
     network: Network,
     post: Post,
     judge: Judge,
@@ -92,7 +98,7 @@ struct Cluster {
 /// It did something wrong.
 pub(crate) fn simulate(settings: &Settings, trace: &Trace) -> anyhow::Result<String> {
     host::begin(settings.seed);
-    let mut cluster = Cluster::new(settings.seed, trace.clone())?;
+    let mut cluster = Cluster::new(settings.seed, settings.broken.as_deref(), trace.clone())?;
     if settings.lies {
         cluster.nodes.iter_mut().for_each(Node::lie);
     }
@@ -114,6 +120,7 @@ pub(crate) fn simulate(settings: &Settings, trace: &Trace) -> anyhow::Result<Str
     let is_ready = || began.load(Ordering::Relaxed);
     cluster.run_until("the cluster is ready", is_ready)?;
     let began = cluster.now;
+    cluster.plan_for_copies(settings);
     for (number, fault) in faults.into_iter().enumerate() {
         cluster.run_to(began + fault.at)?;
         if !settings.without.contains(&number) {
@@ -130,6 +137,7 @@ pub(crate) fn simulate(settings: &Settings, trace: &Trace) -> anyhow::Result<Str
     twins.judge(&cluster.lost)?;
     let committed = outside.judge(|name| cluster.lost.contains(name), cluster.loses_all)?;
     let verdict = verdict::judge(history, &cluster.lost)?;
+    cluster.restore_journal()?;
     Ok(format!("{verdict}; {committed} committed outside"))
 }
 
@@ -159,7 +167,7 @@ async fn run_clients(
 }
 
 impl Cluster {
-    fn new(seed: u64, trace: Trace) -> anyhow::Result<Self> {
+    fn new(seed: u64, broken: Option<&str>, trace: Trace) -> anyhow::Result<Self> {
         let mut random = StdRng::seed_from_u64(seed);
         let replicas = if random.random_bool(0.8) { 3 } else { 5 };
         let participants = random.random_range(2..=4);
@@ -173,6 +181,7 @@ impl Cluster {
         if is_split(seed) {
             add_spare(&mut programs)?;
         }
+        let copied = has_copies(seed).then(|| take_participant(&mut programs));
         let forgets = programs.iter().any(|(_, program)| {
             matches!(program, Program::Replica(config) if config.retention < PATIENCE)
         });
@@ -192,11 +201,14 @@ impl Cluster {
             };
             Node::new(id, name, program, random.random(), force, shared.clone())
         });
-        let nodes = nodes.collect();
+        let nodes: Vec<_> = nodes.collect();
+        let copies =
+            copied.map(|config| Copies::new(random.random(), config?, nodes.len(), broken, shared));
         Ok(Self {
             now: Duration::ZERO,
             random,
             nodes,
+            copies: copies.transpose()?,
             network,
             post,
             judge,
@@ -212,15 +224,25 @@ impl Cluster {
         })
     }
 
+    /// The name and the address of each participant.
+    fn participants(&self) -> impl Iterator<Item = (String, String)> {
+        let configs = self.nodes.iter().filter_map(|node| match &node.program {
+            Program::Participant(config) => Some(config),
+            Program::Replica(_) => None,
+        });
+        let configs = configs.chain(self.copies.iter().map(|copies| &copies.config));
+        configs.map(|config| (config.name.clone(), config.listen.to_string()))
+    }
+
     /// How clients reach the cluster.
     fn access(&self) -> Access {
         let mut access = Access::default();
         for node in &self.nodes {
-            match &node.program {
-                Program::Replica(config) => access.replicas.push(config.listen.to_string()),
-                Program::Participant(config) => access.participants.push(config.name.clone()),
+            if let Program::Replica(config) = &node.program {
+                access.replicas.push(config.listen.to_string());
             }
         }
+        access.participants = self.participants().map(|(name, _)| name).collect();
         access
     }
 
@@ -232,20 +254,14 @@ impl Cluster {
             Client::builder().replicas(replicas.clone()).build()
         });
         let clients = clients.collect::<Result<_, _>>()?;
-        let participants = self.nodes.iter().filter_map(|node| match &node.program {
-            Program::Participant(config) => Some((config.name.clone(), config.listen.to_string())),
-            Program::Replica(_) => None,
-        });
+        let participants = self.participants();
         Ok(Twins::new(clients, participants.collect(), !self.loses_all))
     }
 
     /// An application with outside resources.
     fn application(&self, scans_first: bool) -> anyhow::Result<Application> {
         let client = Client::builder().replicas(self.access().replicas).build()?;
-        let participant = self.nodes.iter().find_map(|node| match &node.program {
-            Program::Participant(config) => Some((config.name.clone(), config.listen.to_string())),
-            Program::Replica(_) => None,
-        });
+        let participant = self.participants().next();
         let participant = participant.context("there is no participant")?;
         Ok(Application::new(client, participant, scans_first))
     }
@@ -264,8 +280,11 @@ impl Cluster {
             let node = &mut self.nodes[id];
             node.run(self.now).with_context(|| node.name.clone())?;
         }
-        set_running(self.nodes.len());
         host::set_ahead(0);
+        if let Some(copies) = &mut self.copies {
+            copies.run(self.now)?;
+        }
+        set_running(self.nodes.len());
         advance(&self.clients, self.now);
         self.judge.verdict()
     }
@@ -283,6 +302,7 @@ impl Cluster {
     }
 
     fn pass_a_moment(&mut self) -> anyhow::Result<()> {
+        self.copies.iter_mut().for_each(Copies::flush);
         self.run_to(self.now + 50 * TICK)
     }
 
@@ -311,6 +331,10 @@ impl Cluster {
     fn open(&self) -> Option<String> {
         if self.is_replacing() {
             return Some("the operator is not done".to_owned());
+        }
+        let copies = self.copies.as_ref().filter(|_| self.forgets);
+        if let Some(txn) = copies.and_then(Copies::unfinished) {
+            return Some(format!("the copies have not finished {txn}"));
         }
         self.nodes.iter().find_map(|node| {
             let allowed = match &node.program {
@@ -398,6 +422,7 @@ impl Cluster {
                     }
                     node.end(End::PowerLost, self.now + lasts);
                 }
+                self.copies.iter_mut().for_each(|copies| copies.kill(until));
             }
             Kind::LostFolder => self.lose_folder(id, until),
             Kind::Upgrade => {

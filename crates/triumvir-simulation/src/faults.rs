@@ -75,7 +75,7 @@ const KINDS: [Kind; 17] = [
     Kind::Upgrade,
 ];
 
-/// The maximum number of faults in one simulation.
+/// The maximum number of faults in one simulation, without those of copies.
 pub(crate) const FAULTS_MAX: usize = 14;
 
 /// How many simulations lose their cluster.
@@ -146,12 +146,18 @@ pub(crate) fn goes_back(seed: u64) -> bool {
     seed % 16 == 4
 }
 
+/// Whether one participant runs as copies.
+pub(crate) fn has_copies(seed: u64) -> bool {
+    seed % 5 == 2 && !is_split(seed) && !goes_back(seed)
+}
+
 /// The faults of a simulation, in the order of their beginning.
 pub(crate) fn plan(seed: u64, nodes: usize, within: Duration) -> Vec<Fault> {
     let mut random = StdRng::seed_from_u64(seed);
     let has_storm = has_storm(seed);
-    // A storm needs a cluster that works for most of the time. So do sagas that are to get ahead of a backup.
-    let most = if has_storm || loses_sagas(seed) {
+    // A storm needs a cluster that works for most of the time. So do the faults of copies, and sagas that are to get
+    // ahead of a backup.
+    let most = if has_storm || has_copies(seed) || loses_sagas(seed) {
         3
     } else {
         FAULTS_MAX - 2

@@ -4,6 +4,7 @@
 //! Transactions do not depend on each other, so each has its own [`Case`], and a step costs only the cases that it touches.
 
 mod case;
+mod copies;
 mod split;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +19,7 @@ use triumvir_replica::Observer;
 use triumvir_storage::WeakDatabase;
 
 use self::case::Case;
+use self::copies::Holders;
 use self::split::Split;
 use crate::network::NodeId;
 
@@ -39,7 +41,10 @@ struct State {
     released: Option<Vec<(TxnId, Digest, Message)>>,
     /// Takes the place of the cases when there are two clusters.
     split: Option<Split>,
+    holders: Holders,
     violation: Option<anyhow::Error>,
+    /// Whether the invariants need not hold any more.
+    is_adjourned: bool,
 }
 
 /// The present process of a replica.
@@ -77,6 +82,14 @@ impl Judge {
     /// A participant sends a message.
     pub(crate) fn sent(&self, node: NodeId, txn: TxnId, digest: Digest, message: &Message) {
         let mut state = self.lock();
+        if state.holders.is_late(node, message) {
+            return;
+        }
+        if state.holders.is_in_false_doubt(node, txn, message) {
+            let violation =
+                anyhow!("a new holder sends {message:?} about {txn}, whose work is committed");
+            state.violation.get_or_insert(violation);
+        }
         if let Some(released) = &mut state.released {
             released.push((txn, digest, message.clone()));
         } else if let Some(id) = state.ids.get(&node).copied() {
@@ -155,11 +168,23 @@ impl Judge {
         Some(state.disks[state.ids.get(&node)?].branches.clone())
     }
 
+    /// Something else has gone wrong.
+    pub(crate) fn report(&self, violation: anyhow::Error) {
+        self.lock().violation.get_or_insert(violation);
+    }
+
+    /// From now on, the invariants need not hold.
+    pub(crate) fn adjourn(&self) {
+        self.lock().is_adjourned = true;
+    }
+
     /// # Errors
     ///
     /// An invariant does not hold.
     pub(crate) fn verdict(&self) -> anyhow::Result<()> {
-        self.lock().violation.take().map_or(Ok(()), Err)
+        let mut state = self.lock();
+        let violation = state.violation.take().filter(|_| !state.is_adjourned);
+        violation.map_or(Ok(()), Err)
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -242,7 +267,9 @@ impl State {
         }
         let horizons = self.disks.iter().map(|(id, disk)| (*id, disk.horizon));
         let new = || Case::new(txn, &self.decisions, horizons);
-        if let Err(violation) = step(self.cases.entry(txn).or_insert_with(new)) {
+        let case = self.cases.entry(txn).or_insert_with(new);
+        case.in_tables = self.holders.participant;
+        if let Err(violation) = step(case) {
             self.violation.get_or_insert(violation);
         }
     }

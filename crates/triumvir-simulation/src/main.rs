@@ -7,6 +7,7 @@
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
 mod cluster;
+mod copies;
 mod disk;
 mod faults;
 mod host;
@@ -109,7 +110,10 @@ impl Scenario {
 
 /// The rules that can be broken.
 fn rules() -> impl Iterator<Item = &'static str> {
-    Rules::NAMES.iter().copied().chain([FORCE, SCAN_FIRST])
+    let of_protocol = Rules::NAMES.iter().copied();
+    of_protocol
+        .chain([FORCE, SCAN_FIRST])
+        .chain(copies::rules())
 }
 
 fn main() -> anyhow::Result<()> {
@@ -148,6 +152,7 @@ fn one(seed: u64, args: &Args) -> bool {
         rate: scenario.rate,
         lies: scenario.broken.as_deref() == Some(FORCE),
         scans_first: scenario.broken.as_deref() == Some(SCAN_FIRST),
+        broken: scenario.broken.clone(),
         folder: folder.clone(),
     };
     if let Some(rule) = scenario

@@ -58,6 +58,8 @@ struct State {
     next: u64,
     /// Ways on which nothing arrives, each with its end.
     cut: BTreeMap<(NodeId, NodeId), Duration>,
+    /// Where the connections of a process to an address really go.
+    forwarded: BTreeMap<(NodeId, SocketAddr), SocketAddr>,
     trace: Trace,
 }
 
@@ -111,6 +113,7 @@ impl Network {
             connections: BTreeMap::new(),
             next: 0,
             cut: BTreeMap::new(),
+            forwarded: BTreeMap::new(),
             trace,
         })))
     }
@@ -120,6 +123,11 @@ impl Network {
         let mut state = self.lock();
         let end = state.cut.entry((from, to)).or_default();
         *end = until.max(*end);
+    }
+
+    /// From now on, `node` reaches `to` when it connects to `address`.
+    pub(crate) fn forward(&self, node: NodeId, address: SocketAddr, to: SocketAddr) {
+        self.lock().forwarded.insert((node, address), to);
     }
 
     /// Breaks the connections of `node`, or those with `other`. What is on its way is lost.
@@ -189,7 +197,8 @@ impl Network {
     /// One attempt to connect. `None` if no answer arrives.
     fn attempt(&self, from: NodeId, address: SocketAddr) -> Option<io::Result<SimulatedStream>> {
         let mut state = self.lock();
-        let Some((to, listener)) = state.listeners.get(&address) else {
+        let address = state.forwarded.get(&(from, address)).unwrap_or(&address);
+        let Some((to, listener)) = state.listeners.get(address) else {
             return Some(Err(io::ErrorKind::ConnectionRefused.into()));
         };
         let (to, listener) = (*to, listener.clone());

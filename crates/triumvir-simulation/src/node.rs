@@ -279,11 +279,7 @@ impl Node {
 
     /// A three-phase transaction for which a participant holds locks, with its state.
     pub(crate) fn waiting(&self) -> Option<String> {
-        let (txn, branch) = self.branches()?.into_iter().find(|(_, branch)| {
-            let live = branch.live();
-            live.is_some_and(|(terms, _)| terms.mode == Mode::ThreePhase)
-        })?;
-        Some(format!("{txn}: {:?}", branch.state))
+        waiting(self.branches()?)
     }
 
     /// Whether the process waits for a write.
@@ -370,6 +366,15 @@ impl Node {
     pub(crate) fn fail_disk(&self) {
         self.folder.fail();
     }
+}
+
+/// One of `branches` that holds locks for a three-phase transaction, with its state.
+pub(crate) fn waiting(branches: BTreeMap<TxnId, Branch>) -> Option<String> {
+    let (txn, branch) = branches.into_iter().find(|(_, branch)| {
+        let live = branch.live();
+        live.is_some_and(|(terms, _)| terms.mode == Mode::ThreePhase)
+    })?;
+    Some(format!("{txn}: {:?}", branch.state))
 }
 
 fn described(ended: Result<(), impl Into<anyhow::Error>>) -> String {

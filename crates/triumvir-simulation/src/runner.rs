@@ -8,7 +8,7 @@ use std::time::Instant;
 use anyhow::{Context as _, ensure};
 
 use crate::faults::FAULTS_MAX;
-use crate::{Scenario, rules};
+use crate::{Scenario, copies, rules};
 
 /// Simulates `count` seeds from `start`. Returns whether all went well. Ends at the first failure.
 pub(crate) fn run(start: u64, count: u64, scenario: &Scenario) -> anyhow::Result<bool> {
@@ -85,7 +85,7 @@ fn first_failure(
 fn shrink(seed: u64, mut scenario: Scenario) -> anyhow::Result<Scenario> {
     let fails =
         |scenario: &Scenario| Ok::<_, anyhow::Error>(!simulate(seed, scenario)?.status.success());
-    for fault in 0..FAULTS_MAX {
+    for fault in 0..FAULTS_MAX + copies::faults::FAULTS_MAX {
         let mut smaller = scenario.clone();
         smaller.without.push(fault);
         if fails(&smaller)? {

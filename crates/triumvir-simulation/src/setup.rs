@@ -80,6 +80,21 @@ pub(crate) fn spare_address() -> SocketAddr {
     address(0)
 }
 
+/// Takes the last participant out of `programs`, so that it can run as copies.
+pub(crate) fn take_participant(
+    programs: &mut Vec<(String, Program)>,
+) -> anyhow::Result<triumvir_participant::Config> {
+    match programs.pop() {
+        Some((_, Program::Participant(config))) => Ok(config),
+        _ => anyhow::bail!("the last program is no participant"),
+    }
+}
+
+/// The address of a further copy.
+pub(crate) fn copy_address(number: usize) -> SocketAddr {
+    address(300 + number as u64)
+}
+
 /// In some clusters, participants are impatient, so that they often ask their peers and fence.
 fn timers(is_hasty: bool, random: &mut StdRng) -> triumvir_participant::Timers {
     let mut timers = triumvir_participant::Timers::default();

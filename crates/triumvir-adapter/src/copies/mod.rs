@@ -13,7 +13,8 @@ use std::io;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use tokio::runtime::{self, Runtime};
+use futures::future::LocalBoxFuture;
+use tokio::runtime::{self, Handle, Runtime};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 use triumvir_participant::tables::{BranchRow, Changes, Prune, Stored, Wanted};
@@ -121,6 +122,12 @@ pub trait Host: Send + Sync + 'static {
 
     /// Called when a worker thread of a term begins.
     fn begin_worker(&self) {}
+
+    /// A new runtime in place of the threads of a term. The simulation ends its tasks at [`term_ended`](Self::term_ended).
+    #[doc(hidden)]
+    fn simulated_runtime(&self) -> Option<Handle> {
+        None
+    }
 }
 
 /// What a copy does.
@@ -170,12 +177,14 @@ impl Running {
     ///
     /// A setting is invalid, the certificate cannot be used, or the port is taken.
     pub fn start<S: JournalServer, R: Resource>(
-        settings: Settings,
+        mut settings: Settings,
         server: S,
         host: Arc<dyn Host>,
         build: impl Fn(Term<S::Facts>) -> Result<Builder<R>, String> + Send + Sync + 'static,
     ) -> Result<Self, StartError> {
-        let copy = standby::Copy::new(settings, server, host, term::erase(build))?;
+        let port = standby::keep_port(&mut settings.participant)?;
+        let mut copy = standby::Copy::new(settings, server, host, term::erase(build))?;
+        copy.port = Some(port);
         let (state, address, listen) = (copy.state(), copy.address(), copy.listen());
         let (stop, stopped) = oneshot::channel();
         let started = own_runtime().and_then(|runtime| {
@@ -207,6 +216,27 @@ impl Running {
         drop(self.stop);
         while self.state.changed().await.is_ok() {}
     }
+}
+
+/// Like [`Running::start`], without threads and sockets. Returns what the copy does, and its task, which never ends.
+///
+/// # Errors
+///
+/// A setting is invalid.
+#[doc(hidden)]
+pub fn run_in_simulation<S: JournalServer, R: Resource>(
+    settings: Settings,
+    server: S,
+    host: Arc<dyn Host>,
+    build: impl Fn(Term<S::Facts>) -> Result<Builder<R>, String> + Send + Sync + 'static,
+) -> Result<(watch::Receiver<State>, LocalBoxFuture<'static, ()>), StartError> {
+    let copy = standby::Copy::new(settings, server, host, term::erase(build))?;
+    let state = copy.state();
+    let task = async move {
+        let (_stop, stopped) = oneshot::channel();
+        copy.run(stopped).await;
+    };
+    Ok((state, Box::pin(task)))
 }
 
 /// The next multiple of `period`. All copies of a process wake together, which takes less CPU time than one by one.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::net::TcpSocket;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, sleep_until};
-use triumvir_participant::StartError;
+use triumvir_participant::{Config, StartError};
 use triumvir_transport::Credentials;
 
 use super::announce::{self, Leader};
@@ -51,7 +51,7 @@ pub(super) struct Copy<S: JournalServer> {
     credentials: Credentials,
     state: watch::Sender<State>,
     /// Keeps the port between the terms, so that its address stays the same. It refuses connections.
-    _port: TcpSocket,
+    pub(super) port: Option<TcpSocket>,
 }
 
 impl<S: JournalServer> Copy<S> {
@@ -63,18 +63,9 @@ impl<S: JournalServer> Copy<S> {
     ) -> Result<Self, StartError> {
         let config = &mut settings.participant;
         config.data = "unused".into();
-        let listen = config.listen;
-        let (port, local) =
-            reserve(listen).map_err(|source| StartError::Listen { listen, source })?;
-        config.listen = local;
-        // Port 0 stands for the port that was chosen.
-        let given = config.advertise.as_deref();
-        if let Some(host) = given.and_then(|given| given.strip_suffix(":0")) {
-            config.advertise = Some(format!("{host}:{}", local.port()));
-        }
         config.check()?;
         let credentials = config.credentials()?;
-        config.advertise.get_or_insert_with(|| local.to_string());
+        config.advertise.get_or_insert(config.listen.to_string());
         Ok(Self {
             settings,
             server,
@@ -83,7 +74,7 @@ impl<S: JournalServer> Copy<S> {
             leader: Leader::default(),
             credentials,
             state: watch::Sender::new(State::Starting),
-            _port: port,
+            port: None,
         })
     }
 
@@ -208,6 +199,19 @@ impl<S: JournalServer> Copy<S> {
         }
         self.state.send_replace(state);
     }
+}
+
+/// Reserves the port of a copy, and puts it into `config`.
+pub(super) fn keep_port(config: &mut Config) -> Result<TcpSocket, StartError> {
+    let listen = config.listen;
+    let (port, local) = reserve(listen).map_err(|source| StartError::Listen { listen, source })?;
+    config.listen = local;
+    // Port 0 stands for the port that was chosen.
+    let given = config.advertise.as_deref();
+    if let Some(host) = given.and_then(|given| given.strip_suffix(":0")) {
+        config.advertise = Some(format!("{host}:{}", local.port()));
+    }
+    Ok(port)
 }
 
 /// Binds `address` without listening. The listener of a term can bind it, too.

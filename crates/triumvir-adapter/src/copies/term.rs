@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use tokio::runtime::{self, Runtime};
+use tokio::runtime::{self, Handle, Runtime};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use triumvir_participant::tables::{Changes, Job, Stored, Tables};
@@ -147,11 +147,10 @@ impl<S: JournalServer> Copy<S> {
             Ok(begun) => begun,
             Err(end) => return end,
         };
-        let mut threads = match threads(self.host.clone()) {
-            Ok(runtime) => Threads(Some(runtime)),
+        let (mut threads, runtime) = match threads(self.host.clone()) {
+            Ok(started) => started,
             Err(error) => return End::Trouble(format!("cannot start threads: {error}")),
         };
-        let runtime = threads.0.as_ref().expect("it was just set");
         let participant = runtime.spawn((self.start)(term));
         let end = tokio::select! {
             why = self.serve(&mut connection, &mut queue, memory) => why.into(),
@@ -178,10 +177,11 @@ impl<S: JournalServer> Copy<S> {
     ) -> Result<(Begun<S::Facts>, Option<Version>), End> {
         reach("copy::after-lock");
         let facts = self.server.begin(connection).await?;
-        reach("copy::before-first-write");
-        // The last write of the former holder may be visible here and missing on a standby server. Not after this one.
-        let first = Changes::of_new_holder(&self.address());
-        self.server.write(connection, &first).await?;
+        if reach("copy::before-first-write") {
+            // The last write of the former holder may be visible here and missing on a standby server. Not after this one.
+            let first = Changes::of_new_holder(&self.address());
+            self.server.write(connection, &first).await?;
+        }
         let mut stored = self.server.load(connection).await?;
         reach("copy::after-load");
         if memory.is_about_to_replace() && memory.refused == Some(version(&stored)) {
@@ -278,14 +278,19 @@ fn after(error: &RunError, journal: Option<Version>, memory: &mut Memory) -> End
     }
 }
 
-fn threads(host: Arc<dyn Host>) -> std::io::Result<Runtime> {
+fn threads(host: Arc<dyn Host>) -> std::io::Result<(Threads, Handle)> {
+    if let Some(runtime) = host.simulated_runtime() {
+        return Ok((Threads(None), runtime));
+    }
     let mut builder = runtime::Builder::new_multi_thread();
     // One worker is busy with the owner task, so another one must serve connections.
     builder.worker_threads(2).on_thread_start(move || {
         host.enter_thread();
         host.begin_worker();
     });
-    builder.thread_name("triumvir-term").enable_all().build()
+    let runtime = builder.thread_name("triumvir-term").enable_all().build()?;
+    let handle = runtime.handle().clone();
+    Ok((Threads(Some(runtime)), handle))
 }
 
 /// The text of an error, with its causes.
@@ -297,8 +302,12 @@ fn explain(error: &dyn Error) -> String {
         .join(": ")
 }
 
-fn reach(point: &str) {
+/// Whether the step after a failpoint is taken. Only the simulator leaves one out.
+fn reach(point: &str) -> bool {
     #[cfg(feature = "failpoints")]
-    triumvir_participant::failpoint::reach(point);
+    if !triumvir_participant::failpoint::reach(point) {
+        return false;
+    }
     let _ = point;
+    true
 }

@@ -7,8 +7,9 @@ use anyhow::ensure;
 use rand::RngExt as _;
 
 use super::Cluster;
+use crate::copies::Copies;
 use crate::disk::End;
-use crate::node::Node;
+use crate::node::{Node, waiting};
 use crate::post::Weather;
 
 /// How long the others may take. With the usual timers, participants need about 20 seconds to end everything.
@@ -35,16 +36,26 @@ impl Cluster {
     /// The participants must end everything that they have prepared among themselves.
     fn without_replicas(&mut self) -> anyhow::Result<()> {
         // A participant that has just started does not know yet whether it may speak about what it has not stored.
-        let all_run = |nodes: &[Node]| nodes.iter().all(Node::is_registered);
-        if !all_run(&self.nodes) {
+        let all_run = |cluster: &Self| {
+            cluster.nodes.iter().all(Node::is_registered)
+                && cluster.copies.iter().all(Copies::is_registered)
+        };
+        if !all_run(self) {
             return Ok(());
         }
         self.without(Node::is_replica, |cluster| {
-            let waiting = cluster.nodes.iter().find_map(|node| {
-                let (name, one) = (&node.name, node.waiting()?);
-                Some(format!("without replicas, {name} still waits for {one}"))
+            let nodes = cluster
+                .nodes
+                .iter()
+                .map(|node| (&node.name, node.waiting()));
+            let copies = cluster
+                .copies
+                .iter()
+                .map(|copies| (&copies.config.name, waiting(copies.live())));
+            let waiting = nodes.chain(copies).find_map(|(name, one)| {
+                Some(format!("without replicas, {name} still waits for {}", one?))
             });
-            waiting.filter(|_| all_run(&cluster.nodes))
+            waiting.filter(|_| all_run(cluster))
         })
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::ensure;
+use anyhow::{bail, ensure};
 use triumvir_protocol::invariants::{self, History, SentAnswer, Stored, View};
 use triumvir_protocol::{
     Accepted, Answer, Ballot, Branch, BranchState, Commits, Decision, Decisions, Digest, Horizon,
@@ -20,7 +20,11 @@ pub(super) struct Case {
     is_lost: bool,
     /// The ballots at which a participant has accepted abort.
     fences: BTreeSet<Ballot>,
+    /// The last ballot at which the coordinator has accepted commit.
+    commit: Option<Ballot>,
     disks: BTreeMap<ParticipantId, Disk>,
+    /// The participant whose journal is in tables.
+    pub(super) in_tables: Option<ParticipantId>,
 }
 
 /// What a participant has stored, without other transactions.
@@ -49,6 +53,8 @@ impl Case {
             decisions: only(txn, decisions),
             is_lost: false,
             fences: BTreeSet::new(),
+            commit: None,
+            in_tables: None,
             disks: horizons.map(|(id, at)| (id, disk(at))).collect(),
         };
         case.check(Vec::new()).expect("nothing has happened yet");
@@ -62,6 +68,8 @@ impl Case {
         ensure!(!is_reopened, "{txn} had ended, and is open again");
         self.decisions = only(txn, decisions);
         self.is_lost |= decisions.past().bound.covers(txn);
+        let commit = self.recorded().filter(|new| new.value == Decision::Commit);
+        self.commit = commit.map(|new| new.ballot).or(self.commit);
         // A ballot takes the value of the highest one before it. Those of participants have only abort.
         if let Some((old, new)) = before.zip(self.recorded()) {
             let mut fences = self.fences.iter();
@@ -117,6 +125,61 @@ impl Case {
             })
     }
 
+    /// A holder has written `branch`, and has not lived to send what depends on it. If it is aborted, the same write
+    /// may have had the acceptance of the coordinator's abort.
+    pub(super) fn unanswered(
+        &mut self,
+        id: ParticipantId,
+        branch: Option<&Branch>,
+    ) -> anyhow::Result<()> {
+        let is_aborted = branch.is_some_and(|branch| branch.state == BranchState::Aborted);
+        match self.recorded().zip(self.promised(id)) {
+            Some((
+                Accepted {
+                    ballot,
+                    value: Decision::Abort,
+                },
+                promised,
+            )) if is_aborted && ballot >= promised => self.accept_abort(id, ballot),
+            _ => Ok(()),
+        }
+    }
+
+    /// A participant has committed its work in the database of its journal. That is its acceptance, although the row
+    /// stays as it is.
+    pub(super) fn committed(&mut self, id: ParticipantId) -> anyhow::Result<()> {
+        let (txn, promised) = (self.txn, self.promised(id));
+        let disk = self.disks.entry(id).or_default();
+        let Some(row) = disk.branches.get(&txn).cloned() else {
+            bail!("{id} commits the work of {txn}, which has no row");
+        };
+        disk.effects.insert((txn, row.digest), Decision::Commit);
+        let ballot = self.commit.filter(|ballot| Some(*ballot) >= promised);
+        let (Some(ballot), BranchState::Prepared { terms, age, .. }) = (ballot, row.state.clone())
+        else {
+            let known = self.history.known_outcomes(txn, row.digest);
+            ensure!(
+                known.contains(&Decision::Commit),
+                "{id} commits the work of {txn}, whose row is {:?}",
+                row.state
+            );
+            return self.check(Vec::new());
+        };
+        // The history learns of an acceptance only from a branch. The step back to the row is no step of the participant.
+        let state = BranchState::PreCommitted { terms, age, ballot };
+        disk.branches.insert(
+            txn,
+            Branch {
+                state,
+                ..row.clone()
+            },
+        );
+        let accepted = self.check(Vec::new());
+        self.disks.entry(id).or_default().branches.insert(txn, row);
+        let _ = self.check(Vec::new());
+        accepted
+    }
+
     /// A participant sends a message, which must agree with its disk.
     pub(super) fn sent(
         &mut self,
@@ -126,6 +189,7 @@ impl Case {
     ) -> anyhow::Result<()> {
         let txn = self.txn;
         match message {
+            Message::Answer(answer) if self.is_backed_by_tables(from, digest, answer) => Ok(()),
             Message::Answer(answer) => self.check(vec![SentAnswer {
                 from,
                 txn,
@@ -147,6 +211,32 @@ impl Case {
             );
         }
         Ok(())
+    }
+
+    /// Whether a journal in tables allows an `answer` that a data directory with the same branch does not.
+    fn is_backed_by_tables(&self, from: ParticipantId, digest: Digest, answer: &Answer) -> bool {
+        let disk = self
+            .disks
+            .get(&from)
+            .filter(|_| self.in_tables == Some(from));
+        disk.is_some_and(|disk| match answer {
+            // The commit is the acceptance.
+            Answer::Ack { ballot } => {
+                disk.effects.get(&(self.txn, digest)) == Some(&Decision::Commit)
+                    && Some(*ballot) <= self.commit
+            }
+            // An ended row outlives its branch.
+            Answer::Forgotten { horizon } => *horizon <= disk.horizon && disk.locked.is_empty(),
+            _ => false,
+        })
+    }
+
+    /// What the branch of `id` has promised, if it is prepared.
+    fn promised(&self, id: ParticipantId) -> Option<Ballot> {
+        match self.disks.get(&id)?.branches.get(&self.txn)?.state {
+            BranchState::Prepared { promised, .. } => Some(promised),
+            _ => None,
+        }
     }
 
     /// What the coordinator has accepted, while the record is open.

@@ -133,6 +133,7 @@ const TABLE: &[(&str, &[&str])] = &[
             "replica",
             "client",
             "participant",
+            "adapter",
             "chaos",
             "wire",
         ],

@@ -1,0 +1,257 @@
+//! A participant that runs as several copies (docs/internals/copies.md). The copies, their journal and the participant
+//! are the shipped code. The database server and the resource whose work is there are simulated.
+
+pub(crate) mod faults;
+mod journal;
+mod process;
+mod resource;
+mod server;
+mod tables;
+mod writer;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom as _;
+use rand::{RngExt as _, SeedableRng as _};
+use tokio::runtime::Runtime;
+use triumvir_adapter::copies::{Settings, State};
+use triumvir_participant::Config;
+use triumvir_protocol::{Branch, TxnId};
+
+use self::faults::{Fault, Kind};
+use self::process::Process;
+use self::server::{CALL_TIMEOUT, Server, Way};
+use crate::judge::Judge;
+use crate::network::{Network, NodeId};
+use crate::node::{advance, runtime};
+use crate::post::Post;
+use crate::setup::copy_address;
+use crate::trace::Trace;
+
+/// Breaks rule 1 of copies: each write has a connection of its own.
+const WRITE_WITHOUT_LOCK: &str = "write_without_lock";
+/// Breaks rule 2: the sessions of former holders go on.
+const KEEP_SESSIONS: &str = "keep_sessions";
+/// Breaks rule 3: a connection for work does not check that its term has the lock.
+const SKIP_LOCK_CHECK: &str = "skip_lock_check";
+/// Breaks rule 8: a commit that is found done is acknowledged without a row.
+const TRUST_FOUND_COMMIT: &str = "trust_found_commit";
+/// The switches for rules 4, 5 and 7, each with the failpoint at which the shipped code leaves a step out.
+const FAILPOINTS: [(&str, &str); 3] = [
+    ("skip_first_write", "copy::before-first-write"),
+    ("ignore_ended_rows", "copy::read-ended"),
+    ("ignore_fate", "copy::ask-fate"),
+];
+
+/// The switches that break rules of copies. Those for rules 6 and 10 belong to the protocol.
+pub(crate) fn rules() -> impl Iterator<Item = &'static str> {
+    let simulated = [
+        WRITE_WITHOUT_LOCK,
+        KEEP_SESSIONS,
+        SKIP_LOCK_CHECK,
+        TRUST_FOUND_COMMIT,
+    ];
+    simulated
+        .into_iter()
+        .chain(FAILPOINTS.map(|(rule, _)| rule))
+}
+
+/// All copies, and their database.
+pub(crate) struct Copies {
+    /// The participant. Clients reach the holder at its address.
+    pub(crate) config: Config,
+    processes: Vec<Process>,
+    server: Server,
+    server_runtime: Runtime,
+    /// The copy to which the clients are connected.
+    holder: Option<NodeId>,
+    /// The id of the clients. All other processes have lower ones, and the copies have higher ones.
+    clients: NodeId,
+    /// Faults that have not happened yet, with their numbers.
+    faults: Vec<(usize, Fault)>,
+    random: StdRng,
+    network: Network,
+    judge: Judge,
+    trace: Trace,
+}
+
+impl Copies {
+    /// Two or three copies of the participant `config`, which break the rule `broken` if it is one of copies.
+    pub(crate) fn new(
+        seed: u64,
+        config: Config,
+        clients: NodeId,
+        broken: Option<&str>,
+        (network, post, trace, judge): (Network, Post, Trace, Judge),
+    ) -> anyhow::Result<Self> {
+        let mut random = StdRng::seed_from_u64(seed);
+        if let Some((_, point)) = FAILPOINTS.iter().find(|(rule, _)| Some(*rule) == broken) {
+            fail::cfg(*point, "return(drop)").map_err(anyhow::Error::msg)?;
+        }
+        let broken = rules().find(|rule| Some(*rule) == broken);
+        let server_runtime = runtime();
+        let handle = server_runtime.handle().clone();
+        let server = Server::new(random.random(), &config, handle, broken, judge.clone())?;
+        // Otherwise the store is in the tables of the journal, like the outbox for a broker.
+        let has_work = random.random_bool(0.8);
+        let takeover_after = Duration::from_millis([150, 150, 750][random.random_range(0..3)]);
+        let processes = (0..random.random_range(2..=3)).map(|number| {
+            let listen = if number == 0 {
+                config.listen
+            } else {
+                copy_address(number)
+            };
+            let settings = Settings {
+                participant: Config {
+                    listen,
+                    ..config.clone()
+                },
+                takeover_after,
+                survives: |_| false,
+                dev: None,
+            };
+            let world = (server.clone(), network.clone(), post.clone());
+            Process::new(clients + 1 + number, settings, has_work, world)
+        });
+        Ok(Self {
+            processes: processes.collect(),
+            config,
+            server,
+            server_runtime,
+            holder: None,
+            clients,
+            faults: Vec::new(),
+            random,
+            network,
+            judge,
+            trace,
+        })
+    }
+
+    /// Each of the `faults` will hit the first statement of its kind in its time.
+    pub(crate) fn expect(&mut self, faults: Vec<(usize, Fault)>) {
+        self.faults = faults;
+    }
+
+    /// Lets the copies and the server run until `now`.
+    ///
+    /// # Errors
+    ///
+    /// A copy cannot start.
+    pub(crate) fn run(&mut self, now: Duration) -> anyhow::Result<()> {
+        let mut order: Vec<_> = (0..self.processes.len()).collect();
+        order.shuffle(&mut self.random);
+        for number in order {
+            self.processes[number].run(now)?;
+        }
+        for sent in self.server.take_sent() {
+            self.trace.note(now, || format!("{sent:?}"));
+            let hits = |(_, fault): &(usize, Fault)| fault.hits(sent.statement, now);
+            if let Some(place) = self.faults.iter().position(hits) {
+                let (number, fault) = self.faults.remove(place);
+                self.trace
+                    .note(now, || format!("fault {number}: {fault:?}"));
+                self.cause(fault, sent.node, sent.session, now);
+            }
+        }
+        self.server.begin_tick(now);
+        advance(&self.server_runtime, now);
+        let holder = self.server.holder();
+        if let Some(node) = holder.filter(|_| holder != self.holder) {
+            self.trace.note(now, || format!("{node} has the lock"));
+            self.lead_clients_to(node);
+        }
+        Ok(())
+    }
+
+    /// A former holder may serve old values, so clients read only at the present one.
+    fn lead_clients_to(&mut self, holder: NodeId) {
+        if let Some(former) = self.holder.replace(holder) {
+            self.network.break_connections(former, Some(self.clients));
+        }
+        let to = self.process(holder).address();
+        for process in &self.processes {
+            self.network.forward(self.clients, process.address(), to);
+        }
+    }
+
+    fn process(&mut self, node: NodeId) -> &mut Process {
+        &mut self.processes[node - self.clients - 1]
+    }
+
+    fn cause(&mut self, fault: Fault, node: NodeId, session: u64, now: Duration) {
+        let until = now + fault.lasts;
+        if fault.is_late {
+            self.server.hold_up(session, Way::There, until);
+        }
+        if fault.resets {
+            self.server.reset(session);
+        }
+        match fault.kind {
+            Kind::Kill => self.process(node).kill(until),
+            Kind::Pause => {
+                self.process(node).pause(until);
+                self.server.silence_lock(until + fault.lasts / 4);
+            }
+            Kind::Cut => self.server.cut(node, until),
+            Kind::SilentLock => self.server.silence_lock(until),
+            Kind::LostAnswer => self
+                .server
+                .hold_up(session, Way::Back, until + CALL_TIMEOUT),
+            Kind::Restart => self.server.end_all_sessions(),
+            Kind::SlowStandby => self.server.stall_standby(until),
+            Kind::Isolation => {
+                for other in 0..self.clients {
+                    self.network.cut(node, other, until);
+                    self.network.cut(other, node, until);
+                }
+            }
+        }
+    }
+
+    /// Kills all copies. They start again at `starts`.
+    pub(crate) fn kill(&mut self, starts: Duration) {
+        self.processes.iter_mut().for_each(|one| one.kill(starts));
+    }
+
+    /// Has the holder write what waits for another write, which may not come any more.
+    pub(crate) fn flush(&mut self) {
+        self.processes.iter_mut().for_each(Process::flush);
+    }
+
+    /// Whether the cluster has accepted the copy that has the lock.
+    pub(crate) fn is_registered(&self) -> bool {
+        let holder = self.server.holder();
+        let mut holders = self.processes.iter().filter(|one| Some(one.id) == holder);
+        holders.any(|one| one.state() == Some(State::Holder { registered: true }))
+    }
+
+    /// Whether the cluster refuses the journal.
+    pub(crate) fn is_refused(&self) -> bool {
+        let mut states = self.processes.iter().filter_map(Process::state);
+        states.any(|state| matches!(state, State::Refused(_)))
+    }
+
+    /// The live branches in the journal.
+    pub(crate) fn live(&self) -> BTreeMap<TxnId, Branch> {
+        let branches = self.holder.and_then(|holder| self.judge.branches(holder));
+        let mut branches = branches.unwrap_or_default();
+        branches.retain(|_, branch| branch.is_live());
+        branches
+    }
+
+    /// A transaction that has a live branch, or prepared work.
+    pub(crate) fn unfinished(&self) -> Option<TxnId> {
+        let prepared = self.server.lock().prepared.keys().next().copied();
+        prepared.or(self.live().into_keys().next())
+    }
+
+    /// Restores the tables as they were before the last commit, and starts all copies again. Returns false if nothing
+    /// was committed.
+    pub(crate) fn go_back(&mut self, now: Duration) -> bool {
+        self.kill(now);
+        self.server.restore()
+    }
+}

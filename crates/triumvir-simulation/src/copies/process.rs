@@ -1,0 +1,212 @@
+//! The process of one copy. Like the real one, it has a runtime for the connection with the lock, and one for each term.
+
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures::future::LocalBoxFuture;
+use tokio::runtime::{Handle, Runtime};
+use tokio::sync::watch;
+use triumvir_adapter::copies::{Host, Settings, State, Term, run_in_simulation};
+use triumvir_participant::{self as participant, KvConfig, KvResource};
+
+use super::journal::Journal;
+use super::resource::Adapter;
+use super::server::Server;
+use super::writer::Writer;
+use crate::host;
+use crate::network::{Network, NodeId, set_running};
+use crate::node::{advance, runtime};
+use crate::post::Post;
+
+/// A copy that is started again whenever it is killed.
+pub(super) struct Process {
+    pub(super) id: NodeId,
+    settings: Settings,
+    /// Whether the server also has the work of the participant.
+    has_work: bool,
+    running: Option<Running>,
+    /// Until when it does not run, because it is paused or killed.
+    rests: Duration,
+    server: Server,
+    network: Network,
+    post: Post,
+}
+
+struct Running {
+    task: LocalBoxFuture<'static, ()>,
+    runtime: Runtime,
+    state: watch::Receiver<State>,
+    term: Arc<Threads>,
+    /// Up to this time it has run.
+    ran: Duration,
+}
+
+/// What stands for the threads of the present term.
+#[derive(Default)]
+struct Threads {
+    runtime: Mutex<Option<Runtime>>,
+    writer: Mutex<Option<Writer>>,
+    has_ended: AtomicBool,
+}
+
+impl Host for Threads {
+    fn simulated_runtime(&self) -> Option<Handle> {
+        Some(lock(&self.runtime).insert(runtime()).handle().clone())
+    }
+
+    fn term_ended(&self) {
+        self.has_ended.store(true, Relaxed);
+    }
+}
+
+impl Process {
+    pub(super) fn new(
+        id: NodeId,
+        settings: Settings,
+        has_work: bool,
+        (server, network, post): (Server, Network, Post),
+    ) -> Self {
+        Self {
+            id,
+            settings,
+            has_work,
+            running: None,
+            rests: Duration::ZERO,
+            server,
+            network,
+            post,
+        }
+    }
+
+    pub(super) fn address(&self) -> SocketAddr {
+        self.settings.participant.listen
+    }
+
+    /// `None` if it does not run.
+    pub(super) fn state(&self) -> Option<State> {
+        Some(self.running.as_ref()?.state.borrow().clone())
+    }
+
+    /// Lets the process run until `now`.
+    pub(super) fn run(&mut self, now: Duration) -> anyhow::Result<()> {
+        if now < self.rests {
+            return Ok(());
+        }
+        set_running(self.id);
+        let Some(running) = &mut self.running else {
+            self.running = Some(self.start(now)?);
+            return Ok(());
+        };
+        let term = running.term.clone();
+        if self.rests > running.ran {
+            // All timers that have expired meanwhile are late.
+            for runtime in lock(&term.runtime).iter().chain([&running.runtime]) {
+                runtime.block_on(tokio::time::advance(now - running.ran));
+            }
+        }
+        running.ran = now;
+        if let Some(runtime) = &*lock(&term.runtime) {
+            advance(runtime, now);
+        }
+        if let Some(writer) = &mut *lock(&term.writer) {
+            while writer.is_due() {
+                write(writer, self.id, &self.server);
+            }
+        }
+        running.runtime.block_on(async {
+            let _ = tokio::time::timeout_at(host::at(now), &mut running.task).await;
+        });
+        if term.has_ended.swap(false, Relaxed) {
+            self.end_term(&term);
+        }
+        Ok(())
+    }
+
+    fn start(&self, now: Duration) -> anyhow::Result<Running> {
+        let (node, server, settings) = (self.id, self.server.clone(), self.settings.clone());
+        let journal = Journal {
+            server: server.clone(),
+            node,
+        };
+        let (term, post) = (Arc::<Threads>::default(), Arc::new(self.post.clone()));
+        let threads = term.clone();
+        let begin = move |term: &Term<u64>| {
+            let steps = term.folder.database().in_steps();
+            *lock(&threads.writer) = Some(Writer::new(node, steps));
+            post.clone()
+        };
+        let (state, task) = match self.has_work {
+            true => run_in_simulation(settings, journal, term.clone(), move |term| {
+                let post = begin(&term);
+                let adapter = Adapter::new(server.clone(), node, term.facts, term.folder.journal());
+                let builder = participant::Runtime::builder(term.config, term.folder, adapter);
+                Ok(builder.serve(server.data.service()).through(post))
+            }),
+            false => run_in_simulation(settings, journal, term.clone(), move |term| {
+                let post = begin(&term);
+                let store = KvResource::new(&term.folder, KvConfig::default());
+                let reads = store.service();
+                let builder = participant::Runtime::builder(term.config, term.folder, store);
+                Ok(builder.serve(reads).through(post))
+            }),
+        }?;
+        Ok(Running {
+            task,
+            runtime: runtime(),
+            state,
+            term,
+            ran: now,
+        })
+    }
+
+    /// The connection with the lock must be gone, so that a write that waits for it fails.
+    fn end_term(&self, term: &Threads) {
+        drop(lock(&term.runtime).take());
+        if let Some(mut writer) = lock(&term.writer).take() {
+            if writer.is_waiting() {
+                write(&mut writer, self.id, &self.server);
+            }
+            writer.stop();
+        }
+        self.network.close_ports(self.id);
+    }
+
+    /// Ends the process in the middle of whatever it does. It starts again at `starts`.
+    pub(super) fn kill(&mut self, starts: Duration) {
+        set_running(self.id);
+        self.rests = starts;
+        if let Some(running) = self.running.take() {
+            let term = running.term.clone();
+            drop(running);
+            self.end_term(&term);
+        }
+    }
+
+    /// The process does not run until then.
+    pub(super) fn pause(&mut self, until: Duration) {
+        self.rests = self.rests.max(until);
+    }
+
+    /// Begins the next batch, although it is not due.
+    pub(super) fn flush(&mut self) {
+        let running = self.running.as_ref().filter(|own| own.ran >= self.rests);
+        if let Some(running) = running
+            && let Some(writer) = &mut *lock(&running.term.writer)
+            && !writer.is_waiting()
+        {
+            write(writer, self.id, &self.server);
+        }
+    }
+}
+
+/// Gives the writer of `node` its turn, and shows the judge what follows from it.
+fn write(writer: &mut Writer, node: NodeId, server: &Server) {
+    let turn = || writer.take_turn().then(|| server.durable()).flatten();
+    server.judge.watch_copy(node, turn);
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
