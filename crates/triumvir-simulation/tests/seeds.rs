@@ -3,8 +3,16 @@
 use std::process::{Command, Output};
 
 fn simulate(seed: u64, flags: &[&str]) -> Output {
+    simulate_at(10, seed, flags)
+}
+
+fn simulate_at(rate: u32, seed: u64, flags: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_triumvir-simulation"));
-    command.args([&format!("--seed={seed}"), "--seconds=2", "--rate=10"]);
+    command.args([
+        &format!("--seed={seed}"),
+        "--seconds=2",
+        &format!("--rate={rate}"),
+    ]);
     command.args(flags).output().unwrap()
 }
 
@@ -16,6 +24,19 @@ fn the_same_seed_gives_the_same_bytes() {
     assert!(one.stdout.len() > 100_000, "it has a trace");
     assert!(one.stdout == other.stdout, "the traces differ");
     assert!(one.stdout != simulate(2, &["--trace"]).stdout);
+}
+
+/// The writer of a holder has a thread of its own.
+#[test]
+fn the_same_seed_gives_the_same_takeovers() {
+    let [one, other] = [(); 2].map(|()| simulate_at(20, 22, &["--trace"]));
+    assert!(one.status.success(), "{one:?}");
+    let trace = String::from_utf8_lossy(&one.stdout);
+    assert!(
+        trace.matches("has the lock").count() > 2,
+        "it has takeovers"
+    );
+    assert!(one.stdout == other.stdout, "the traces differ");
 }
 
 /// Participants lose votes that they have sent.
@@ -81,5 +102,33 @@ fn the_rules_that_make_a_step_happen_once_are_needed() {
         };
         let seed = (first..).step_by(every).take(200).find(is_noticed);
         assert!(simulate(seed.expect(rule), &[]).status.success(), "{rule}");
+    }
+}
+
+/// Every fifth seed can have copies. Each search begins at a seed that has noticed the rule.
+#[cfg(feature = "mutants")]
+#[test]
+fn the_rules_of_copies_are_needed() {
+    let mut seeds = std::collections::BTreeSet::new();
+    for (rule, first, fault) in [
+        ("write_without_lock", 7, "does not hold"),
+        ("keep_sessions", 22, "still locks"),
+        ("skip_lock_check", 5422, "still locks"),
+        ("skip_first_write", 17, "rows that the standby lacks"),
+        ("ignore_ended_rows", 37, "does not hold"),
+        ("loud_while_committing", 27, "answers Decided"),
+        ("ignore_fate", 2, "whose work is committed"),
+        ("trust_found_commit", 1142, "answers Ack"),
+        ("ignore_journal_number", 12, "a journal that has gone back"),
+    ] {
+        let is_noticed = |seed: &u64| {
+            let output = simulate_at(20, *seed, &[&format!("--break={rule}")]);
+            String::from_utf8_lossy(&output.stdout).contains(fault)
+        };
+        let seed = (first..).step_by(5).take(300).find(is_noticed);
+        seeds.insert(seed.expect(rule));
+    }
+    for seed in seeds {
+        assert!(simulate_at(20, seed, &[]).status.success(), "{seed}");
     }
 }

@@ -193,7 +193,12 @@ impl Copies {
             Kind::Kill => self.process(node).kill(until),
             Kind::Pause => {
                 self.process(node).pause(until);
-                self.server.silence_lock(until + fault.lasts / 4);
+                let until = until + fault.lasts / 4;
+                self.server.silence_lock(until);
+                if fault.resets {
+                    // Otherwise the replicas tell it at once that it has a successor.
+                    self.isolate(node, until);
+                }
             }
             Kind::Cut => self.server.cut(node, until),
             Kind::SilentLock => self.server.silence_lock(until),
@@ -202,12 +207,14 @@ impl Copies {
                 .hold_up(session, Way::Back, until + CALL_TIMEOUT),
             Kind::Restart => self.server.end_all_sessions(),
             Kind::SlowStandby => self.server.stall_standby(until),
-            Kind::Isolation => {
-                for other in 0..self.clients {
-                    self.network.cut(node, other, until);
-                    self.network.cut(other, node, until);
-                }
-            }
+            Kind::Isolation => self.isolate(node, until),
+        }
+    }
+
+    fn isolate(&self, node: NodeId, until: Duration) {
+        for other in 0..self.clients {
+            self.network.cut(node, other, until);
+            self.network.cut(other, node, until);
         }
     }
 
