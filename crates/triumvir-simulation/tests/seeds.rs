@@ -113,7 +113,7 @@ fn the_rules_of_copies_are_needed() {
     for (rule, first, fault) in [
         ("write_without_lock", 7, "does not hold"),
         ("keep_sessions", 22, "still locks"),
-        ("skip_lock_check", 5422, "still locks"),
+        ("skip_lock_check", 2502, "have not finished"),
         ("skip_first_write", 17, "rows that the standby lacks"),
         ("ignore_ended_rows", 37, "does not hold"),
         ("loud_while_committing", 27, "answers Decided"),

@@ -230,6 +230,10 @@ impl Copies {
 
     /// Whether the cluster has accepted the copy that has the lock.
     pub(crate) fn is_registered(&self) -> bool {
+        // A copy that has completed the registration of its predecessor says so already, and makes another one.
+        if self.server.lock().tables.has_nonce() {
+            return false;
+        }
         let holder = self.server.holder();
         let mut holders = self.processes.iter().filter(|one| Some(one.id) == holder);
         holders.any(|one| one.state() == Some(State::Holder { registered: true }))

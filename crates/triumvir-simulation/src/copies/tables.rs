@@ -36,6 +36,12 @@ impl Tables {
         rows.cloned().collect()
     }
 
+    /// Whether a registration has begun, and its answer is not stored.
+    pub(super) fn has_nonce(&self) -> bool {
+        let key = ("journal_marks".to_owned(), b"nonce".to_vec());
+        self.state.contains_key(&key)
+    }
+
     /// All rows.
     pub(super) fn all(&self) -> Stored {
         Stored {
