@@ -14,9 +14,11 @@ pub(super) enum Lint {
 /// Stands for the tests of the packages for Java, which Maven runs.
 const JAVA: &str = "java";
 
-const PYTHON: &str = "test(/^clients::python::/) | test(the_snippets_of_the_readme_run) | test(programs::python_)";
+const PYTHON: &str =
+    "test(/^clients::python::/) | test(the_snippets_of_the_readme_run) | test(programs::python_)";
 const GO: &str = "test(/^clients::languages::(go_|together::|parts::go)/) | test(programs::go_)";
-const NODE: &str = "test(/^clients::languages::(node_|together::|parts::node)/) | test(programs::node_)";
+const NODE: &str =
+    "test(/^clients::languages::(node_|together::|parts::node)/) | test(programs::node_)";
 const README: &str = "test(the_snippets_of_the_readme_run)";
 /// The tests that run the files in `docs/examples`, or programs that import them.
 const EXAMPLES: &str = "test(/^(clients::(python|languages)|brokers::(example|receiving|shipping)|core::service|databases::(postgres::(example|frameworks)|mariadb::point)|operations::(chaos::kinds|conformance))::/)";
