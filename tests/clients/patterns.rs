@@ -17,7 +17,7 @@ async fn python(args: &[&str]) -> anyhow::Result<String> {
     let python = root.join("target/python/bin/python");
     ensure!(
         python.exists(),
-        "{} is missing: `cargo xtask test` installs it",
+        "{} is missing: `cargo xtask test --all` installs it",
         python.display()
     );
     let mut command = Command::new(python);

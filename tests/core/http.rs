@@ -240,14 +240,14 @@ async fn the_server_matches_its_openapi_description() -> anyhow::Result<()> {
     let schemathesis = folder.join("../target/python/bin/schemathesis");
     ensure!(
         schemathesis.exists(),
-        "{} is missing: `cargo xtask test` installs it",
+        "{} is missing: `cargo xtask test --all` installs it",
         schemathesis.display()
     );
     let url = format!("http://{}", system.cluster.slot(&FIRST)?.http_address());
     let mut check = Command::new(schemathesis);
     check
         .arg("--config-file")
-        .arg(folder.join("http/schemathesis.toml"));
+        .arg(folder.join("core/http/schemathesis.toml"));
     check.args(["run", &format!("{url}/v1/openapi.json"), "--url", &url]);
     check.args(["--max-examples", "30", "--seed", "1", "--no-color"]);
     // Neither an answer nor the making of a request has a time limit that a slow machine reaches.

@@ -17,7 +17,7 @@ pub fn python(program: &str) -> anyhow::Result<Vec<PathBuf>> {
     let python = path("target/python/bin/python");
     ensure!(
         python.exists(),
-        "{} is missing: run the tests with `cargo xtask test`, which installs it",
+        "{} is missing: run the tests with `cargo xtask test --all`, which installs it",
         python.display()
     );
     Ok(vec![python, path(program)])

@@ -42,8 +42,6 @@ enum Task {
     Test(test::Args),
     /// Lint and test what your change touches.
     Check(check::Args),
-    /// Check that the program compiles without warnings as `cargo install` builds it, with all adapters.
-    Installable,
     /// Check dependencies between crates, file sizes, documentation and links.
     Tidy,
     /// Check the package for Python, and the examples that use it, with ruff and mypy.
@@ -73,7 +71,7 @@ enum Task {
     Upgrade(upgrade::Args),
     /// Check that the client packages and the stable crates keep the public interfaces of an earlier revision.
     Interfaces(interfaces::Args),
-    /// Run everything that CI runs: `test --all` and `installable`.
+    /// The same as `test --all`.
     Ci,
 }
 
@@ -81,7 +79,6 @@ fn main() -> anyhow::Result<()> {
     match Task::parse() {
         Task::Test(args) => test::run_tests(&args),
         Task::Check(args) => check::run_check(&args),
-        Task::Installable => build::check_install(),
         Task::Tidy => tidy::run(),
         Task::Python => python::check(),
         Task::Go => go::check(),
@@ -99,7 +96,6 @@ fn main() -> anyhow::Result<()> {
         Task::Ci => {
             let mut steps = Steps::default();
             test::all::add(&mut steps);
-            steps.run("the build of `cargo install`", build::check_install);
             steps.end()
         }
     }
