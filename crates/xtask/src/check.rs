@@ -10,9 +10,12 @@ use crate::steps::Steps;
 use crate::test::{Suite, all};
 use crate::{build, go, node, python, tidy};
 
+/// The first of these that exists is what a change is compared with.
+const BASES: [&str; 3] = ["@{upstream}", "origin/HEAD", "main"];
+
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Check what differs from this revision. Default: where the branch has left its upstream, or else the last commit
+    /// Check what differs from this revision. Default: where the branch has left its upstream, or else `main`
     #[arg(long, value_name = "REVISION")]
     since: Option<String>,
     /// Print what would be checked, and run nothing
@@ -23,8 +26,10 @@ pub(crate) struct Args {
 pub(crate) fn run_check(args: &Args) -> anyhow::Result<()> {
     let since = match &args.since {
         Some(revision) => revision.as_str(),
-        None if git(&["rev-parse", "@{upstream}"]).is_ok() => "@{upstream}",
-        None => "HEAD",
+        None => BASES
+            .into_iter()
+            .find(|base| git(&["merge-base", "HEAD", base]).is_ok())
+            .unwrap_or("HEAD"),
     };
     let paths = changed_since(since)?;
     if paths.is_empty() {

@@ -14,8 +14,7 @@ pub(super) enum Lint {
 /// Stands for the tests of the packages for Java, which Maven runs.
 const JAVA: &str = "java";
 
-const PYTHON: &str =
-    "test(/^clients::python::/) | test(the_snippets_of_the_readme_run) | test(programs::python_)";
+const PYTHON: &str = "test(/^(clients::python|brokers::receiving)::/) | test(the_snippets_of_the_readme_run) | test(programs::python_)";
 const GO: &str = "test(/^clients::languages::(go_|together::|parts::go)/) | test(programs::go_)";
 const NODE: &str =
     "test(/^clients::languages::(node_|together::|parts::node)/) | test(programs::node_)";
@@ -27,8 +26,8 @@ const EXAMPLES: &str = "test(/^(clients::(python|languages)|brokers::(example|re
 #[rustfmt::skip]
 const ROWS: &[(&str, &[&str])] = &[
     ("crates/triumvir-postgres/", &["package(=triumvir-postgres) | binary(=main_job)",
-        "test(/^databases::(postgres|hosted|copies::(postgres|tables|moves))::|^operations::conformance::.*postgres/) - test(::frameworks::)"]),
-    ("crates/triumvir-mariadb/", &["package(=triumvir-mariadb)", "test(/^databases::(copies::)?mariadb::|^operations::conformance::.*mysql/)"]),
+        "test(/^databases::(postgres|hosted|copies::(postgres|tables|moves))::|^operations::conformance::.*postgres|^released::journals::/) - test(::frameworks::)"]),
+    ("crates/triumvir-mariadb/", &["package(=triumvir-mariadb)", "test(/^databases::(copies::)?mariadb::|^operations::conformance::.*mysql|^released::journals::/)"]),
     ("crates/triumvir-kafka/", &["package(=triumvir-kafka) | test(kafka)"]),
     ("crates/triumvir-activemq/", &["package(=triumvir-activemq) | test(/activemq|artemis/)"]),
     ("crates/triumvir-nats/", &["package(=triumvir-nats) | test(/nats|^brokers::limits::|^databases::copies::messages::/)"]),
