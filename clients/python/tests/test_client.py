@@ -3,7 +3,9 @@
 import json
 import logging
 import os
+import random
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import psycopg
@@ -255,3 +257,19 @@ def test_a_local_cluster_leaves_nothing_prepared():
             pass
         assert servers.prepared() == [f"triumvir/left/{txn}"]
     assert servers.prepared() == []
+
+
+def test_local_clusters_that_start_together_get_ports_of_their_own(monkeypatch):
+    # As in the workers of pytest-xdist under pytest-randomly, which have the same seed.
+    order = random.sample(range(21000, 21900), 100)
+    monkeypatch.setattr(random, "sample", lambda *_: order)
+    both_run = threading.Barrier(2, timeout=90)
+
+    def replicas(_):
+        with LocalCluster({"stock": "kv"}) as cluster:
+            both_run.wait()
+            return set(cluster.replicas)
+
+    with ThreadPoolExecutor() as pool:
+        one, other = pool.map(replicas, range(2))
+    assert one.isdisjoint(other)

@@ -80,7 +80,10 @@ impl ActiveMq {
         settings: &[(&str, &str)],
     ) -> Result<Self, DatabaseServerError> {
         let jars = jars.canonicalize().map_err(|error| {
-            let why = format!("{}: {error}; `cargo xtask test` fetches it", jars.display());
+            let why = format!(
+                "{}: {error}; `cargo xtask test --all` fetches it",
+                jars.display()
+            );
             std::io::Error::other(why)
         })?;
         let settings = settings

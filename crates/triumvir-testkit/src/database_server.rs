@@ -26,7 +26,7 @@ const START_MAX: Duration = Duration::from_secs(300);
 pub enum DatabaseServerError {
     /// The server is not installed.
     #[error(
-        "no {server} server is installed: `cargo xtask test` installs one, or run \
+        "no {server} server is installed: `cargo xtask test --all` installs one, or run \
          `apt-get install {package}`"
     )]
     NotInstalled {

@@ -18,7 +18,7 @@ const HANDED_OUT_FROM: u16 = 32_768;
 /// If there are fewer ports than this below the ephemeral range, ports of that range are used as
 /// well.
 const ENOUGH: u16 = 2_000;
-/// The local clusters of the client packages take ports here without a lease. It begins early, for the distances.
+/// The local clusters of the client packages take ports here, some without a lease. It begins early, for the distances.
 const OF_PACKAGES: Range<u16> = 20_500..24_000;
 
 /// How many ports this process has tried.

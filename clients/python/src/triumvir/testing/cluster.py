@@ -38,7 +38,7 @@ class LocalCluster:
     def __enter__(self) -> LocalCluster:
         with ExitStack() as block:
             folder = Path(block.enter_context(tempfile.TemporaryDirectory(prefix="triumvir-")))
-            port = free_port()
+            port = block.enter_context(leased_ports())
             command = [program(), "dev", "--port", str(port), "--data", str(folder / "data")]
             for name, what in self._participants.items():
                 command += ["--participant", f"{name}={what}"]
@@ -102,14 +102,23 @@ def program() -> str:
     return found
 
 
-def free_port() -> int:
-    """The first of the ports of a cluster. Nobody listens there."""
+@contextmanager
+def leased_ports() -> Iterator[int]:
+    """The first of the ports of a cluster. Nobody listens there, and no other cluster chooses them during the block.
+
+    The cluster binds its ports only later, and tests may run in parallel. So the UDP ports of the same numbers are
+    bound as a lease.
+    """
     for port in random.sample(PORTS, 100):
-        with ExitStack() as sockets:
+        with ExitStack() as leases:
             try:
                 for above in USED:
-                    sockets.enter_context(socket.socket()).bind(("127.0.0.1", port + above))
+                    address = ("127.0.0.1", port + above)
+                    leases.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind(address)
+                    with socket.socket() as listener:
+                        listener.bind(address)
             except OSError:
                 continue
-            return port
+            yield port
+            return
     raise OSError(f"no free ports from {PORTS.start} to {PORTS.stop}")
