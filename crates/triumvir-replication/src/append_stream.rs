@@ -34,16 +34,19 @@ const NOTICE_DELAY: Duration = Duration::from_millis(10);
 
 type Item = Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
-/// Opens a stream with the request `first`, within `limit`, and sends `input` through it.
+/// Opens a stream with the request `first`, and sends `input` through it.
+///
+/// The follower accepts the stream only when it has received all of `first`. So opening may take as long as any append.
+/// openraft's own deadline, that of a heartbeat, would never let a backlog pass a slow link.
 pub(crate) async fn open<'s, S>(
     peer: &'s PeerClient,
     first: AppendEntriesRequest<TypeConfig>,
     input: S,
-    limit: Duration,
 ) -> Result<BoxStream<'s, Item>, RPCError<TypeConfig>>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
 {
+    let limit = peer.append_timeout;
     let failed = |error| peer.rpc_error(RPCTypes::AppendEntries, limit, error);
     let mut client = peer.client().map_err(failed)?;
     let (requests, queue) = mpsc::channel(QUEUED_REQUESTS_MAX);

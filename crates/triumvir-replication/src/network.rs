@@ -131,13 +131,13 @@ impl NetStreamAppend<TypeConfig> for PeerClient {
             let Some(first) = input.next().await else {
                 return Ok(futures::stream::empty().boxed());
             };
-            let limit = option.soft_ttl();
             if self.heartbeat {
+                let limit = option.soft_ttl();
                 let failed = |error| self.rpc_error(RPCTypes::AppendEntries, limit, error);
                 let result = self.heartbeat(first, limit).await.map_err(failed)?;
                 return Ok(futures::stream::once(async move { Ok(result) }).boxed());
             }
-            append_stream::open(self, first, input, limit).await
+            append_stream::open(self, first, input).await
         })
     }
 }

@@ -1,6 +1,8 @@
-//! One direction of the network between two replicas: a TCP forwarder that can be cut.
+//! One direction of the network between two replicas: a TCP forwarder that can be cut, and can be slow.
 
-use tokio::io::copy_bidirectional;
+use std::time::Duration;
+
+use tokio::io::{self, AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -17,11 +19,11 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    pub(crate) async fn open(target: &str) -> Self {
+    pub(crate) async fn open(target: &str, is_slow: bool) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let cut = CancellationToken::new();
-        let task = tokio::spawn(forward(listener, target.to_owned(), cut.clone()));
+        let task = tokio::spawn(forward(listener, target.to_owned(), is_slow, cut.clone()));
         Self {
             address,
             target: target.to_owned(),
@@ -37,7 +39,7 @@ impl Link {
     }
 }
 
-async fn forward(listener: TcpListener, target: String, cut: CancellationToken) {
+async fn forward(listener: TcpListener, target: String, is_slow: bool, cut: CancellationToken) {
     let mut connections = JoinSet::new();
     while let Some(accepted) = cut.run_until_cancelled(listener.accept()).await {
         let (mut near, _) = accepted.unwrap();
@@ -46,9 +48,29 @@ async fn forward(listener: TcpListener, target: String, cut: CancellationToken) 
             if let Ok(mut far) = TcpStream::connect(&target).await {
                 let _ = near.set_nodelay(true);
                 let _ = far.set_nodelay(true);
-                let _ = copy_bidirectional(&mut near, &mut far).await;
+                let _ = match is_slow {
+                    true => copy_slowly(&mut near, &mut far).await,
+                    false => copy_bidirectional(&mut near, &mut far).await.map(drop),
+                };
             }
         });
     }
     connections.shutdown().await;
+}
+
+/// Sends at most 3.3 MB a second to `far`.
+async fn copy_slowly(near: &mut TcpStream, far: &mut TcpStream) -> io::Result<()> {
+    let ((mut from_near, mut to_near), (mut from_far, mut to_far)) = (near.split(), far.split());
+    let forth = async {
+        let mut buffer = vec![0; 16 << 10];
+        while let length @ 1.. = from_near.read(&mut buffer).await? {
+            to_far.write_all(&buffer[..length]).await?;
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        Ok(())
+    };
+    tokio::select! {
+        ended = forth => ended,
+        ended = io::copy(&mut from_far, &mut to_near) => ended.map(drop),
+    }
 }

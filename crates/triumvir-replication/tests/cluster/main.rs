@@ -8,6 +8,7 @@ mod link;
 mod old_copy;
 mod refusal;
 mod replica;
+mod slow_link;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -230,6 +230,8 @@ pub(crate) struct Cluster {
     unknown_disks: Vec<u64>,
     /// The network links, by source and target.
     links: BTreeMap<(u64, u64), Link>,
+    /// The replica to which all links are slow.
+    slow: Option<u64>,
 }
 
 impl Cluster {
@@ -241,6 +243,7 @@ impl Cluster {
             stopped,
             unknown_disks: Vec::new(),
             links,
+            slow: None,
         };
         for id in 1..=size {
             cluster.add(Replica::start(id, tune).await).await;
@@ -358,6 +361,13 @@ impl Cluster {
         }
     }
 
+    /// Starts a stopped replica behind slow links.
+    pub(crate) async fn restart_far_away(&mut self, id: u64) {
+        self.slow = Some(id);
+        self.links.retain(|(_, to), _| *to != id);
+        self.restart(id).await;
+    }
+
     /// Reconnects all replicas.
     pub(crate) async fn heal(&mut self) {
         let ids: Vec<u64> = self.ids().collect();
@@ -383,7 +393,7 @@ impl Cluster {
             if from == to || open {
                 continue;
             }
-            let link = Link::open(target).await;
+            let link = Link::open(target, self.slow == Some(to)).await;
             self.links.insert((from, to), link);
         }
         for ((from, to), link) in &self.links {
