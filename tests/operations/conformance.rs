@@ -268,6 +268,15 @@ async fn the_service_in_the_documentation_keeps_its_promises() -> anyhow::Result
     Ok(())
 }
 
+/// Proves: a service may need longer for its start than its adapter waits for a `prepare`.
+#[tokio::test]
+async fn a_service_that_starts_slowly_breaks_no_promise() -> anyhow::Result<()> {
+    let change = |service: &str| format!("import time; time.sleep(6)\n{service}");
+    let other = payments(change, &["--only=crash-voting"], "directory").await?;
+    ensure!(other.is_empty(), "{other:?}");
+    Ok(())
+}
+
 /// Proves: the author of a service that forgets its reservations when it is killed learns this.
 #[tokio::test]
 async fn a_service_that_forgets_its_reservations_is_named() -> anyhow::Result<()> {

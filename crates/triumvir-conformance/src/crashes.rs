@@ -64,9 +64,14 @@ pub(crate) async fn voting(trial: &mut Trial) -> Kept {
     let first = trial.prepare(&redone).await?;
     let second = trial.prepare(&undone).await?;
     trial.crash_back().await?;
-    // The first one gets its work again, the second one only the abort.
-    trial.relay.hold(second.txn, Some(Step::CanCommit));
+    for asked in [&first, &second] {
+        trial.relay.hold(asked.txn, Some(Step::CanCommit));
+    }
     trial.start_participant().await?;
+    // It may vote NO until it reaches its store, such as a service that starts with it.
+    let other = trial.number();
+    trial.add(&other).await?;
+    // The first one gets its work again, the second one only the abort.
     trial.commit(first).await?;
     trial.abort(&second).await?;
     trial.check(&redone, 1).await?;
