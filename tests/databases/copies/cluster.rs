@@ -3,8 +3,10 @@
 use anyhow::ensure;
 use triumvir_client::draw_txn;
 use triumvir_testkit::{Cluster, ProcessName};
-use triumvir_tests::{FIRST, Setup, Shop, System, replicas, stock};
+use triumvir_tests::{FIRST, Setup, Shop, System, replicas, stock, wait};
 use triumvir_wire::v1::{Fault, InjectRequest, ParticipantCopies, State};
+
+use super::shop::{log_of, order};
 
 /// Waits until the copies of `stock` at `replica` are as wanted.
 async fn wait_copies(
@@ -154,4 +156,39 @@ async fn a_holder_that_is_cut_off_from_the_cluster_yields() -> anyhow::Result<()
     shop.commit(txn).await?;
     shop.wait_nothing_prepared().await?;
     shop.check(txn, true).await
+}
+
+/// Proves: a holder that completes the registration of its predecessor, and then makes its own, counts one term.
+#[tokio::test(flavor = "multi_thread")]
+async fn two_registrations_are_one_term() -> anyhow::Result<()> {
+    let mut shop = Shop::open_with(Setup::no_timeouts().journal("stock", "database")).await?;
+    let all = [&replicas()[..], &[stock()]].concat();
+    shop.system.cluster.kill_all(&all).await?;
+    // Without a replica, this holder stores its nonce and gets no answer.
+    shop.system.cluster.restart(&stock())?;
+    let nonce = "select count(*) from triumvir_participant as stored \
+                 where stored::text like '%' || encode('nonce', 'hex') || '%'";
+    wait("the nonce", async || {
+        let count = shop.server.psql("stock", &[nonce]).await?;
+        Ok((count.trim() == "1").then_some(()).ok_or(count))
+    })
+    .await?;
+    shop.system.cluster.kill(&stock()).await?;
+
+    let from = log_of(&shop.system.cluster, &stock())?.len();
+    for process in &all {
+        shop.system.cluster.restart(process)?;
+    }
+    shop.system.cluster.wait_ready().await?;
+    order(&mut shop).await?;
+    // Under load, a holder can also lose its lock and begin another term.
+    let log = log_of(&shop.system.cluster, &stock())?.split_off(from);
+    let registrations = u32::try_from(log.matches("registration: registered").count())?;
+    let metrics = shop.system.cluster.metrics(&stock()).await?;
+    let terms = metrics.value("triumvir_adapter_terms_total", &[]);
+    ensure!(
+        terms.is_some_and(|terms| terms >= 1.0 && terms < f64::from(registrations)),
+        "{terms:?} terms: {log}"
+    );
+    Ok(())
 }

@@ -226,6 +226,8 @@ impl<S: JournalServer> Copy<S> {
         let server = &self.server;
         let pause = PING_EVERY.min(self.settings.takeover_after / 3);
         let mut used = Instant::now();
+        // A holder that completes the registration of its predecessor registers twice.
+        let mut is_counted = false;
         loop {
             // The participant may have stopped waiting for an answer.
             let done = match timeout(pause, queue.recv()).await {
@@ -240,7 +242,9 @@ impl<S: JournalServer> Copy<S> {
                 Ok(Some(Job::Prune(prune))) => server.prune(connection, &prune).await,
                 Ok(Some(Job::Registered)) => {
                     (memory.refused, memory.may_replace) = (None, self.settings.dev.is_some());
-                    metrics::counter!("triumvir_adapter_terms_total").increment(1);
+                    if !std::mem::replace(&mut is_counted, true) {
+                        metrics::counter!("triumvir_adapter_terms_total").increment(1);
+                    }
                     self.set(State::Holder { registered: true });
                     continue;
                 }
