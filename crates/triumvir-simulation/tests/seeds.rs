@@ -1,4 +1,6 @@
 //! Proves that a seed repeats a simulation exactly, and that the simulation notices what it should.
+//!
+//! Each search for a broken rule begins at a seed that has noticed it. If a change makes a search slow, move its beginning.
 
 use std::process::{Command, Output};
 
@@ -50,17 +52,20 @@ fn writes_that_are_not_forced_are_noticed() {
 #[cfg(feature = "mutants")]
 #[test]
 fn each_rule_about_clusters_that_go_back_is_needed() {
-    for (rule, fault) in [
-        ("hear_new_cluster", "joined a new cluster"),
-        ("abort_older", "told that it is aborted"),
-        ("hear_gone_back", "told that it is aborted"),
-        ("abort_unconfirmed", "told that it is aborted"),
+    for (rule, first, fault) in [
+        ("hear_new_cluster", 20, "joined a new cluster"),
+        ("abort_older", 20, "told that it is aborted"),
+        ("hear_gone_back", 4, "told that it is aborted"),
+        ("abort_unconfirmed", 148, "told that it is aborted"),
     ] {
         let is_noticed = |seed| {
             let output = simulate(seed, &[&format!("--break={rule}")]);
             String::from_utf8_lossy(&output.stdout).contains(fault)
         };
-        let seed = (4..500).step_by(16).find(|seed| is_noticed(*seed));
+        let seed = (first..)
+            .step_by(16)
+            .take(31)
+            .find(|seed| is_noticed(*seed));
         assert!(simulate(seed.expect(rule), &[]).status.success(), "{rule}");
     }
 }
@@ -68,20 +73,20 @@ fn each_rule_about_clusters_that_go_back_is_needed() {
 #[cfg(feature = "mutants")]
 #[test]
 fn each_rule_about_outside_resources_is_needed() {
-    for rule in [
-        "begin_unclaimed",
-        "commit_undecided",
-        "forget_owed",
-        "rollback_unrecorded",
-        "lost_rolled_back",
-        "scan_first",
+    for (rule, first) in [
+        ("begin_unclaimed", 1),
+        ("commit_undecided", 1),
+        ("forget_owed", 9),
+        ("rollback_unrecorded", 3),
+        ("lost_rolled_back", 54),
+        ("scan_first", 3),
     ] {
         let is_noticed = |seed| {
             let output = simulate(seed, &[&format!("--break={rule}")]);
             let said = String::from_utf8_lossy(&output.stdout);
             said.contains("outside resources disagree") || said.contains("needs an operator")
         };
-        let seed = (1..200).find(|seed| is_noticed(*seed));
+        let seed = (first..).take(199).find(|seed| is_noticed(*seed));
         assert!(simulate(seed.expect(rule), &[]).status.success(), "{rule}");
     }
 }
@@ -93,7 +98,7 @@ fn the_rules_that_make_a_step_happen_once_are_needed() {
     for (rule, first, every, anomaly) in [
         ("commit_without_result", 3, 3, "repeated step"),
         ("release_unfenced", 3, 3, "repeated step"),
-        ("move_at_pre_commit", 3, 6, "wrong steps"),
+        ("move_at_pre_commit", 69, 6, "wrong steps"),
         ("restored_saga_runs", 6, 12, "repeated step"),
     ] {
         let is_noticed = |seed: &u64| {
@@ -105,7 +110,7 @@ fn the_rules_that_make_a_step_happen_once_are_needed() {
     }
 }
 
-/// Every fifth seed can have copies. Each search begins at a seed that has noticed the rule.
+/// Every fifth seed can have copies.
 #[cfg(feature = "mutants")]
 #[test]
 fn the_rules_of_copies_are_needed() {

@@ -77,7 +77,7 @@ impl Mariadb {
         server.arg("--no-defaults").args(own).args(SETTINGS);
         server.args([self.data(), self.temporary()]);
         server.args(["--bind-address=127.0.0.1", "--socket=socket", &port]);
-        server.args(&self.settings);
+        server.args(plugins()).args(&self.settings);
         let ready = self.client("select 1")?;
         // A killed server may hold its files a moment longer.
         self.server.start(server, ready, "Unable to lock").await
@@ -202,4 +202,11 @@ impl Mariadb {
 #[must_use]
 pub fn is_mysql() -> bool {
     std::env::var_os(MYSQL).is_some()
+}
+
+/// The option for the plugins beside MySQL's programs. conda-forge's build of 8.0.30 looks for them elsewhere.
+fn plugins() -> Option<String> {
+    let directory = std::path::Path::new(&std::env::var_os(MYSQL)?).join("../lib/plugin");
+    let directory = directory.canonicalize().ok()?;
+    Some(format!("--plugin-dir={}", directory.display()))
 }

@@ -76,6 +76,8 @@ fn extract(release: &str, packages: &str) -> anyhow::Result<PathBuf> {
     if folder.exists() {
         fs::remove_dir_all(&folder)?;
     }
+    // mmdebstrap creates no parent directory.
+    fs::create_dir_all(&folder)?;
     let mut extract = Command::new("mmdebstrap");
     extract.args(["--quiet", "--mode=root", "--variant=extract"]);
     extract.arg(format!("--include={packages}")).arg(release);

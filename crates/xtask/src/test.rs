@@ -55,6 +55,9 @@ fn add_selected(args: &Args, steps: &mut Steps) {
         (None, Some("clients/java")) => long::java(&suite, steps),
         (None, Some(name)) if name.contains("containers") => long::containers(&suite, steps),
         (None, Some(name)) if name.contains("kubernetes::") => long::kubernetes(&suite, steps),
-        (None, Some(name)) => steps.run(name, || run(&mut suite.of(sets::USUAL))),
+        // A long test needs the time limit of its profile.
+        (None, Some(name)) => steps.run(name, || {
+            run(suite.of(sets::USUAL).args(["--profile", "long"]))
+        }),
     }
 }

@@ -140,8 +140,16 @@ async fn sql_is_run_only_where_it_is_allowed() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn procedures_return_their_parameters() -> anyhow::Result<()> {
     let shop = open().await?;
-    let procedure = "create procedure take(number int, out rest int, out at date, out note text) language sql \
-        as $$ update stock set n = n - number returning n, date '2026-01-02', null $$";
+    let version = shop.server.psql("stock", &["show server_version_num"]);
+    // The procedures of PostgreSQL 13 have only INOUT parameters.
+    let out = match version.await?.parse::<u32>()? < 140_000 {
+        true => "inout",
+        false => "out",
+    };
+    let procedure = &format!(
+        "create procedure take(number int, {out} rest int, {out} at date, {out} note text) language sql \
+         as $$ update stock set n = n - number returning n, date '2026-01-02', null $$"
+    );
     let grant = "grant execute on procedure take to app";
     shop.server.psql("stock", &[procedure, grant]).await?;
     let call = "call take($1, null, null, null)";
