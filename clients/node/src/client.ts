@@ -12,15 +12,18 @@ import { type Abortable, abortable, Backoff, ignore, onAbort } from "./waiting";
 
 /** The settings of a client. */
 export interface Options {
-  /** The HTTP addresses of all replicas, as HOST:PORT. Default: `TRIUMVIR_REPLICAS`, else those of `triumvir dev`. */
+  /**
+   * The HTTP addresses of all replicas, as `HOST:PORT`, in an array or separated by commas. Default: the environment
+   * variable `TRIUMVIR_REPLICAS`, or else the addresses of `triumvir dev`.
+   */
   replicas?: readonly string[] | string;
   /** For mTLS: the directory with `ca.crt`, `tls.crt` and `tls.key`. Default: `TRIUMVIR_CREDENTIALS`. */
   credentials?: string;
-  /** The retry deadline in milliseconds, for the work and for each request. Default: a minute. */
+  /** For how many milliseconds the work, and each request to the cluster, is retried. Default: 60,000. */
   patience?: number;
-  /** Returns `true` for more errors after which the work is retried. */
+  /** Returns `true` for further errors after which `transact` retries the work. */
   retryOn?: (error: unknown) => boolean;
-  /** Hears what is retried, and why. Default: `console`. */
+  /** Receives a warning whenever something is retried. Default: `console`. */
   logger?: Logger;
 }
 
@@ -28,7 +31,7 @@ export interface Options {
 export interface TransactOptions {
   /** Aborts the transaction. The call rejects with the signal's reason only if nothing is committed. */
   signal?: AbortSignal;
-  /** If you retry by yourself: the `firstAttempt` of the failed transaction. Older work wins a conflict. */
+  /** If you retry the work yourself: the `firstAttempt` of the failed transaction. Older work wins a conflict. */
   firstAttempt?: string;
 }
 
@@ -59,7 +62,7 @@ export class Triumvir {
     return this.run(work, options, this.own.patience);
   }
 
-  /** As `transact`, with only one attempt. */
+  /** Calls `work` and commits as `transact` does, but makes only one attempt. */
   begin<R>(work: (transaction: Transaction) => R, options: TransactOptions = {}): Promise<Awaited<R>> {
     return this.run(work, options, -Infinity);
   }
@@ -69,7 +72,10 @@ export class Triumvir {
     return outside(async (): Promise<Awaited<R>> => await work());
   }
 
-  /** The transaction of another service. That one calls `add(participant, { prepared: true })`, and commits. */
+  /**
+   * Returns the transaction of another service, so that this service can work in its own database with `at`. The other
+   * service calls `add(participant, { prepared: true })`, sends the id, and commits.
+   */
   join(id: unknown, options: Abortable = {}): Pick<Transaction, "id" | "at"> {
     checkOptions(options, "signal");
     const state = new State(this.cluster, checkedId(id));
@@ -84,13 +90,18 @@ export class Triumvir {
     } as Pick<Transaction, "id" | "at">;
   }
 
-  /** Aborts a transaction unless it is committed. After an hour, its outcome is `expired`. */
+  /**
+   * Aborts a transaction unless it is committed, and returns its outcome. The named `participants` roll back their
+   * prepared work at once. The cluster forgets an outcome after an hour, and then answers `expired`.
+   */
   async abort(id: string, participants: readonly string[] = [], options: Abortable = {}): Promise<Outcome> {
     checkOptions(options, "signal");
     return this.cluster.abort(checkedId(id), participants, options);
   }
 
-  /** Declares a kind of sagas. Each is undone unless it passes its pivot `within` so many milliseconds. */
+  /**
+   * Declares a kind of sagas. With `within`, a saga is undone unless it passes its pivot within so many milliseconds.
+   */
   saga<Input = unknown>(kind: string, options: { within?: number } = {}): Saga<Input> {
     checkOptions(options, "within");
     return new Saga(this, kind, options.within);

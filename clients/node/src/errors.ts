@@ -1,13 +1,22 @@
 import { inspect } from "node:util";
 
-/** A document from the cluster. `/v1/openapi.json` describes all fields. */
+/** A JSON document from the cluster. A replica describes all fields at `/v1/openapi.json`. */
 export interface Answer {
+  /** The stable code of an error, such as `TV0057`. */
   code?: string;
-  cause?: { participant?: string; word?: string; text?: string } | null;
+  /** Why the transaction was aborted. */
+  cause?: {
+    /** The participant that has refused its part, if it was one. */
+    participant?: string;
+    /** The participant's word for the reason, such as `no-money`. */
+    word?: string;
+    /** The reason, for people. */
+    text?: string;
+  } | null;
   [field: string]: unknown;
 }
 
-/** The base of this package's errors. Those of your code and your driver pass through unchanged. */
+/** The base class of this package's errors. The errors of your code and your driver pass through unchanged. */
 export class TriumvirError extends Error {
   override name = "TriumvirError";
 }
@@ -22,7 +31,9 @@ export class AlreadyDone extends TriumvirError {
   override name = "AlreadyDone";
 
   constructor(
+    /** The name of the consumer. */
     readonly consumer: string,
+    /** The id of the message, as the table `triumvir_received` spells it. */
     readonly id: string,
   ) {
     super(`${consumer} has handled the message ${id} already`);
@@ -35,18 +46,20 @@ export class Unavailable extends TriumvirError {
 
   constructor(
     message: string,
+    /** The participants of the work, if one of them is down. Empty if no replica answers. */
     readonly participants: readonly string[] = [],
   ) {
     super(message);
   }
 }
 
-/** The transaction may be committed. Before you retry the work, ask `triumvir.abort(error.id)`. */
+/** The transaction may be committed. Before you retry the work, ask `client.abort(error.id)`. */
 export class Unknown extends TriumvirError {
   override name = "Unknown";
 
   constructor(
     message: string,
+    /** The id of the transaction. Empty after a call about a saga, which you can simply retry. */
     readonly id = "",
     /** The final answer of the cluster, if one came. */
     readonly answer?: Answer,
@@ -55,7 +68,9 @@ export class Unknown extends TriumvirError {
   }
 }
 
-/** The cluster or a participant refuses. A step throws `new Refused("why")` to undo its saga. */
+/**
+ * The cluster or a participant refuses, and nothing is committed. A step throws `new Refused("why")` to undo its saga.
+ */
 export class Refused extends TriumvirError {
   override name = "Refused";
   /** The participant that has refused its part, if it was one. */
@@ -64,7 +79,10 @@ export class Refused extends TriumvirError {
   readonly word?: string;
   /** What to tell a user. */
   readonly reason: string;
-  /** The whole answer of the cluster. The package's own refusals have one, if only an empty one. They undo no saga. */
+  /**
+   * The whole answer of the cluster. A `Refused` that the package throws always has one, if only an empty one, and
+   * undoes no saga.
+   */
   readonly answer?: Answer;
 
   constructor(message: string, { answer, ...options }: { answer?: Answer; cause?: unknown } = {}) {

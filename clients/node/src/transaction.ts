@@ -11,7 +11,7 @@ export type Isolation = "read committed" | "repeatable read" | "serializable";
 
 /** The options of a block. */
 export interface AtOptions {
-  /** By default, the connection's level. */
+  /** The isolation level in this database. Default: the connection's level. */
   isolation?: Isolation;
   /** An error rolls back only this block, so you may catch it. */
   savepoint?: boolean;
@@ -19,7 +19,7 @@ export interface AtOptions {
   once?: Once;
 }
 
-/** One transaction over several databases, brokers and services. */
+/** One transaction over several databases, brokers and services. `transact` and `begin` pass it to your function. */
 export class Transaction {
   /** The id of this attempt. */
   readonly id: string;
@@ -35,7 +35,7 @@ export class Transaction {
     this.firstAttempt = state.firstAttempt;
   }
 
-  /** What it does at each participant, as the cluster gets it. */
+  /** What the transaction does at each participant, as the cluster gets it. */
   get parts(): Record<string, Part> {
     return Object.fromEntries([...this.state.parts].map(([name, part]) => [name, parsed(document(part)) as Part]));
   }

@@ -6,30 +6,41 @@ import { shown } from "./errors";
 
 /** A message for a broker. It has one of `data`, `base64` and `tombstone`. */
 export interface Message {
+  /** The topic, subject or queue. */
   to: string;
-  /** JSON, or bytes. */
+  /** The content. Text and bytes are published as they are, and other values as JSON. */
   data?: unknown;
+  /** The content, as bytes in Base64. */
   base64?: string;
+  /** For Kafka: a message without content. It needs a `key`. */
   tombstone?: boolean;
+  /** The message's key, for Kafka and ActiveMQ. */
   key?: string | Uint8Array;
+  /** For Kafka: the partition. */
   partition?: number;
+  /** The headers. Only Kafka accepts values that are no text. */
   headers?: Record<string, string | Uint8Array>;
 }
 
 /** SQL that the participant runs. A `Date` in `params` is sent in UTC. */
 export interface Statement {
+  /** One statement. Its placeholders are `$1`, `$2` and so on in PostgreSQL, and `?` in MariaDB and MySQL. */
   text: string;
+  /** The values of the placeholders. */
   params?: readonly unknown[];
+  /** Aborts the transaction unless the statement changes or returns this number of rows. */
   expect_rows?: number;
 }
 
 /** What a participant does itself. As in JSON, a property that is `undefined` is left out. */
 export interface Part {
+  /** For a broker: the messages to publish. */
   publish?: readonly Message[];
+  /** For a database: the statements that its adapter runs. */
   sql?: readonly Statement[];
-  /** For a service. */
+  /** For a service: the JSON that it gets. */
   request?: unknown;
-  /** For a key-value store. */
+  /** For a key-value store: its operations, as in the HTTP API. */
   operations?: readonly unknown[];
   /** Another service joins the transaction, and prepares this part. */
   prepared?: true;

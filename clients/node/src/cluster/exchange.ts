@@ -6,11 +6,12 @@ import { Backoff } from "../waiting";
 import type { Cluster } from "./cluster";
 import type { Reply, Request, Silence } from "./transport";
 
-/** How a transaction has ended. */
+/** How a transaction has ended. `expired` means that the cluster has forgotten the outcome. */
 export type Outcome = "aborted" | "committed" | "expired";
 
-/** `console`, pino and winston are loggers. */
+/** Where a client writes its warnings. `console` and the loggers of pino and winston fit. */
 export interface Logger {
+  /** Writes one warning. */
   warn(message: string): unknown;
 }
 

@@ -9,37 +9,44 @@ const END_WAIT = "4000ms";
 
 /** Where a saga is. Of one that ended long ago, only `name` and `state` are known. */
 export interface SagaDescription {
+  /** The saga's name, `KIND/KEY`. */
   name: string;
+  /** The saga has ended if this is `done` or `undone`. A `stuck` saga needs an operator. */
   state: "starting" | "running" | "waiting" | "undoing" | "stuck" | "done" | "undone";
+  /** The name of the current step. */
   step?: string | null;
-  /** Whether it goes backwards. */
+  /** Whether the saga goes backwards, and runs its compensations. */
   undo?: boolean;
   /** Why it is undone, or will be. */
   cause?: string | null;
   /** Why it needs an operator. */
   stuck?: string | null;
+  /** How many attempts at the current step have failed. */
   failures?: number;
   /** Why the last attempt at the current step has failed. */
   error?: string | null;
+  /** The input that `start` was given. */
   input?: unknown;
+  /** The results of the steps that are done, by their names. */
   results?: Record<string, unknown>;
+  /** The values of the signals, by the names of their waits. */
   signals?: Record<string, unknown>;
 }
 
-/** One saga. All calls are idempotent: after `Unknown` or an abort, retry the call. */
+/** One saga. All calls are idempotent: after `Unknown` or an aborted `signal`, retry the call. */
 export class SagaHandle {
   constructor(
     private readonly client: Triumvir,
-    /** `KIND/KEY`. */
+    /** The saga's name, `KIND/KEY`. */
     readonly name: string,
   ) {}
 
-  /** Where it is now. */
+  /** Returns where the saga is now. */
   describe(options: Abortable = {}): Promise<SagaDescription> {
     return this.ask({ call: "describe", method: "GET", path: "", body: "" }, options);
   }
 
-  /** Waits for its end, through any outage. A stuck saga has not ended. */
+  /** Waits for the saga's end, also through an outage of the cluster. A stuck saga has not ended. */
   async wait(options: Abortable = {}): Promise<"done" | "undone"> {
     const path = `?wait=${END_WAIT}`;
     for (;;) {
@@ -51,13 +58,13 @@ export class SagaHandle {
     }
   }
 
-  /** Gives the wait `name` its result. The first signal wins. */
+  /** Gives the wait `name` its result, even before the saga has reached it. The first signal wins. */
   async signal(name: string, value?: unknown, options: Abortable = {}): Promise<SagaDescription> {
     const path = `/signals/${word("a signal's name", name)}`;
     return this.ask({ call: "change", method: "POST", path, body: written("the signal", value) }, options);
   }
 
-  /** Undoes it, unless it has passed its pivot. */
+  /** Undoes the saga, unless it has passed its pivot. */
   cancel(options: Abortable = {}): Promise<SagaDescription> {
     return this.ask({ call: "change", method: "POST", path: "/cancel", body: "{}" }, options);
   }

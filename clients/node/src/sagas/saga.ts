@@ -16,11 +16,11 @@ const WITHIN_MAX = 36_500 * 86_400_000;
 
 /** The options of a step or a call. */
 export interface StepOptions<A> {
-  /** The compensation. It is of the same kind, and runs only if this step was done. */
+  /** The compensation. It is a transaction for a step and a call for a call, and runs only if this step was done. */
   undo?: (attempt: A) => unknown;
-  /** Once it is done, the saga is never undone. */
+  /** Once this step is done, the saga is never undone. */
   pivot?: boolean;
-  /** New sagas do not get it. */
+  /** New sagas do not get this step. Those that have it still run it. */
   retired?: boolean;
   /** How many milliseconds a first attempt may take. Default: 10 seconds. At most 5 minutes. */
   timeout?: number;
@@ -28,16 +28,21 @@ export interface StepOptions<A> {
 
 /** The options of a wait. */
 export interface WaitOptions {
-  /** After so many milliseconds it is refused, or has the result `otherwise`. */
+  /** After so many milliseconds without a signal, the wait is refused, or has the result `otherwise`. */
   within?: number;
+  /** The result if no signal comes in time: at most 256 bytes of JSON. It needs `within`. */
   otherwise?: unknown;
+  /** Once this wait is done, the saga is never undone. */
   pivot?: boolean;
 }
 
 /** A step, as in a claim. */
 type Declared = { name: string; retired: boolean } & Record<string, unknown>;
 
-/** A kind of sagas. Only workers need its steps. Inputs, results and signals are JSON. */
+/**
+ * A kind of sagas, which `Triumvir.saga` returns. Only workers need to declare its steps. Inputs, results and signals
+ * are JSON. The key of a saga (`SagaKey`) is a string, an integer or a `bigint`.
+ */
 export class Saga<Input = unknown> {
   private readonly steps: Declared[] = [];
   private readonly code = new Map<string, Code>();
@@ -46,6 +51,7 @@ export class Saga<Input = unknown> {
 
   constructor(
     private readonly client: Triumvir,
+    /** The name of the kind, such as `order`. */
     readonly kind: string,
     within?: number,
   ) {
@@ -76,7 +82,10 @@ export class Saga<Input = unknown> {
     return this;
   }
 
-  /** Starts a saga, idempotently. Inside a transaction, it starts if and only if that commits. */
+  /**
+   * Starts a saga, or finds the one with this key and input. Inside a transaction, the saga starts if and only if that
+   * transaction commits.
+   */
   start(key: SagaKey, input?: Input, options: Abortable & { transaction?: Transaction } = {}): Promise<SagaHandle> {
     const checked = () => {
       checkOptions(options, "signal", "transaction");
@@ -100,12 +109,14 @@ export class Saga<Input = unknown> {
     return given ? startIn(given) : this.client.withOuter(startIn);
   }
 
-  /** The handle of an existing saga. */
+  /** Returns the handle of an existing saga. It sends no request. */
   handle(key: SagaKey): SagaHandle {
     return new SagaHandle(this.client, sagaName(this.kind, key));
   }
 
-  /** Runs steps, through any outage or error. Rejects if the cluster does not accept the worker. */
+  /**
+   * Runs steps until `signal` aborts, through any outage or error. Rejects if the cluster does not accept the worker.
+   */
   async work(options: WorkOptions = {}): Promise<void> {
     checkOptions(options, "concurrency", "signal");
     if (!this.steps.length) throw new Malformed(`the saga ${this.kind} has no steps: declare them first`);

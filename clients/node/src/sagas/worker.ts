@@ -14,12 +14,13 @@ import { isDeliberate } from "./release";
 const CLAIM_WAIT = "1000ms";
 const WARN_EVERY = 30_000;
 
-/** An attempt at a call of an ordinary API. Send it `key`. */
+/** An attempt at a call of an ordinary API. Send `key` to that API as the idempotency key. */
 export interface Call<Input = unknown> {
   /** The saga's name, `KIND/KEY`. */
   readonly saga: string;
   /** The key that `start` was given, as text. */
   readonly sagaKey: string;
+  /** The input that `start` was given. */
   readonly input: Input;
   /** The idempotency key: the same for all attempts at this step, and another for its compensation. */
   readonly key: string;
@@ -27,7 +28,10 @@ export interface Call<Input = unknown> {
   readonly failures: number;
   /** Aborts when the attempt's time has passed. */
   readonly signal: AbortSignal;
-  /** What an earlier step has returned, or the signal of a wait. A saga that is older than the step has none. */
+  /**
+   * Returns what an earlier step has returned, or the signal of a wait. A saga that is older than that step has no such
+   * result: then it returns `otherwise`, or throws a `RangeError` if you pass none.
+   */
   resultOf<R = unknown>(step: string, ...otherwise: [R?]): R;
 }
 

@@ -12,7 +12,10 @@ import { faultOf } from "./parts";
 
 const MOMENTS = ["begin", "prepare", "commit", "answer"] as const;
 
-/** Before the work, at the end of a block, before the decision, or after the commit. */
+/**
+ * Where `Fake.fail` makes a transaction fail: `"begin"` before the work, `"prepare"` at the end of a block, `"commit"`
+ * before the decision, or `"answer"` after the commit.
+ */
 export type Moment = (typeof MOMENTS)[number];
 
 /**
@@ -28,7 +31,7 @@ export class Fake {
   readonly started = new Map<string, unknown>();
   /** In place of the table of `once`: by `CONSUMER ID`, the id of the committed transaction. */
   readonly received = new Map<string, string>();
-  /** Other fields of parts are refused as misspelt. Add those of your own participants. */
+  /** The fields that a part may have. Others are refused as misspelt, so add those of your own participants. */
   readonly fields = new Set(["prepared", "sql", "publish", "request", "operations"]);
   private readonly cluster = new FakeCluster(this);
 
