@@ -1,13 +1,15 @@
-# For deploy/compose.yaml. On other machines, replace the targets by the addresses for metrics of your processes.
+# The targets are those of deploy/compose.yaml. Elsewhere, write the names of your machines. Keep the names of the jobs,
+# because alerts.yml uses them. docs/run/metrics.md explains the ports, which need no certificate.
 global:
   scrape_interval: 5s
   evaluation_interval: 5s
 rule_files: [alerts.yml]
 scrape_configs:
+  # Every replica, at `metrics_listen` of server.toml. This includes the databases that it hosts.
   - job_name: triumvir-replica
     static_configs:
       - targets: [tv1:7701, tv2:7701, tv3:7701]
-  # Participants that run apart from the replicas.
+  # Every participant that runs as a process of its own, at `http_listen` of participant.toml, such as app1:7711.
   - job_name: triumvir-participant
     static_configs:
       - targets: []
