@@ -3,7 +3,7 @@
 use crate::process::{self, root};
 use crate::tools;
 
-/// What is checked beside the package. The other examples use one file that applications copy.
+/// What is checked beside the package.
 const OTHERS: [&str; 8] = [
     "../../docs/examples/python/client",
     "../../docs/examples/python/django_tests",
@@ -12,7 +12,7 @@ const OTHERS: [&str; 8] = [
     "../../benches/python",
     "../../tests/clients/languages",
     "../../tests/brokers/receiving",
-    "../../tests/released",
+    "../../tests/released/634e3262",
 ];
 
 pub(crate) fn check() -> anyhow::Result<()> {

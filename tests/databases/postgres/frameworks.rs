@@ -226,13 +226,13 @@ async fn abort_all(shop: &mut Shop, count: usize) -> anyhow::Result<()> {
 /// The example of each framework. Compiles those that need it.
 async fn examples(folder: &Path) -> anyhow::Result<Vec<Program>> {
     let sources = [
-        "docs/examples/java/WithJdbc.java",
-        "docs/examples/java/WithSpring.java",
+        "tests/released/helpers/WithJdbc.java",
+        "tests/released/helpers/WithSpring.java",
         "tests/databases/postgres/traps/Autocommit.java",
     ];
     javac(folder, &sources).await?;
     let sources = [
-        "docs/examples/go/triumvir.go",
+        "tests/released/helpers/triumvir.go",
         "tests/released/helpers/with_database_sql.go",
     ];
     let mut examples = vec![
@@ -253,7 +253,7 @@ async fn examples(folder: &Path) -> anyhow::Result<Vec<Program>> {
 async fn others(folder: &Path) -> anyhow::Result<Vec<Program>> {
     javac(folder, &["tests/databases/postgres/others/Others.java"]).await?;
     let sources = [
-        "docs/examples/go/triumvir.go",
+        "tests/released/helpers/triumvir.go",
         "tests/databases/postgres/others/others.go",
     ];
     Ok(vec![
@@ -267,11 +267,11 @@ async fn others(folder: &Path) -> anyhow::Result<Vec<Program>> {
     ])
 }
 
-/// Compiles Java programs, and the classes in docs/examples that they use.
+/// Compiles Java programs, and the released classes that they use.
 async fn javac(folder: &Path, sources: &[&str]) -> anyhow::Result<()> {
     let mut javac = Command::new("javac");
     javac.arg("-d").arg(folder).args(["-cp", &jars()]);
-    javac.arg("-sourcepath").arg(path("docs/examples/java"));
+    javac.arg("-sourcepath").arg(path("tests/released/helpers"));
     javac.args(sources.iter().map(|source| path(source)));
     complete(javac).await
 }

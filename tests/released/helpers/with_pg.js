@@ -2,7 +2,7 @@
 // Places an order in two databases with pg (node-postgres): node with_pg.js NUMBER ITEM
 
 const { Pool } = require("pg");
-const { Triumvir } = require("../../../docs/examples/node/triumvir");
+const { Triumvir } = require("./triumvir");
 
 const triumvir = new Triumvir();
 

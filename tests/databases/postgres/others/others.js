@@ -2,7 +2,7 @@
 // Commits an order together with a key at another participant: node others.js NUMBER PARTICIPANT
 
 const { Client } = require("pg");
-const { Triumvir } = require("../../../../docs/examples/node/triumvir");
+const { Triumvir } = require("../../../released/helpers/triumvir");
 
 const [number, participant] = process.argv.slice(2);
 

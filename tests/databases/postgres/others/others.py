@@ -3,7 +3,7 @@
 import sys
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).parents[4] / "docs/examples/python"))
+sys.path.insert(0, str(Path(__file__).parents[4] / "tests/released/helpers"))
 
 import psycopg
 from triumvir import Transaction, Triumvir, check_prepared

@@ -3,7 +3,7 @@
 
 const assert = require("node:assert");
 const { Client } = require("pg");
-const { checkPrepared } = require("../../../../docs/examples/node/triumvir");
+const { checkPrepared } = require("../../../released/helpers/triumvir");
 
 async function main() {
   const orders = new Client({ database: "orders" });

@@ -14,7 +14,7 @@ from django.db import DatabaseError, connections, transaction
 from sqlalchemy import create_engine, text
 from sqlalchemy.orm import Session
 
-EXAMPLES = Path(__file__).parents[4] / "docs/examples/python"
+EXAMPLES = Path(__file__).parents[4] / "tests/released/helpers"
 sys.path.insert(0, str(EXAMPLES))
 
 from triumvir import NotPrepared, Refused, Triumvir, check_prepared
