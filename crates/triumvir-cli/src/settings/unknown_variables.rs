@@ -6,6 +6,9 @@ use crate::failure::Failure;
 
 const PREFIX: &str = "TRIUMVIR_";
 
+/// The client packages read these, and an application often shares its environment with a local cluster.
+const OF_PACKAGES: [&str; 2] = ["TRIUMVIR_CREDENTIALS", "TRIUMVIR_BIN"];
+
 /// Refuses the first variable that no command reads.
 ///
 /// # Errors
@@ -20,6 +23,7 @@ pub(crate) fn refuse_unknown_variables(
     let unknown = names
         .into_iter()
         .filter(|name| !name.starts_with(super::databases::PREFIX))
+        .filter(|name| !OF_PACKAGES.contains(&name.as_str()))
         .find(|name| name.starts_with(PREFIX) && !is_service_link(name) && !known.contains(name));
     match unknown {
         None => Ok(()),
@@ -86,6 +90,11 @@ mod tests {
     #[test]
     fn variables_of_every_command_are_known() {
         assert_eq!(check(&["TRIUMVIR_LOG", "TRIUMVIR_NAME", "HOME"]), Ok(()));
+    }
+
+    #[test]
+    fn variables_of_the_client_packages_are_accepted() {
+        assert_eq!(check(&["TRIUMVIR_CREDENTIALS", "TRIUMVIR_BIN"]), Ok(()));
     }
 
     #[test]
