@@ -1,7 +1,7 @@
 //! What needs an operator although the cluster commits: lost commits, refused certificates, an unfinished restore, and a
 //! missing backup.
 
-use metrics::{describe_gauge, gauge};
+use metrics::gauge;
 use triumvir_protocol::{Decisions, Horizon, ParticipantId, TxnId};
 use triumvir_transport::Credentials;
 use triumvir_wire::v1;
@@ -15,16 +15,7 @@ const RESTORE: &str = "triumvir_restore_unfinished";
 /// How many lost transactions a status lists in all, so that it fits into one message.
 const LISTED_MAX: usize = 100_000;
 
-pub(super) fn describe_metrics() {
-    describe_gauge!(
-        BACKUP,
-        "When this process was last told that a backup is stored, in seconds since 1970"
-    );
-    describe_gauge!(
-        LOST,
-        "Commits that the participant's store may have lost, until an operator acknowledges that"
-    );
-    describe_gauge!(RESTORE, "1 from a restore until it is closed");
+pub(super) fn create_metrics() {
     gauge!(BACKUP).set(0.0);
 }
 

@@ -3,10 +3,7 @@
 use std::sync::{LazyLock, OnceLock};
 use std::time::{Duration, Instant};
 
-use metrics::{
-    Counter, Histogram, counter, describe_counter, describe_gauge, describe_histogram, gauge,
-    histogram,
-};
+use metrics::{Counter, Histogram, counter, gauge, histogram};
 use metrics_exporter_prometheus::{
     Matcher, PrometheusBuilder, PrometheusHandle, PrometheusRecorder,
 };
@@ -64,10 +61,8 @@ fn try_install() -> Option<PrometheusHandle> {
     let recorder = RECORDER.get_or_init(|| builder.expect("no list is empty").build_recorder());
     match metrics::set_global_recorder(recorder) {
         Ok(()) => {
-            describe();
-            super::concerns::describe_metrics();
-            super::outside::describe_metrics();
-            super::sagas::describe_metrics();
+            super::catalogue::describe();
+            super::concerns::create_metrics();
             Some(recorder.handle())
         }
         Err(error) => {
@@ -75,89 +70,6 @@ fn try_install() -> Option<PrometheusHandle> {
             None
         }
     }
-}
-
-fn describe() {
-    describe_counter!(
-        "triumvir_transactions_total",
-        "Transactions decided while this replica leads, by outcome and reason"
-    );
-    describe_histogram!(
-        "triumvir_phase_seconds",
-        "Duration of the phases prepare, record and ack, and of all three (total), at the leader"
-    );
-    describe_gauge!("triumvir_transactions_inflight", "Undecided transactions");
-    describe_gauge!("triumvir_records_open", "Transactions with an open record");
-    describe_gauge!(
-        "triumvir_records_open_max",
-        "The limit of open records; half of them may wait for the same participant"
-    );
-    describe_gauge!(
-        "triumvir_outcomes_kept",
-        "Outcomes that are not yet forgotten"
-    );
-    describe_gauge!(
-        "triumvir_memory_waiting_bytes",
-        "Requests, payloads, results and frames that wait in this process"
-    );
-    describe_gauge!(
-        "triumvir_memory_budget_bytes",
-        "How many bytes may wait before new transactions are refused"
-    );
-    describe_gauge!(
-        "triumvir_oldest_in_doubt_seconds",
-        "Age of the oldest transaction in doubt"
-    );
-    describe_gauge!(
-        "triumvir_participant_session_up",
-        "1 while the participant is connected here"
-    );
-    describe_gauge!(
-        "triumvir_participant_branches_in_doubt",
-        "Branches that voted YES and have not confirmed the outcome"
-    );
-    describe_gauge!(
-        "triumvir_participant_last_seen_seconds",
-        "Time since the participant's last session here ended; 0 while it is connected"
-    );
-    describe_gauge!("triumvir_participant_standbys", "Copies that can take over");
-    describe_gauge!("triumvir_raft_voters", "Replicas that vote");
-    describe_gauge!("triumvir_raft_term", "This replica's Raft term");
-    describe_gauge!(
-        "triumvir_raft_leader",
-        "The leader's replica id; 0 while this replica cannot get a decision stored by a majority"
-    );
-    describe_gauge!("triumvir_replica_problem", "1 while the replica has it");
-    describe_gauge!(
-        "triumvir_raft_applied",
-        "The last log index that this replica has applied"
-    );
-    describe_gauge!(
-        "triumvir_raft_lag_entries",
-        "Log entries that each replica is behind the leader; reported by the leader"
-    );
-    describe_counter!(
-        "triumvir_session_frames_total",
-        "Frames with messages sent to participants"
-    );
-    describe_counter!(
-        "triumvir_calls_refused_total",
-        "Calls that failed, by error code"
-    );
-    describe_proposals();
-}
-
-fn describe_proposals() {
-    describe_histogram!(
-        "triumvir_hold_seconds",
-        "How long commits waited for a hold: a snapshot, a dump or a backup point"
-    );
-    describe_histogram!("triumvir_batch_records", "Records in a proposed batch");
-    describe_histogram!("triumvir_batch_bytes", "Bytes of a proposed batch");
-    describe_histogram!(
-        "triumvir_batch_seconds",
-        "Time from proposing a batch until it is applied"
-    );
 }
 
 /// Counts a proposed batch.

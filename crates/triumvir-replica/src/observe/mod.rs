@@ -2,6 +2,7 @@
 //! it.
 
 pub(crate) mod activity;
+mod catalogue;
 pub(crate) mod causes;
 pub(crate) mod concerns;
 pub(crate) mod health;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use metrics::{describe_gauge, gauge};
+use metrics::gauge;
 use triumvir_protocol::{Coordinator, Decisions, OutsideResource, TxnId, Verdict};
 use triumvir_wire::{ids, v1};
 
@@ -22,16 +22,6 @@ const OWED: &str = "triumvir_outside_owed";
 const OLDEST: &str = "triumvir_outside_oldest_owed_seconds";
 const UNSCANNED: &str = "triumvir_outside_unscanned_seconds";
 const OPERATOR: &str = "triumvir_outside_needs_operator";
-
-pub(super) fn describe_metrics() {
-    describe_gauge!(OWED, "Commits that the outside resource has not confirmed");
-    describe_gauge!(OLDEST, "Age of the oldest of these commits");
-    describe_gauge!(UNSCANNED, "Time since an instance has scanned it");
-    describe_gauge!(
-        OPERATOR,
-        "Its stuck branches, and its heuristic outcomes of the last day"
-    );
-}
 
 /// The scans that instances have reported to this leader.
 #[derive(Default)]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use metrics::{counter, describe_counter, describe_gauge, gauge};
+use metrics::{counter, gauge};
 use triumvir_protocol::sagas::{Counts, Sagas};
 use triumvir_wire::{sagas, v1};
 
@@ -14,16 +14,6 @@ const FAILING: &str = "triumvir_sagas_failing";
 const UNCLAIMED: &str = "triumvir_sagas_unclaimed_seconds";
 const ENDED: &str = "triumvir_sagas_ended_total";
 const ATTEMPTS: &str = "triumvir_saga_attempts_total";
-
-pub(super) fn describe_metrics() {
-    describe_gauge!(OPEN, "Sagas that have not ended, by state");
-    describe_gauge!(MAX, "How many sagas may be open");
-    describe_gauge!(BYTES, "Inputs, results and signals of the open sagas");
-    describe_gauge!(FAILING, "Sagas whose last five attempts have failed");
-    describe_gauge!(UNCLAIMED, "How long the next saga has waited for a worker");
-    describe_counter!(ENDED, "Sagas that have ended, by outcome");
-    describe_counter!(ATTEMPTS, "Attempts at steps of sagas, by result");
-}
 
 /// What the replicated state had counted at the last update.
 #[derive(Default)]
