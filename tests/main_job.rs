@@ -131,7 +131,7 @@ async fn wait_for(
     triumvir_tests::wait(&format!("{query} to give {answer}"), probe).await
 }
 
-/// Proves: the README's commands, its program and that of docs/use/sagas.md work as they stand.
+/// Proves: the commands and programs of the README, the tutorial and docs/use/sagas.md work as they stand.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_snippets_of_the_readme_run() -> anyhow::Result<()> {
     let server = Postgres::start(&[]).await?;

@@ -11,3 +11,4 @@ mod health;
 mod kubernetes;
 mod membership;
 mod recovery;
+pub(crate) mod reference;

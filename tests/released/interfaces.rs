@@ -329,7 +329,9 @@ impl Interfaces {
         let what = "the metrics of participants";
         system.cluster.wait_until(what, updated).await?;
         for slot in system.cluster.slots() {
-            self.add_metrics(&get(slot.http_address(), "/metrics").await?.body);
+            let metrics = get(slot.http_address(), "/metrics").await?.body;
+            crate::operations::reference::check_reference_of_metrics(&metrics)?;
+            self.add_metrics(&metrics);
         }
         let replica = system.cluster.replicas().next().context("no replica")?;
         let document = get(replica.http_address(), "/v1/openapi.json").await?.body;

@@ -8,7 +8,7 @@ use self::selection::{Lint, Selection};
 use crate::process::{git, run};
 use crate::steps::Steps;
 use crate::test::{Suite, all};
-use crate::{build, go, node, python, tidy};
+use crate::{build, go, node, python, references, site, tidy};
 
 /// The first of these that exists is what a change is compared with.
 const BASES: [&str; 3] = ["@{upstream}", "origin/HEAD", "main"];
@@ -65,6 +65,9 @@ fn changed_since(revision: &str) -> anyhow::Result<BTreeSet<String>> {
 
 fn add(selection: &Selection, steps: &mut Steps) {
     steps.run("tidy", tidy::run);
+    if selection.has_pages {
+        steps.run("site", || site::build().map(drop));
+    }
     for lint in &selection.lints {
         match lint {
             Lint::Rust => {
@@ -86,6 +89,7 @@ fn add(selection: &Selection, steps: &mut Steps) {
     let Some(suite) = steps.make("tools and build", Suite::in_memory) else {
         return;
     };
+    steps.run("references", || references::check(&suite.binary));
     if !selection.tests.is_empty() {
         steps.run("tests", || run(&mut suite.of(&selection.filter())));
     }

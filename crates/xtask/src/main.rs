@@ -20,10 +20,12 @@ mod model;
 mod node;
 mod process;
 mod python;
+mod references;
 mod release;
 mod scratch;
 mod servers;
 mod simulate;
+mod site;
 mod steps;
 mod test;
 mod tidy;
@@ -44,6 +46,10 @@ enum Task {
     Check(check::Args),
     /// Check dependencies between crates, file sizes, documentation and links.
     Tidy,
+    /// Generate the pages in docs/reference: commands, settings, metrics and more.
+    References,
+    /// Build the manual as a site with search, in target/site.
+    Site,
     /// Check the package for Python, and the examples that use it, with ruff and mypy.
     Python,
     /// Check all code in Go that uses the package, with gofmt and go vet.
@@ -80,6 +86,8 @@ fn main() -> anyhow::Result<()> {
         Task::Test(args) => test::run_tests(&args),
         Task::Check(args) => check::run_check(&args),
         Task::Tidy => tidy::run(),
+        Task::References => references::write(),
+        Task::Site => site::build().map(|site| println!("{}", site.join("index.html").display())),
         Task::Python => python::check(),
         Task::Go => go::check(),
         Task::Node => node::check(),

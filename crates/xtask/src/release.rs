@@ -7,8 +7,8 @@ use std::process::Command;
 use anyhow::{Context as _, ensure};
 
 use crate::dist::Build;
-use crate::process::{self, root};
-use crate::tools;
+use crate::process::{self, project_files, root};
+use crate::{site, tools};
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -17,8 +17,8 @@ pub(crate) struct Args {
     profile: String,
 }
 
-/// The content of the archive, apart from the program.
-const ARCHIVE: [&str; 5] = ["README.md", "CHANGELOG.md", "LICENSE", "docs", "deploy"];
+/// The archive has these directories whole. It also has the program, the site, and each file to which the manual links.
+const ARCHIVE: [&str; 2] = ["docs", "deploy"];
 
 /// The files of the Debian package besides the units for systemd: the source, and the directory to install it in.
 const PACKAGE: [(&str, &str); 5] = [
@@ -100,15 +100,35 @@ fn try_wheel(wheel: &Path, program: &[u8]) -> anyhow::Result<()> {
     process::run(pytest.current_dir(environment))
 }
 
+/// Packs the archive with an empty file as its program. Checks the links of the site that comes out of it.
+pub(crate) fn check_archive() -> anyhow::Result<()> {
+    let (packed, unpacked) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let program = tempfile::NamedTempFile::new()?;
+    let archive = archive(packed.path(), program.path(), env!("CARGO_PKG_VERSION"))?;
+    let mut tar = Command::new("tar");
+    tar.args(["--strip-components=1", "-xzf"]).arg(archive);
+    process::run(tar.arg("-C").arg(unpacked.path()))?;
+    site::dead_links::check(&unpacked.path().join("manual"))
+}
+
 fn archive(folder: &Path, program: &Path, version: &str) -> anyhow::Result<PathBuf> {
     let name = format!("triumvir-{version}-{}-linux", std::env::consts::ARCH);
     let content = folder.join(&name);
     fs::create_dir_all(&content)?;
     fs::copy(program, content.join("triumvir"))?;
-    for item in ARCHIVE {
-        let mut copy = Command::new("cp");
-        process::run(copy.arg("-R").arg(root().join(item)).arg(&content))?;
+    let mut files = project_files()?;
+    files.retain(|path| ARCHIVE.iter().any(|directory| path.starts_with(directory)));
+    for path in files.into_iter().chain(site::manual()?) {
+        let copy = content.join(&path);
+        fs::create_dir_all(copy.parent().context("a file has a directory")?)?;
+        fs::copy(root().join(path), copy)?;
     }
+    let mut copy = Command::new("cp");
+    process::run(
+        copy.arg("-R")
+            .arg(site::build()?)
+            .arg(content.join("manual")),
+    )?;
     let archive = folder.join(format!("{name}.tar.gz"));
     let mut tar = Command::new("tar");
     tar.args(["--owner=0", "--group=0", "-czf"]).arg(&archive);

@@ -12,6 +12,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 
+pub(crate) use self::documents::{RELEASED_PAGES, links};
 use crate::process::{project_files, root};
 
 /// Problems, one line each.

@@ -46,6 +46,7 @@ const ROWS: &[(&str, &[&str])] = &[
     ("clients/answers.json", &[PYTHON, GO, NODE, JAVA]),
 
     ("tests/released/634e3262/Shop.java", &[JAVA]),
+    ("tests/released/helpers/", &["test(/^databases::postgres::frameworks::/)"]),
     ("tests/main_job.rs", &["binary(=main_job)"]),
     ("benches/", &["package(=triumvir-benches) | test(/^clients::patterns::/)"]),
     ("deploy/", &["test(/^operations::(deploy|kubernetes|recovery)::/) | test(/^(brokers|databases::postgres)::example::/)"]),
@@ -58,10 +59,13 @@ const ROWS: &[(&str, &[&str])] = &[
     ("docs/use/node.md", &["test(languages::node_with_postgres)"]),
     ("docs/use/receiving.md", &["test(python::the_package_for_python)"]),
     ("docs/use/sagas.md", &[README]),
+    ("docs/tutorial.md", &[README]),
+    ("docs/reference/", &["test(interfaces_of_a_release)"]),
     ("README.md", &[README]),
     ("docs/", &[]),
     ("CHANGELOG.md", &[]),
     ("CONTRIBUTING.md", &[]),
+    ("SECURITY.md", &[]),
 ];
 
 /// The rooms of `tests/`. A file in one of them selects the whole room, whose modules share their helpers.
@@ -83,6 +87,7 @@ pub(super) struct Selection {
     /// Sets of tests, in the syntax of nextest.
     pub(super) tests: BTreeSet<String>,
     pub(super) has_java: bool,
+    pub(super) has_pages: bool,
     pub(super) has_only_pages: bool,
 }
 
@@ -97,6 +102,7 @@ impl Selection {
                 selection.everything_for = Some(path.to_owned());
                 break;
             };
+            selection.has_pages |= path.ends_with(".md");
             selection.has_only_pages &= path.ends_with(".md");
             selection.has_java |= sets.iter().any(|set| set == JAVA);
             selection
@@ -152,6 +158,9 @@ impl fmt::Display for Selection {
             );
         }
         write!(f, "  tidy")?;
+        if self.has_pages {
+            write!(f, "\n  site")?;
+        }
         for lint in &self.lints {
             write!(f, "\n  lints: {lint:?}")?;
         }

@@ -3,7 +3,9 @@
 use super::{Suite, first, sets};
 use crate::process::{self, run};
 use crate::steps::Steps;
-use crate::{build, deny, go, model, node, python, servers, simulate, tidy, tools};
+use crate::{
+    build, deny, go, model, node, python, references, release, servers, simulate, tidy, tools,
+};
 
 pub(crate) fn add(steps: &mut Steps) {
     match first::has_passed() {
@@ -30,6 +32,8 @@ pub(crate) fn add(steps: &mut Steps) {
     let Some(suite) = steps.make("the programs of the tests", Suite::in_memory) else {
         return;
     };
+    steps.run("references", || references::check(&suite.binary));
+    steps.run("the site in the release archive", release::check_archive);
     let model = model::begin_short();
     steps.run("tests", || run(&mut suite.of(&first::the_rest())));
     suite.with_mysql(sets::MYSQL, steps);

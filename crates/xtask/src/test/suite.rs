@@ -17,7 +17,7 @@ pub(super) const MYSQL: &str = "TRIUMVIR_TEST_MYSQL";
 /// The built tests.
 pub(crate) struct Suite {
     nextest: PathBuf,
-    binary: PathBuf,
+    pub(crate) binary: PathBuf,
     filter: Option<String>,
     scratch: Scratch,
 }

@@ -26,7 +26,8 @@ pub(super) fn check(files: &[PathBuf], findings: &mut Findings) -> anyhow::Resul
         variables.extend(variables_in(&read(path)?).map(str::to_owned));
     }
     let is_page = |path: &&PathBuf| path.extension().is_some_and(|end| end == "md");
-    for path in files.iter().filter(is_page) {
+    let is_written = |path: &&PathBuf| !path.starts_with(crate::references::DIRECTORY);
+    for path in files.iter().filter(is_page).filter(is_written) {
         let text = read(path)?;
         for code in code(&text) {
             for missing in missing(&code, &commands) {

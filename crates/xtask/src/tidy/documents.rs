@@ -10,7 +10,7 @@ use crate::process::root;
 const CODES: &str = "crates/triumvir-wire/src/status";
 
 /// The pages that released binaries and deployment files name.
-const RELEASED: &str = "docs/applications.md docs/databases.md docs/disasters.md docs/mariadb.md docs/operations.md \
+pub(crate) const RELEASED_PAGES: &str = "docs/applications.md docs/databases.md docs/disasters.md docs/mariadb.md docs/operations.md \
     docs/security.md docs/services.md";
 
 pub(super) fn check(files: &[PathBuf], findings: &mut Findings) -> anyhow::Result<()> {
@@ -47,7 +47,7 @@ fn check_named_pages(files: &[PathBuf], findings: &mut Findings) {
     let texts = files
         .iter()
         .filter_map(|path| Some((path.display().to_string(), read(path).ok()?)));
-    for (place, text) in texts.chain([("a release".to_owned(), RELEASED.to_owned())]) {
+    for (place, text) in texts.chain([("a release".to_owned(), RELEASED_PAGES.to_owned())]) {
         let words = text.split(|c: char| !(c.is_alphanumeric() || "/.-_".contains(c)));
         let pages = words
             .map(|word| Path::new(word.trim_end_matches('.')))
@@ -119,7 +119,7 @@ fn has_heading(text: &str, slug: &str) -> bool {
 }
 
 /// The relative targets of inline links in a Markdown text.
-fn links(text: &str) -> Vec<String> {
+pub(crate) fn links(text: &str) -> Vec<String> {
     text.split("](")
         .skip(1)
         .filter_map(|rest| rest.split(')').next())

@@ -1,0 +1,76 @@
+//! Reads the manual's index. Its headings and lists become the site's table of contents.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, ensure};
+
+use super::resolve;
+use crate::process::{project_files, root};
+use crate::tidy::RELEASED_PAGES;
+
+pub(super) const PATH: &str = "docs/README.md";
+
+/// The pages beside this one stand below it in the table of contents.
+const ERRORS: &str = "docs/errors/README.md";
+
+pub(super) struct Index {
+    /// Relative to the root.
+    pub(super) pages: Vec<PathBuf>,
+    /// The table of contents for mdBook.
+    pub(super) summary: String,
+}
+
+impl Index {
+    pub(super) fn read() -> anyhow::Result<Self> {
+        let mut index = Self {
+            pages: Vec::new(),
+            summary: "# Summary\n\n".to_owned(),
+        };
+        let mut all = project_files()?;
+        all.retain(|path| {
+            path.starts_with("docs") && path.extension().is_some_and(|end| end == "md")
+        });
+        all.sort();
+        // The first page is also the site's index.html.
+        index.add("", "Introduction", "README.md".into());
+        index.add("", "Index", PATH.into());
+        for line in fs::read_to_string(root().join(PATH))?.lines() {
+            if let Some(part) = line.strip_prefix("## ") {
+                index.summary += &format!("\n# {part}\n\n");
+            } else if let Some((title, rest)) = line
+                .strip_prefix("- [")
+                .and_then(|item| item.split_once("]("))
+            {
+                let page = resolve(Path::new(PATH), rest.split(')').next().unwrap_or_default());
+                index.add("- ", title, page.clone());
+                let is_below = |other: &&PathBuf| {
+                    page == Path::new(ERRORS) && **other != page && other.parent() == page.parent()
+                };
+                for error in all.iter().filter(is_below) {
+                    let text = fs::read_to_string(root().join(error))?;
+                    let title = text.lines().next().and_then(|line| line.strip_prefix("# "));
+                    index.add(
+                        "  - ",
+                        title.context("an error's page has no title")?,
+                        error.clone(),
+                    );
+                }
+            }
+        }
+        // The pages under former names only point to their successors.
+        all.retain(|page| !index.pages.contains(page));
+        all.retain(|page| {
+            !RELEASED_PAGES
+                .split_whitespace()
+                .any(|name| page == Path::new(name))
+        });
+        ensure!(all.is_empty(), "{PATH} does not list {all:?}");
+        Ok(index)
+    }
+
+    fn add(&mut self, mark: &str, title: &str, page: PathBuf) {
+        self.summary += &format!("{mark}[{title}]({})\n", page.display());
+        self.pages.push(page);
+    }
+}
