@@ -11,7 +11,6 @@ from contextlib import suppress
 from pathlib import Path
 
 import psycopg
-import pytest
 
 from triumvir.testing import LocalCluster
 from triumvir.testing.cluster import leased_ports
@@ -25,12 +24,6 @@ README, TUTORIAL, SAGAS = (
 def query(database, statement):
     with psycopg.connect(dbname=database) as connection:
         return connection.execute(statement).fetchall()
-
-
-@pytest.fixture(autouse=True)
-def no_databases():
-    for name in ("orders", "stock"):
-        subprocess.run(["dropdb", "--if-exists", "--force", name], check=True)
 
 
 def test_the_orders_of_the_readme_are_in_both_databases():
@@ -86,16 +79,16 @@ def test_the_tutorial_ends_as_it_says(tmp_path):
 def check_the_end_of_the_tutorial(printed, log_of_dev):
     for line in ("placed order 1", "order 2 is refused: pen is sold out", "placed order 3"):
         assert line in printed
-    [(txn,)] = query("orders", "select txn from placed_orders where number = 3")
+    [(txn,)] = query("tutorial_orders", "select txn from placed_orders where number = 3")
     assert re.search(f"transaction +{txn}\n.*\noutcome +committed", printed), printed
     assert "SIGKILL" in log_of_dev
     [console] = re.findall(r"what fails: (\S+)", printed)
     with urllib.request.urlopen(console) as page:
         assert b"stock" in page.read()
-    assert query("orders", "select number, item from placed_orders order by 1") == [
+    assert query("tutorial_orders", "select number, item from placed_orders order by 1") == [
         (1, "book"),
         (3, "book"),
         (4, "book"),
     ]
-    assert query("stock", "select * from items order by 1") == [("book", 7), ("pen", 0)]
-    assert query("stock", "select gid from pg_prepared_xacts") == []
+    assert query("tutorial_stock", "select * from items order by 1") == [("book", 7), ("pen", 0)]
+    assert query("tutorial_stock", "select gid from pg_prepared_xacts") == []

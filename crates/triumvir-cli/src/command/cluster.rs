@@ -50,9 +50,14 @@ pub(crate) async fn status(globals: &Globals, output: &Output) -> anyhow::Result
         false => format!("{answered}, which is no majority: nothing can be committed"),
     };
     let failure = Failure::coded(Exit::Unreachable, Code::NoLeader, message);
-    Err(failure
-        .next("start the replicas that are down, and check that this machine can reach them")
-        .into())
+    let start = "start the replicas that are down, and check that this machine can reach them";
+    let next = match report.reachable {
+        0 => format!(
+            "check that --replicas or TRIUMVIR_REPLICAS has the gRPC ports, such as 7401, and not those of HTTP. Otherwise {start}"
+        ),
+        _ => start.to_owned(),
+    };
+    Err(failure.next(next).into())
 }
 
 /// Asks all replicas for their state.

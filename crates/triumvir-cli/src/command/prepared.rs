@@ -35,7 +35,8 @@ Use this for a transaction that the cluster cannot finish, for example after the
 was restored from a backup or lost data in a failover. Check the data of the other
 participants first: `triumvir describe TXN` names them.
 
-The command is refused if the cluster can still finish the transaction. It ends the
+An orphan, which has had no commit request, is aborted in the cluster by `--as aborted`.
+Otherwise the command is refused if the cluster can still finish the transaction. It ends the
 transaction only at this participant, and does not change the cluster's decision. If the
 decision was different, the cluster records this difference, `triumvir describe` shows
 it, and clients get the error TV0047.

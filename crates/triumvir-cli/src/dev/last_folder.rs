@@ -45,21 +45,33 @@ fn place(url: &str, default_port: u16) -> String {
     format!("{server}{port}/{}", path.trim_end_matches('/'))
 }
 
+/// The same for PostgreSQL. As in libpq, the host and the port can also be parameters, or come from variables.
+fn postgres_place(url: &str, variable: impl Fn(&str) -> Option<String>) -> String {
+    let parameter = |name: &str| {
+        let mut pairs = url.split_once('?')?.1.split('&');
+        pairs.find_map(|pair| pair.strip_prefix(name).map(str::to_owned))
+    };
+    let port = parameter("port=").or_else(|| variable("PGPORT"));
+    let place = place(url, port.and_then(|port| port.parse().ok()).unwrap_or(5432));
+    let default_host = || variable("PGHOST").filter(|_| place.starts_with(':'));
+    parameter("host=").or_else(default_host).unwrap_or_default() + &place
+}
+
 /// The file with the folder. Its name is a hash, because the URL may have a password.
 fn file(participant: &Participant) -> Option<PathBuf> {
-    let (url, port) = match &participant.store {
+    let place = match &participant.store {
         // Its data is in the folder itself.
         Store::KeyValue => return None,
-        Store::Postgres(url) => (url, 5432),
-        Store::Mariadb(url) => (url, 3306),
-        Store::Broker(broker, url) => (url, broker.port),
-        Store::Service(url) => (url, 80),
+        Store::Postgres(url) => postgres_place(url, |name| std::env::var(name).ok()),
+        Store::Mariadb(url) => place(url, 3306),
+        Store::Broker(broker, url) => place(url, broker.port),
+        Store::Service(url) => place(url, 80),
     };
     let state = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from);
     let state = state.filter(|state| state.is_absolute());
     let home = || Some(PathBuf::from(std::env::var_os("HOME")?).join(".local/state"));
     let mut hasher = DefaultHasher::new();
-    (&participant.name, place(url, port)).hash(&mut hasher);
+    (&participant.name, place).hash(&mut hasher);
     let name = format!("{:016x}", hasher.finish());
     Some(state.or_else(home)?.join("triumvir/dev").join(name))
 }
@@ -67,6 +79,18 @@ fn file(participant: &Participant) -> Option<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_url_without_a_server_is_completed_as_by_libpq() {
+        let variable = |name: &str| Some(if name == "PGHOST" { "db" } else { "7" }.to_owned());
+        for (url, wanted) in [
+            ("postgres:///orders", "db:7/orders"),
+            ("postgres:///orders?host=other&port=8", "other:8/orders"),
+            ("postgres://other:9/orders", "other:9/orders"),
+        ] {
+            assert_eq!(postgres_place(url, variable), wanted);
+        }
+    }
 
     #[test]
     fn one_database_is_recognised_however_its_url_is_written() {
