@@ -9,6 +9,7 @@ use triumvir_client::{add, draw_txn, expect, payload};
 use triumvir_testkit::ProcessName;
 use triumvir_tests::{DEADLINE, System, stock};
 use triumvir_transport::Role;
+use triumvir_wire::{ids, v1};
 
 const WEB: &str = "web/orders";
 
@@ -113,7 +114,36 @@ impl Rig {
         Ok(())
     }
 
-    /// It cannot end the attempt of a saga with a vote of its own choice.
+    /// Treats somebody else's attempt as a branch at an outside resource.
+    async fn report_falsely(&self, txn: TxnId) -> anyhow::Result<()> {
+        let txns = vec![ids::txn_bytes(txn)];
+        for (name, code) in [
+            ("orders", Code::Malformed),
+            ("orders@db1", Code::NotPermitted),
+        ] {
+            let report = v1::ConfirmRequest {
+                name: name.to_owned(),
+                txns: txns.clone(),
+                otherwise: "rolled back by hand".to_owned(),
+                ..v1::ConfirmRequest::default()
+            };
+            let refused = self.web.outside().confirm(report).await.err();
+            ensure!(
+                refused.as_ref().map(|one| one.code) == Some(code),
+                "{refused:?}"
+            );
+        }
+        let scan = v1::ResolveRequest {
+            name: "orders@db1".to_owned(),
+            txns,
+            decide: true,
+            scan: None,
+        };
+        self.web.outside().resolve(scan).await?;
+        Ok(())
+    }
+
+    /// It cannot end the attempt of a saga with a vote of its own choice, or make the saga stuck.
     async fn attempts(&self) -> anyhow::Result<()> {
         let sagas = self.system.client.sagas();
         let plan = SagaPlan::new("order", [SagaStep::step("count").timeout(DEADLINE)]);
@@ -122,6 +152,7 @@ impl Rig {
         let fails = json!([{"add": {"delta": -1, "key": "none", "min": 0}}]);
         self.check_refused(step.txn(), ("orders", &fails), true)
             .await?;
+        self.report_falsely(step.txn()).await?;
         step.at("orders", add("n", 1));
         step.commit(1).await?;
         let saga = sagas.wait("order/1", DEADLINE).await?;

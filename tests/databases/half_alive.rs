@@ -93,6 +93,12 @@ async fn writes_fail(kind: Kind) -> anyhow::Result<()> {
         rig.administer(repair).await?;
         rig.wait_healthy().await?;
     }
+    if kind == Kind::Postgres {
+        rig.administer("revoke insert on taken from app").await?;
+        rig.order_until_finding("refuses-all").await?;
+        rig.administer("grant insert on taken to app").await?;
+        rig.wait_healthy().await?;
+    }
     rig.audit().await
 }
 

@@ -36,10 +36,22 @@ pub struct PasswordCommand {
 
 #[derive(Default)]
 struct State {
+    /// The result of the last run.
     last: Option<(Printed, Instant)>,
-    /// Whether a server has refused the last password.
-    is_refused: bool,
+    /// The last password, unless a server has refused it. It outlasts a renewal that fails.
+    good: Option<(String, Instant)>,
     running: Option<Shared<oneshot::Receiver<Printed>>>,
+}
+
+impl State {
+    /// A run has ended.
+    fn note(&mut self, printed: Printed) {
+        let now = Instant::now();
+        if let Ok(password) = &printed {
+            self.good = Some((password.clone(), now));
+        }
+        (self.last, self.running) = (Some((printed, now)), None);
+    }
 }
 
 /// Why a login has failed.
@@ -97,14 +109,15 @@ impl PasswordCommand {
     pub async fn password(&self) -> Result<String, String> {
         let running = {
             let mut state = self.state();
-            match state.last.clone() {
-                Some((printed, at)) if at.elapsed() < PAUSE => return printed,
-                Some((Ok(password), at)) if !state.is_refused && at.elapsed() < AGE_MAX => {
-                    if at.elapsed() >= RENEW_AFTER {
+            let recent = state.last.clone().filter(|(_, at)| at.elapsed() < PAUSE);
+            match (state.good.clone(), recent) {
+                (Some((password, at)), recent) if at.elapsed() < AGE_MAX => {
+                    if at.elapsed() >= RENEW_AFTER && recent.is_none() {
                         drop(self.start(&mut state));
                     }
                     return Ok(password);
                 }
+                (_, Some((printed, _))) => return printed,
                 _ => self.start(&mut state)?,
             }
         };
@@ -112,8 +125,7 @@ impl PasswordCommand {
     }
 
     fn refuse(&self, password: &str) {
-        let mut state = self.state();
-        state.is_refused |= matches!(&state.last, Some((Ok(last), _)) if last == password);
+        self.state().good.take_if(|(good, _)| good == password);
     }
 
     /// Runs the command, unless it runs already. It has a thread of its own, because it can outlast the term of a copy.
@@ -126,10 +138,7 @@ impl PasswordCommand {
             let mut runtime = tokio::runtime::Builder::new_current_thread();
             let runtime = runtime.enable_all().build().map_err(cannot_run);
             let printed = runtime.and_then(|runtime| runtime.block_on(command.run()));
-            *command.state() = State {
-                last: Some((printed.clone(), Instant::now())),
-                ..State::default()
-            };
+            command.state().note(printed.clone());
             // Nobody waits for a renewal.
             let _ = sender.send(printed);
         };
@@ -217,6 +226,16 @@ mod tests {
             let why = why.unwrap_err();
             assert!(why.contains(words) && !why.contains("secret"), "{why}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_password_outlasts_a_renewal_that_fails() {
+        let command = PasswordCommand::new("false", LONG);
+        command.state().note(Ok("token".to_owned()));
+        command.state().note(Err("the service is down".to_owned()));
+        assert_eq!(command.password().await.as_deref(), Ok("token"));
+        command.refuse("token");
+        assert!(command.password().await.is_err());
     }
 
     #[tokio::test]

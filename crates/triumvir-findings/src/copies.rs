@@ -46,11 +46,15 @@ const REPAIRS: &[(&[&str], &str)] = &[
         "make the server writable, or let the URL lead to the primary",
     ),
     (
+        &["is blocked because"],
+        "let the server accept this machine again, with `mariadb-admin flush-hosts` or `mysqladmin flush-hosts`",
+    ),
+    (
         &["too many c", "connection slots"],
         "close idle connections, or raise the server's limit of connections",
     ),
     (
-        &["locked", "for a lock", "metadata lock", "lock wait"],
+        &[" locked", "for a lock", "metadata lock", "lock wait"],
         "end the database session that has locked the journal, such as a migration or a restore",
     ),
     (
@@ -163,6 +167,21 @@ pub(crate) fn add(
         let remedy = "correct that setting of the database";
         let kind = "database-warning";
         findings.push(warning(kind, name, &summary, &copies.warning, remedy));
+    }
+    if copies.read_only && has_session && !is_drained {
+        findings.push(critical(
+            "database-read-only",
+            name,
+            &format!("{name} is read-only. Applications cannot write there"),
+            "default_transaction_read_only is on",
+            "turn that setting off. Managed services turn it on when the disk is nearly full",
+        ));
+    }
+    let kept = copies.not_reloaded.iter();
+    for (who, why) in by_reason(kept.map(|copy| (&*copy.why, &*copy.address))) {
+        let summary = format!("{name}: changed settings are not in effect for {who}");
+        let remedy = "correct the settings on that machine. If you are rotating a password, change it in the database now";
+        findings.push(warning("not-reloaded", name, &summary, why, remedy));
     }
 }
 

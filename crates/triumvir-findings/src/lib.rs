@@ -21,7 +21,7 @@ pub use self::{
     finding::{FindingView, argument, is_for_operators, is_reserved, severity},
     outside::OWED_MILLIS,
     participants::{Fitness, doubts_data, fitness, loss_text},
-    replicas::{is_local, replica_of},
+    replicas::{is_measured, replica_of},
     sagas::sagas_unknown,
     tracker::Tracker,
 };
@@ -34,6 +34,8 @@ pub struct Facts {
     pub reported: Vec<Finding>,
     /// The heuristic outcomes that no operator has acknowledged, by participant or outside resource.
     pub heuristic: Vec<Loss>,
+    /// The participants that refuse all work because of their set-up, each with the code of its last refusal.
+    pub refusing: Vec<(String, String)>,
     /// Only the leader knows them.
     pub outside: Vec<OutsideStatus>,
     /// The numbers of each kind of saga.

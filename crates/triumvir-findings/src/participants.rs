@@ -63,6 +63,8 @@ pub(crate) fn add(status: &StatusResponse, facts: &Facts, findings: &mut Vec<Fin
         summary: format!("{}: {}", one.subject, one.summary),
         ..one.clone()
     }));
+    let refusing = facts.refusing.iter();
+    findings.extend(refusing.map(|(name, code)| refuses_all(name, code)));
     for participant in current() {
         let copies = status
             .copies
@@ -127,6 +129,39 @@ fn store_down(participant: &ParticipantStatus) -> Option<Finding> {
             copies::repair(why),
         )
     })
+}
+
+fn refuses_all(name: &str, code: &str) -> Finding {
+    let (cause, remedy) = match code {
+        "other-role" => (
+            "the adapter's role may not finish what the application's role prepares",
+            "grant the application's role to the adapter's role",
+        ),
+        "other-database" => (
+            "the application prepares its work in another database than the adapter's",
+            "let both URLs lead to the same database",
+        ),
+        "sql-not-allowed" => (
+            "requests contain SQL, which the adapter is not allowed to run",
+            "set `allow_sql` for this database, or prepare the work in the application",
+        ),
+        "no-destination" => (
+            "the broker has no stream, queue or topic for the messages",
+            "create it",
+        ),
+        "sql-25006" => ("the database is read-only", "make it writable"),
+        _ => (
+            "the adapter's account lacks a privilege for the statements",
+            "grant it",
+        ),
+    };
+    critical(
+        "refuses-all",
+        name,
+        &format!("{name} refuses all transactions"),
+        &format!("{cause} ({code})"),
+        &format!("{remedy}. `triumvir list --failed` has the details"),
+    )
 }
 
 fn drained(participant: &ParticipantStatus) -> Option<Finding> {

@@ -50,9 +50,16 @@ pub fn replica_of(finding: &Finding) -> Option<u64> {
 }
 
 /// Whether `replica` knows this better than the leader does.
-#[must_use]
-pub fn is_local(finding: &Finding, replica: u64) -> bool {
+pub(crate) fn is_local(finding: &Finding, replica: u64) -> bool {
     finding.kind == REFUSED || replica_of(finding) == Some(replica)
+}
+
+/// Whether the metric of the replica with this `status` has the finding. One that does not lead may only have lost its
+/// own session with a participant.
+#[must_use]
+pub fn is_measured(finding: &Finding, status: &StatusResponse) -> bool {
+    let leads = status.unready.is_empty() && status.leading_millis.is_some();
+    leads || finding.kind == NO_LEADER || is_local(finding, status.replica)
 }
 
 pub(crate) fn no_leader(cause: &str) -> Finding {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use triumvir_findings::{
-    Facts, Fitness, NO_SESSION, Tracker, combine, derive, fitness, may_lack_commits,
+    Facts, Fitness, NO_SESSION, Tracker, combine, derive, fitness, is_measured, may_lack_commits,
 };
 use triumvir_wire::v1::{
     CopyFault, CopyTrouble, Finding, Loss, Member, OutsideStatus, ParticipantCopies,
@@ -115,6 +115,35 @@ fn one_reason_at_all_copies_is_one_finding_with_its_own_remedy() {
         assert!(findings[0].remedy.contains(remedy), "{findings:?}");
         assert!(manual.contains(&format!("| `{kind}` |")), "{kind}");
     }
+}
+
+#[test]
+fn a_replica_that_is_cut_off_raises_no_alarm_about_participants() {
+    let measured = |status: &StatusResponse| {
+        let mut findings = of(status);
+        findings.retain(|one| is_measured(one, status));
+        kinds(&findings)
+    };
+    let mut status = down(CopyFault::Database, "why");
+    status.leading_millis = Some(1);
+    assert_eq!(measured(&status), ["copy-database!", "no-holder!"]);
+    (status.leading_millis, status.unready) = (None, "no majority answers".into());
+    assert_eq!(measured(&status), ["no-leader!"]);
+}
+
+#[test]
+fn settings_that_are_not_in_effect_hide_no_unsafe_database() {
+    let mut status = healthy(1);
+    status.copies[0].warning = "fsync = off".into();
+    status.copies[0].not_reloaded = vec![trouble("b:1", CopyFault::Unspecified, "line 4")];
+    assert_eq!(kinds(&of(&status)), ["database-warning", "not-reloaded"]);
+}
+
+#[test]
+fn a_blocked_host_is_no_locked_journal() {
+    let why = "Host 'a' is blocked because of many connection errors";
+    let findings = of(&down(CopyFault::Database, why));
+    assert!(findings[0].remedy.contains("flush-hosts"), "{findings:?}");
 }
 
 #[test]

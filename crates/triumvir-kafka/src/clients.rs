@@ -22,6 +22,9 @@ pub(crate) const ASK_MAX: Duration = Duration::from_secs(5);
 /// How long it may take to connect, and to end a transaction.
 pub(crate) const CALL_MAX: Duration = Duration::from_secs(20);
 
+/// How long a checkup tries to log in. Its caller waits for five seconds, and must learn the cause.
+const LOGIN_MAX: Duration = Duration::from_secs(4);
+
 /// How long a call blocks before the client is polled.
 const STEP: Duration = Duration::from_millis(100);
 
@@ -73,7 +76,7 @@ impl Clients {
     /// Fences all former producers, and waits until their transaction has ended. Returns the cluster's id.
     pub(crate) fn connect(self: &Arc<Self>) -> Result<String, BrokerError> {
         let client = self.producer.client();
-        let cluster = persist(&self.producer, || {
+        let cluster = persist(&self.producer, CALL_MAX, || {
             self.poll();
             Ok(client.fetch_cluster_id(STEP))
         })?;
@@ -119,7 +122,10 @@ impl Clients {
 /// Logs in, and asks for the cluster's id. Without a `transactional.id`, this fences no producer.
 pub(crate) fn check_login(settings: &Settings) -> Result<(), BrokerError> {
     let producer: Producer = settings.create(&settings.common).map_err(lost)?;
-    persist(&producer, || Ok(producer.client().fetch_cluster_id(STEP))).map(drop)
+    persist(&producer, LOGIN_MAX, || {
+        Ok(producer.client().fetch_cluster_id(STEP))
+    })
+    .map(drop)
 }
 
 /// Handles the events that are waiting.
@@ -131,15 +137,16 @@ pub(crate) fn poll(producer: &Producer) {
 }
 
 pub(crate) fn init_transactions(producer: &Producer) -> Result<(), BrokerError> {
-    persist(producer, || match producer.init_transactions(STEP) {
-        Ok(()) => Ok(Some(())),
-        Err(KafkaError::Transaction(error)) if error.is_retriable() => Ok(None),
-        Err(error) if code(&error) == Code::TransactionalIdAuthorizationFailed => {
-            let why =
-                "the user needs the right `Write` on transactional ids that begin with `triumvir.`";
-            Err(BrokerError::Lost(why.to_owned()))
+    persist(producer, CALL_MAX, || {
+        match producer.init_transactions(STEP) {
+            Ok(()) => Ok(Some(())),
+            Err(KafkaError::Transaction(error)) if error.is_retriable() => Ok(None),
+            Err(error) if code(&error) == Code::TransactionalIdAuthorizationFailed => {
+                let why = "the user needs the right `Write` on transactional ids that begin with `triumvir.`";
+                Err(BrokerError::Lost(why.to_owned()))
+            }
+            Err(error) => Err(lost(error)),
         }
-        Err(error) => Err(lost(error)),
     })
 }
 
@@ -171,10 +178,11 @@ pub(crate) fn needs_group() -> BrokerError {
 /// Repeats a short call until it has a result.
 fn persist<T>(
     producer: &Producer,
+    limit: Duration,
     attempt: impl Fn() -> Result<Option<T>, BrokerError>,
 ) -> Result<T, BrokerError> {
     let (began, events) = (Instant::now(), producer.context());
-    while began.elapsed() < CALL_MAX && events.broken().is_none() {
+    while began.elapsed() < limit && events.broken().is_none() {
         poll(producer);
         if let Some(result) = attempt()? {
             return Ok(result);

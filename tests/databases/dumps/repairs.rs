@@ -1,6 +1,11 @@
 //! What happens around a journal in PostgreSQL: lost writes, a template, a lock, a search path, and a former cluster.
 
+use std::cell::Cell;
+use std::path::Path;
+
 use anyhow::ensure;
+use futures::FutureExt as _;
+use futures::future::join_all;
 use serde_json::json;
 use triumvir_client::{State, TxnId, draw_txn, prepared};
 use triumvir_testkit::{Postgres, ProcessName};
@@ -154,7 +159,63 @@ async fn a_migration_that_locks_the_journal_does_not_deadlock() -> anyhow::Resul
     shop.server.psql("stock", &[migration]).await?;
     shop.system.cluster.wait_holder("stock").await?;
     shop.wait_nothing_prepared().await?;
-    shop.check(abandoned, false).await
+    shop.check(abandoned, false).await?;
+
+    // The same while transactions are at every step.
+    let is_migrated = Cell::new(false);
+    let orders = join_all((0..8).map(async |_| {
+        while !is_migrated.get() {
+            let _ = order(&shop).await;
+        }
+    }));
+    let migrate = async {
+        let count = ["select count(*) >= 16 from taken"];
+        wait("some orders", async || {
+            Ok((shop.server.psql("stock", &count).await? == "t")
+                .then_some(())
+                .ok_or(()))
+        })
+        .await?;
+        anyhow::Ok(
+            shop.server
+                .psql("stock", &[&migration.replace("note", "other")])
+                .await?,
+        )
+    };
+    tokio::join!(migrate.inspect(|_| is_migrated.set(true)), orders).0?;
+    shop.wait_nothing_prepared().await?;
+    let all = |table| format!("select txn from {table} order by 1");
+    ensure!(
+        shop.server.psql("stock", &[&all("taken")]).await?
+            == shop.server.psql("orders", &[&all("orders")]).await?
+    );
+    Ok(())
+}
+
+/// Proves: a cluster that was restored from nothing has a new id, and accepts its own journals before they know that id.
+/// That does not make it accept the journal of another cluster.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_from_nothing_accepts_only_its_own_journals() -> anyhow::Result<()> {
+    let open = || Shop::open_with(Setup::clear_text().default_name().hosted(&PARTICIPANTS));
+    let (mut shop, other) = tokio::try_join!(open(), open())?;
+    tokio::try_join!(order(&shop), order(&other))?;
+    shop.system.lose_all(Left::Nothing, Path::new("")).await?;
+    let cluster = &mut shop.system.cluster;
+    for _ in 0..2 {
+        for name in PARTICIPANTS {
+            cluster.wait_holder(name).await?;
+        }
+        cluster.kill(&FIRST).await?;
+        cluster.restart(&FIRST)?;
+    }
+    cluster.kill(&FIRST).await?;
+    cluster.set_database("stock", other.server.url_as("app", "stock"));
+    cluster.restart(&FIRST)?;
+    wait_status(&shop.system, "the other journal to be refused", |status| {
+        findings(status).contains("journal-foreign")
+    })
+    .await?;
+    order(&other).await.map(drop)
 }
 
 /// Proves: replicas that return after their cluster was restored elsewhere stop, and the restored cluster goes on.

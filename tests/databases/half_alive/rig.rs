@@ -14,6 +14,8 @@ use triumvir_testkit::{Entrance, Mariadb, Postgres, ProcessName, Relay};
 use triumvir_tests::{Setup, System, orders, replicas, wait};
 
 pub(crate) const PASSWORD: &str = "open-sesame";
+/// Between two orders of a series.
+const PAUSE: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
@@ -328,7 +330,7 @@ impl Rig {
                 Some((_, Ok(_))) => return Ok(()),
                 told => last = format!("{told:?}"),
             }
-            tokio::time::sleep(Duration::from_millis(200)).await;
+            tokio::time::sleep(PAUSE).await;
         }
         anyhow::bail!("no order commits: {last}")
     }
@@ -352,7 +354,26 @@ impl Rig {
         .await
     }
 
-    /// The same, while the status does not show `stock` as up.
+    /// The same, while orders are made.
+    pub(crate) async fn order_until_finding(&self, words: &str) -> anyhow::Result<()> {
+        let order = async {
+            loop {
+                let order = self
+                    .system
+                    .client
+                    .transaction()
+                    .at("stock", sql("insert into taken values ('')"));
+                let _ = order.commit().await;
+                tokio::time::sleep(PAUSE).await;
+            }
+        };
+        tokio::select! {
+            found = self.wait_finding(words) => found,
+            never = order => never,
+        }
+    }
+
+    /// Like [`wait_finding`](Self::wait_finding), while the status does not show `stock` as up.
     pub(crate) async fn wait_down(&self, words: &str) -> anyhow::Result<()> {
         let is_so = |status: &StatusResponse| !is_up(status) && findings(status).contains(words);
         wait_status(&self.system, words, is_so).await

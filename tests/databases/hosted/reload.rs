@@ -52,15 +52,21 @@ async fn commit_at(system: &System, name: &str) -> anyhow::Result<()> {
     .await
 }
 
-/// Waits until the warning about the copies of `name` has `words`, or is empty like them. Returns their addresses.
+/// Waits until a finding says in these `words` why settings of `name` are not in effect. Without words, waits until all
+/// are in effect. Returns the addresses of its copies.
 async fn wait_warning(system: &mut System, name: &str, words: &str) -> anyhow::Result<Vec<String>> {
     let probe = async |cluster: &mut Cluster| {
         let status = cluster.status(&FIRST).await;
-        let all = status.map_err(|error| error.to_string())?.copies;
-        match all.iter().find(|copies| copies.name == name) {
+        let status = status.map_err(|error| error.to_string())?;
+        let kept = status
+            .findings
+            .iter()
+            .filter(|one| one.kind == "not-reloaded" && one.subject == name);
+        let causes: String = kept.map(|one| one.cause.as_str()).collect();
+        match status.copies.iter().find(|copies| copies.name == name) {
             Some(copies)
-                if copies.warning.contains(words)
-                    && copies.warning.is_empty() == words.is_empty()
+                if causes.contains(words)
+                    && causes.is_empty() == words.is_empty()
                     && copies.holder.is_some()
                     && copies.standbys.len() == 2 =>
             {
@@ -84,8 +90,8 @@ fn check_no_password(system: &System) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Proves: a new URL in a file takes effect as soon as it works, and not before. Hosted copies keep their ports, and a
-/// copy apart reloads its file, too.
+/// Proves: a new URL in a file takes effect as soon as it works, and not before. One that leads to another database does
+/// not stop a participant that works. Hosted copies keep their ports, and a copy apart reloads its file, too.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_password_in_a_file_takes_effect_when_it_works() -> anyhow::Result<()> {
     let (server, directory) = (server().await?, tempfile::tempdir()?);
@@ -106,6 +112,10 @@ async fn a_new_password_in_a_file_takes_effect_when_it_works() -> anyhow::Result
         .participants_with(&["--allow-sql"]);
     let mut system = System::start_with(setup).await?;
     let addresses = wait_warning(&mut system, "orders", "").await?;
+
+    swap(&files[0].1, &server.url_as("app:sesame-1", "stock"))?;
+    wait_warning(&mut system, "orders", "leads to the database stock").await?;
+    commit_at(&system, "orders").await?;
 
     write("sesame-2")?;
     wait_warning(&mut system, "orders", "password authentication failed").await?;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use triumvir_participant::tables::{Header, TablesError};
+use triumvir_protocol::LogMark;
 use triumvir_wire::v1::{self, CopyFault, JournalAction};
 use triumvir_wire::{Code, ids};
 
@@ -92,6 +93,7 @@ impl<S: JournalServer> Copy<S> {
         let Some(mark) = header.mark.filter(|_| reach("copy::check-cluster")) else {
             return Ok(());
         };
+        let is_restored_since = |own: &LogMark| own.restored >= mark.restored;
         let own = marks.iter().filter(|own| own.cluster == mark.cluster);
         match own.map(|own| own.restored).max() {
             Some(restored) if restored < mark.restored => Err(End::Refused(
@@ -102,8 +104,10 @@ impl<S: JournalServer> Copy<S> {
                 self.checkups.is_own.set(true);
                 Ok(())
             }
-            // A cluster that was restored from nothing has a new id.
-            None if marks.iter().any(|own| own.restored > mark.restored) => Ok(()),
+            // A cluster that was restored from nothing has a new id. The journal gets it with its next transaction.
+            None if self.contact.expects(header.id) && marks.iter().any(is_restored_since) => {
+                Ok(())
+            }
             None if marks.is_empty() => Err(End::Trouble(NO_ID.to_owned())),
             None => foreign(format!(
                 "the journal in the database belongs to another cluster of the same name, with the id {}",
@@ -141,11 +145,12 @@ impl<S: JournalServer> Copy<S> {
             ));
         }
         // The cluster has a better reason to refuse a journal that it does not know.
+        // One that was copied during a drain is complete, unless the participant has worked since: then it is old.
         let may_move = replaces
             || self.permitted(found) == Some(JournalAction::Accept)
-            || answer
-                .as_ref()
-                .is_some_and(|answer| answer.may_move || !answer.is_registered);
+            || answer.as_ref().is_some_and(|answer| {
+                answer.may_move || !answer.is_registered || header.is_drained
+            });
         if found.has_moved() && !may_move && reach("copy::check-place") {
             let why = format!(
                 "the journal in {} was written in another database",

@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tonic::transport::Channel;
 use triumvir_protocol::LogMark;
 use triumvir_transport::{Expected, Role};
+use triumvir_wire::ids;
 use triumvir_wire::v1::copies_client::CopiesClient;
 use triumvir_wire::v1::{self, CopyFault};
 
@@ -33,12 +34,15 @@ pub(super) struct Notes {
     /// The kind of the state, if that is a trouble.
     pub(super) fault: CopyFault,
     pub(super) ailment: Option<Ailment>,
-    /// These three are from the last look at the database.
+    /// These four are from the last look at the database.
     pub(super) server: String,
     pub(super) warning: Option<String>,
+    pub(super) is_read_only: bool,
     pub(super) mark: Option<LogMark>,
     /// See [`Running::warn`](super::Running::warn).
-    pub(super) of_process: Option<String>,
+    pub(super) not_reloaded: Option<String>,
+    /// It is not announced.
+    pub(super) is_drained: bool,
 }
 
 /// What the replicas in the settings, and the members that they name, have told this process.
@@ -46,8 +50,8 @@ pub(super) struct Notes {
 pub(super) struct Contact {
     clients: RefCell<BTreeMap<String, CopiesClient<Channel>>>,
     members: RefCell<Option<v1::ReplicaDirectory>>,
-    /// The last mark from each address that has sent a standing.
-    marks: RefCell<BTreeMap<String, Option<LogMark>>>,
+    /// The last one from each address.
+    standings: RefCell<BTreeMap<String, v1::Standing>>,
     has_heard_leader: Cell<bool>,
     /// Since when the copy has asked without hearing of one.
     asked: Cell<Option<Instant>>,
@@ -68,8 +72,20 @@ impl Contact {
 
     /// Which cluster the replicas belong to. `None` if none has told, and empty if it has no id yet.
     pub(super) fn marks(&self) -> Option<Vec<LogMark>> {
-        let marks = self.marks.borrow();
-        (!marks.is_empty()).then(|| marks.values().flatten().copied().collect())
+        let standings = self.standings.borrow();
+        let marks = standings
+            .values()
+            .filter_map(|one| one.mark.as_ref()?.try_into().ok());
+        (!standings.is_empty()).then(|| marks.collect())
+    }
+
+    /// Whether the cluster has registered the journal with this `id`, or is being restored and does not know the name yet.
+    pub(super) fn expects(&self, id: Option<u128>) -> bool {
+        let id = id.map(ids::number_bytes);
+        self.standings
+            .borrow()
+            .values()
+            .any(|one| Some(&one.disk) == id.as_ref() || one.restoring && one.disk.is_empty())
     }
 
     /// Asks all replicas at once, and combines their answers. Waits for one that knows a holder, for a majority, or for
@@ -124,8 +140,9 @@ impl Contact {
         let Some(standing) = &answer.standing else {
             return;
         };
-        let mark = standing.mark.as_ref().and_then(|mark| mark.try_into().ok());
-        self.marks.borrow_mut().insert(address.to_owned(), mark);
+        self.standings
+            .borrow_mut()
+            .insert(address.to_owned(), standing.clone());
         if standing.leads {
             self.is_drained.set(standing.drained);
             self.detached.send_if_modified(|detached| {
@@ -188,6 +205,10 @@ impl<S: JournalServer> Copy<S> {
                 };
                 let mut answer = answer.into_inner();
                 contact.hear(&address, &mut answer);
+                self.notes.send_if_modified(|notes| {
+                    notes.is_drained = contact.is_drained.get();
+                    false
+                });
                 // A cluster gets its id just after its first leader, and an operator may wait for a copy in trouble.
                 let is_settled = request.trouble.is_empty();
                 if answer.has_leader && !is_attentive {
@@ -247,8 +268,9 @@ impl<S: JournalServer> Copy<S> {
             },
             fault: fault.into(),
             ailment,
-            warning: (notes.of_process.clone().or_else(|| notes.warning.clone()))
-                .unwrap_or_default(),
+            warning: notes.warning.clone().unwrap_or_default(),
+            read_only: notes.is_read_only && self.server.has_work(),
+            not_reloaded: notes.not_reloaded.clone().unwrap_or_default(),
             server: notes.server.clone(),
             mark: notes.mark.map(Into::into),
             takes_orders: true,

@@ -162,7 +162,9 @@ impl<S: JournalServer> Copy<S> {
             None => {}
         }
         self.notes.send_if_modified(|notes| {
-            let is_new = notes.server != found.server || notes.warning != found.warning;
+            let is_new = (&notes.server, &notes.warning, notes.is_read_only)
+                != (&found.server, &found.warning, found.is_read_only);
+            notes.is_read_only = found.is_read_only;
             notes.server.clone_from(&found.server);
             notes.warning.clone_from(&found.warning);
             let before = std::mem::replace(&mut notes.mark, found.header.mark);

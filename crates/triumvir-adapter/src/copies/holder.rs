@@ -195,7 +195,10 @@ impl<S: JournalServer> Copy<S> {
             self.set_ailment(Some((CopyFault::Database, why)));
         }
         self.checkups.due.notify_one();
-        statement.await
+        let done = statement.await;
+        // The holder must show that it has recovered before a standby that has missed the stall takes over.
+        self.checkups.due.notify_one();
+        done
     }
 
     /// Keeps the lock while `wait` runs.

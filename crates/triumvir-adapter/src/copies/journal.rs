@@ -75,6 +75,12 @@ pub trait JournalServer: Send + 'static {
         async { Ok(Found::default()) }
     }
 
+    /// Whether the participant's work is in this database, too. That of a broker or service is not.
+    #[doc(hidden)]
+    fn has_work(&self) -> bool {
+        false
+    }
+
     /// Called with the lock. Shows `signs` to the standbys in place of those `before`, by further locks of this session.
     #[doc(hidden)]
     fn show(
@@ -138,6 +144,8 @@ pub struct Found {
     pub server: String,
     /// What is wrong with the database although the journal can be used, with the remedy.
     pub warning: Option<String>,
+    /// Whether new sessions are read-only. That of a copy overrides this.
+    pub is_read_only: bool,
     /// Why the journal cannot be used now. `header` is empty then.
     pub obstacle: Option<Obstacle>,
     /// The header of the journal.

@@ -167,10 +167,23 @@ impl Running {
         self.listen
     }
 
-    /// Shows a warning about this copy in the cluster's status, until the next call. It must contain no secret.
+    /// The database in which the participant works now, as far as this copy can see it. See [`Found::server`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn database_in_use(&self) -> Option<String> {
+        let works = matches!(
+            *self.state.borrow(),
+            State::Standby | State::Holder { registered: true }
+        );
+        let notes = self.notes.borrow();
+        (works && !notes.is_drained).then(|| notes.server.clone())
+    }
+
+    /// Shows in the cluster's status why this copy keeps its former settings, until the next call. The text must contain
+    /// no secret.
     pub fn warn(&self, warning: Option<String>) {
         self.notes.send_if_modified(|notes| {
-            std::mem::replace(&mut notes.of_process, warning.clone()) != warning
+            std::mem::replace(&mut notes.not_reloaded, warning.clone()) != warning
         });
     }
 

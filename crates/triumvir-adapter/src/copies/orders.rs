@@ -119,6 +119,8 @@ impl<S: JournalServer> Copy<S> {
             why,
             fault: fault.into(),
             number: found.header.number,
+            works_elsewhere: !self.server.has_work(),
+            drained: found.header.is_drained,
             horizon: ids::txn_bytes(found.header.horizon),
             live: found.header.live.into_iter().map(ids::txn_bytes).collect(),
             prepared: prepared

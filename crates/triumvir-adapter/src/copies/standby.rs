@@ -221,7 +221,7 @@ impl<S: JournalServer> Copy<S> {
     async fn wait_for_lock(
         &self,
         connection: &mut S::Connection,
-        memory: &Memory,
+        memory: &mut Memory,
     ) -> Result<bool, End> {
         let (mut tried, mut is_ending) = (Instant::now(), false);
         let (mut is_witness, mut held, mut ailing) = (false, None, None);
@@ -242,6 +242,9 @@ impl<S: JournalServer> Copy<S> {
             };
             let mut lock = self.server.lock(connection, idle_max).await?;
             let signs = self.server.shown(connection);
+            if signs.accepted && plan == Plan::Continue {
+                memory.witness(&self.settings);
+            }
             is_witness |= signs.accepted;
             if !signs.ailing || lock != Lock::Copy || plan != Plan::Continue {
                 ailing = None;

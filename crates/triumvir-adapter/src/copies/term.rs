@@ -130,6 +130,11 @@ impl Memory {
         (self.refused, self.may_replace) = (None, settings.dev.is_some());
     }
 
+    /// The cluster has accepted the journal under another holder. So this copy must not give it up after a later loss.
+    pub(super) fn witness(&mut self, settings: &Settings) {
+        self.may_replace &= settings.dev.is_some();
+    }
+
     /// The cluster will never accept this state of the journal.
     pub(super) fn refuse_for_good(&mut self, header: &Header) {
         self.refused = Some(version(header));
@@ -278,7 +283,8 @@ impl<S: JournalServer> Copy<S> {
         // An operator's order has named what is lost.
         let is_unreported = self.permit.borrow().is_none() && self.settings.dev.is_none();
         let is_old = self.notes.borrow().fault == CopyFault::JournalOld;
-        if is_unreported && is_old && !self.contact.is_drained.get() {
+        let is_complete = self.contact.is_drained.get() && Header::of(stored).is_drained;
+        if is_unreported && is_old && !is_complete {
             let reported = self.report_loss(REPLACED, Vec::new());
             self.pinging(connection, reported).await??;
         }

@@ -157,6 +157,10 @@ impl JournalServer for Journal {
         look::look(link, &self.tables).await.map_err(reason)
     }
 
+    fn has_work(&self) -> bool {
+        self.has_work
+    }
+
     async fn show(&self, link: &mut Link, before: Signs, signs: Signs) -> Result<(), String> {
         let statements = link.locks.show(before, signs);
         link.call(statements).await.map(drop).map_err(reason)
@@ -185,7 +189,8 @@ impl JournalServer for Journal {
         }
         let participant = self.participant.clone();
         let txns = Xids { participant }.recover(&mut link.connection).await;
-        // The server ends every wait for a lock by itself, so nothing needs to be rolled back early.
+        // Nothing needs to be rolled back early. In MariaDB, LOCK TABLES does not wait for prepared work. In MySQL, a dump
+        // waits for it at `triumvir_branch`, whose name comes before those of the journal's tables.
         let work = |txn| PreparedWork {
             txn,
             is_overdue: false,

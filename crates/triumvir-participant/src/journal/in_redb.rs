@@ -24,7 +24,7 @@ const PARTICIPANT: &str = "participant";
 const INCARNATION: &str = "incarnation";
 const NAME_SINCE: &str = "name-since";
 const NONCE: &str = "nonce";
-const DRAINED: &str = "drained";
+pub(super) const DRAINED: &str = "drained";
 const DRAIN_ORDER: &str = "drain-order";
 pub(super) const RESTORED: &str = "restored";
 /// Followed by the id of a participant.

@@ -36,8 +36,6 @@ const LOCKERS: &str = "\
         and c.relname in ('triumvir_participant', 'triumvir_journal') \
         and l.mode in ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')";
 
-const READ_ONLY: &str = "default_transaction_read_only is on, so applications cannot write. If the server is not meant \
-    to be read-only, turn that setting off. Managed services turn it on when the disk is nearly full";
 const NO_FSYNC: &str =
     "the server runs with fsync = off, so a crash of its machine loses votes. Turn that setting on";
 
@@ -96,15 +94,11 @@ async fn facts(
             Some(row) => Some(stall(row.try_get(0)?, row.try_get(1)?, row.try_get(2)?)),
             None => None,
         };
-        let warnings = [
-            (facts.try_get(3)?, READ_ONLY),
-            (facts.try_get(2)?, NO_FSYNC),
-        ];
-        let mut warnings = warnings.into_iter().filter(|(is_so, _)| *is_so);
         let found = Found {
             place: facts.try_get(0)?,
             server: facts.try_get(1)?,
-            warning: warnings.next().map(|(_, text)| text.to_owned()),
+            warning: facts.try_get::<_, bool>(2)?.then(|| NO_FSYNC.to_owned()),
+            is_read_only: facts.try_get(3)?,
             ..Found::default()
         };
         Ok((found, waits, facts.try_get::<_, Vec<String>>(4)?))

@@ -257,6 +257,10 @@ impl JournalServer for Journal {
         found.await.map_err(reason)
     }
 
+    fn has_work(&self) -> bool {
+        self.has_work
+    }
+
     async fn show(&self, link: &mut Link, before: Signs, signs: Signs) -> Result<(), String> {
         let prefix = self.name_lock.names.prefix();
         for (key, before, now) in [

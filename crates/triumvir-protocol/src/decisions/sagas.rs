@@ -403,6 +403,15 @@ impl Decisions {
         if self.rules.never_stuck() {
             return;
         }
+        for name in self.sagas_of(txn) {
+            self.change_saga(&name, |saga| saga.stuck = Some(Record::cut(why).into()));
+        }
+    }
+
+    /// The open sagas that `txn` starts, or of which it is or was an attempt.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn sagas_of(&self, txn: TxnId) -> Vec<SagaName> {
         let mut names = self.bound_sagas(txn);
         if names.is_empty() {
             let has_run = |saga: &Saga| {
@@ -418,9 +427,7 @@ impl Decisions {
                 .find(|(_, saga)| saga.ended.is_none() && has_run(saga));
             names.extend(found.map(|(name, _)| name.clone()));
         }
-        for name in names {
-            self.change_saga(&name, |saga| saga.stuck = Some(Record::cut(why).into()));
-        }
+        names
     }
 
     /// The same for a participant.

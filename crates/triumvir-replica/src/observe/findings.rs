@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use metrics::gauge;
 use tokio::time::timeout;
-use triumvir_findings::{derive, is_for_operators, is_local, severity};
+use triumvir_findings::{derive, is_for_operators, is_measured, severity};
 use triumvir_replication::ReplicatedLog;
 use triumvir_transport::{Origin, Role};
 use triumvir_wire::versions::feature_level_max;
@@ -97,9 +97,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     let mut series = BTreeSet::from([("no-leader".to_owned(), String::new(), "critical")]);
     let mut before = BTreeSet::new();
     while let Some(status) = status(&shared).await {
-        // A follower may only have lost its own session with a participant.
-        let follows = status.unready.is_empty() && status.leading_millis.is_none();
-        let counts = |one: &&v1::Finding| !follows || is_local(one, status.replica);
+        let counts = |one: &&v1::Finding| is_measured(one, &status);
         let now: BTreeSet<Labels> = status.findings.iter().filter(counts).map(labels).collect();
         let room = SERIES_MAX.saturating_sub(series.len());
         let new: Vec<_> = now.difference(&series).take(room).cloned().collect();

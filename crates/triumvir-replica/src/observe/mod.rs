@@ -12,5 +12,6 @@ pub(crate) mod history;
 pub(crate) mod latency;
 pub(crate) mod metrics;
 pub(crate) mod outside;
+pub(crate) mod refusals;
 pub(crate) mod sagas;
 pub(crate) mod trace;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 use triumvir_protocol::{Claim, OutsideRecord, Terms, TxnId, Verdict};
+use triumvir_transport::Origin;
 use triumvir_wire::{Failure, v1};
 
 use super::input::Answered;
@@ -18,6 +19,13 @@ pub(crate) enum OutsideCall {
         name: Arc<str>,
         record: OutsideRecord,
         reply: oneshot::Sender<Result<usize, Failure>>,
+    },
+    /// Whether this limited client may report heuristic outcomes of these transactions at the resource.
+    MayReport {
+        name: Arc<str>,
+        txns: Arc<[TxnId]>,
+        origin: Origin,
+        reply: oneshot::Sender<Result<(), Failure>>,
     },
     Resolve {
         name: Arc<str>,

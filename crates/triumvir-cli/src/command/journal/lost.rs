@@ -1,13 +1,14 @@
 //! What a journal that has gone back lacks. The journals of the other databases list what was committed with it.
 //!
 //! A vote is in the journal before its work is committed, and a database loses only its latest writes. So work without a
-//! row is lost, unless it is still prepared.
+//! row is lost, unless it is still prepared. A broker or service does not go back with its journal, so only it can tell.
 
 use std::collections::BTreeSet;
 
 use futures::future::join_all;
 use serde::Serialize;
 use triumvir_client::{Client, TxnId};
+use triumvir_findings::may_lack_commits;
 use triumvir_wire::ids;
 use triumvir_wire::v1::{self, CopyFault, JournalAction};
 
@@ -35,14 +36,20 @@ pub(super) struct Report {
     lost: Vec<String>,
     /// Committed elsewhere, and prepared in this database.
     still_prepared: Vec<String>,
-    /// Committed elsewhere, and the journal has the vote, but not the end.
+    /// Committed elsewhere, and the journal cannot say whether the work was done.
     to_check: Vec<String>,
     /// The participants whose journals are not in a database. A transaction with only these others is in no list.
     not_compared: Vec<String>,
     /// Why the journals of other databases could not be read.
     unread: Vec<String>,
+    /// The participants that may have lost commits, too. A transaction that both lack is in no list.
+    also_lost: Vec<String>,
     #[serde(skip)]
     fault: CopyFault,
+    /// Whether the participant is a broker or a service.
+    #[serde(skip)]
+    works_elsewhere: bool,
+    /// Whether the participant is drained, and the journal is not from before that.
     #[serde(skip)]
     is_drained: bool,
     /// Those in `lost` and `to_check`.
@@ -67,7 +74,9 @@ impl Report {
             database: journal.state.server.clone(),
             refused: journal.is_refused().then(|| journal.state.why.clone()),
             fault: journal.state.fault(),
-            is_drained: current().any(|one| one.name == journal.name && one.drained),
+            works_elsewhere: journal.state.works_elsewhere,
+            is_drained: current().any(|one| one.name == journal.name && one.drained)
+                && (journal.state.drained || !journal.has_gone_back()),
             ..Self::default()
         };
         if journal.has_gone_back() {
@@ -79,6 +88,12 @@ impl Report {
             let (others, without): (Vec<_>, _) = others
                 .filter(|name| name != journal.name)
                 .partition(has_journal);
+            let has_lost = |name: &&String| {
+                let mut copies = status.copies.iter();
+                status.losses.iter().any(|loss| loss.participant == **name)
+                    || copies.any(|copies| copies.name == **name && may_lack_commits(copies))
+            };
+            report.also_lost = others.iter().filter(has_lost).cloned().collect();
             report.not_compared = without;
             report.compare(journal, &others).await?;
         }
@@ -87,9 +102,8 @@ impl Report {
 
     async fn compare(&mut self, journal: &Journal<'_>, others: &[String]) -> Result<(), Failure> {
         let (live, prepared) = (txns(&journal.state.live), txns(&journal.state.prepared));
-        let horizon = ids::txn("horizon", &journal.state.horizon).unwrap_or_default();
         let open = live.iter().chain(&prepared).map(|txn| txn.before());
-        let above = open.fold(horizon, TxnId::min);
+        let above = open.fold(horizon(&journal.state), TxnId::min);
         let list = |order| committed(journal.client, order, journal.name, above);
         let own = list(journal.order(JournalAction::List));
         let theirs = others
@@ -103,22 +117,30 @@ impl Report {
                 Err(failure) => self.unread.push(failure.message),
             }
         }
-        for txn in all.difference(&own) {
-            let list = if prepared.contains(txn) {
+        self.sort(all.difference(&own).copied(), &journal.state);
+        Ok(())
+    }
+
+    /// Puts each of the commits that the journal `lacks` into its list.
+    fn sort(&mut self, lacks: impl Iterator<Item = TxnId>, state: &v1::JournalState) {
+        let (live, prepared) = (txns(&state.live), txns(&state.prepared));
+        for txn in lacks {
+            let list = if prepared.contains(&txn) {
                 self.still_prepared.push(txn.to_string());
                 continue;
-            } else if live.contains(txn) {
+            } else if live.contains(&txn) {
                 &mut self.to_check
-            } else if *txn > horizon {
-                &mut self.lost
-            } else {
+            } else if txn <= horizon(state) {
                 continue; // It was over, and its row has expired.
+            } else if state.works_elsewhere {
+                &mut self.to_check
+            } else {
+                &mut self.lost
             };
             list.push(txn.to_string());
-            self.missing.push(*txn);
+            self.missing.push(txn);
         }
         self.compared = true;
-        Ok(())
     }
 
     /// Why the lists may be incomplete although an operator could change that.
@@ -156,11 +178,17 @@ impl Report {
             self.fault,
             CopyFault::JournalMissing | CopyFault::JournalDamaged
         ) {
-            lines.push(
-                "\nThis journal cannot show what is lost. If only its two tables were changed, nothing is. If your own \
-                 tables were replaced too, compare them with the other databases."
-                    .to_owned(),
-            );
+            let advice = match self.works_elsewhere {
+                true => {
+                    "It had the messages that were not published yet, or the reservations that were not confirmed yet. \
+                     Compare the broker or service with your databases."
+                }
+                false => {
+                    "If only its two tables were changed, nothing is. If your own tables were replaced too, compare them \
+                     with the other databases."
+                }
+            };
+            lines.push(format!("\nThis journal cannot show what is lost. {advice}"));
         }
         lines.extend(self.next().map(|next| format!("\nnext: {next}")));
         lines.join("\n")
@@ -182,7 +210,12 @@ impl Report {
             (
                 "to check",
                 &self.to_check,
-                "Look for their rows, and treat only those without rows as lost.",
+                match self.works_elsewhere {
+                    true => {
+                        "The broker or service has probably got their work already. Repeat only what it lacks."
+                    }
+                    false => "Look for their rows, and treat only those without rows as lost.",
+                },
             ),
         ];
         for (title, txns, advice) in lists {
@@ -197,8 +230,14 @@ impl Report {
             others => format!("alone, or only with {}", others.join(", ")),
         };
         lines.push(format!(
-            "\nThe lists lack transactions in which {name} took part {alone}, and those that are older than a day."
+            "\nThe lists lack transactions in which {name} took part {alone}. They also lack those that another \
+             journal has deleted: it keeps a day, and at most a million transactions."
         ));
+        lines.extend(self.also_lost.iter().map(|other| {
+            format!(
+                "{other} may have lost commits, too. A transaction that both lack is in no list."
+            )
+        }));
         lines.extend(
             self.unread
                 .iter()
@@ -263,4 +302,29 @@ async fn committed(
 fn txns(wire: &[impl AsRef<[u8]>]) -> BTreeSet<TxnId> {
     let txns = wire.iter().map(|txn| ids::txn("txn", txn.as_ref()));
     txns.filter_map(Result::ok).collect()
+}
+
+fn horizon(state: &v1::JournalState) -> TxnId {
+    ids::txn("horizon", &state.horizon).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nobody_is_told_to_repeat_what_a_broker_has_probably_got() {
+        let [over, later] = [1, 2].map(TxnId::from_u128);
+        for works_elsewhere in [false, true] {
+            let state = v1::JournalState {
+                horizon: ids::txn_bytes(over),
+                works_elsewhere,
+                ..v1::JournalState::default()
+            };
+            let mut report = Report::default();
+            report.sort([over, later].into_iter(), &state);
+            assert_eq!(report.missing, [later]);
+            assert_eq!(report.lost.is_empty(), works_elsewhere);
+        }
+    }
 }

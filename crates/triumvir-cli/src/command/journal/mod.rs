@@ -28,7 +28,7 @@ is compared with those of the other databases. The commits that it lacks are in 
 
   lost            their work is not in this database. Enter it again after `journal go-on`
   still prepared  their work is there, and must be committed. Never enter it again
-  to check        the journal does not say. Look for their rows
+  to check        the journal does not say. Look for their rows, or in the broker or service
 
 Example:
   triumvir journal show stock";

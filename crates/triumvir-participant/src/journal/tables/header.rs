@@ -6,7 +6,7 @@ use triumvir_wire::v1;
 
 use super::rows::{self, CLUSTER, HOLDER, OWN};
 use super::{Changes, Stored};
-use crate::journal::in_redb::{HORIZON, MARKS_NAME, REPLICAS_NAME, RESTORED};
+use crate::journal::in_redb::{DRAINED, HORIZON, MARKS_NAME, REPLICAS_NAME, RESTORED};
 use crate::network::replicas::applies_to;
 
 /// Keys of the part [`OWN`]. Earlier versions ignore them.
@@ -28,6 +28,8 @@ pub struct Header {
     pub horizon: TxnId,
     /// The transactions whose branches have not ended.
     pub live: Vec<TxnId>,
+    /// Whether the participant is drained.
+    pub is_drained: bool,
     /// The database in which the cluster has last accepted it.
     pub place: Option<String>,
     /// What a holder has noticed if somebody has changed the tables.
@@ -66,6 +68,7 @@ impl Header {
             }),
             horizon: txn(HORIZON),
             live: live.map(|row| row.txn).collect(),
+            is_drained: value(MARKS_NAME, DRAINED).is_some(),
             place: text(PLACE),
             damage: text(DAMAGE),
             holder: stored.own(HOLDER).map(<[u8]>::to_vec),

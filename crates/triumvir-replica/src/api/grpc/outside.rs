@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use futures::FutureExt as _;
 use futures::future::join_all;
 use tokio::sync::oneshot;
 use tonic::transport::Channel;
@@ -77,13 +78,25 @@ impl TransactionsService {
             _ if request.absent => Confirmation::Absent,
             _ => Confirmation::Committed,
         };
+        let (txns, origin) = (&self.txns(&request.txns)?, &call.origin);
+        let is_checked =
+            origin.limited_client().is_some() && matches!(how, Confirmation::Otherwise(_));
         let record = OutsideRecord::Confirm {
             name: name.clone(),
-            txns: self.txns(&request.txns)?,
+            txns: txns.clone(),
             how,
         };
         let (request, record) = (&request, &record);
+        let may_report = |reply| OutsideCall::MayReport {
+            name: name.clone(),
+            txns: txns.clone(),
+            origin: origin.clone(),
+            reply,
+        };
         let local = || async move {
+            if is_checked && let Err(failure) = self.ask_outside(may_report).await? {
+                return Some(Err(failure));
+            }
             let recorded = self.record_outside(name, record.clone()).await?;
             Some(recorded.map(|_| v1::ConfirmResponse {}))
         };
@@ -104,7 +117,7 @@ impl TransactionsService {
         let name = &self.outside_name(&call, &request.name)?;
         let txns = &self.txns(&request.txns)?;
         request.scan = request.scan.map(checked).transpose()?;
-        let request = &request;
+        let (request, origin) = (&request, &call.origin);
         let ask = |scan| {
             self.ask_outside(|reply| OutsideCall::Resolve {
                 name: name.clone(),
@@ -123,7 +136,10 @@ impl TransactionsService {
                     decide: true,
                     reply,
                 };
-                let decide = |(&txn, _)| self.shared.ask(move |reply| decide(txn, reply));
+                let decide = |(&txn, _)| {
+                    let decided = self.shared.ask(move |reply| decide(txn, reply));
+                    self.if_permitted((txn, origin), decided.map(|answer| answer.map(Ok)))
+                };
                 // Only the log counts. So the answers are not needed.
                 join_all(unrecorded.map(decide)).await;
                 verdicts = ask(None).await?;

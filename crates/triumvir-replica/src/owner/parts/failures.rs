@@ -5,7 +5,7 @@ use triumvir_protocol::{AbortCause, AbortReason, Decision, Decisions, Failed, Re
 use triumvir_wire::versions::FAILED_LEVEL;
 use triumvir_wire::{ids, v1};
 
-use crate::observe::{causes, metrics};
+use crate::observe::{causes, metrics, refusals};
 use crate::owner::context::Context;
 use crate::state::input::ListQuery;
 use crate::time::clock::ClusterClock;
@@ -36,8 +36,10 @@ impl Failures {
                 let found = UNABLE.into_iter().find(|code| *code == reason.code());
                 (found.is_some(), found)
             }
-            // The work itself is refused.
-            Some(AbortCause::No(..)) => (true, None),
+            Some(AbortCause::No(_, reason)) => {
+                let mut codes = refusals::OF_SETUP.into_iter();
+                (true, codes.find(|code| *code == reason.code()))
+            }
             Some(AbortCause::Recorded(AbortReason::Requested) | AbortCause::Unexplained) | None => {
                 (false, None)
             }

@@ -5,9 +5,11 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use tokio::sync::oneshot;
+use triumvir_wire::ids;
 use triumvir_wire::v1::{self, CopyFault, JournalAction};
 
 use super::drains;
+use crate::observe::concerns;
 use crate::owner::context::Context;
 
 /// The orders that wait for their answers.
@@ -96,7 +98,11 @@ impl JournalOrders {
                 orders.push(one.order.clone());
             }
         }
+        let known = cx.decisions.participant(&copy.name);
+        let disk = known.map(|id| cx.decisions.participants()[&id].disk.0);
         let standing = v1::Standing {
+            disk: disk.map(ids::number_bytes).unwrap_or_default(),
+            restoring: concerns::is_restore_unfinished(cx.decisions),
             mark: cx.decisions.mark().map(Into::into),
             leads: cx.leads(),
             drained,

@@ -131,9 +131,17 @@ impl Copies {
             if !copy.said.warning.is_empty() {
                 status.warning.clone_from(&copy.said.warning);
             }
+            if !copy.said.not_reloaded.is_empty() {
+                status.not_reloaded.push(v1::CopyTrouble {
+                    address: address.clone(),
+                    why: copy.said.not_reloaded.clone(),
+                    ..v1::CopyTrouble::default()
+                });
+            }
             match &copy.role {
                 Role::Holder => {
                     status.holder = Some(address);
+                    status.read_only = copy.said.read_only;
                     status.ailment.clone_from(&copy.said.ailment);
                     status.ailment_fault = copy.said.fault;
                 }

@@ -1,8 +1,8 @@
-//! Whether a client whose certificate is limited may commit or abort under an id. The id may be somebody else's.
+//! Whether a client whose certificate is limited may commit, abort or report under an id. The id may be somebody else's.
 
-use triumvir_protocol::TxnId;
+use triumvir_protocol::{TxnId, Verdict};
 use triumvir_transport::Origin;
-use triumvir_wire::Failure;
+use triumvir_wire::{Code, Failure};
 
 use super::Owner;
 use crate::state::sagas::permit;
@@ -23,5 +23,31 @@ impl Owner {
         };
         let mut names = entry.branches.keys().map(|id| self.directory.name(*id));
         names.try_for_each(|name| caller.check_use(&name))
+    }
+
+    /// A heuristic outcome pages, and stops the transaction's sagas. Unless the log says that the outside resource `name`
+    /// has taken part, that needs the permission of their workers.
+    pub(super) fn check_report(
+        &self,
+        name: &str,
+        txn: TxnId,
+        origin: &Origin,
+    ) -> Result<(), Failure> {
+        let verdict = self.decisions.verdict(name, txn, true);
+        if matches!(verdict, Verdict::Commit | Verdict::Confirmed) {
+            return Ok(());
+        }
+        if self.directory.id(name).is_some() {
+            let detail = format!("{name:?} is a participant, not an outside resource");
+            return Err(Failure::new(Code::Malformed, detail));
+        }
+        let starts = self.decisions.sagas().starts().contains_key(&txn);
+        self.decisions.sagas_of(txn).iter().try_for_each(|saga| {
+            let as_worker = permit(origin, "worker", saga.kind());
+            as_worker.or_else(|refusal| match starts {
+                true => permit(origin, "saga", saga.kind()),
+                false => Err(refusal),
+            })
+        })
     }
 }

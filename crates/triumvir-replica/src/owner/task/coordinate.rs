@@ -1,6 +1,7 @@
 //! Calls the coordinator and carries out its outputs: records, messages, timers, milestones and replies.
 
 use std::collections::BTreeSet;
+use std::time::Instant;
 
 use triumvir_protocol::{
     Answer, Coordinator, CoordinatorOutputs, Decision, Decisions, Digest, Message, Milestone,
@@ -135,6 +136,7 @@ impl Owner {
         }
         let entry = self.history.record_milestone(txn, &milestone);
         metrics::happened(txn, entry, &milestone, self.config.slow, &self.directory);
+        self.refusals.note(&milestone, Instant::now);
         if let (Milestone::Decided(..), Some(micros)) = (&milestone, entry.latency_micros) {
             self.latencies.record(self.clock.millis(), micros);
         }

@@ -297,10 +297,13 @@ impl Owner {
     fn facts(&mut self) -> Facts {
         let outside = self.list_outside();
         let (table, now) = (self.decisions.sagas(), self.clock.millis());
-        let kinds = table.kinds().iter();
+        let (kinds, refusing) = (table.kinds().iter(), self.refusals.lasting(Instant::now()));
         Facts {
             reported: self.sessions.findings(&self.decisions),
             heuristic: heuristic::open(&self.decisions),
+            refusing: refusing
+                .map(|(id, code)| (self.directory.name(id), code.to_owned()))
+                .collect(),
             outside,
             sagas: kinds
                 .map(|(name, kind)| sagas::kind(table, name, kind, now))

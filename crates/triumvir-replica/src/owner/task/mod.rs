@@ -33,6 +33,7 @@ use super::sessions::{FrameHeader, Sessions};
 use crate::observe::activity::Activity;
 use crate::observe::history::History;
 use crate::observe::latency::Latencies;
+use crate::observe::refusals::Refusals;
 use crate::observe::sagas::SagaMetrics;
 use crate::observe::trace::Tracer;
 use crate::state::input::{Input, OutcomeEvent};
@@ -83,6 +84,7 @@ pub(crate) struct Owner {
     sessions: Sessions,
     history: History,
     latencies: Latencies,
+    refusals: Refusals,
     activity: Activity,
     saga_metrics: SagaMetrics,
     tracer: Tracer,
@@ -131,6 +133,7 @@ impl Owner {
             memory: Memory::new(memory),
             history: History::new(config.history_max),
             latencies: Latencies::default(),
+            refusals: Refusals::default(),
             activity: Activity::default(),
             saga_metrics: SagaMetrics::default(),
             tracer: Tracer::start(config.trace_endpoint.as_deref()),

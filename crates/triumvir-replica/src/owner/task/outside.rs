@@ -62,6 +62,15 @@ impl Owner {
                 }
                 self.propose_outside(record, Waiting::Record(reply, owed));
             }
+            OutsideCall::MayReport {
+                name,
+                txns,
+                origin,
+                reply,
+            } => {
+                let check = |txn: &TxnId| self.check_report(&name, *txn, &origin);
+                let _ = reply.send(txns.iter().try_for_each(check));
+            }
             OutsideCall::Resolve {
                 name,
                 txns,

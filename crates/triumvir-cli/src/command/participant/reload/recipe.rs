@@ -43,31 +43,46 @@ impl Recipe {
         (self.start)(around, &self.url)
     }
 
-    /// Fails if this could not take the place of a copy that runs with `url` on `port`.
-    pub(super) async fn check(&self, url: &str, port: u16) -> Result<(), String> {
+    /// Fails if this could not take the place of the `copy` that runs with `url`.
+    pub(super) async fn check(&self, copy: &Running, url: &str) -> Result<(), String> {
         let mut config = self.around.settings.participant.clone();
         // A copy sets these two when it starts.
         (config.data, config.advertise) = ("unused".into(), Some("unused:1".to_owned()));
         config.check().map_err(|error| error.to_string())?;
         config.credentials().map_err(|error| error.to_string())?;
-        if ![0, port].contains(&config.listen.port()) {
+        if ![0, copy.listen().port()].contains(&config.listen.port()) {
             let bound = TcpListener::bind(config.listen);
             bound.map_err(|error| format!("cannot listen on {}: {error}", config.listen))?;
         }
-        if self.url != url {
-            let prepared = self.prepared().await;
-            prepared.map_err(|why| format!("the new URL does not work: {why}"))?;
+        if self.url == url {
+            return Ok(());
         }
-        Ok(())
+        let seen = self.visit().await;
+        let new = seen
+            .map_err(|why| format!("the new URL does not work: {why}"))?
+            .server;
+        // One wrong secret reaches all copies at once, and would leave none in the real database.
+        match copy.database_in_use() {
+            Some(used) if used != new => Err(format!(
+                "the new URL leads to {new}, but the participant works in {used}. To move it, drain it first, or stop \
+                 that server"
+            )),
+            _ => Ok(()),
+        }
     }
 
-    /// Logs in as a copy would, and counts the participant's prepared transactions.
+    /// Counts the participant's prepared transactions.
     pub(super) async fn prepared(&self) -> Result<usize, String> {
+        Ok(self.visit().await?.prepared)
+    }
+
+    /// Logs in as a copy would.
+    async fn visit(&self) -> Result<Seen, String> {
         let recipe = self.clone();
         contained(async move || recipe.log_in().await).await?
     }
 
-    async fn log_in(&self) -> Result<usize, String> {
+    async fn log_in(&self) -> Result<Seen, String> {
         let (name, url) = (&self.around.settings.participant.name, self.url.clone());
         let call_timeout = self.call_timeout;
         match self.url.split_once("://").map(|(scheme, _)| scheme) {
@@ -78,11 +93,11 @@ impl Recipe {
                     call_timeout,
                     ..Default::default()
                 };
-                prepared(triumvir_mariadb::Mariadb::journal(name, &config)).await
+                see(triumvir_mariadb::Mariadb::journal(name, &config)).await
             }
             #[cfg(feature = "mariadb")]
             Some("mysql" | "mariadb") => {
-                prepared(triumvir_mariadb::Journal::new(name, &url, call_timeout)).await
+                see(triumvir_mariadb::Journal::new(name, &url, call_timeout)).await
             }
             _ if self.has_work => {
                 let config = PostgresConfig {
@@ -90,16 +105,24 @@ impl Recipe {
                     call_timeout,
                     ..PostgresConfig::default()
                 };
-                prepared(Postgres::journal(name, &config)).await
+                see(Postgres::journal(name, &config)).await
             }
-            _ => prepared(triumvir_postgres::Journal::new(name, &url, call_timeout)).await,
+            _ => see(triumvir_postgres::Journal::new(name, &url, call_timeout)).await,
         }
     }
 }
 
-async fn prepared(journal: Result<impl JournalServer, impl Error>) -> Result<usize, String> {
+/// What is behind a URL.
+struct Seen {
+    server: String,
+    prepared: usize,
+}
+
+async fn see(journal: Result<impl JournalServer, impl Error>) -> Result<Seen, String> {
     let journal = journal.map_err(|error| error.to_string())?;
     let opened = journal.open().await;
     let mut connection = opened.map_err(|(Missed::Database(why) | Missed::Problem(why))| why)?;
-    Ok(journal.prepared(&mut connection).await?.len())
+    let prepared = journal.prepared(&mut connection).await?.len();
+    let server = journal.look(&mut connection).await?.server;
+    Ok(Seen { server, prepared })
 }

@@ -103,9 +103,7 @@ impl Slot {
             );
         }
         if let Some(copy) = self.copy() {
-            let at = copy.address();
-            let text = |why| format!("the copy at {at} keeps its former settings: {why}");
-            copy.warn(obstacle.as_ref().map(text));
+            copy.warn(obstacle.clone());
         }
         if obstacle.is_some() {
             self.due = Instant::now() + PAUSE;
@@ -115,8 +113,8 @@ impl Slot {
 
     async fn replace(&mut self, name: &str, mut new: Recipe) -> Result<(), String> {
         new.around.settings.participant.replace_lost_folder = false;
-        if let Some((_, old)) = &self.running {
-            new.check(&old.url, self.port).await?;
+        if let Some((copy, old)) = &self.running {
+            new.check(copy, &old.url).await?;
         }
         let old = self.stop().await;
         let started = self.start_again(&new).await;
