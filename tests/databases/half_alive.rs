@@ -5,6 +5,7 @@
 pub(crate) mod rig;
 
 use anyhow::ensure;
+use serde_json::json;
 use triumvir_testkit::Entrance;
 
 use self::rig::{Kind, Rig, timed};
@@ -134,7 +135,7 @@ async fn the_journal_is_changed(kind: Kind) -> anyhow::Result<()> {
         rig.wait_down("emptied or replaced").await?;
         let shown = rig.command(&["journal", "show", "stock"]).await?;
         ensure!(
-            shown["compared"] == false && shown["refused"].is_string(),
+            shown["lost"] == json!([]) && shown["to_check"] != json!([]),
             "{shown}"
         );
         rig.command(&["journal", "go-on", "stock", "--because", "test"])

@@ -34,11 +34,29 @@ const REPAIRS: &[(&[&str], &str)] = &[
         "give the adapter the present password, and check that its account may log in",
     ),
     (
+        &["default_transaction_read_only"],
+        "turn that setting off. Managed services turn it on when the disk is nearly full",
+    ),
+    (
+        &["as many prepared transactions"],
+        "look in pg_prepared_xacts for those that other programs have left, or raise the setting",
+    ),
+    (
+        &["sync_binlog", "innodb_flush_log"],
+        "set that variable of the server to 1",
+    ),
+    (
         &["synchronous standby", "semi-sync", "semi sync"],
         "start or reconnect the database's synchronous standby. To go on without one risks losing commits in a failover",
     ),
     (
-        &["no space", "disk is full", "disk full", "' is full"],
+        &[
+            "no space",
+            "free space",
+            "disk is full",
+            "disk full",
+            "' is full",
+        ],
         "free or add disk space at the server",
     ),
     (
@@ -54,8 +72,19 @@ const REPAIRS: &[(&[&str], &str)] = &[
         "close idle connections, or raise the server's limit of connections",
     ),
     (
-        &[" locked", "for a lock", "metadata lock", "lock wait"],
+        &[
+            "locked the journal",
+            "journal is locked",
+            "for a lock",
+            "metadata lock",
+            "lock wait",
+        ],
         "end the database session that has locked the journal, such as a migration or a restore",
+    ),
+    (
+        &["takes more than"],
+        "check that no firewall drops new connections from the adapter's machine, that the server is not overloaded, \
+         and that no session has locked it, as a backup may",
     ),
     (
         &["permission denied", "command denied"],
@@ -168,13 +197,15 @@ pub(crate) fn add(
         let kind = "database-warning";
         findings.push(warning(kind, name, &summary, &copies.warning, remedy));
     }
-    if copies.read_only && has_session && !is_drained {
+    let why = &copies.hindrance;
+    if !why.is_empty() && has_session && !is_drained {
+        let summary = format!("{name}: applications cannot prepare work in its database");
         findings.push(critical(
-            "database-read-only",
+            "database-refuses",
             name,
-            &format!("{name} is read-only. Applications cannot write there"),
-            "default_transaction_read_only is on",
-            "turn that setting off. Managed services turn it on when the disk is nearly full",
+            &summary,
+            why,
+            repair(why),
         ));
     }
     let kept = copies.not_reloaded.iter();

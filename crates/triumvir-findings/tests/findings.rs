@@ -140,10 +140,28 @@ fn settings_that_are_not_in_effect_hide_no_unsafe_database() {
 }
 
 #[test]
-fn a_blocked_host_is_no_locked_journal() {
-    let why = "Host 'a' is blocked because of many connection errors";
-    let findings = of(&down(CopyFault::Database, why));
-    assert!(findings[0].remedy.contains("flush-hosts"), "{findings:?}");
+fn only_a_locked_journal_is_a_reason_to_end_a_session() {
+    for (why, remedy) in [
+        (
+            "Host 'a' is blocked because of many connection errors",
+            "flush-hosts",
+        ),
+        (
+            "sync_binlog is 0, so prepared transactions can be lost or stay locked",
+            "to 1",
+        ),
+        (
+            "the server says: Waiting for someone to free space",
+            "disk space",
+        ),
+        (
+            "the journal is locked by session 7",
+            "end the database session",
+        ),
+    ] {
+        let findings = of(&down(CopyFault::Database, why));
+        assert!(findings[0].remedy.contains(remedy), "{findings:?}");
+    }
 }
 
 #[test]

@@ -36,6 +36,16 @@ async fn prepare(server: &Postgres, name: &str, txn: TxnId) -> anyhow::Result<()
     Ok(())
 }
 
+/// Waits until `count` copies are refused with these words. None may advise to give up its journal unseen.
+async fn wait_refused(system: &System, words: &str, count: usize) -> anyhow::Result<()> {
+    wait_status(system, "all copies to be refused", |status| {
+        let troubles = status.copies.iter().flat_map(|one| &one.troubles);
+        let troubles = troubles.filter(|copy| !copy.why.contains("--replace-lost-folder"));
+        troubles.filter(|copy| copy.why.contains(words)).count() == count
+    })
+    .await
+}
+
 /// Proves: after a failover that has lost writes, the commands tell lost work from work that is still prepared. An
 /// operator who does what they say has each order exactly once.
 #[tokio::test(flavor = "multi_thread")]
@@ -63,11 +73,7 @@ async fn following_the_list_of_lost_commits_doubles_no_work() -> anyhow::Result<
     stock.stop().await?;
     stock.copy_data(true).await?;
     stock.restart().await?;
-    wait_status(&system, "all copies to be refused", |status| {
-        let troubles = status.copies.iter().flat_map(|one| &one.troubles);
-        troubles.filter(|copy| copy.why.contains("TV0020")).count() == 3
-    })
-    .await?;
+    wait_refused(&system, "TV0020", 3).await?;
 
     let lists = json!([[lost.to_string()], [waiting.to_string()], []]);
     for line in [
@@ -107,6 +113,50 @@ async fn following_the_list_of_lost_commits_doubles_no_work() -> anyhow::Result<
     )
     .await?;
     wait_status(&system, "no finding", |status| findings(status).is_empty()).await
+}
+
+/// Proves: the lists have the commits that both journals of one server have lost, and none of a former journal. Neither
+/// a drain nor the command for staging hides that a database has lost its journal.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_lists_have_what_the_present_journal_has_lost() -> anyhow::Result<()> {
+    let mut shop = Shop::open_with(hosted()).await?;
+    let go_on = ["journal", "go-on", "stock", "--because", "test"];
+    order(&shop).await?;
+    command(&shop.system, &["participant", "drain", "stock"]).await?;
+    command(&shop.system, &["journal", "detach", "stock"]).await?;
+    let drop = "drop table triumvir_journal, triumvir_participant";
+    shop.server.psql("stock", &[drop]).await?;
+    shop.system.cluster.kill_all(&replicas()).await?;
+    shop.system.start_missing()?;
+    wait_refused(&shop.system, "TV0019", 3).await?;
+    super::refused(&shop.system, &["journal", "reset", "stock"], "--force").await?;
+    command(&shop.system, &go_on).await?;
+    wait_status(&shop.system, "the loss", |status| {
+        findings(status).contains("lost-commits")
+    })
+    .await?;
+    command(&shop.system, &["participant", "resume", "stock"]).await?;
+    shop.system.cluster.wait_holder("stock").await?;
+
+    shop.server.stop().await?;
+    shop.server.copy_data(false).await?;
+    shop.server.restart().await?;
+    for name in PARTICIPANTS {
+        shop.system.cluster.wait_holder(name).await?;
+    }
+    let lost = order(&shop).await?;
+    shop.system.wait_state(lost, State::Ended).await?;
+    shop.server.stop().await?;
+    shop.server.copy_data(true).await?;
+    shop.server.restart().await?;
+    wait_refused(&shop.system, "TV0020", 6).await?;
+    let shown = command(&shop.system, &["journal", "show", "stock"]).await?;
+    let lists = json!([shown["lost"], shown["to_check"], shown["also_lost"]]);
+    ensure!(
+        lists == json!([[lost.to_string()], [], ["orders"]]),
+        "{shown}"
+    );
+    Ok(())
 }
 
 /// Proves: a detached participant has no sessions until it is resumed. After a change of the search path, the next

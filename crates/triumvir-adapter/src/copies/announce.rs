@@ -37,7 +37,7 @@ pub(super) struct Notes {
     /// These four are from the last look at the database.
     pub(super) server: String,
     pub(super) warning: Option<String>,
-    pub(super) is_read_only: bool,
+    pub(super) hindrance: Option<&'static str>,
     pub(super) mark: Option<LogMark>,
     /// See [`Running::warn`](super::Running::warn).
     pub(super) not_reloaded: Option<String>,
@@ -269,7 +269,7 @@ impl<S: JournalServer> Copy<S> {
             fault: fault.into(),
             ailment,
             warning: notes.warning.clone().unwrap_or_default(),
-            read_only: notes.is_read_only && self.server.has_work(),
+            hindrance: notes.hindrance.unwrap_or_default().to_owned(),
             not_reloaded: notes.not_reloaded.clone().unwrap_or_default(),
             server: notes.server.clone(),
             mark: notes.mark.map(Into::into),

@@ -161,10 +161,11 @@ impl<S: JournalServer> Copy<S> {
             Some(Obstacle::Stalled(why)) => return Err(why.clone()),
             None => {}
         }
+        let hindrance = found.hindrance.filter(|_| self.server.has_work());
         self.notes.send_if_modified(|notes| {
-            let is_new = (&notes.server, &notes.warning, notes.is_read_only)
-                != (&found.server, &found.warning, found.is_read_only);
-            notes.is_read_only = found.is_read_only;
+            let is_new = (&notes.server, &notes.warning, notes.hindrance)
+                != (&found.server, &found.warning, hindrance);
+            notes.hindrance = hindrance;
             notes.server.clone_from(&found.server);
             notes.warning.clone_from(&found.warning);
             let before = std::mem::replace(&mut notes.mark, found.header.mark);

@@ -30,7 +30,7 @@ const CHANGED: &str =
 
 /// What the holder has written, and expects to find at its next probe.
 #[derive(Debug)]
-pub(super) struct Expected {
+struct Expected {
     /// See [`Header::holder`].
     holder: Option<Vec<u8>>,
     /// An ended branch from before the last probe, and the last one.
@@ -39,7 +39,7 @@ pub(super) struct Expected {
 }
 
 impl Expected {
-    pub(super) fn of(header: &Header) -> Self {
+    fn of(header: &Header) -> Self {
         Self {
             holder: header.holder.clone(),
             ended: [None; 2],
@@ -62,17 +62,17 @@ impl<S: JournalServer> Copy<S> {
         PING_EVERY.min(self.settings.takeover_after / 3)
     }
 
-    /// Carries out the participant's jobs until one fails. `place` is stored once the cluster has accepted the journal.
+    /// Carries out the participant's jobs until one fails. The journal has begun with `header`, and is in `place`.
     pub(super) async fn serve(
         &self,
         connection: &mut S::Connection,
         queue: &mut mpsc::UnboundedReceiver<Job>,
         memory: &mut Memory,
-        (mut expected, mut place): (Expected, Option<String>),
+        (header, place): (&Header, &str),
     ) -> Result<std::convert::Infallible, End> {
         let server = &self.server;
         let (mut used, mut shown) = (Instant::now(), Signs::default());
-        let mut accepted = false;
+        let (mut expected, mut accepted) = (Expected::of(header), false);
         loop {
             // The participant may have stopped waiting for an answer.
             match timeout(self.ping_pause(), queue.recv()).await {
@@ -94,10 +94,11 @@ impl<S: JournalServer> Copy<S> {
                     // A holder that completes the registration of its predecessor registers twice.
                     if !std::mem::replace(&mut accepted, true) {
                         metrics::counter!("triumvir_adapter_terms_total").increment(1);
-                    }
-                    if let Some(place) = place.take() {
-                        let changes = Header::put_place(&place);
-                        self.write(connection, &changes).await?;
+                        if let Some(changes) =
+                            header.put_acceptance(place, millis_ago(Duration::ZERO))
+                        {
+                            self.write(connection, &changes).await?;
+                        }
                     }
                     self.set(State::Holder { registered: true });
                 }
@@ -163,8 +164,7 @@ impl<S: JournalServer> Copy<S> {
         if !server.is_empty() && (header.id.is_none() || header.holder != expected.holder) {
             return Ok(true);
         }
-        let now = SystemTime::now().duration_since(UNIX_EPOCH + YOUNG);
-        let young = TxnId::at_millis(now.unwrap_or_default().as_secs() * 1000);
+        let young = TxnId::at_millis(millis_ago(YOUNG));
         let Some(txn) = expected.ended[0].filter(|txn| *txn > young) else {
             return Ok(false);
         };
@@ -215,4 +215,10 @@ impl<S: JournalServer> Copy<S> {
             }
         }
     }
+}
+
+/// The time `ago` before now, in milliseconds since the Unix epoch.
+fn millis_ago(ago: Duration) -> u64 {
+    let time = SystemTime::now().duration_since(UNIX_EPOCH + ago);
+    u64::try_from(time.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
 }

@@ -144,8 +144,8 @@ pub struct Found {
     pub server: String,
     /// What is wrong with the database although the journal can be used, with the remedy.
     pub warning: Option<String>,
-    /// Whether new sessions are read-only. That of a copy overrides this.
-    pub is_read_only: bool,
+    /// Why applications cannot prepare work there.
+    pub hindrance: Option<&'static str>,
     /// Why the journal cannot be used now. `header` is empty then.
     pub obstacle: Option<Obstacle>,
     /// The header of the journal.

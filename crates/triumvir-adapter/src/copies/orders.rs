@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
+use triumvir_participant::TxnId;
 use triumvir_wire::ids;
 use triumvir_wire::v1::{self, CopyFault, JournalAction};
 
@@ -114,6 +115,7 @@ impl<S: JournalServer> Copy<S> {
     ) -> Result<v1::JournalState, String> {
         let prepared = self.server.prepared(connection).await?;
         let (fault, why) = self.refusal();
+        let since = found.header.since_millis.map(TxnId::at_millis);
         Ok(v1::JournalState {
             server: found.server,
             why,
@@ -121,6 +123,7 @@ impl<S: JournalServer> Copy<S> {
             number: found.header.number,
             works_elsewhere: !self.server.has_work(),
             drained: found.header.is_drained,
+            since: since.map(ids::txn_bytes).unwrap_or_default(),
             horizon: ids::txn_bytes(found.header.horizon),
             live: found.header.live.into_iter().map(ids::txn_bytes).collect(),
             prepared: prepared
@@ -163,7 +166,12 @@ impl<S: JournalServer> Copy<S> {
                     .filter_map(|txn| ids::txn("txns", txn).ok());
                 self.report_loss(&loss.why, txns.collect()).await
             }
-            (JournalAction::Reset, (JournalMissing, _)) => Ok(()),
+            (JournalAction::Reset, (JournalMissing, _)) if order.force => Ok(()),
+            (JournalAction::Reset, (JournalMissing, _)) => Err(format!(
+                "{} has no journal of another cluster. If it has lost commits, run `triumvir journal go-on`, which \
+                 records that. If it is a staging copy, add --force",
+                found.server
+            )),
             (JournalAction::Reset, (JournalForeign, _)) => {
                 self.check_unused(connection).await?;
                 match order.force || found.has_moved() {
@@ -199,11 +207,7 @@ impl<S: JournalServer> Copy<S> {
     }
 
     /// Has the cluster show that these commits, or unknown ones, are lost.
-    pub(super) async fn report_loss(
-        &self,
-        why: &str,
-        txns: Vec<triumvir_participant::TxnId>,
-    ) -> Result<(), String> {
+    pub(super) async fn report_loss(&self, why: &str, txns: Vec<TxnId>) -> Result<(), String> {
         let cluster = Cluster::of::<anyhow::Error>(&self.settings.participant);
         let cluster = cluster.map_err(|error| error.to_string())?;
         let reported = timeout(REPORT_MAX, cluster.report_loss(why, txns)).await;

@@ -15,7 +15,6 @@ use triumvir_wire::Code;
 use triumvir_wire::v1::CopyFault;
 
 use super::admission::Plan;
-use super::holder::Expected;
 use super::panics::Panics;
 use super::standby::Copy;
 use super::{Host, JournalServer, Settings, State, Term};
@@ -194,14 +193,12 @@ impl<S: JournalServer> Copy<S> {
             }
             std::future::pending().await
         };
-        let is_new = !found.place.is_empty() && header.place.as_ref() != Some(&found.place);
-        let written = (Expected::of(&header), is_new.then_some(found.place));
         let started = threads(self.host.clone(), self.panics.clone());
         let (mut threads, runtime) =
             started.map_err(|error| End::Trouble(format!("cannot start threads: {error}")))?;
         let participant = runtime.spawn((self.start)(term));
         let end = tokio::select! {
-            Err(end) = self.serve(&mut connection, &mut queue, memory, written) => end,
+            Err(end) = self.serve(&mut connection, &mut queue, memory, (&header, &found.place)) => end,
             Err::<(), _>(end) = admit_later => end,
             stopped = participant => match stopped {
                 Ok(Ok(error)) => after(&error, &header, memory),
@@ -333,7 +330,14 @@ fn after(error: &RunError, header: &Header, memory: &mut Memory) -> End {
         _ => return End::Trouble(explain(error)),
     };
     memory.refused = Some(version(header).filter(|_| is_for_good));
-    End::Refused(fault, explain(error))
+    let mut why = explain(error);
+    if let (RunError::Refused(failure), CopyFault::JournalOld | CopyFault::JournalMissing) =
+        (error, fault)
+    {
+        // That advice would let a former primary take the place of the present one. The finding has the remedy.
+        why = why.replace(&format!("; {}", failure.code.next()), "");
+    }
+    End::Refused(fault, why)
 }
 
 fn threads(host: Arc<dyn Host>, panics: Panics) -> std::io::Result<(Threads, Handle)> {

@@ -22,7 +22,8 @@ const FACTS: &str = "\
             where c.relname = 'triumvir_participant' and c.relkind = 'r' and c.relpersistence <> 't' \
                 and has_schema_privilege(n.oid, 'usage') and has_table_privilege(c.oid, 'select') \
                 and to_regclass(format('%I.triumvir_journal', n.nspname)) is not null \
-            order by pg_table_is_visible(c.oid) desc, n.nspname)";
+            order by pg_table_is_visible(c.oid) desc, n.nspname), \
+        (select count(*) from pg_prepared_xacts) >= current_setting('max_prepared_transactions')::int";
 
 /// Takes the lock that a write needs. Autovacuum yields to it. The first statement makes this a transaction block.
 const WRITABLE: &str =
@@ -36,6 +37,9 @@ const LOCKERS: &str = "\
         and c.relname in ('triumvir_participant', 'triumvir_journal') \
         and l.mode in ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')";
 
+const READ_ONLY: &str = "default_transaction_read_only is on";
+const NO_ROOM: &str =
+    "the server has as many prepared transactions as max_prepared_transactions allows";
 const NO_FSYNC: &str =
     "the server runs with fsync = off, so a crash of its machine loses votes. Turn that setting on";
 
@@ -94,11 +98,14 @@ async fn facts(
             Some(row) => Some(stall(row.try_get(0)?, row.try_get(1)?, row.try_get(2)?)),
             None => None,
         };
+        let hindrances = [(facts.try_get(3)?, READ_ONLY), (facts.try_get(5)?, NO_ROOM)];
         let found = Found {
             place: facts.try_get(0)?,
             server: facts.try_get(1)?,
             warning: facts.try_get::<_, bool>(2)?.then(|| NO_FSYNC.to_owned()),
-            is_read_only: facts.try_get(3)?,
+            hindrance: hindrances
+                .into_iter()
+                .find_map(|(is_so, why): (bool, _)| is_so.then_some(why)),
             ..Found::default()
         };
         Ok((found, waits, facts.try_get::<_, Vec<String>>(4)?))

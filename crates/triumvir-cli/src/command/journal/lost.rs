@@ -1,18 +1,13 @@
-//! What a journal that has gone back lacks. The journals of the other databases list what was committed with it.
-//!
-//! A vote is in the journal before its work is committed, and a database loses only its latest writes. So work without a
-//! row is lost, unless it is still prepared. A broker or service does not go back with its journal, so only it can tell.
+//! What `triumvir journal show` and `go-on` tell an operator about a journal, and about the commits that it lacks.
 
-use std::collections::BTreeSet;
-
-use futures::future::join_all;
 use serde::Serialize;
-use triumvir_client::{Client, TxnId};
+use triumvir_client::TxnId;
 use triumvir_findings::may_lack_commits;
 use triumvir_wire::ids;
-use triumvir_wire::v1::{self, CopyFault, JournalAction};
+use triumvir_wire::v1::{self, CopyFault};
 
-use super::{Journal, ask, leader_status, order};
+use super::compare::{Lacking, compare, is_comparable};
+use super::{Journal, leader_status};
 use crate::exit::Exit;
 use crate::failure::Failure;
 
@@ -30,7 +25,7 @@ pub(super) struct Report {
     refused: Option<String>,
     /// Whether the command has given up the journal.
     given_up: bool,
-    /// Whether the next three lists were made. They are if the journal has gone back.
+    /// Whether the next three lists were made. They are if the journal has gone back, or was replaced.
     compared: bool,
     /// Committed elsewhere, and not in this database.
     lost: Vec<String>,
@@ -38,18 +33,18 @@ pub(super) struct Report {
     still_prepared: Vec<String>,
     /// Committed elsewhere, and the journal cannot say whether the work was done.
     to_check: Vec<String>,
-    /// The participants whose journals are not in a database. A transaction with only these others is in no list.
+    /// The participants whose journals are not in a database. Only the leader can list transactions with these alone.
     not_compared: Vec<String>,
     /// Why the journals of other databases could not be read.
     unread: Vec<String>,
-    /// The participants that may have lost commits, too. A transaction that both lack is in no list.
+    /// The participants that may have lost commits, too. The same holds for them.
     also_lost: Vec<String>,
     #[serde(skip)]
     fault: CopyFault,
     /// Whether the participant is a broker or a service.
     #[serde(skip)]
     works_elsewhere: bool,
-    /// Whether the participant is drained, and the journal is not from before that.
+    /// Whether the participant is drained, and the journal was written during a drain.
     #[serde(skip)]
     is_drained: bool,
     /// Those in `lost` and `to_check`.
@@ -76,10 +71,10 @@ impl Report {
             fault: journal.state.fault(),
             works_elsewhere: journal.state.works_elsewhere,
             is_drained: current().any(|one| one.name == journal.name && one.drained)
-                && (journal.state.drained || !journal.has_gone_back()),
+                && journal.state.drained,
             ..Self::default()
         };
-        if journal.has_gone_back() {
+        if is_comparable(&journal.state) {
             let others = current().map(|one| one.name.clone());
             let has_journal = |name: &String| {
                 let mut copies = status.copies.iter();
@@ -95,52 +90,19 @@ impl Report {
             };
             report.also_lost = others.iter().filter(has_lost).cloned().collect();
             report.not_compared = without;
-            report.compare(journal, &others).await?;
+            report.set_lists(compare(journal, &others).await?);
         }
         Ok(report)
     }
 
-    async fn compare(&mut self, journal: &Journal<'_>, others: &[String]) -> Result<(), Failure> {
-        let (live, prepared) = (txns(&journal.state.live), txns(&journal.state.prepared));
-        let open = live.iter().chain(&prepared).map(|txn| txn.before());
-        let above = open.fold(horizon(&journal.state), TxnId::min);
-        let list = |order| committed(journal.client, order, journal.name, above);
-        let own = list(journal.order(JournalAction::List));
-        let theirs = others
-            .iter()
-            .map(|name| list(order(name, JournalAction::List)));
-        let (own, theirs) = tokio::join!(own, join_all(theirs));
-        let (own, mut all) = (own?, BTreeSet::new());
-        for listed in theirs {
-            match listed {
-                Ok(mut txns) => all.append(&mut txns),
-                Err(failure) => self.unread.push(failure.message),
-            }
-        }
-        self.sort(all.difference(&own).copied(), &journal.state);
-        Ok(())
-    }
-
-    /// Puts each of the commits that the journal `lacks` into its list.
-    fn sort(&mut self, lacks: impl Iterator<Item = TxnId>, state: &v1::JournalState) {
-        let (live, prepared) = (txns(&state.live), txns(&state.prepared));
-        for txn in lacks {
-            let list = if prepared.contains(&txn) {
-                self.still_prepared.push(txn.to_string());
-                continue;
-            } else if live.contains(&txn) {
-                &mut self.to_check
-            } else if txn <= horizon(state) {
-                continue; // It was over, and its row has expired.
-            } else if state.works_elsewhere {
-                &mut self.to_check
-            } else {
-                &mut self.lost
-            };
-            list.push(txn.to_string());
-            self.missing.push(txn);
-        }
-        self.compared = true;
+    fn set_lists(&mut self, lacking: Lacking) {
+        let texts = |txns: &[TxnId]| txns.iter().map(ToString::to_string).collect();
+        self.lost = texts(&lacking.lost);
+        self.still_prepared = texts(&lacking.still_prepared);
+        self.to_check = texts(&lacking.to_check);
+        self.missing = [lacking.lost, lacking.to_check].concat();
+        self.missing.sort_unstable();
+        (self.unread, self.compared) = (lacking.unread, true);
     }
 
     /// Why the lists may be incomplete although an operator could change that.
@@ -174,7 +136,8 @@ impl Report {
         }];
         if self.compared {
             self.add_lists(&mut lines);
-        } else if matches!(
+        }
+        if matches!(
             self.fault,
             CopyFault::JournalMissing | CopyFault::JournalDamaged
         ) {
@@ -188,7 +151,9 @@ impl Report {
                      with the other databases."
                 }
             };
-            lines.push(format!("\nThis journal cannot show what is lost. {advice}"));
+            lines.push(format!(
+                "\nThis journal cannot prove what is lost. {advice}"
+            ));
         }
         lines.extend(self.next().map(|next| format!("\nnext: {next}")));
         lines.join("\n")
@@ -225,19 +190,16 @@ impl Report {
             }
             lines.extend(txns.iter().map(|txn| format!("  {txn}")));
         }
-        let alone = match self.not_compared.as_slice() {
+        let blind = [&self.not_compared[..], &self.also_lost].concat();
+        let alone = match blind.as_slice() {
             [] => "alone".to_owned(),
             others => format!("alone, or only with {}", others.join(", ")),
         };
         lines.push(format!(
-            "\nThe lists lack transactions in which {name} took part {alone}. They also lack those that another \
-             journal has deleted: it keeps a day, and at most a million transactions."
+            "\nThe lists can be incomplete. Other journals keep a day, and at most a million transactions. Those in which \
+             {name} took part {alone} are listed only while the leader remembers them: the last 10,000 by default, for an \
+             hour, and none from before its restart."
         ));
-        lines.extend(self.also_lost.iter().map(|other| {
-            format!(
-                "{other} may have lost commits, too. A transaction that both lack is in no list."
-            )
-        }));
         lines.extend(
             self.unread
                 .iter()
@@ -277,54 +239,5 @@ impl Report {
             _ => return None,
         };
         Some(format!("{command}. Otherwise correct the URL"))
-    }
-}
-
-/// All that `order` lists of the commits `with` this participant.
-async fn committed(
-    client: &Client,
-    mut order: v1::JournalOrder,
-    with: &str,
-    above: TxnId,
-) -> Result<BTreeSet<TxnId>, Failure> {
-    (order.with, order.above) = (with.to_owned(), ids::txn_bytes(above));
-    let mut all = BTreeSet::new();
-    loop {
-        let page = ask(client, order.clone()).await?;
-        all.append(&mut txns(&page.committed));
-        match page.committed.last().filter(|_| page.more) {
-            Some(last) => (order.above, order.copy) = (last.clone(), page.copy),
-            None => return Ok(all),
-        }
-    }
-}
-
-fn txns(wire: &[impl AsRef<[u8]>]) -> BTreeSet<TxnId> {
-    let txns = wire.iter().map(|txn| ids::txn("txn", txn.as_ref()));
-    txns.filter_map(Result::ok).collect()
-}
-
-fn horizon(state: &v1::JournalState) -> TxnId {
-    ids::txn("horizon", &state.horizon).unwrap_or_default()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn nobody_is_told_to_repeat_what_a_broker_has_probably_got() {
-        let [over, later] = [1, 2].map(TxnId::from_u128);
-        for works_elsewhere in [false, true] {
-            let state = v1::JournalState {
-                horizon: ids::txn_bytes(over),
-                works_elsewhere,
-                ..v1::JournalState::default()
-            };
-            let mut report = Report::default();
-            report.sort([over, later].into_iter(), &state);
-            assert_eq!(report.missing, [later]);
-            assert_eq!(report.lost.is_empty(), works_elsewhere);
-        }
     }
 }

@@ -1,6 +1,7 @@
 //! `triumvir journal`: what an operator does when the cluster refuses the journal in a database. A copy of the adapter
 //! carries it out, so the operator needs neither the database's password nor the participant's certificate.
 
+mod compare;
 mod lost;
 
 use std::process::ExitCode;
@@ -9,7 +10,7 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 use triumvir_client::Client;
-use triumvir_wire::v1::{self, CopyFault, JournalAction};
+use triumvir_wire::v1::{self, JournalAction};
 
 use self::lost::Report;
 use crate::exit::Exit;
@@ -96,7 +97,7 @@ pub(crate) enum Command {
     Reset {
         #[command(flatten)]
         which: Which,
-        /// The database is a copy although the journal does not show that: a physical clone, or a MariaDB or MySQL database of the same name
+        /// The database is a copy although the journal does not show that: a physical clone, a MariaDB or MySQL database of the same name, or a dump without the journal
         #[arg(long)]
         force: bool,
     },
@@ -246,10 +247,6 @@ impl<'a> Journal<'a> {
 
     fn is_refused(&self) -> bool {
         !self.state.why.is_empty()
-    }
-
-    fn has_gone_back(&self) -> bool {
-        self.state.fault() == CopyFault::JournalOld
     }
 
     fn order(&self, action: JournalAction) -> v1::JournalOrder {

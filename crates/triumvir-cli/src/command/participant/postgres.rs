@@ -34,9 +34,9 @@ Usually the replicas run this adapter: see --database of `triumvir server`. To r
 from them, start this on two or more machines:
   triumvir participant postgres --name orders --url postgres://app@db1/orders --journal database
 
-Without --journal database, it is one process with a data directory. If that is lost, or the
-cluster refuses a journal in the database, run the command with --replace-lost-folder. It
-finishes what the lost adapter had prepared. See docs/run/databases.md.
+Without --journal database, it is one process with a data directory. If that is lost, run the
+command with --replace-lost-folder. It finishes what the lost adapter had prepared. If the cluster
+refuses a journal in the database, see `triumvir journal --help`.
 
 If a value is not in the URL, for example the password, it is taken from the environment
 variables and the password file that psql uses. If the URL has a password, set it in the

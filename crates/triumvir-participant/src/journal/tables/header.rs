@@ -11,6 +11,7 @@ use crate::network::replicas::applies_to;
 
 /// Keys of the part [`OWN`]. Earlier versions ignore them.
 const PLACE: &str = "place";
+const SINCE: &str = "since";
 const DAMAGE: &str = "damage";
 
 /// What identifies a journal.
@@ -32,6 +33,8 @@ pub struct Header {
     pub is_drained: bool,
     /// The database in which the cluster has last accepted it.
     pub place: Option<String>,
+    /// When it was first accepted, in milliseconds since the Unix epoch. Earlier commits may be those of a former journal.
+    pub since_millis: Option<u64>,
     /// What a holder has noticed if somebody has changed the tables.
     pub damage: Option<String>,
     /// What the holder has written last to show that it can write.
@@ -70,6 +73,7 @@ impl Header {
             live: live.map(|row| row.txn).collect(),
             is_drained: value(MARKS_NAME, DRAINED).is_some(),
             place: text(PLACE),
+            since_millis: text(SINCE).and_then(|millis| millis.parse().ok()),
             damage: text(DAMAGE),
             holder: stored.own(HOLDER).map(<[u8]>::to_vec),
             replicas: value(REPLICAS_NAME, "")
@@ -84,22 +88,23 @@ impl Header {
         stored.is_none_or(|stored| applies_to(stored, configured))
     }
 
-    /// The write that sets [`place`](Self::place).
+    /// The write after the cluster has accepted this journal in `place`, if that is news.
     #[must_use]
-    pub fn put_place(place: &str) -> Changes {
-        put(PLACE, place)
+    pub fn put_acceptance(&self, place: &str, now_millis: u64) -> Option<Changes> {
+        let is_known = self.place.as_deref() == Some(place) && self.since_millis.is_some();
+        let since = self.since_millis.unwrap_or(now_millis).to_string();
+        (!place.is_empty() && !is_known).then(|| Changes {
+            put_state: vec![rows::own(PLACE, place), rows::own(SINCE, since)],
+            ..Changes::default()
+        })
     }
 
     /// The write that sets [`damage`](Self::damage).
     #[must_use]
     pub fn put_damage(damage: &str) -> Changes {
-        put(DAMAGE, damage)
-    }
-}
-
-fn put(key: &str, value: &str) -> Changes {
-    Changes {
-        put_state: vec![rows::own(key, value)],
-        ..Changes::default()
+        Changes {
+            put_state: vec![rows::own(DAMAGE, damage)],
+            ..Changes::default()
+        }
     }
 }

@@ -120,6 +120,7 @@ fn checked(mut copy: v1::AnnounceRequest) -> Result<v1::AnnounceRequest, Failure
         &mut copy.trouble,
         &mut copy.ailment,
         &mut copy.warning,
+        &mut copy.hindrance,
         &mut copy.not_reloaded,
         &mut copy.server,
     ];

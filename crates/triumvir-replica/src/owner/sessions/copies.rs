@@ -141,7 +141,7 @@ impl Copies {
             match &copy.role {
                 Role::Holder => {
                     status.holder = Some(address);
-                    status.read_only = copy.said.read_only;
+                    status.hindrance.clone_from(&copy.said.hindrance);
                     status.ailment.clone_from(&copy.said.ailment);
                     status.ailment_fault = copy.said.fault;
                 }
