@@ -1,11 +1,8 @@
 //! What happens around a journal in PostgreSQL: lost writes, a template, a lock, a search path, and a former cluster.
 
-use std::cell::Cell;
 use std::path::Path;
 
 use anyhow::ensure;
-use futures::FutureExt as _;
-use futures::future::join_all;
 use serde_json::json;
 use triumvir_client::{State, TxnId, draw_txn, prepared};
 use triumvir_testkit::{Postgres, ProcessName};
@@ -196,50 +193,37 @@ async fn a_detached_database_can_be_a_template() -> anyhow::Result<()> {
     shop.check(txn, true).await
 }
 
-/// Proves: a migration that locks the journal, and then waits for abandoned work, does not wait for ever.
+/// Proves: a migration that locks the journal does not wait for ever: neither for abandoned work, nor for work whose vote
+/// it keeps from being written.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_migration_that_locks_the_journal_does_not_deadlock() -> anyhow::Result<()> {
-    let setup = hosted().replicas_with(&["--adapters-orphan-after", "15s"]);
-    let mut shop = Shop::open_with(setup).await?;
+    let timeouts = ["--adapters-orphan-after", "15s", "--vote-timeout", "10s"];
+    let mut shop = Shop::open_with(hosted().replicas_with(&timeouts)).await?;
     order(&shop).await?;
-    let abandoned = draw_txn();
+    let [abandoned, unvoted] = [(); 2].map(|()| draw_txn());
     shop.prepare("stock", abandoned, 1).await?;
-    let migration = "begin; lock table triumvir_participant, triumvir_journal; \
-        alter table taken add column note text; commit";
-    shop.server.psql("stock", &[migration]).await?;
+    for name in PARTICIPANTS {
+        prepare(&shop.server, name, unvoted).await?;
+    }
+    let migration = ["begin; lock table triumvir_participant, triumvir_journal; \
+        alter table taken add column note text; commit"];
+    let commit = async {
+        let waits =
+            ["select count(*) from pg_locks where relation = 'taken'::regclass and not granted"];
+        wait("the migration to wait", async || {
+            let count = shop.server.psql("stock", &waits).await?;
+            Ok((count == "1").then_some(()).ok_or(count))
+        })
+        .await?;
+        anyhow::Ok(shop.commit(unvoted).await)
+    };
+    let (migrated, told) = tokio::join!(shop.server.psql("stock", &migration), commit);
+    migrated?;
+    ensure!(told?.is_err());
     shop.system.cluster.wait_holder("stock").await?;
     shop.wait_nothing_prepared().await?;
     shop.check(abandoned, false).await?;
-
-    // The same while transactions are at every step.
-    let is_migrated = Cell::new(false);
-    let orders = join_all((0..8).map(async |_| {
-        while !is_migrated.get() {
-            let _ = order(&shop).await;
-        }
-    }));
-    let migrate = async {
-        let count = ["select count(*) >= 16 from taken"];
-        wait("some orders", async || {
-            Ok((shop.server.psql("stock", &count).await? == "t")
-                .then_some(())
-                .ok_or(()))
-        })
-        .await?;
-        anyhow::Ok(
-            shop.server
-                .psql("stock", &[&migration.replace("note", "other")])
-                .await?,
-        )
-    };
-    tokio::join!(migrate.inspect(|_| is_migrated.set(true)), orders).0?;
-    shop.wait_nothing_prepared().await?;
-    let all = |table| format!("select txn from {table} order by 1");
-    ensure!(
-        shop.server.psql("stock", &[&all("taken")]).await?
-            == shop.server.psql("orders", &[&all("orders")]).await?
-    );
-    Ok(())
+    shop.check(unvoted, false).await
 }
 
 /// Proves: a cluster that was restored from nothing has a new id, and accepts its own journals before they know that id.

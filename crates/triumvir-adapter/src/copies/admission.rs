@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use triumvir_participant::tables::{Header, TablesError};
-use triumvir_protocol::LogMark;
+use triumvir_protocol::{Horizon, LogMark};
 use triumvir_wire::v1::{self, CopyFault, JournalAction};
 use triumvir_wire::{Code, ids};
 
@@ -93,7 +93,8 @@ impl<S: JournalServer> Copy<S> {
         let Some(mark) = header.mark.filter(|_| reach("copy::check-cluster")) else {
             return Ok(());
         };
-        let is_restored_since = |own: &LogMark| own.restored >= mark.restored;
+        let is_restored_since =
+            |own: &LogMark| own.restored != Horizon::default() && own.restored >= mark.restored;
         let own = marks.iter().filter(|own| own.cluster == mark.cluster);
         match own.map(|own| own.restored).max() {
             Some(restored) if restored < mark.restored => Err(End::Refused(
