@@ -11,7 +11,7 @@ use triumvir_tests::run_for;
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_copies_cannot_log_in_or_write_in_postgres_and_mysql() -> anyhow::Result<()> {
     let (postgres, mariadb) = (Postgres::start(&[]).await?, Mariadb::start(&[]).await?);
-    mariadb.sql("create database depot").await?;
+    mariadb.sql(super::kinds::DEPOT).await?;
     let ledger = format!("ledger={}", postgres.url("postgres"));
     let depot = format!("depot={}", mariadb.url_as("root", "depot"));
     let folder = tempfile::tempdir()?;

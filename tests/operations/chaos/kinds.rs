@@ -12,6 +12,10 @@ use triumvir_tests::{Setup, System, path};
 
 const SECRET: &str = "whsec_MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
 
+/// The command names the second statement if the table is missing.
+pub(super) const DEPOT: &str = "create database depot; create table depot.triumvir_chaos (id varchar(100) \
+    character set ascii collate ascii_bin primary key, number bigint, list text)";
+
 const STREAM: &str = "import asyncio, nats, sys
 async def main():
     client = await nats.connect(sys.argv[1])
@@ -99,13 +103,7 @@ async fn every_kind_with_mariadb_or_mysql_gets_a_good_verdict() -> anyhow::Resul
     let (postgres, mariadb) = tokio::try_join!(Postgres::start(&[]), Mariadb::start(&[]))?;
     let (nats, rabbitmq) = tokio::try_join!(Nats::start(), RabbitMq::start())?;
     let (_service, _group, port) = payments(folder.path())?;
-    // The command names this statement if the table is missing.
-    mariadb
-        .sql(
-            "create database depot; create table depot.triumvir_chaos (id varchar(100) \
-             character set ascii collate ascii_bin primary key, number bigint, list text)",
-        )
-        .await?;
+    mariadb.sql(DEPOT).await?;
     let stream = program(&folder, "stream", STREAM, &nats.url())?;
     let queue = program(&folder, "queue", QUEUE, &rabbitmq.url())?;
     for store in [&stream, &queue] {
