@@ -67,7 +67,14 @@ impl<S: JournalServer> Copy<S> {
             return Err("it is detached from its database: resume it first".to_owned());
         }
         let unusable = |why| format!("the database cannot be used: {why}");
-        let connection = self.server.open().await;
+        let mut connection = self.server.open().await;
+        // A refused copy gets the lock again and again, and each time it ends the sessions that are just logging in.
+        for _ in 0..2 {
+            if connection.is_err() {
+                sleep(TRY_EVERY).await;
+                connection = self.server.open().await;
+            }
+        }
         let mut connection =
             connection.map_err(|(Missed::Database(why) | Missed::Problem(why))| unusable(why))?;
         let found = self.look(&mut connection).await.map_err(unusable)?;
