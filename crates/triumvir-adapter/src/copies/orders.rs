@@ -20,6 +20,8 @@ const PAGE: u32 = 50_000;
 const PERMIT_FOR: Duration = Duration::from_secs(30);
 /// How long the cluster may take to record a loss.
 const REPORT_MAX: Duration = Duration::from_secs(5);
+/// How long an order waits to learn whether the cluster accepts the journal.
+const SETTLE_MAX: Duration = Duration::from_secs(5);
 /// How often a reset tries the lock, and the pause in between. Copies that the cluster refuses have it for a moment.
 const TRIES: u32 = 10;
 const TRY_EVERY: Duration = Duration::from_millis(100);
@@ -121,7 +123,7 @@ impl<S: JournalServer> Copy<S> {
         found: Found,
     ) -> Result<v1::JournalState, String> {
         let prepared = self.server.prepared(connection).await?;
-        let (fault, why) = self.refusal();
+        let (fault, why) = self.refusal().await?;
         let since = found.header.since_millis.map(TxnId::at_millis);
         Ok(v1::JournalState {
             server: found.server,
@@ -141,12 +143,24 @@ impl<S: JournalServer> Copy<S> {
     }
 
     /// Why this copy cannot work. Empty if it can.
-    fn refusal(&self) -> (CopyFault, String) {
+    async fn refusal(&self) -> Result<(CopyFault, String), String> {
+        // Refused copies take turns. Meanwhile, each can look like a standby or a new holder for a moment.
+        let is_settled = |state: &State| {
+            !matches!(
+                state,
+                State::Starting | State::Standby | State::Holder { registered: false }
+            )
+        };
+        let mut state = self.state();
+        let _ = timeout(SETTLE_MAX, state.wait_for(is_settled)).await;
         match &*self.state.borrow() {
             State::Trouble(why) | State::Problem(why) | State::Refused(why) => {
-                (self.notes.borrow().fault, why.clone())
+                Ok((self.notes.borrow().fault, why.clone()))
             }
-            _ => (CopyFault::Unspecified, String::new()),
+            State::Standby | State::Holder { registered: true } => Ok(Default::default()),
+            State::Starting | State::Holder { registered: false } => {
+                Err("the cluster has not judged the journal yet. Repeat the command".to_owned())
+            }
         }
     }
 
@@ -158,7 +172,7 @@ impl<S: JournalServer> Copy<S> {
         found: &Found,
     ) -> Result<(), String> {
         use CopyFault::{JournalDamaged, JournalForeign, JournalMissing, JournalMoved, JournalOld};
-        match (order.action(), self.refusal()) {
+        match (order.action(), self.refusal().await?) {
             (JournalAction::Accept, (JournalMoved, _)) => Ok(()),
             (
                 JournalAction::GoOn,
