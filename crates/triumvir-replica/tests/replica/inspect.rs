@@ -138,12 +138,22 @@ async fn a_watcher_at_a_follower_sees_aborts_that_only_the_leader_knows() {
         next().await.unwrap().gap,
         "an event reports the change of leader"
     );
-    let refused = refuse(&cluster.replicas[cluster.leader().await]).await;
-    let event = next().await.unwrap();
-    assert_eq!((event.txn, event.gap), (refused, false));
+    // An election can take several steps. Each is a gap, in which an abort may be missed.
+    let mut refused = Vec::new();
+    let event = loop {
+        refused.push(refuse(&cluster.replicas[cluster.leader().await]).await);
+        match next().await.unwrap() {
+            event if event.gap => assert!(refused.len() < 10, "the gaps do not end"),
+            event => break event,
+        }
+    };
+    assert!(refused.contains(&event.txn), "{event:?}");
 
     cluster.replicas[follower].shutdown.drain();
-    assert_eq!(next().await, None, "the stream ends with the replica");
+    // The stream ends with the replica.
+    while let Some(event) = next().await {
+        assert!(event.gap || refused.contains(&event.txn), "{event:?}");
+    }
 }
 
 /// A session may be idle for hours, and its participant still counts as seen.
