@@ -4,7 +4,6 @@ import dev.triumvir.xa.HttpConnection.Response;
 import dev.triumvir.xa.Replicas.Replica;
 import java.io.IOException;
 import java.time.Duration;
-import java.util.Set;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 import java.util.function.BooleanSupplier;
@@ -15,8 +14,6 @@ import java.util.function.BooleanSupplier;
 final class Exchange {
     /** The code of the error that a participant is down. Nobody waits for it with locks. */
     static final String PARTICIPANT_DOWN = "TV0057";
-    /** With these statuses below 500, a gateway says that it has given up waiting or is busy. */
-    private static final Set<Integer> GATEWAY_FAILURES = Set.of(408, 429, 499);
 
     private static final long PAUSE_MILLIS_MIN = 20;
     private static final long PAUSE_MILLIS_MAX = 400;
@@ -106,7 +103,7 @@ final class Exchange {
     private Response attempt(Replica replica, int timeoutMillis) throws IOException {
         HttpConnection connection = replica.borrow(timeoutMillis);
         boolean wasInDoubt = isInDoubt;
-        // A replica that crashes, or a gateway that gives up, may have forwarded the request.
+        // A replica that crashes, or a gateway with an answer of its own, may have forwarded the request.
         isInDoubt = true;
         Response response;
         try {
@@ -121,9 +118,6 @@ final class Exchange {
         if (document != null && (expected == null || document.has(expected))) {
             isInDoubt = wasInDoubt || !document.is("applied", "not-applied");
             return response;
-        }
-        if (status >= 300 && status < 500 && !GATEWAY_FAILURES.contains(status)) {
-            isInDoubt = wasInDoubt;
         }
         throw new IOException(
                 "status " + status + " without a document of Triumvir: is this the HTTP port of a replica?");
