@@ -9,9 +9,9 @@ use rdkafka::producer::{BaseRecord, Producer as _, PurgeConfig};
 use triumvir_messages::Mark;
 use triumvir_messages::records::{Record, Value};
 
-use crate::ID;
 use crate::clients::{Producer, code};
 use crate::topic::{BATCH_OVERHEAD, RECORD_OVERHEAD, store};
+use crate::{ID, TOPIC};
 
 /// The shortest time for which a producer can be polled.
 const POLL: Duration = Duration::from_millis(1);
@@ -82,7 +82,12 @@ impl<'a> Flight<'a> {
                 record, bytes_max, ..
             },
         ) = (self.place(index), &self.batch[index]);
-        let bytes = record.bytes() + RECORD_OVERHEAD;
+        let bare = record.bytes() + RECORD_OVERHEAD;
+        let whole = bare + TOPIC.len() + record.to.len() + 4;
+        // A message was accepted if it fits without this header.
+        let has_room = BATCH_OVERHEAD + whole <= *bytes_max;
+        let topic = has_room.then_some((TOPIC, record.to.as_bytes()));
+        let bytes = if has_room { whole } else { bare };
         // librdkafka does not know the topic's limit, and does not split a record batch that exceeds it.
         if (self.bytes.get(&place)).is_some_and(|sum| BATCH_OVERHEAD + sum + bytes > *bytes_max) {
             self.land()?;
@@ -90,7 +95,7 @@ impl<'a> Flight<'a> {
         *self.bytes.entry(place).or_default() += bytes;
         let own = record.headers.iter();
         let own = own.map(|(name, value)| (name.as_str(), value.as_bytes()));
-        let headers = own.chain([(ID, record.id.as_bytes())]);
+        let headers = own.chain([(ID, record.id.as_bytes())]).chain(topic);
         let headers = headers.fold(OwnedHeaders::new(), |all, (key, value)| {
             all.insert(Header {
                 key,

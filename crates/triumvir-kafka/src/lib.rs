@@ -29,6 +29,8 @@ pub use self::settings::KafkaConfig;
 
 /// The header with the id of a message.
 const ID: &str = "triumvir_id";
+/// The header with the topic for which that id was made. Stream processors copy headers to their own records.
+const TOPIC: &str = "triumvir_topic";
 
 /// A Kafka cluster.
 #[derive(Clone, Debug)]

@@ -71,10 +71,13 @@ async fn all_fields_arrive(shop: &mut Shop) -> anyhow::Result<()> {
         partition: 0,
         key: key.map(Vec::from),
         value: value.map(Vec::from),
-        headers: BTreeMap::from([(
-            "triumvir_id".into(),
-            format!("{txn}/{EVENTS}/{number}").into(),
-        )]),
+        headers: BTreeMap::from([
+            (
+                "triumvir_id".into(),
+                format!("{txn}/{EVENTS}/{number}").into(),
+            ),
+            ("triumvir_topic".into(), "fields".into()),
+        ]),
     };
     let mut wanted = [
         message(1, Some(&[0, 42]), Some(&bytes)),
