@@ -8,6 +8,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::transport::Channel;
@@ -19,9 +20,13 @@ use super::deadline;
 use crate::observe::metrics;
 use crate::state::handle::Shared;
 use crate::state::input::Input;
+use crate::state::view::View;
 
 /// Marks a forwarded call, so that it is not forwarded again.
 const FORWARDED_METADATA: &str = "triumvir-forwarded";
+
+/// How long a leader that is replaced may still answer.
+const LAST_WORD: Duration = Duration::from_millis(50);
 
 /// One call that the leader must answer.
 #[derive(Clone, Debug)]
@@ -122,12 +127,9 @@ impl Call {
                 };
                 return Err(Failure::new(stopped, "the replica has stopped"));
             }
-            let (leads, own) = {
+            let (leads, known) = {
                 let now = view.borrow_and_update();
-                (
-                    now.leading.is_some(),
-                    now.leader == Some(shared.config.replica),
-                )
+                (now.leading.is_some(), now.leader)
             };
             if leads {
                 let answer = async {
@@ -147,10 +149,11 @@ impl Call {
                     Ok(None) => maybe_accepted = true,
                     Err(_) => return Err(self.unanswered(true)),
                 }
-            } else if self.forwarded && !own {
+            } else if self.forwarded && known != Some(shared.config.replica) {
                 return Err(self.unanswered(maybe_accepted));
             } else if let Some(leader) = self.leader(shared) {
-                match timeout_at(self.deadline, remote(leader)).await {
+                let answer = unless_replaced(view.clone(), known, remote(leader));
+                match timeout_at(self.deadline, answer).await {
                     Ok(Ok(answer)) => return Ok(answer),
                     Ok(Err(status)) => {
                         let failure = Failure::from_status(&status);
@@ -187,6 +190,27 @@ impl Call {
             true => Failure::from(self.unanswered),
             false => Failure::from(Code::NoLeader),
         }
+    }
+}
+
+/// Waits for the answer of `leader`, until another replica leads. A machine that is lost sends no reset, and the
+/// connection's keepalive would notice it only seconds later.
+async fn unless_replaced<T>(
+    mut view: watch::Receiver<View>,
+    leader: Option<u64>,
+    answer: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
+    let replaced = async {
+        // A closed channel means that the process ends.
+        let _ = view
+            .wait_for(|now| now.leader.is_some() && now.leader != leader)
+            .await;
+        tokio::time::sleep(LAST_WORD).await;
+    };
+    tokio::select! {
+        biased;
+        answer = answer => answer,
+        () = replaced => Err(Failure::new(Code::Transport, "another replica leads now").into()),
     }
 }
 
@@ -234,6 +258,24 @@ pub(super) fn refusal(shared: &Shared, failure: Failure) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_silent_leader_is_left_when_another_replica_leads() {
+        let (sender, view) = watch::channel(View::default());
+        let silence = std::future::pending::<Result<(), Status>>();
+        let mut call = std::pin::pin!(unless_replaced(view, Some(1), silence));
+        for leader in [Some(1), None] {
+            sender.send_modify(|view| view.leader = leader);
+            assert!(
+                tokio::time::timeout(2 * LAST_WORD, &mut call)
+                    .await
+                    .is_err()
+            );
+        }
+        sender.send_modify(|view| view.leader = Some(2));
+        let failure = Failure::from_status(&call.await.unwrap_err());
+        assert_eq!(retry_or_fail(failure, false), Ok(true));
+    }
 
     #[test]
     fn a_refusal_does_not_prove_that_an_earlier_attempt_was_not_applied() {
