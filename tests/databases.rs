@@ -1,5 +1,6 @@
 //! PostgreSQL, MariaDB and MySQL as participants, on real servers.
 
+mod applications;
 pub(crate) mod copies;
 mod dumps;
 mod half_alive;

@@ -97,13 +97,23 @@ impl Cluster {
     /// For how long the cluster has had a participant of this name, which it registered at `name_since` by its own
     /// clock. Compare this with ages only, because the clock of a store may differ.
     pub async fn name_age(&self, name_since: SystemTime) -> Duration {
-        let replicas = self.client.status().await;
-        let clocks = replicas.iter().filter_map(|one| one.status.as_ref().ok());
-        let now = clocks.map(|status| status.clock_millis).max();
+        self.ages(name_since).await.0
+    }
+
+    /// [`name_age`](Self::name_age), and for how long the leader has led, if one has answered. A replica that hangs
+    /// does not delay this.
+    pub(crate) async fn ages(&self, name_since: SystemTime) -> (Duration, Option<Duration>) {
+        let status = self.client.newest_status().await.ok();
+        let now = status.as_ref().map(|status| status.clock_millis);
+        let led = status.filter(|status| status.unready.is_empty());
+        let led = led.and_then(|status| status.leading_millis);
         let now = UNIX_EPOCH + Duration::from_millis(now.unwrap_or_default());
         let age = now.duration_since(name_since).unwrap_or_default();
         // The clock of the cluster may have been set back.
-        age.max(self.started.elapsed())
+        (
+            age.max(self.started.elapsed()),
+            led.map(Duration::from_millis),
+        )
     }
 
     /// Whether the cluster has a participant `name`. True if no replica answers.

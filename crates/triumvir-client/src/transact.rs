@@ -25,6 +25,7 @@ const DOWN_MYSQL: &str =
 pub struct Attempt {
     txn: TxnId,
     number: u32,
+    commit_follows: bool,
     down: Arc<Down>,
     state: Arc<Mutex<AttemptState>>,
 }
@@ -52,6 +53,7 @@ impl Attempt {
         Self {
             txn,
             number,
+            commit_follows: false,
             down,
             state: Arc::default(),
         }
@@ -69,12 +71,27 @@ impl Attempt {
         self.number
     }
 
+    /// The same attempt, for work that sends the last statements of all its databases at its very end. If the process
+    /// dies then, the databases roll back after two seconds, and not after half a minute. Only the first attempt has
+    /// this limit, so work that turns out slower still commits.
+    #[must_use]
+    pub fn commit_follows(&self) -> Self {
+        Self {
+            commit_follows: self.number == 1,
+            ..self.clone()
+        }
+    }
+
     /// Adds the PostgreSQL database `participant` to the transaction. Returns the statements that the
     /// application sends around its work there.
     #[must_use]
     pub fn postgres(&self, participant: &str) -> Branch {
-        self.at(participant, Part::Prepared(Vec::new()));
-        let mut branch = Branch::postgres(participant, self.txn, "");
+        let piece = self.commit_follows.then_some(prepared::COMMIT_FOLLOWS);
+        self.at(
+            participant,
+            Part::Prepared(piece.map(str::to_owned).into_iter().collect()),
+        );
+        let mut branch = Branch::postgres(participant, self.txn, piece.unwrap_or_default());
         if self.down.contains_key(participant) {
             branch.last = vec![DOWN_POSTGRES.to_owned()];
         }
@@ -85,7 +102,7 @@ impl Attempt {
     #[must_use]
     pub fn mysql(&self, participant: &str) -> Branch {
         self.at(participant, Part::Prepared(Vec::new()));
-        let mut branch = Branch::mysql(participant, self.txn);
+        let mut branch = Branch::mysql_with(participant, self.txn, self.commit_follows);
         if self.down.contains_key(participant) {
             branch.last = vec![DOWN_MYSQL.to_owned()];
         }

@@ -38,6 +38,8 @@ pub struct Listed {
     pub(crate) txn: TxnId,
     /// Whether it has a marker.
     pub(crate) is_marked: bool,
+    /// Whether the marker says that the commit request follows at once.
+    pub(crate) commit_follows: bool,
 }
 
 /// What the rounds have done so far.

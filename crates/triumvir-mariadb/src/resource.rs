@@ -286,6 +286,14 @@ impl Resource for Mariadb {
         self.adapter.frame.trouble()
     }
 
+    fn identity(&self) -> Option<String> {
+        let facts = &self.adapter.frame.session().ok()?.facts;
+        Some(triumvir_wire::document::branch::mysql_identity(
+            &facts.name.database,
+            &facts.store,
+        ))
+    }
+
     fn findings(&self) -> Vec<triumvir_participant::Finding> {
         let adapter = &self.adapter;
         let mut findings = adapter.frame.findings();

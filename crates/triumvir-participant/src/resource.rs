@@ -137,6 +137,13 @@ pub trait Resource: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// If applications work in the store on their own connections: the text by which they recognise it. Called often,
+    /// and must not block.
+    #[doc(hidden)]
+    fn identity(&self) -> Option<String> {
+        None
+    }
+
     /// The names under which applications have prepared work for `txn` that no vote covers. The cluster asks
     /// before it answers a client, so that no answer is wrong about such work. If `txn` has committed here, this
     /// work came later: undo it and report it first. A store whose work comes only from commit requests has none.

@@ -247,6 +247,7 @@ impl Parts {
             drain_order: directory.contents.drain_order.into(),
             trouble: watch::Sender::new(resource.trouble().unwrap_or_default()),
             findings: watch::Sender::default(),
+            identity: watch::Sender::new(resource.identity().unwrap_or_default()),
             store: Arc::downgrade(&resource),
             config,
         });

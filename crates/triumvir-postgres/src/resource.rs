@@ -13,7 +13,7 @@ use triumvir_participant::{
 };
 use triumvir_protocol::Decision;
 use triumvir_transport::CredentialsError;
-use triumvir_wire::document::prepared;
+use triumvir_wire::document::{branch, prepared};
 use triumvir_wire::v1::prepared_work_server::PreparedWorkServer;
 
 use crate::adapter::PostgresAdapter;
@@ -224,6 +224,11 @@ impl Resource for Postgres {
 
     fn findings(&self) -> Vec<Finding> {
         self.adapter.frame.findings()
+    }
+
+    fn identity(&self) -> Option<String> {
+        let facts = &self.adapter.frame.session().ok()?.facts;
+        (facts.system != 0).then(|| branch::postgres_identity(&facts.database, facts.system))
     }
 
     async fn unclaimed(&self, txn: TxnId) -> Vec<String> {

@@ -4,12 +4,13 @@ use crate::process::{self, root};
 use crate::tools;
 
 /// What is checked beside the package.
-const OTHERS: [&str; 8] = [
+const OTHERS: [&str; 9] = [
     "../../docs/examples/python/client",
     "../../docs/examples/python/django_tests",
     "../../docs/examples/python/fastapi",
     "../../benches/java",
     "../../benches/python",
+    "../../tests/clients/careless",
     "../../tests/clients/languages",
     "../../tests/brokers/receiving",
     "../../tests/released/634e3262",

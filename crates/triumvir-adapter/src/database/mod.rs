@@ -172,6 +172,13 @@ pub trait Database: Debug + Send + Sync + 'static {
 
     /// How long a prepared transaction waits for its commit request.
     fn orphan_after(&self) -> Duration;
+
+    /// Whether the application has said that the commit request follows the PREPARE at once. Such work waits only for
+    /// two seconds.
+    fn commit_follows(&self, orphan: &Orphan<Self::Found>) -> bool {
+        let _ = orphan;
+        false
+    }
 }
 
 type ErrorOf<D> = DatabaseError<<<D as Database>::Server as Server>::Code>;

@@ -21,6 +21,8 @@ const EVERY: Duration = Duration::from_secs(2);
 const SOON: Duration = Duration::from_millis(50);
 /// The pause between rounds while the participant is drained.
 const DRAINED_EVERY: Duration = Duration::from_millis(250);
+/// How long work waits whose commit request was to follow at once. A new leader gives it this time again.
+const COMMIT_FOLLOWS: Duration = Duration::from_secs(2);
 /// How long the work of an interrupted vote waits.
 const INTERRUPTED: Duration = Duration::from_secs(1);
 
@@ -106,19 +108,20 @@ async fn round<D: Database>(database: &Arc<D>, known: &mut Known, pause: &mut Du
         return;
     };
     match sweep_once(&**database, &session, registered, known).await {
-        Ok(()) if frame.is_drained() => *pause = DRAINED_EVERY,
-        Ok(()) => *pause = EVERY,
+        Ok(_) if frame.is_drained() => *pause = DRAINED_EVERY,
+        Ok(due) => *pause = due.max(SOON),
         Err(error) => tracing::warn!(%error, "cannot look for orphans; trying again"),
     }
     findings::update(&**database);
 }
 
+/// Returns the time until the next round is due.
 async fn sweep_once<D: Database>(
     database: &D,
     session: &Session<Facts<D>>,
     registered: &Registered,
     known: &mut Known,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Duration> {
     let frame = database.frame();
     let mut lent = frame.questioner(session).await?;
     let mut found = database.prepared(session, &mut lent.connection).await?;
@@ -128,20 +131,27 @@ async fn sweep_once<D: Database>(
     frame.set_checked();
     if found.is_empty() {
         lock(&frame.orphans).clear();
-        return Ok(());
+        return Ok(EVERY);
     }
+    let (name_age, led) = frame.cluster.ages(registered.name_since).await;
     let round = Round {
         session,
         registered,
-        name_age: frame.cluster.name_age(registered.name_since).await,
+        name_age,
     };
     let answers = frame.cluster.answers().await;
     known.answered = answers.then(|| known.answered.unwrap_or_else(Instant::now));
     let answered = known.answered.map(|since| since.elapsed());
     let (before, mut listed) = (frame.orphans(), BTreeMap::new());
+    let mut due = EVERY;
     for (name, mut orphan) in found {
         let patience = patience(database, &orphan);
-        let patient = orphan.age >= patience && answered.is_some_and(|time| time >= patience);
+        let mut patient = orphan.age >= patience && answered.is_some_and(|time| time >= patience);
+        if database.commit_follows(&orphan) {
+            let left = patience.saturating_sub(orphan.age.min(led.unwrap_or_default()));
+            patient = left.is_zero();
+            due = if patient { due } else { due.min(left) };
+        }
         let verdict = match orphan.id.is_some_and(|txn| frame.is_voting(txn)) {
             true => Verdict::Wait("the cluster's decision"),
             false => database.judge(&round, &name, &orphan, patient).await,
@@ -162,7 +172,7 @@ async fn sweep_once<D: Database>(
         }
     }
     *lock(&frame.orphans) = listed;
-    Ok(())
+    Ok(due)
 }
 
 /// How long a prepared transaction waits for its commit request.
@@ -171,6 +181,7 @@ pub(super) fn patience<D: Database>(database: &D, orphan: &Orphan<D::Found>) -> 
     // refuses the commit request. So there is no reason to wait for one.
     match orphan.from_request || orphan.ours && database.frame().is_drained() {
         true => INTERRUPTED.min(database.orphan_after()),
+        false if database.commit_follows(orphan) => COMMIT_FOLLOWS.min(database.orphan_after()),
         false => database.orphan_after(),
     }
 }

@@ -15,6 +15,8 @@ use crate::journal::literal;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Name {
     pub(crate) main: String,
+    /// The name of the database, in lowercase.
+    pub(crate) database: String,
     /// The participant, unless the database has only its journal.
     shared: Option<String>,
 }
@@ -37,12 +39,14 @@ impl Name {
         has_work: bool,
     ) -> Result<Self, DatabaseError> {
         let query = format!(
-            "SELECT left(sha2(concat(CAST(lower(database()) AS BINARY), '/', {}), 256), 24)",
+            "SELECT left(sha2(concat(CAST(lower(database()) AS BINARY), '/', {}), 256), 24), lower(database())",
             literal(participant.as_bytes())
         );
-        let hash = connection.rows::<String>(&query).await?.concat();
+        let mut rows = connection.rows::<(String, String)>(&query).await?;
+        let (hash, database) = rows.pop().unwrap_or_default();
         Ok(Self {
             main: format!("triumvir:{hash}"),
+            database,
             shared: has_work.then(|| participant.to_owned()),
         })
     }

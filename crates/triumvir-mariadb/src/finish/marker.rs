@@ -8,6 +8,9 @@
 //! `connection` is the id of the adapter's connection. An application writes the negative id of its own, or 0 in
 //! MySQL, where a prepared branch belongs to no connection.
 //!
+//! A space after the name in `participant` says that the commit request follows at once. The column's collation ignores
+//! it, but the queries do not rely on that: a migration may have converted the table.
+//!
 //! The primary key also refuses to run a committed transaction again.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,6 +54,8 @@ pub(crate) struct Prepared {
     pub(crate) owner: Option<u64>,
     /// Whether the adapter has prepared it, and not an application.
     pub(crate) from_request: bool,
+    /// Whether the commit request was to follow at once.
+    pub(crate) commit_follows: bool,
     pub(crate) age: Duration,
     /// The server's settings now.
     pub(crate) flush: Flush,
@@ -108,7 +113,7 @@ pub(crate) fn insertion(participant: &str, txn: TxnId) -> String {
 pub(crate) fn lock(participant: &str, txn: TxnId) -> String {
     format!(
         "SET innodb_lock_wait_timeout = 1; SET TRANSACTION ISOLATION LEVEL READ COMMITTED; \
-         SELECT 1 FROM {TABLE} WHERE participant = '{participant}' AND txn = '{txn}' FOR UPDATE"
+         SELECT 1 FROM {TABLE} WHERE participant IN ('{participant}', '{participant} ') AND txn = '{txn}' FOR UPDATE"
     )
 }
 
@@ -121,7 +126,7 @@ pub(crate) async fn is_committed(
     // The first statement applies to the next one only. The server's default may be to show rows that are not committed.
     let query = format!(
         "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; \
-         SELECT 1 FROM {TABLE} WHERE participant = '{participant}' AND txn = '{txn}'"
+         SELECT 1 FROM {TABLE} WHERE participant IN ('{participant}', '{participant} ') AND txn = '{txn}'"
     );
     Ok(!connection.rows::<u8>(&query).await?.is_empty())
 }
@@ -154,21 +159,31 @@ pub(crate) async fn prepared(
     // wrong in the night in which clocks are set back.
     let query = format!(
         "SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED; \
-         SELECT b.txn, b.connection, CAST(greatest(0, unix_timestamp() - unix_timestamp(b.began)) AS UNSIGNED), \
+         SELECT b.txn, b.connection, b.participant LIKE '% ', \
+            CAST(greatest(0, (unix_timestamp() - unix_timestamp(b.began)) * 1000 + microsecond(now(3)) DIV 1000) AS UNSIGNED), \
             unix_timestamp(b.began) >= unix_timestamp() - (SELECT variable_value \
                 FROM /*M! information_schema. */ /*!80000 performance_schema. */ global_status WHERE variable_name = 'UPTIME'), \
             {FLUSH} \
-         FROM {TABLE} b WHERE b.participant = '{participant}' AND b.txn IN ({})",
+         FROM {TABLE} b WHERE b.participant IN ('{participant}', '{participant} ') AND b.txn IN ({})",
         list(txns)
     );
     let rows = connection
-        .rows::<(String, i64, u64, bool, u64, u64)>(&query)
+        .rows::<(String, i64, bool, u64, bool, u64, u64)>(&query)
         .await?;
-    let read = |(id, connection, age, since_start, log, binlog): (String, i64, _, bool, _, _)| {
+    let read = |(id, connection, commit_follows, age, since_start, log, binlog): (
+        String,
+        i64,
+        _,
+        _,
+        bool,
+        _,
+        _,
+    )| {
         let prepared = Prepared {
             owner: (since_start && connection != 0).then_some(connection.unsigned_abs()),
             from_request: connection > 0,
-            age: Duration::from_secs(age),
+            commit_follows,
+            age: Duration::from_millis(age),
             flush: Flush(log, binlog),
         };
         Some((parse(&id)?, prepared))
@@ -202,7 +217,7 @@ pub(crate) async fn old(
     };
     let query = format!(
         "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; \
-         SELECT txn FROM {TABLE} WHERE participant = '{participant}' AND txn < '{since}' {not_live} \
+         SELECT txn FROM {TABLE} WHERE participant IN ('{participant}', '{participant} ') AND txn < '{since}' {not_live} \
          LIMIT {REMOVED_AT_ONCE}"
     );
     Ok(ids(connection.rows(&query).await?))
@@ -216,7 +231,7 @@ pub(crate) async fn committed(
 ) -> Result<BTreeSet<TxnId>, DatabaseError> {
     let query = format!(
         "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; \
-         SELECT txn FROM {TABLE} WHERE participant = '{participant}' AND txn IN ({})",
+         SELECT txn FROM {TABLE} WHERE participant IN ('{participant}', '{participant} ') AND txn IN ({})",
         list(txns)
     );
     Ok(ids(connection.rows(&query).await?))
@@ -242,7 +257,7 @@ pub(crate) async fn remove(
     txns: &[TxnId],
 ) -> Result<(), DatabaseError> {
     let statement = format!(
-        "DELETE FROM {TABLE} WHERE participant = '{participant}' AND txn IN ({})",
+        "DELETE FROM {TABLE} WHERE participant IN ('{participant}', '{participant} ') AND txn IN ({})",
         list(txns)
     );
     connection.execute(&statement).await

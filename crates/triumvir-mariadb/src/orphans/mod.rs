@@ -72,6 +72,7 @@ impl Database for MariadbAdapter {
             found: Listed {
                 txn,
                 is_marked: marked.contains_key(&txn),
+                commit_follows: marked.get(&txn).is_some_and(|one| one.commit_follows),
             },
         };
         let named = txns
@@ -128,7 +129,7 @@ impl Database for MariadbAdapter {
         orphan: &Orphan,
         patient: bool,
     ) -> Verdict {
-        let Listed { txn, is_marked } = orphan.found;
+        let Listed { txn, is_marked, .. } = orphan.found;
         match is_marked {
             _ if self.branches.is_live(txn) => Verdict::Wait(CLUSTER),
             true => match judge(self, round, txn, orphan, patient).await {
@@ -162,7 +163,7 @@ impl Database for MariadbAdapter {
         orphan: &Orphan,
         decision: Decision,
     ) -> Result<Step, DatabaseError> {
-        let Listed { txn, is_marked } = orphan.found;
+        let Listed { txn, is_marked, .. } = orphan.found;
         match (is_marked, decision) {
             (false, Decision::Abort) => self.undo_unmarked(session, txn).await,
             _ => self.try_conclude(txn, decision).await,
@@ -184,6 +185,10 @@ impl Database for MariadbAdapter {
 
     fn orphan_after(&self) -> Duration {
         self.orphan_after
+    }
+
+    fn commit_follows(&self, orphan: &Orphan) -> bool {
+        orphan.found.commit_follows
     }
 }
 

@@ -24,7 +24,7 @@ use crate::vote::statements::refused;
 /// How long a vote waits for the application's connection to end.
 const CLOSE_WAIT: Duration = Duration::from_secs(2);
 const AGAIN: Duration = Duration::from_millis(2);
-/// The server counts ages in whole seconds.
+/// By so much, the age of a branch may be too low when it is judged.
 const AGE_ERROR: Duration = Duration::from_secs(2);
 /// Up to this age, the data directory would remember a commit of the branch.
 const REMEMBERED: Duration = Duration::from_secs(600);

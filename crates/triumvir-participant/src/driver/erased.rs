@@ -18,6 +18,7 @@ pub(crate) trait AnyResource: Send + Sync {
     fn drained(&self, drained: bool);
     fn trouble(&self) -> Option<String>;
     fn findings(&self) -> Vec<Finding>;
+    fn identity(&self) -> Option<String>;
     fn inherit(&self) -> BoxFuture<'_, ()>;
     fn unfinished(&self) -> BoxFuture<'_, Vec<Unfinished>>;
     fn settle(&self, txn: TxnId, ended: Decision) -> BoxFuture<'_, bool>;
@@ -58,6 +59,10 @@ impl<R: Resource> AnyResource for R {
 
     fn findings(&self) -> Vec<Finding> {
         Resource::findings(self)
+    }
+
+    fn identity(&self) -> Option<String> {
+        Resource::identity(self)
     }
 
     fn inherit(&self) -> BoxFuture<'_, ()> {

@@ -123,4 +123,6 @@ pub(crate) struct Context {
     pub(crate) trouble: watch::Sender<String>,
     /// What else is wrong with the store.
     pub(crate) findings: watch::Sender<v1::Findings>,
+    /// How applications recognise the store. Empty if they cannot.
+    pub(crate) identity: watch::Sender<String>,
 }

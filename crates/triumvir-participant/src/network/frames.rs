@@ -96,6 +96,8 @@ pub(crate) struct Reports {
     pub(crate) trouble: watch::Receiver<String>,
     /// What else is wrong with the store. Reported in the same way.
     pub(crate) findings: watch::Receiver<v1::Findings>,
+    /// How applications recognise the store. Reported in the same way.
+    pub(crate) identity: watch::Receiver<String>,
     /// Answers to the replica's questions.
     pub(crate) answers: mpsc::Receiver<v1::ParticipantFrame>,
     /// The journal's number is reported in each frame.
@@ -115,6 +117,7 @@ pub(crate) fn participant_frames(
             drained,
             trouble,
             findings,
+            identity,
             answers,
             rows,
         } = &mut reports;
@@ -124,6 +127,7 @@ pub(crate) fn participant_frames(
             frame.drained = Some(*drained.borrow_and_update());
             frame.trouble = Some(trouble.borrow_and_update().clone());
             frame.findings = Some(findings.borrow_and_update().clone());
+            frame.identity = Some(identity.borrow_and_update().clone());
         } else {
             tokio::select! {
                 messages = gather.next() => frame.messages = messages?,
@@ -135,6 +139,9 @@ pub(crate) fn participant_frames(
                 }
                 Ok(()) = findings.changed() => {
                     frame.findings = Some(findings.borrow_and_update().clone());
+                }
+                Ok(()) = identity.changed() => {
+                    frame.identity = Some(identity.borrow_and_update().clone());
                 }
                 Some(answer) = answers.recv() => frame = answer,
             }

@@ -259,6 +259,7 @@ async fn open(
         drained: context.drained.subscribe(),
         trouble: context.trouble.subscribe(),
         findings: context.findings.subscribe(),
+        identity: context.identity.subscribe(),
         answers,
         rows: context.rows.clone(),
     };

@@ -15,7 +15,7 @@ use crate::members::context::Context;
 /// How often the store's state is read.
 const READ_EVERY: Duration = Duration::from_millis(250);
 
-/// Keeps `context.trouble` and `context.findings` up to date.
+/// Keeps `context.trouble`, `context.findings` and `context.identity` up to date.
 pub(crate) async fn watch(context: Arc<Context>) {
     let mut ticks = interval(READ_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -24,6 +24,7 @@ pub(crate) async fn watch(context: Arc<Context>) {
         let Some(store) = context.store.upgrade() else {
             continue;
         };
+        update(&context.identity, store.identity().unwrap_or_default());
         let findings = store.findings().into_iter().map(Into::into).collect();
         let trouble = store.trouble().unwrap_or_default();
         if update(&context.trouble, trouble) | update(&context.findings, v1::Findings { findings })

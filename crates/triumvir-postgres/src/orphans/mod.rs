@@ -15,6 +15,7 @@ use triumvir_adapter::{End, Ending};
 use triumvir_client::TxnId;
 use triumvir_participant::{JournalledBranch, Registered};
 use triumvir_protocol::Decision;
+use triumvir_wire::document::prepared::COMMIT_FOLLOWS;
 use triumvir_wire::v1::{PostgresBranch, WaitingSession};
 
 use crate::adapter::PostgresAdapter;
@@ -155,6 +156,10 @@ impl Database for PostgresAdapter {
     fn orphan_after(&self) -> Duration {
         self.config.orphan_after
     }
+
+    fn commit_follows(&self, orphan: &Orphan) -> bool {
+        orphan.found.found.piece == COMMIT_FOLLOWS
+    }
 }
 
 impl PostgresAdapter {
@@ -263,9 +268,11 @@ async fn judge_other(adapter: &PostgresAdapter, name: &str, patient: bool) -> Ve
             .await
     {
         true => Verdict::LeaveToOperator(
-            "no participant of this name serves this database: was it prepared under a wrong name?",
+            "no participant of this name serves this database: was it prepared under a wrong name, or does the application's URL lead to the wrong database?",
         ),
-        false => Verdict::Wait("the adapter of the participant in its name, which must be started"),
+        false => Verdict::Wait(
+            "the adapter of the participant in its name. If that is up, it serves another database, and the application's URL is wrong",
+        ),
     }
 }
 

@@ -38,6 +38,8 @@ struct Session {
     /// Since when its store cannot be used, and why.
     trouble: Option<(Instant, String)>,
     findings: Vec<v1::Finding>,
+    /// How applications recognise its store.
+    identity: Option<String>,
     answers_unclaimed: bool,
     knows_restores: bool,
     proves: bool,
@@ -204,6 +206,7 @@ impl Sessions {
             drained: false,
             trouble: None,
             findings: Vec::new(),
+            identity: None,
             answers_unclaimed: hello.answers_unclaimed,
             knows_restores: hello.knows_restores,
             proves: hello.proves,

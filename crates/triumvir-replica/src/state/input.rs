@@ -257,12 +257,23 @@ pub(crate) enum Report {
     Trouble(String),
     /// All that it knows to be wrong with its store.
     Findings(Vec<v1::Finding>),
+    /// How applications recognise its store.
+    Identity(String),
     /// It has proved its lock, as it was asked to with this number.
     Proof(u64),
     /// What applications have prepared for this transaction without a vote.
     Unclaimed(TxnId, Vec<String>),
     /// Its answer to a question about the time before a restore.
     Lost(Box<v1::LostReport>),
+}
+
+/// What the sessions say about the participants' stores, by the participant's name.
+#[derive(Debug, Default)]
+pub(crate) struct Stores {
+    /// For how long it has been away, and why.
+    pub(crate) away: std::collections::BTreeMap<String, String>,
+    /// How applications recognise it.
+    pub(crate) identities: std::collections::BTreeMap<String, String>,
 }
 
 /// Which transactions to list.
@@ -408,10 +419,8 @@ pub(crate) enum Input {
     ListAudit {
         reply: oneshot::Sender<Vec<AuditEntry>>,
     },
-    /// Name the participants that are away, with the reason.
-    Away {
-        reply: oneshot::Sender<std::collections::BTreeMap<String, String>>,
-    },
+    /// Tell what an application must know before it works in the participants' stores.
+    Stores { reply: oneshot::Sender<Stores> },
     /// Describe one transaction.
     Describe {
         txn: TxnId,

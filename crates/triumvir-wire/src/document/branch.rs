@@ -10,6 +10,31 @@ use super::prepared;
 /// The format id of all our XA transactions.
 pub const XA_FORMAT: i64 = 1_414_943_281;
 
+/// Returns the identity of a PostgreSQL database. A standby server has the same one.
+#[doc(hidden)]
+pub const POSTGRES_IDENTITY: &str = "SELECT 'the database ' || pg_catalog.current_database() || ' of the server ' \
+     || (SELECT system_identifier FROM pg_catalog.pg_control_system())";
+
+/// Returns the identity of a database in MariaDB or MySQL. The adapter has put a random id into the comment of its table.
+#[doc(hidden)]
+pub const MYSQL_IDENTITY: &str = "SELECT CONCAT('the database ', LOWER(DATABASE()), ' with ', COALESCE((\
+     SELECT CONCAT('the mark ', table_comment) FROM information_schema.tables \
+     WHERE table_schema = DATABASE() AND table_name = 'triumvir_branch'), 'no table triumvir_branch'))";
+
+/// What [`POSTGRES_IDENTITY`] returns.
+#[doc(hidden)]
+#[must_use]
+pub fn postgres_identity(database: &str, system: u64) -> String {
+    format!("the database {database} of the server {system}")
+}
+
+/// What [`MYSQL_IDENTITY`] returns.
+#[doc(hidden)]
+#[must_use]
+pub fn mysql_identity(database: &str, comment: &str) -> String {
+    format!("the database {database} with the mark {comment}")
+}
+
 /// The statements around the work of an application in one database. Send each one by itself, in this order.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 #[non_exhaustive]
@@ -51,7 +76,20 @@ impl Branch {
     /// For MariaDB and MySQL.
     #[must_use]
     pub fn mysql(participant: &str, txn: TxnId) -> Self {
-        let (xid, name) = (xid(participant, txn), literal(participant));
+        Self::mysql_with(participant, txn, false)
+    }
+
+    /// The same. If the commit request follows at once, the marker says so by a space after the participant's name. The
+    /// column's collation ignores it, so the adapters of earlier releases find the marker, too.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn mysql_with(participant: &str, txn: TxnId, commit_follows: bool) -> Self {
+        let has_room = participant.len() < 40 && prepared::is_plain(participant);
+        let name = match commit_follows && has_room {
+            true => format!("'{participant} '"),
+            false => literal(participant),
+        };
+        let xid = xid(participant, txn);
         // Only MariaDB reads the comment. The sign tells the adapter that the connection is not its own.
         let marker = format!(
             "INSERT INTO triumvir_branch (participant, txn, connection) \

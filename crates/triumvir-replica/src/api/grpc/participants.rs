@@ -246,7 +246,8 @@ impl ParticipantsService {
         let lost = frame.lost.map(Box::new).map(Report::Lost);
         let proof = (frame.proof != 0).then_some(Report::Proof(frame.proof));
         let findings = frame.findings.map(|all| Report::Findings(all.findings));
-        let reports = [drained, trouble, findings, lost, proof];
+        let identity = frame.identity.map(Report::Identity);
+        let reports = [drained, trouble, findings, identity, lost, proof];
         let reports = reports.into_iter().flatten();
         for report in reports.chain(unclaimed) {
             let input = Input::Report {

@@ -31,6 +31,9 @@ pub(super) struct Begun {
     pub(super) participants: Vec<Participant>,
     /// Whether the answering replica leads. If not, a client can save time by asking another one.
     pub(super) leader: bool,
+    /// The id of the cluster, once it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) cluster: Option<String>,
 }
 
 /// How an application prepares its own transaction at a participant.
@@ -43,6 +46,19 @@ pub(super) struct Participant {
     /// No statements if the application sends its operations in the commit request instead.
     #[serde(flatten)]
     pub(super) branch: Branch,
+    /// The part of the commit request for work that was prepared with these statements.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) part: Option<serde_json::Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) identity: Option<Identity>,
+}
+
+/// How an application finds out whether its connection leads to a participant's database.
+#[derive(Serialize)]
+pub(super) struct Identity {
+    pub(super) query: &'static str,
+    /// What the query returns there.
+    pub(super) value: String,
 }
 
 /// A committed transaction.

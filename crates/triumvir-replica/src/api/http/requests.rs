@@ -25,6 +25,8 @@ pub(super) struct Begin {
     pub(super) participants: Vec<String>,
     /// An id that the caller has already.
     pub(super) id: Option<String>,
+    /// Whether the commit request will follow the last statements at once.
+    pub(super) commit_follows: bool,
 }
 
 /// The body of an abort.

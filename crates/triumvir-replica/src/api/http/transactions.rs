@@ -1,7 +1,6 @@
 //! The HTTP API for transactions, for applications in any language. Each call is the gRPC call of the same
 //! name, in JSON.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,18 +9,21 @@ use axum::body::Body;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
+use serde_json::json;
 use tokio::time::{Instant, timeout_at};
+use triumvir_protocol::{ParticipantKind, TxnId};
 use triumvir_transport::Origin;
-use triumvir_wire::document::branch::Branch;
+use triumvir_wire::document::branch::{self, Branch};
+use triumvir_wire::document::prepared::{self, COMMIT_FOLLOWS};
 use triumvir_wire::{Code, Failure, ids, v1};
 
-use super::answers::{self, Begun, Json, Participant};
+use super::answers::{self, Begun, Identity, Json, Participant};
 use super::problem::Problem;
 use super::requests;
 use crate::api::grpc::{Call, TransactionsService};
 use crate::named_ids;
 use crate::state::handle::Shared;
-use crate::state::input::Input;
+use crate::state::input::{Input, Stores};
 use crate::state::view::{Directory, View};
 
 /// How long after its start a replica may need to apply the registrations of all participants.
@@ -63,13 +65,13 @@ impl Api {
         self.shared.view.borrow().leading.is_some()
     }
 
-    /// Those of `names` that are away, with how long and why. Each replica has a session with each participant.
-    async fn away(&self, names: &[String]) -> BTreeMap<String, String> {
+    /// What is known about the stores of `names`. Each replica has a session with each participant.
+    async fn stores(&self, names: &[String]) -> Stores {
         if names.is_empty() {
-            return BTreeMap::new();
+            return Stores::default();
         }
-        let away = self.shared.ask(|reply| Input::Away { reply }).await;
-        away.unwrap_or_default()
+        let stores = self.shared.ask(|reply| Input::Stores { reply }).await;
+        stores.unwrap_or_default()
     }
 
     pub(super) async fn body(
@@ -99,29 +101,18 @@ pub(super) async fn begin(
         None => named_ids::with_names(api.shared.clock.new_txn(), &asked.participants),
     };
     let directory = api.directory(&asked.participants).await;
-    let away = api.away(&asked.participants).await;
+    let stores = api.stores(&asked.participants).await;
     let participant = |name: String| {
         let kind = directory.kind(&name).ok_or_else(|| {
             Problem::from(Failure::new(Code::UnknownParticipant, format!("{name:?}")))
         })?;
-        let prepare = kind.prepare.replace("{txn}", &txn.to_string());
-        let (prepare, branch) = match &*kind.name {
-            _ if prepare.is_empty() => (None, Branch::default()),
-            "postgres" => (Some(prepare), Branch::postgres(&name, txn, "")),
-            "mariadb" => (None, Branch::mysql(&name, txn)),
-            _ => (Some(prepare), Branch::default()),
-        };
         // Nobody would roll back what the application prepares there.
-        if let Some(why) = away.get(&name) {
+        if let Some(why) = stores.away.get(&name) {
             let failure = Failure::new(Code::ParticipantAway, format!("{name} has been {why}"));
             return Err(Problem::from(failure).next(PREPARE_NOTHING));
         }
-        Ok(Participant {
-            name,
-            kind: kind.name.to_string(),
-            prepare,
-            branch,
-        })
+        let identity = stores.identities.get(&name).cloned();
+        Ok(branch_at(name, kind, txn, asked.commit_follows, identity))
     };
     let participants: Result<_, Problem> =
         asked.participants.into_iter().map(participant).collect();
@@ -129,8 +120,55 @@ pub(super) async fn begin(
         id: txn.to_string(),
         participants: participants?,
         leader: api.leads(),
+        cluster: api.shared.view().cluster.map(|id| id.to_string()),
     };
     Ok(Json(StatusCode::OK, begun))
+}
+
+/// How an application does its own work for `txn` at the participant `name`.
+fn branch_at(
+    name: String,
+    kind: &ParticipantKind,
+    txn: TxnId,
+    commit_follows: bool,
+    identity: Option<String>,
+) -> Participant {
+    let own = kind.prepare.replace("{txn}", &txn.to_string());
+    let (prepare, branch, pieces, query) = match &*kind.name {
+        _ if own.is_empty() => (None, Branch::default(), None, None),
+        "postgres" => {
+            let (piece, pieces) = match commit_follows {
+                true => (COMMIT_FOLLOWS, json!([COMMIT_FOLLOWS])),
+                false => ("", json!(true)),
+            };
+            let prepare = prepared::statement(&name, txn, piece);
+            let (branch, query) = (
+                Branch::postgres(&name, txn, piece),
+                branch::POSTGRES_IDENTITY,
+            );
+            (Some(prepare), branch, Some(pieces), Some(query))
+        }
+        "mariadb" => {
+            let branch = Branch::mysql_with(&name, txn, commit_follows);
+            (
+                None,
+                branch,
+                Some(json!(true)),
+                Some(branch::MYSQL_IDENTITY),
+            )
+        }
+        _ => (Some(own), Branch::default(), None, None),
+    };
+    Participant {
+        part: pieces.map(|pieces| json!({"at": name, "prepared": pieces})),
+        identity: query
+            .zip(identity)
+            .map(|(query, value)| Identity { query, value }),
+        name,
+        kind: kind.name.to_string(),
+        prepare,
+        branch,
+    }
 }
 
 pub(super) async fn commit(

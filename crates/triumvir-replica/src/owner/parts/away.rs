@@ -9,7 +9,7 @@ use triumvir_protocol::{Decisions, ParticipantId, Phase, Registration, Terms, Tx
 use crate::Config;
 use crate::owner::context::Context;
 use crate::owner::sessions::Sessions;
-use crate::state::input::Answered;
+use crate::state::input::{Answered, Stores};
 
 /// The participants that were away at the last tick.
 #[derive(Default)]
@@ -72,8 +72,19 @@ pub(crate) fn trouble(
     Some((since, why))
 }
 
+/// What an application must know before it works in the participants' stores.
+pub(crate) fn stores(cx: &Context<'_>) -> Stores {
+    let known = cx.decisions.participants().iter();
+    let identities =
+        known.filter_map(|(id, known)| Some((known.name.to_string(), cx.sessions.identity(*id)?)));
+    Stores {
+        away: those_away(cx),
+        identities: identities.collect(),
+    }
+}
+
 /// The names of the participants that are away, each with a text such as "down for 4 s: it is not connected".
-pub(crate) fn those_away(cx: &Context<'_>) -> BTreeMap<String, String> {
+fn those_away(cx: &Context<'_>) -> BTreeMap<String, String> {
     let known = cx.decisions.participants().iter();
     let away = known.filter(|(id, _)| is_away(cx.config, cx.decisions, cx.sessions, **id));
     away.filter_map(|(id, known)| {

@@ -10,6 +10,8 @@ use super::Sessions;
 /// How many findings of one participant are kept, and how long a kind may be.
 const FINDINGS_MAX: usize = 16;
 const KIND_MAX: usize = 48;
+/// How many bytes the identity of a store may have.
+const IDENTITY_MAX: usize = 4096;
 
 impl Sessions {
     /// The participant has reported why its store cannot be used. `why` is empty if it can.
@@ -43,6 +45,20 @@ impl Sessions {
         if let Some(session) = self.sessions.get_mut(&participant) {
             session.findings = checked(findings);
         }
+    }
+
+    /// The participant has reported how applications recognise its store. `identity` is empty if they cannot.
+    pub(crate) fn report_identity(&mut self, participant: ParticipantId, identity: String) {
+        if let Some(session) = self.sessions.get_mut(&participant) {
+            session.identity = (1..=IDENTITY_MAX)
+                .contains(&identity.len())
+                .then_some(identity);
+        }
+    }
+
+    /// How applications recognise the store of `participant`.
+    pub(crate) fn identity(&self, participant: ParticipantId) -> Option<String> {
+        self.sessions.get(&participant)?.identity.clone()
     }
 
     /// The findings of all participants, each with its name as the subject.

@@ -70,7 +70,7 @@ impl Owner {
             Input::ReadCommits { after, reply } => {
                 _ = reply.send(read_commits(cx.decisions, after))
             }
-            Input::Away { reply } => drop(reply.send(away::those_away(cx))),
+            Input::Stores { reply } => drop(reply.send(away::stores(cx))),
             Input::Status { reply } => drop(reply.send(self.replica_status())),
             Input::Open {
                 hello,
@@ -125,6 +125,7 @@ impl Owner {
             Report::Drained(drained) => self.sessions.drained(participant, drained),
             Report::Trouble(why) => self.sessions.report_trouble(participant, why),
             Report::Findings(findings) => self.sessions.report_findings(participant, findings),
+            Report::Identity(identity) => self.sessions.report_identity(participant, identity),
             Report::Proof(proof) => {
                 let (parts, cx) = &mut self.parts();
                 parts.contests.on_proof(cx, participant, proof);
