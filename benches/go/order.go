@@ -7,8 +7,6 @@ package main
 import (
 	"bufio"
 	"context"
-	"database/sql"
-	"errors"
 	"fmt"
 	"log"
 	"os"
@@ -16,7 +14,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 	_ "github.com/jackc/pgx/v5/stdlib"
 	"golang.org/x/sync/errgroup"
@@ -27,8 +24,11 @@ import (
 
 const insert = "insert into work values ($1)"
 
-// A database inserts a row in a block.
-type database func(ctx context.Context, t *triumvir.Transaction, row int) error
+// A database is what the client registers, and a function that inserts a row there.
+type database struct {
+	registered any
+	insert     func(ctx context.Context, row int) error
+}
 
 var drivers = map[string]func(name string, clients int) database{"pgxpool": withPgxpool, "sql": withSQL}
 
@@ -37,12 +37,12 @@ func main() {
 		log.Fatal("arguments: pgxpool|sql CLIENTS")
 	}
 	open, clients := drivers[os.Args[1]], must(strconv.Atoi(os.Args[2]))
-	client, orders, stock := must(triumvir.New(triumvir.Config{})), open("orders", clients), open("stock", clients)
+	orders, stock := open("orders", clients), open("stock", clients)
+	client := must(triumvir.New(triumvir.Config{Databases: map[string]any{"orders": orders.registered, "stock": stock.registered}}))
 	order := func(row int) error {
 		return client.Transact(context.Background(), func(ctx context.Context, t *triumvir.Transaction) error {
-			var other errgroup.Group
-			other.Go(func() error { return stock(ctx, t, row) })
-			return errors.Join(orders(ctx, t, row), other.Wait())
+			t.Go(ctx, func(ctx context.Context) error { return stock.insert(ctx, row) })
+			return orders.insert(ctx, row)
 		})
 	}
 	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
@@ -71,24 +71,21 @@ func turn(clients int, order func(row int) error) (int64, error) {
 func withPgxpool(name string, clients int) database {
 	config := must(pgxpool.ParseConfig("dbname=" + name))
 	config.MaxConns, config.PrepareConn = int32(clients), triumvirpgx.Guard
-	pool := must(pgxpool.NewWithConfig(context.Background(), config))
-	return func(ctx context.Context, t *triumvir.Transaction, row int) error {
-		return triumvirpgx.At(ctx, t, name, pool, func(tx pgx.Tx) error {
-			_, err := tx.Exec(ctx, insert, row)
-			return err
-		})
-	}
+	db := triumvirpgx.Wrap(must(pgxpool.NewWithConfig(context.Background(), config)))
+	return database{db, func(ctx context.Context, row int) error {
+		_, err := db.Exec(ctx, insert, row)
+		return err
+	}}
 }
 
 func withSQL(name string, clients int) database {
 	pool := must(triumvir.Open("pgx", "dbname="+name))
 	pool.SetMaxIdleConns(clients)
-	return func(ctx context.Context, t *triumvir.Transaction, row int) error {
-		return t.At(ctx, name, pool, func(tx *sql.Tx) error {
-			_, err := tx.ExecContext(ctx, insert, row)
-			return err
-		})
-	}
+	db := triumvir.Wrap(pool)
+	return database{db, func(ctx context.Context, row int) error {
+		_, err := db.ExecContext(ctx, insert, row)
+		return err
+	}}
 }
 
 func must[T any](value T, err error) T {

@@ -11,13 +11,31 @@ import (
 	"triumvir.dev/triumvir/internal/branch"
 )
 
-// A BlockOption is an option of [Transaction.At].
+// A BlockOption is an option of [Transaction.In] and [Transaction.At].
 type BlockOption func(*block) error
 
 type block struct {
 	branch.Branch
 	hasSavepoint bool
 	additions    int // those of the transaction when the block began
+}
+
+func (t *Transaction) newBlock(participant string) *block {
+	return &block{Branch: branch.Branch{
+		Participant: participant, Txn: t.id, StepTimeout: t.stepTimeout, Fake: t.client.fake, Describe: t.client.describe,
+	}}
+}
+
+func (b *block) apply(options []BlockOption) error {
+	for _, option := range options {
+		if err := option(b); err != nil {
+			return err
+		}
+	}
+	if b.HasOnce && b.hasSavepoint {
+		return mistakef("Once cannot have a Savepoint: the rest could commit without it, and so commit twice")
+	}
+	return nil
 }
 
 func blockAt(participant string) string { return "the block at " + participant }
@@ -36,7 +54,8 @@ func Isolation(level sql.IsolationLevel) BlockOption {
 	}
 }
 
-// Savepoint lets an error roll back only this block. Nothing else may be added to the transaction while it runs.
+// Savepoint lets an error roll back only this block. Nothing else may be added to the transaction while it runs, and
+// it may use no other database.
 func Savepoint() BlockOption {
 	return func(b *block) error {
 		b.hasSavepoint = true
@@ -44,9 +63,9 @@ func Savepoint() BlockOption {
 	}
 }
 
-// At runs a block of work on a connection from db, and prepares it. It is committed with the whole transaction, so
-// work must neither commit nor roll back. A transaction has one block at each database. Blocks can be nested, or run
-// concurrently.
+// At runs a block of work on a connection from db, which need not be registered, and prepares it at once. It is
+// committed with the whole transaction, so work must neither commit nor roll back. The transaction can do no other work
+// in that database. Blocks can be nested, or run concurrently.
 //
 // Only what uses the Tx is part of the transaction: see [Open]. [sql.Tx.Stmt] refuses statements of db. A lock is
 // waited for at most five seconds, unless the session has changed the server's default.
@@ -58,7 +77,7 @@ func (t *Transaction) At(
 
 // Enlist is how triumvirpgx and triumvirgorm run their blocks. Applications call At.
 func (t *Transaction) Enlist(ctx context.Context, participant string, conn branch.Conn, options ...BlockOption) (err error) {
-	b := &block{Branch: branch.Branch{Participant: participant, Txn: t.id, StepTimeout: t.stepTimeout, Fake: t.client.fake}}
+	b := t.newBlock(participant)
 	what := blockAt(participant)
 	if err := t.change(what, func() error { return t.enter(b, options) }); err != nil {
 		return err
@@ -74,14 +93,20 @@ func (t *Transaction) Enlist(ctx context.Context, participant string, conn branc
 	return t.visit(ctx, &b.Branch, conn)
 }
 
-func (t *Transaction) visit(ctx context.Context, b *branch.Branch, conn branch.Conn) (err error) {
-	if b.Kind, err = t.client.kindOf(ctx, b.Participant); err != nil {
+// begin begins a branch, and makes it the holder of its message.
+func (t *Transaction) begin(ctx context.Context, b *branch.Branch, conn branch.Conn) (err error) {
+	if b.Database, err = t.client.database(ctx, b.Participant); err != nil {
 		return err
 	}
+	b.Kind = b.Database.Kind
 	if err := b.Begin(Independent(ctx), conn); err != nil {
 		return err
 	}
-	if err := t.claim(ctx, b); err != nil {
+	return t.claim(ctx, b)
+}
+
+func (t *Transaction) visit(ctx context.Context, b *branch.Branch, conn branch.Conn) (err error) {
+	if err := t.begin(ctx, b, conn); err != nil {
 		return err
 	}
 	if err := b.Work(ctx); err != nil {
@@ -103,25 +128,27 @@ func (t *Transaction) visit(ctx context.Context, b *branch.Branch, conn branch.C
 
 // enter needs the lock.
 func (t *Transaction) enter(b *block, options []BlockOption) error {
-	if err := t.checkNew(b.Participant); err != nil {
+	if err := cmp.Or(t.checkNew(b.Participant), b.apply(options)); err != nil {
 		return err
 	}
-	for _, option := range options {
-		if err := option(b); err != nil {
-			return err
-		}
+	if err := t.shareOnce(b); err != nil {
+		return err
 	}
+	b.additions, t.running = t.additions, append(t.running, blockAt(b.Participant))
+	return nil
+}
+
+// shareOnce gives the message to a branch that may stay prepared while the one with Once is not. It needs the lock.
+func (t *Transaction) shareOnce(b *block) error {
 	switch {
-	case b.HasOnce && b.hasSavepoint:
-		return mistakef("Once cannot have a Savepoint: the rest could commit without it, and so commit twice")
 	case b.HasOnce && t.once != nil:
 		return mistakef("%s has Once already, and that covers all others", blockAt(t.once.Participant))
 	case b.HasOnce:
 		t.once = &b.Branch
-	case t.once != nil && slices.Contains(t.running, blockAt(t.once.Participant)):
+	case t.once == nil || b.IsPrompt:
+	case t.branches[t.once.Participant] != nil || slices.Contains(t.running, blockAt(t.once.Participant)):
 		b.Message = t.once.Message
 	}
-	b.additions, t.running = t.additions, append(t.running, blockAt(b.Participant))
 	return nil
 }
 
@@ -144,9 +171,9 @@ func (t *Transaction) checkNew(participant string) error {
 	if t.isCall {
 		return mistakef("a saga's call has no parts: move the work at %s into a step", participant)
 	}
-	if t.parts[participant] != nil || slices.Contains(t.running, blockAt(participant)) {
-		return mistakef("%s already has its part of this transaction: do all its work in one block, and pass the Tx "+
-			"to the functions that need it", participant)
+	if t.parts[participant] != nil || t.branches[participant] != nil || slices.Contains(t.running, blockAt(participant)) {
+		return mistakef("%s already has its part of this transaction: register the database and use only its "+
+			"wrapper, or do all its work in one block", participant)
 	}
 	return nil
 }

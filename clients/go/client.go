@@ -1,11 +1,13 @@
 // Package triumvir commits a transaction in several databases, brokers and services, or in none.
 //
-//	err := client.Transact(ctx, func(ctx context.Context, t *triumvir.Transaction) error {
-//		t.Add("events", triumvir.Publish(triumvir.Message{To: "orders.created", Data: 42}))
-//		return t.At(ctx, "orders", db, func(tx *sql.Tx) error {
-//			_, err := tx.ExecContext(ctx, "insert into placed_orders values (42, 'book')")
+//	orders := triumvir.Wrap(pool)
+//	client, err := triumvir.New(triumvir.Config{Databases: map[string]any{"orders": orders}})
+//	…
+//	err = client.Transact(ctx, func(ctx context.Context, t *triumvir.Transaction) error {
+//		if _, err := orders.ExecContext(ctx, "insert into placed_orders values (42, 'book')"); err != nil {
 //			return err
-//		})
+//		}
+//		return t.Add("events", triumvir.Publish(triumvir.Message{To: "orders.created", Data: 42}))
 //	})
 //
 // It imports only the standard library. The packages triumvirpgx and triumvirgorm add pgx and GORM, and triumvirtest
@@ -25,15 +27,20 @@ import (
 	"time"
 
 	"triumvir.dev/triumvir/internal/branch"
+	"triumvir.dev/triumvir/internal/tuning"
 )
 
 // Config has the settings of a [Client]. All are optional.
 type Config struct {
+	// Databases has the application's databases by the names of their participants. Each is a result of [Wrap] or of
+	// triumvirpgx.Wrap, or another [Driver].
+	Databases map[string]any
 	// Replicas are the HTTP addresses of all replicas. The default is TRIUMVIR_REPLICAS, or else those of `triumvir
-	// dev`. If the variable has the gRPC ports, the client tries the ports 100 above. The older name REPLICAS wins.
+	// dev`. If the variable has the gRPC ports, the client tries the ports 100 above. The older name REPLICAS wins
+	// if it has such addresses.
 	Replicas []string
 	// Credentials is the directory with ca.crt, tls.crt and tls.key for mTLS. The default is TRIUMVIR_CREDENTIALS, or
-	// CREDENTIALS.
+	// CREDENTIALS if that names a directory with ca.crt.
 	Credentials string
 	// Patience is the retry deadline, for the work and for each request. The default is a minute.
 	Patience time.Duration
@@ -55,8 +62,11 @@ type Client struct {
 	replicas  *replicas
 	fake      branch.Fake
 	clock     atomic.Pointer[clock]
-	databases sync.Map // the kinds of those that were up at the last question
+	cluster   atomic.Pointer[string] // what all its replicas call it. Older ones do not say
+	drivers   map[string]Driver
+	databases sync.Map // those that were up at the last question
 	aborts    abortCounts
+	hedge     time.Duration
 }
 
 // New checks the settings. The client connects when it is used.
@@ -66,14 +76,17 @@ func New(config Config) (c *Client, err error) {
 	}
 	config.Patience = cmp.Or(config.Patience, time.Minute)
 	if config.Transport == nil {
-		credentials := cmp.Or(config.Credentials, os.Getenv("TRIUMVIR_CREDENTIALS"), os.Getenv("CREDENTIALS"))
+		credentials := cmp.Or(config.Credentials, os.Getenv("TRIUMVIR_CREDENTIALS"), olderCredentials())
 		if config.Transport, err = newTransport(credentials); err != nil {
 			return nil, err
 		}
 	}
-	c = &Client{config: config}
+	c = &Client{config: config, hedge: tuning.Hedge}
 	if c.fake, _ = config.Transport.(branch.Fake); c.fake == nil && config.Credentials != "" && c.transport() == nil {
 		return nil, errors.New("triumvir: Credentials have no effect on your own Transport")
+	}
+	if c.drivers, err = driversOf(config.Databases); err != nil {
+		return nil, err
 	}
 	if c.replicas, err = newReplicas(config.Replicas); err != nil {
 		return nil, err
@@ -84,7 +97,7 @@ func New(config Config) (c *Client, err error) {
 // Close closes the idle connections to the cluster. The next call opens new ones.
 func (c *Client) Close() {
 	if own := c.transport(); own != nil {
-		own.closeIdle()
+		own.CloseIdleConnections()
 	}
 }
 
@@ -99,18 +112,21 @@ type Work = func(ctx context.Context, t *Transaction) error
 // If ctx carries a transaction, the work joins that one. If ctx ends during the commit, Transact takes up to five more
 // seconds to learn the outcome, and returns nil if it is committed.
 func (c *Client) Transact(ctx context.Context, work Work) error {
-	if outer := c.around(ctx); outer != nil {
-		return outer.nest(ctx, work)
+	if outer, err := c.around(ctx); err != nil {
+		return err
+	} else if outer != nil {
+		return outer.nest(ctx, c, work)
 	}
 	until, first := time.Now().Add(c.config.Patience), ""
 	var pause backoff
-	for {
+	for isPrompt := true; ; {
 		id, err := c.newID(ctx)
 		first = cmp.Or(first, id)
 		t := c.newTransaction(ctx, id, first)
-		if err == nil {
+		if t.isPrompt = isPrompt; err == nil {
 			err = t.run(ctx, work)
 		}
+		isPrompt = t.isPrompt
 		if err == nil || ctx.Err() != nil || time.Now().After(until) || !t.mayRetry(err) {
 			return err
 		}
@@ -124,8 +140,10 @@ func (c *Client) Transact(ctx context.Context, work Work) error {
 // Begin is [Client.Transact] with one attempt. firstAttempt is empty, or [Transaction.FirstAttempt] of an earlier
 // attempt at the same work: older work wins a conflict.
 func (c *Client) Begin(ctx context.Context, firstAttempt string, work Work) (err error) {
-	if outer := c.around(ctx); outer != nil {
-		return outer.nest(ctx, work)
+	if outer, err := c.around(ctx); err != nil {
+		return err
+	} else if outer != nil {
+		return outer.nest(ctx, c, work)
 	}
 	if firstAttempt != "" {
 		if firstAttempt, err = checkedID(firstAttempt); err != nil {
@@ -136,11 +154,14 @@ func (c *Client) Begin(ctx context.Context, firstAttempt string, work Work) (err
 	if err != nil {
 		return err
 	}
-	return c.newTransaction(ctx, id, cmp.Or(firstAttempt, id)).run(ctx, work)
+	t := c.newTransaction(ctx, id, cmp.Or(firstAttempt, id))
+	t.isPrompt = firstAttempt == "" // An earlier attempt may have been too slow for that.
+	return t.run(ctx, work)
 }
 
-// Join calls work once, in the transaction of another service. It allows only [Transaction.At]. The other service
-// adds the part [Prepared], sends [Transaction.ID], and must commit only if Join has succeeded.
+// Join calls work once, in the transaction of another service. It allows only work in databases, and prepares that at
+// the end. The other service adds the part [Prepared], sends [Transaction.ID], and must commit only if Join has
+// succeeded.
 func (c *Client) Join(ctx context.Context, id string, work Work) error {
 	id, err := checkedID(id)
 	if err != nil {
@@ -150,8 +171,11 @@ func (c *Client) Join(ctx context.Context, id string, work Work) error {
 	t.isForeign = true
 	// It never aborts: this may be the second copy of a request whose first one has succeeded.
 	end := aborted
-	defer func() { t.end(end, nil) }()
+	defer func() { t.end(ctx, end, nil) }()
 	if err = t.do(ctx, work); err == nil {
+		err = t.prepare(ctx)
+	}
+	if err == nil {
 		end = handedOver
 	}
 	return err

@@ -15,23 +15,29 @@ func (t *Transaction) run(ctx context.Context, work Work) error {
 	if err := t.decide(ctx, work); err != nil {
 		return err
 	}
-	hooks := t.hooks
+	// Deferred calls also run after one of them has panicked.
+	for _, hook := range slices.Backward(t.hooks) {
+		defer t.call(ctx, hook)
+	}
+	return nil
+}
+
+func (t *Transaction) call(ctx context.Context, hook func()) {
+	hasReturned := false
 	defer func() {
-		if len(hooks) > 0 {
+		if !hasReturned {
 			t.client.log().ErrorContext(ctx, "triumvir: a function for OnCommit has failed", "id", t.id, "outcome", Committed)
 		}
 	}()
-	for ; len(hooks) > 0; hooks = hooks[1:] {
-		hooks[0]()
-	}
-	return nil
+	hook()
+	hasReturned = true
 }
 
 func (t *Transaction) decide(ctx context.Context, work Work) (err error) {
 	var results json.RawMessage
 	end, needsAbort := aborted, true
 	defer func() {
-		t.end(end, results)
+		t.end(ctx, end, results)
 		if end != committed && (t.mayBeBound || needsAbort && len(t.prepared)+len(t.preparedParts()) > 0) {
 			// If this fails, the databases roll back after 30 seconds.
 			_, _ = t.abort(ctx, err)
@@ -43,6 +49,9 @@ func (t *Transaction) decide(ctx context.Context, work Work) (err error) {
 	}
 	if err := t.startSagas(ctx); err != nil {
 		return t.againstRivals(err)
+	}
+	if err := t.prepare(ctx); err != nil {
+		return err
 	}
 	results, err = t.client.commit(ctx, t)
 	if doubt := as[*UnknownError](err); doubt != nil && doubt.Answer == nil {
@@ -59,7 +68,7 @@ func (t *Transaction) decide(ctx context.Context, work Work) (err error) {
 	case errors.Is(err, ErrConflict):
 		needsAbort = false // The cluster has told the databases.
 	}
-	return t.againstRivals(err)
+	return t.unlessTooSlow(t.againstRivals(err))
 }
 
 // againstRivals makes an abort on request transient if another delivery of the message, or another start of the saga,
@@ -71,6 +80,16 @@ func (t *Transaction) againstRivals(err error) error {
 		if t.once != nil {
 			t.client.aborts.add(*t.once.Message, 1)
 		}
+	}
+	return err
+}
+
+// unlessTooSlow makes an abort transient if the commit request may have come too late for prompt work. Further attempts
+// do not promise that it follows at once.
+func (t *Transaction) unlessTooSlow(err error) error {
+	refused, _ := err.(*RefusedError)
+	if refused != nil && refused.hasCause && refused.Participant == "" && t.isPrompt && len(t.branches) > 0 {
+		refused.isConflict, t.isPrompt = true, false
 	}
 	return err
 }

@@ -1,8 +1,12 @@
 package triumvir
 
-import "context"
+import (
+	"context"
 
-type contextKey struct{}
+	"triumvir.dev/triumvir/internal/branch"
+)
+
+type contextKey = branch.TransactionKey
 
 func innermost(ctx context.Context) *Transaction {
 	t, _ := ctx.Value(contextKey{}).(*Transaction)
@@ -12,17 +16,41 @@ func innermost(ctx context.Context) *Transaction {
 // Independent returns ctx without its transaction. What uses it commits by itself, and can wait for that
 // transaction's locks.
 func Independent(ctx context.Context) context.Context {
-	return context.WithValue(ctx, contextKey{}, nil)
+	return branch.Independent(ctx)
 }
 
 // around returns the transaction of the same cluster that a nested call must join, or nil.
-func (c *Client) around(ctx context.Context) *Transaction {
+func (c *Client) around(ctx context.Context) (*Transaction, error) {
 	for t := innermost(ctx); t != nil; t = t.outer {
-		if t.client.replicas.overlap(c.replicas) && t.binds(ctx) {
-			return t
+		if !t.binds(ctx) {
+			continue
+		}
+		if isOther, err := c.isApartFrom(ctx, t.client); err != nil {
+			return nil, t.change("a nested transaction", func() error { return err })
+		} else if !isOther {
+			return t, nil
 		}
 	}
-	return nil
+	return nil, nil
+}
+
+// isApartFrom reports whether the clients are known to have different clusters. Addresses have many spellings.
+func (c *Client) isApartFrom(ctx context.Context, other *Client) (bool, error) {
+	if c.replicas.overlap(other.replicas) {
+		return false, nil
+	}
+	if c.fake != nil || other.fake != nil {
+		return c.fake != other.fake, nil
+	}
+	for _, client := range []*Client{c, other} {
+		if client.cluster.Load() == nil {
+			if _, err := client.begin(ctx); err != nil {
+				return false, err
+			}
+		}
+	}
+	ours, theirs := *c.cluster.Load(), *other.cluster.Load()
+	return ours != theirs && ours != "" && theirs != "", nil
 }
 
 // binds reports whether work with the transaction's context belongs to it. A goroutine that is left over must not

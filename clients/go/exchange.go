@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"log/slog"
 	"math/rand/v2"
 	"net/http"
 	"strings"
@@ -18,6 +17,8 @@ import (
 const (
 	// A replica gives up after 10 seconds itself.
 	answerTimeout = 15 * time.Second
+	// A claim waits for a second, and no other replica is asked meanwhile.
+	claimTimeout = 5 * time.Second
 	// The code of a participant that is down.
 	codeDown = "TV0057"
 )
@@ -40,8 +41,14 @@ type exchange struct {
 	txn          string
 	body         []byte
 	patience     time.Duration
-	holdsLocks   bool // then it does not wait for a participant that is down
-	inDoubt      bool // whether it may have been applied. A refusal says nothing about the times before
+	wait         time.Duration // for which the replica is asked to hold its answer back
+	holdsLocks   bool          // then it does not wait for a participant that is down
+	inDoubt      bool          // whether it may have been applied. A refusal says nothing about the times before
+}
+
+// changes reports whether it matters that a request without an answer may have been applied.
+func (e *exchange) changes() bool {
+	return e.call == callCommit || e.call == callAbort || e.call == callChange
 }
 
 // An answer is a document from a replica.
@@ -91,52 +98,8 @@ func (a *answer) refusal() *RefusedError {
 // noAnswer says that a replica has sent none. It may have received the request, if that wasSent.
 type noAnswer struct {
 	error
-	wasSent bool
-}
-
-// send sends a request to one replica after another until the answer is final. That is safe: the cluster applies a
-// request once, however often it is sent.
-func (c *Client) send(ctx context.Context, e *exchange) (*answer, error) {
-	until, level := time.Now().Add(e.patience), slog.LevelWarn
-	var pause backoff
-	for tries := 1; ctx.Err() == nil; tries++ {
-		replica := c.replicas.current()
-		a, err := c.ask(ctx, replica, e)
-		silence, _ := err.(*noAnswer)
-		var reason string
-		switch {
-		case silence != nil:
-			// A replica that has crashed may have forwarded the request before.
-			e.inDoubt = e.inDoubt || silence.wasSent
-			reason = fmt.Sprintf("%s has not answered (%v)", replica, err)
-		case err != nil:
-			return nil, e.unlessInDoubt(err)
-		default:
-			e.inDoubt = e.inDoubt || a.mayBeApplied()
-			c.replicas.answered(replica, a.Leader)
-			if a.Retry != "same-request" || a.Code == codeDown && (e.holdsLocks || e.call == callBegin) {
-				return a, nil
-			}
-			reason = a.explain()
-		}
-		// Also after a deadline. With short ones, each call would otherwise go to the same hung replica.
-		if ctx.Err() != context.Canceled {
-			c.replicas.failed(replica, silence)
-		}
-		if ctx.Err() != nil {
-			break
-		}
-		if !time.Now().Before(until) {
-			return nil, c.givenUp(e, reason)
-		}
-		// The first one tells that something is wrong. The others come several times a second.
-		c.log().Log(ctx, level, "triumvir: asking another replica", "reason", reason)
-		level = slog.LevelDebug
-		if tries%len(c.replicas.given) == 0 {
-			pause.wait(ctx)
-		}
-	}
-	return nil, e.unlessInDoubt(ctx.Err())
+	wasSent       bool
+	isMisdirected bool // whether something else has refused the request
 }
 
 func (e *exchange) unlessInDoubt(err error) error {
@@ -159,7 +122,11 @@ func (c *Client) givenUp(e *exchange, reason string) error {
 
 // ask sends the request once. It uses no http.Client, which would follow redirects.
 func (c *Client) ask(ctx context.Context, replica string, e *exchange) (*answer, error) {
-	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	timeout := answerTimeout
+	if e.call == callClaim {
+		timeout = claimTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	// The transport adds TLS.
 	request, err := http.NewRequestWithContext(ctx, cmp.Or(e.method, "POST"), "http://"+replica+e.path, bytes.NewReader(e.body))
@@ -174,12 +141,12 @@ func (c *Client) ask(ctx context.Context, replica string, e *exchange) (*answer,
 	if err != nil && c.fake != nil {
 		return nil, err
 	} else if err != nil {
-		return nil, &noAnswer{err, !isDialError(err)}
+		return nil, &noAnswer{error: err, wasSent: !isDialError(err)}
 	}
 	defer response.Body.Close()
 	a := &answer{status: response.StatusCode}
 	if a.body, err = io.ReadAll(response.Body); err != nil {
-		return nil, &noAnswer{err, true}
+		return nil, &noAnswer{error: err, wasSent: true}
 	}
 	if json.Unmarshal(a.body, a) == nil && a.isOurs(e.call) {
 		return a, nil
@@ -187,9 +154,14 @@ func (c *Client) ask(ctx context.Context, replica string, e *exchange) (*answer,
 	err = fmt.Errorf("status %d without a document of Triumvir", a.status)
 	if a.status < 300 || a.status >= 499 || a.status == 408 || a.status == 429 {
 		// From a gateway, which may have forwarded the request.
-		return nil, &noAnswer{err, true}
+		return nil, &noAnswer{error: err, wasSent: true}
 	}
-	return nil, refusedf("%v: is this the HTTP address of a replica?", err)
+	err = fmt.Errorf("%w: is this the HTTP address of a replica?", err)
+	if e.changes() {
+		// A gateway may have forwarded this one, too.
+		return nil, &noAnswer{error: err, wasSent: true, isMisdirected: true}
+	}
+	return nil, refusedf("%v", err)
 }
 
 // trace adds the application's trace context. It comes from outside, and must not make the request invalid.
@@ -208,10 +180,14 @@ type backoff struct{ last, most time.Duration }
 
 // wait returns early if ctx ends.
 func (b *backoff) wait(ctx context.Context) {
-	most := cmp.Or(b.most, time.Second)
-	b.last = min(max(2*b.last, most/20), most)
 	select {
-	case <-time.After(b.last - rand.N(b.last/2)):
+	case <-time.After(b.next()):
 	case <-ctx.Done():
 	}
+}
+
+func (b *backoff) next() time.Duration {
+	most := cmp.Or(b.most, time.Second)
+	b.last = min(max(2*b.last, most/20), most)
+	return b.last - rand.N(b.last/2)
 }

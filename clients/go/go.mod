@@ -1,23 +1,5 @@
+// This module requires nothing, so it raises no version in an application. An application that imports triumvirpgx or
+// triumvirgorm has pgx or GORM already. Here, go.work supplies those of the tests. Do not run `go mod tidy` here.
 module triumvir.dev/triumvir
 
-go 1.25.0
-
-require (
-	github.com/go-sql-driver/mysql v1.11.0
-	github.com/jackc/pgx/v5 v5.13.0
-	github.com/lib/pq v1.12.3
-	golang.org/x/sync v0.22.0
-	gorm.io/driver/mysql v1.5.7
-	gorm.io/driver/postgres v1.6.3
-	gorm.io/gorm v1.31.2
-)
-
-require (
-	filippo.io/edwards25519 v1.2.0 // indirect
-	github.com/jackc/pgpassfile v1.0.0 // indirect
-	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect
-	github.com/jackc/puddle/v2 v2.2.3 // indirect
-	github.com/jinzhu/inflection v1.0.0 // indirect
-	github.com/jinzhu/now v1.1.5 // indirect
-	golang.org/x/text v0.41.0 // indirect
-)
+go 1.23

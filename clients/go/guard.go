@@ -45,9 +45,7 @@ func (g guarded) Connect(ctx context.Context) (driver.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	watched := sqlwatch.New(conn)
-	watched.Before = func(ctx context.Context, _ string) error { return CheckOutside(ctx) }
-	return watched, nil
+	return &sqlwatch.Conn{Conn: conn, Before: CheckOutside}, nil
 }
 
 // CheckOutside is the check of [Open], for other pools and clients. If ctx carries a transaction, it returns
@@ -58,7 +56,7 @@ func CheckOutside(ctx context.Context) error {
 		return nil
 	}
 	return t.change("a call of a pool", func() error {
-		return mistakef("a pool is used inside the transaction, and would commit by itself. Use the block's Tx, or " +
-			"triumvir.Independent(ctx)")
+		return mistakef("a pool is used inside the transaction, and would commit by itself. Register and use " +
+			"the result of Wrap, or use the block's Tx, or triumvir.Independent(ctx)")
 	})
 }

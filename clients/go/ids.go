@@ -23,6 +23,14 @@ func checkedID(text string) (string, error) {
 	return "", refusedf("%.80q is not the id of a transaction, which is a UUID of version 7", text)
 }
 
+func checkName(participant string) error {
+	if !namePattern.MatchString(participant) {
+		return refusedf("%.80q is not the name of a database participant, which has 1 to 40 lowercase letters, "+
+			"digits and hyphens", participant)
+	}
+	return nil
+}
+
 // A clock is the cluster's time, read from an id that it has generated. The clock of this machine may be wrong.
 type clock struct {
 	millis int64

@@ -14,6 +14,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"triumvir.dev/triumvir/internal/branch"
 	"triumvir.dev/triumvir/internal/sqltext"
 )
 
@@ -38,7 +39,10 @@ func Prepared() Part { return Part{"prepared": true} }
 // fields is an encoded part.
 type fields map[string]json.RawMessage
 
-var preparedFields = fields{"prepared": json.RawMessage("true")}
+var (
+	preparedFields = fields{"prepared": json.RawMessage("true")}
+	promptFields   = fields{"prepared": mustEncode([]string{branch.Prompt})}
+)
 
 // The fields to which a second Add appends.
 var lists = []string{"publish", "sql", "operations"}

@@ -13,9 +13,10 @@ trap 'rm -rf "$temporary"' EXIT
 cd "$temporary"
 
 cp -R "$module" $name
-rm -r $name/tests $name/release.sh
+rm -r $name/tests $name/release.sh $name/go.work*
 cp "$root/LICENSE" $name
-cp "$root/docs/use/go.md" $name/README.md
+# The archive lacks the other pages, so the links to them become plain text.
+sed -zE 's/\[([^]]+)\]\([^)]*\.md[^)]*\)/\1/g' "$root/docs/use/go.md" >$name/README.md
 tar --sort=name --owner=0 --group=0 --numeric-owner -czf "$archive" $name
 rm -r $name
 tar -xzf "$archive"

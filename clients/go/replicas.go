@@ -1,6 +1,7 @@
 package triumvir
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"regexp"
@@ -36,17 +37,20 @@ type replicas struct {
 }
 
 func newReplicas(given []string) (*replicas, error) {
-	text, isShared := defaultReplicas, false
-	switch older, shared := os.Getenv("REPLICAS"), os.Getenv("TRIUMVIR_REPLICAS"); {
-	case len(given) > 0:
-		text = strings.Join(given, ",")
-	case shared != "" && !strings.Contains(older, ":"):
-		text, isShared = shared, true
-	case older != "":
-		text = older
+	if len(given) > 0 {
+		return parseReplicas(strings.Join(given, ","), false)
 	}
+	// The application may use this name for something else.
+	if older, err := parseReplicas(os.Getenv("REPLICAS"), false); err == nil {
+		return older, nil
+	}
+	shared := os.Getenv("TRIUMVIR_REPLICAS")
+	return parseReplicas(cmp.Or(shared, defaultReplicas), shared != "")
+}
+
+func parseReplicas(text string, isShared bool) (*replicas, error) {
 	r := &replicas{silent: map[string]time.Time{}}
-	for address := range strings.SplitSeq(text, ",") {
+	for _, address := range strings.Split(text, ",") {
 		match, port := addressPattern.FindStringSubmatch(strings.TrimSpace(address)), 0
 		if match != nil {
 			port, _ = strconv.Atoi(match[2])
@@ -85,6 +89,36 @@ func (r *replicas) current() string {
 	return r.all()[r.number]
 }
 
+func (r *replicas) address(number int) string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.all()[number]
+}
+
+// order returns the numbers of all replicas: the current one first, and those that are avoided last.
+func (r *replicas) order() []int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var good, bad []int
+	for step := range r.given {
+		if number := (r.number + step) % len(r.given); r.isAvoided(number) {
+			bad = append(bad, number)
+		} else {
+			good = append(good, number)
+		}
+	}
+	return append(good, bad...)
+}
+
+func (r *replicas) isAvoided(number int) bool { return time.Since(r.silent[r.all()[number]]) < avoided }
+
+// overtaken avoids a replica whose answer is late, until it comes.
+func (r *replicas) overtaken(replica string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.silent[replica] = time.Now()
+}
+
 // answered moves on after the answer of a follower: the leader need not forward the next request.
 func (r *replicas) answered(replica string, isLeader *bool) {
 	r.mu.Lock()
@@ -92,13 +126,17 @@ func (r *replicas) answered(replica string, isLeader *bool) {
 	if !r.hasAnswered {
 		r.hasAnswered, r.isAbove = true, !slices.Contains(r.given, replica)
 	}
+	delete(r.silent, replica)
+	all := r.all()
 	if isLeader == nil || *isLeader {
+		if number := slices.Index(all, replica); number >= 0 && isLeader != nil {
+			r.number = number
+		}
 		return
 	}
-	all := r.all()
 	for step := range all {
 		r.number = (slices.Index(all, replica) + 1 + step) % len(all)
-		if time.Since(r.silent[all[r.number]]) >= avoided {
+		if !r.isAvoided(r.number) {
 			return
 		}
 	}
@@ -130,5 +168,11 @@ func (r *replicas) advice() string {
 	if r.hasAnswered {
 		return ""
 	}
-	return fmt.Sprintf(". The addresses must be the HTTP ports, by default %d above the gRPC ports", httpAbove)
+	advice := fmt.Sprintf(". The addresses must be the HTTP ports, by default %d above the gRPC ports", httpAbove)
+	for _, name := range []string{"HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "http_proxy", "https_proxy", "all_proxy"} {
+		if os.Getenv(name) != "" {
+			return advice + ". The client reaches them directly, and does not use " + name
+		}
+	}
+	return advice
 }

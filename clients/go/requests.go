@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"triumvir.dev/triumvir/internal/branch"
 )
 
 const (
@@ -70,34 +72,34 @@ func (c *Client) newID(ctx context.Context) (string, error) {
 	return begun.ID, err
 }
 
-// kindOf returns the kind of a database. It refuses other participants, and those that are down.
-func (c *Client) kindOf(ctx context.Context, participant string) (string, error) {
-	if kind, ok := c.databases.Load(participant); ok {
-		return kind.(string), nil
+// database returns what the cluster has said about a database. It refuses other participants, and those that are down.
+func (c *Client) database(ctx context.Context, participant string) (*branch.Database, error) {
+	if known, ok := c.databases.Load(participant); ok {
+		return known.(*branch.Database), nil
 	}
-	if !namePattern.MatchString(participant) {
-		return "", refusedf("%.80q is not the name of a database participant, which has 1 to 40 lowercase letters, "+
-			"digits and hyphens", participant)
+	if err := checkName(participant); err != nil || c.fake != nil {
+		return &branch.Database{}, err
 	}
-	if c.fake != nil {
-		return "", nil
-	}
+	return c.describe(ctx, participant)
+}
+
+func (c *Client) describe(ctx context.Context, participant string) (*branch.Database, error) {
 	begun, err := c.begin(ctx, participant)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	for _, known := range begun.Participants {
-		if known.Kind == "postgres" || known.Kind == "mariadb" {
-			c.databases.Store(participant, known.Kind)
-			return known.Kind, nil
+		if known != nil && (known.Kind == "postgres" || known.Kind == "mariadb") {
+			c.databases.Store(participant, known)
+			return known, nil
 		}
 	}
-	return "", refusedf("%s cannot use your own transaction: use Add", participant)
+	return nil, refusedf("%s cannot use your own transaction: use Add", participant)
 }
 
 type beginning struct {
-	ID           string
-	Participants []struct{ Kind string }
+	ID, Cluster  string
+	Participants []*branch.Database
 }
 
 func (c *Client) begin(ctx context.Context, participants ...string) (begun beginning, err error) {
@@ -116,6 +118,7 @@ func (c *Client) begin(ctx context.Context, participants ...string) (begun begin
 	}
 	if begun.ID, err = checkedID(begun.ID); err == nil {
 		c.clock.Store(clockOf(begun.ID))
+		c.cluster.Store(&begun.Cluster)
 	}
 	return begun, err
 }

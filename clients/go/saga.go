@@ -15,7 +15,7 @@ const (
 	keyMax  = 200
 	dataMax = 16 << 10
 	// How long one request waits for a saga's end. With the replica's own 10 seconds, it is below answerTimeout.
-	endWait = "?wait=4s"
+	endWait = 4 * time.Second
 )
 
 var wordPattern = regexp.MustCompile(`^\w[\w.-]{0,63}$`)
@@ -67,7 +67,9 @@ func (s *Saga) Start(ctx context.Context, key string, input any) (*SagaHandle, e
 	h := s.Handle(key)
 	encoded, err := encodeData("the input", input, dataMax)
 	err = cmp.Or(h.err, err)
-	if t := s.client.around(ctx); t != nil {
+	if t, failure := s.client.around(ctx); failure != nil {
+		return h, failure
+	} else if t != nil {
 		return h, t.add("the start of "+s.kind, func() error {
 			t.starts = append(t.starts, start{h, encoded})
 			return err
@@ -105,7 +107,7 @@ func (t *Transaction) startSagas(ctx context.Context) error {
 
 // Describe returns where the saga is now.
 func (h *SagaHandle) Describe(ctx context.Context) (SagaDescription, error) {
-	return h.describe(ctx, "", h.client.config.Patience)
+	return h.describe(ctx, 0, h.client.config.Patience)
 }
 
 // Wait returns "done" or "undone". It waits until ctx ends, also through an outage, or while the saga is stuck.
@@ -134,9 +136,13 @@ func (h *SagaHandle) Cancel(ctx context.Context) (saga SagaDescription, err erro
 	return saga, err
 }
 
-func (h *SagaHandle) describe(ctx context.Context, query string, patience time.Duration) (saga SagaDescription, err error) {
+func (h *SagaHandle) describe(ctx context.Context, wait, patience time.Duration) (saga SagaDescription, err error) {
 	if err = h.err; err == nil {
-		err = h.client.fetch(ctx, &exchange{call: callDescribe, method: "GET", path: h.path + query, patience: patience}, &saga)
+		e := &exchange{call: callDescribe, method: "GET", path: h.path, patience: patience, wait: wait}
+		if wait > 0 {
+			e.path += "?wait=" + wait.String()
+		}
+		err = h.client.fetch(ctx, e, &saga)
 	}
 	return saga, err
 }
@@ -153,6 +159,10 @@ func (c *Client) fetch(ctx context.Context, e *exchange, into any) error {
 	a, err := c.send(ctx, e)
 	if err != nil {
 		return err
+	}
+	if a.status == 403 {
+		// It says nothing about an earlier request.
+		return e.unlessInDoubt(a.refusal())
 	}
 	if a.status != 200 {
 		return a.refusal()

@@ -26,13 +26,12 @@ const (
 )
 
 var (
-	errEnded = mistakef("the transaction has ended, so this work cannot be part of it: wait for all goroutines " +
-		"inside the transaction. For separate work, use triumvir.Independent(ctx)")
+	errEnded       = branch.ErrEnded
 	errInterrupted = errors.New("a panic or runtime.Goexit")
 )
 
-// A Transaction is one attempt at some [Work]. It is safe for concurrent use. If At, Add or OnCommit fails, nothing is
-// committed, even if that error is ignored.
+// A Transaction is one attempt at some [Work]. It is safe for concurrent use. If a statement, a block, Add or OnCommit
+// fails, nothing is committed, even if that error is ignored.
 type Transaction struct {
 	client           *Client
 	id, firstAttempt string
@@ -40,6 +39,7 @@ type Transaction struct {
 	isForeign        bool          // whether another service commits it
 	stepTimeout      time.Duration // if it is an attempt at a step of a saga
 	isCall           bool          // whether that step is a call
+	isPrompt         bool          // whether its branches tell the cluster that the commit request follows at once
 	ended            chan struct{}
 
 	// Only the goroutine that commits uses these.
@@ -54,20 +54,25 @@ type Transaction struct {
 	leak        error    // why work may have been committed outside of it
 	wasLost     bool     // whether a database connection has failed
 	results     json.RawMessage
+	goroutines  []goroutine // of Go
+	firstError  error       // of the work or of those
 
 	// These change only while it is open.
 	parts     map[string]fields
 	prepared  []string // where this process has prepared work, or has tried to
 	starts    []start
 	hooks     []func()
-	additions int            // counts the changes of the four above
-	once      *branch.Branch // the block with Once
+	additions int                       // counts the changes of the four above
+	once      *branch.Branch            // the block with Once
+	drivers   map[string]Driver         // those of its client, and of nested calls
+	branches  map[string]*branch.Shared // in the registered databases
+	expected  []string                  // the databases that it must enter
 }
 
 func (c *Client) newTransaction(ctx context.Context, id, firstAttempt string) *Transaction {
 	return &Transaction{
 		client: c, id: id, firstAttempt: firstAttempt, outer: innermost(ctx),
-		ended: make(chan struct{}), parts: map[string]fields{},
+		ended: make(chan struct{}), parts: map[string]fields{}, drivers: c.drivers, branches: map[string]*branch.Shared{},
 	}
 }
 
@@ -77,7 +82,8 @@ func (t *Transaction) ID() string { return t.id }
 // FirstAttempt returns the id of the first attempt at the same work.
 func (t *Transaction) FirstAttempt() string { return t.firstAttempt }
 
-// OnCommit calls hook once the transaction is committed, and not at all otherwise.
+// OnCommit calls hook once the transaction is committed, and not at all otherwise. If a hook panics, the later
+// ones still run.
 func (t *Transaction) OnCommit(hook func()) error {
 	return t.add("OnCommit", func() error {
 		if hook == nil {
@@ -152,8 +158,16 @@ func (t *Transaction) leave(what string, err error) {
 	t.doom(what, err)
 }
 
-func (t *Transaction) nest(ctx context.Context, work Work) (err error) {
+func (t *Transaction) nest(ctx context.Context, caller *Client, work Work) (err error) {
 	const what = "a nested transaction"
+	return t.during(what, func() error {
+		t.adopt(caller)
+		return work(context.WithValue(ctx, contextKey{}, t), t)
+	})
+}
+
+// during calls f. The transaction cannot commit before f has ended, or if f fails.
+func (t *Transaction) during(what string, f func() error) (err error) {
 	if err := t.change(what, func() error { t.running = append(t.running, what); return nil }); err != nil {
 		return err
 	}
@@ -163,12 +177,14 @@ func (t *Transaction) nest(ctx context.Context, work Work) (err error) {
 		t.leave(what, err)
 	}()
 	err = errInterrupted
-	return work(ctx, t)
+	return f()
 }
 
 // do calls work, and seals the transaction if all of it has succeeded.
 func (t *Transaction) do(ctx context.Context, work Work) error {
-	if err := work(context.WithValue(ctx, contextKey{}, t), t); err != nil {
+	defer t.stop(errInterrupted)
+	t.stop(work(context.WithValue(ctx, contextKey{}, t), t))
+	if err := t.wait(); err != nil {
 		return err
 	}
 	t.mu.Lock()
@@ -178,16 +194,27 @@ func (t *Transaction) do(ctx context.Context, work Work) error {
 	}
 	err := cmp.Or(t.alreadyDone, t.failure, ctx.Err())
 	if err == nil {
+		err = t.seal()
+	}
+	if err == nil {
 		t.phase = committing
 	}
 	return err
 }
 
-func (t *Transaction) end(as phase, results json.RawMessage) {
+// end also rolls back the branches that are not prepared.
+func (t *Transaction) end(ctx context.Context, as phase, results json.RawMessage) {
 	t.mu.Lock()
-	defer t.mu.Unlock()
 	t.phase, t.results = as, results
 	close(t.ended)
+	t.mu.Unlock()
+	for _, shared := range t.branches {
+		if shared.Close(ctx) {
+			t.mu.Lock()
+			t.wasLost = true
+			t.mu.Unlock()
+		}
+	}
 }
 
 func (t *Transaction) mayRetry(err error) bool {
@@ -199,5 +226,9 @@ func (t *Transaction) mayRetry(err error) bool {
 		return false
 	}
 	retryOn := t.client.config.RetryOn
-	return errors.Is(err, ErrConflict) || down(err) != nil || branch.Transient(err, wasLost) || retryOn != nil && retryOn(err)
+	isTransient := branch.Transient(err, wasLost)
+	for _, shared := range t.branches {
+		isTransient = isTransient && !shared.IsNowait(err)
+	}
+	return errors.Is(err, ErrConflict) || down(err) != nil || isTransient || retryOn != nil && retryOn(err)
 }

@@ -35,7 +35,7 @@ func (s *Saga) Work(ctx context.Context, plan Plan) error {
 	refusals := make([]error, cmp.Or(plan.Concurrency, 8))
 	var group sync.WaitGroup
 	for i := range refusals {
-		group.Go(func() {
+		spawn(&group, func() {
 			defer stop()
 			refusals[i] = w.serve(ctx)
 		})
@@ -76,7 +76,7 @@ func (w *worker) serve(running context.Context) error {
 		if pause = (backoff{}); claimed.ID != "" {
 			// In its own goroutine, which runtime.Goexit can end.
 			var attempt sync.WaitGroup
-			attempt.Go(func() { w.perform(ctx, claimed) })
+			spawn(&attempt, func() { w.perform(ctx, claimed) })
 			attempt.Wait()
 		}
 	}
@@ -86,6 +86,7 @@ func (w *worker) serve(running context.Context) error {
 func (w *worker) perform(ctx context.Context, claimed claim) {
 	step, t := w.steps[claimed.Step], w.client.newTransaction(ctx, claimed.ID, claimed.ID)
 	t.stepTimeout, t.isCall, t.mayBeBound = time.Duration(claimed.TimeoutMillis)*time.Millisecond, step.Kind == "call", true
+	t.isPrompt = claimed.Failures == 0 // An earlier attempt may have been too slow for that.
 	err := errInterrupted
 	defer func() {
 		if err == nil {

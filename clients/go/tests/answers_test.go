@@ -18,19 +18,21 @@ import (
 	"time"
 
 	"triumvir.dev/triumvir"
+	"triumvir.dev/triumvir/internal/tuning"
 )
 
 type scriptedAnswer struct {
-	Status   int
-	Location string
-	Body     any
-	Cut      bool
+	Status      int
+	Location    string
+	Body        any
+	Cut, Silent bool
 }
 
 type script struct {
 	t       *testing.T
 	answers map[string]scriptedAnswer
 	part    triumvir.Part
+	ended   chan struct{}
 
 	mu             sync.Mutex
 	steps          [][]string
@@ -67,14 +69,16 @@ func (s *script) read(path, body string) (kind, id string) {
 }
 
 func (s *script) next(kind, server string) (answer string) {
-	defer func() { s.server = server }()
-	for len(s.steps) > 0 && isOptional(s.steps[0]) && s.steps[0][0] != kind {
-		s.steps = s.steps[1:]
+	steps := s.steps
+	for len(steps) > 0 && isOptional(steps[0]) && steps[0][0] != kind {
+		steps = steps[1:]
 	}
-	isExpected := len(s.steps) > 0 && s.steps[0][0] == kind
+	isExpected := len(steps) > 0 && steps[0][0] == kind
 	if !isExpected && kind == "begin" {
 		return "begun"
 	}
+	s.steps = steps
+	defer func() { s.server = server }()
 	if !isExpected || slices.Contains(s.steps[0], "elsewhere") && server == s.server {
 		s.t.Errorf("got %s at %s after %s, want %v", kind, server, s.server, s.steps)
 		return "forbidden"
@@ -90,6 +94,11 @@ func (s *script) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer s.mu.Unlock()
 	kind, id := s.read(r.URL.Path, string(must(io.ReadAll(r.Body))))
 	answer := s.answers[s.next(kind, r.Host)]
+	if answer.Silent {
+		s.mu.Unlock()
+		<-s.ended
+		s.mu.Lock()
+	}
 	if answer.Status == 0 {
 		panic(http.ErrAbortHandler)
 	}
@@ -111,6 +120,7 @@ func TestTheSharedAnswers(t *testing.T) {
 			Name, Result string
 			Prepared     bool
 			Patience     *float64
+			Hedge        float64
 			Runs         int
 			Steps        []string
 		}
@@ -136,6 +146,10 @@ func TestTheSharedAnswers(t *testing.T) {
 				defer server.Close()
 				config.Replicas = append(config.Replicas, server.URL)
 			}
+			s.ended = make(chan struct{})
+			defer close(s.ended)
+			defer func(usual time.Duration) { tuning.Hedge = usual }(tuning.Hedge)
+			tuning.Hedge = cmp.Or(time.Duration(c.Hedge*float64(time.Second)), time.Hour)
 			err := must(triumvir.New(config)).Transact(t.Context(), s.work)
 			s.mu.Lock()
 			defer s.mu.Unlock()

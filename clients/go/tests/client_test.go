@@ -17,6 +17,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"triumvir.dev/triumvir"
 )
@@ -174,18 +175,110 @@ func TestMutualTLS(t *testing.T) {
 	fails(t, errorOf(must(triumvir.New(config)).Saga("order").Start(t.Context(), "2", nil)), triumvir.ErrUnavailable, "certificate|deadline|timeout")
 }
 
-func TestTheProgramOfThePage(t *testing.T) {
+func TestTheProgramsOfThePages(t *testing.T) {
 	onlyWithPostgres(t)
-	const program = "../../../docs/examples/go/client/main.go"
-	equal(t, strings.Contains(string(must(os.ReadFile("../../../docs/use/go.md"))), "```go\n"+string(must(os.ReadFile(program)))+"```"), true)
-	execute("orders", "drop table if exists placed_orders", "create table placed_orders (number int primary key, item text)")
-	execute("stock", "drop table if exists items", "create table items as select 'book' as name, 10 as in_stock")
 	t.Setenv("REPLICAS", strings.Join(cluster.Replicas, ","))
-	run(t, "go", "run", "-race", program)
-	settle(t)
-	equal(t, hasRow("orders", "table placed_orders") && hasRow("stock", "select from items where in_stock = 9"), true)
+	for page, example := range map[string]string{"go.md": "client", "drivers-go.md": "driver"} {
+		program := "../../../docs/examples/go/" + example + "/main.go"
+		equal(t, strings.Contains(string(must(os.ReadFile("../../../docs/use/"+page))), "```go\n"+string(must(os.ReadFile(program)))+"```"), true)
+		execute("orders", "drop table if exists placed_orders", "create table placed_orders (number int primary key, item text)")
+		execute("stock", "drop table if exists items", "create table items as select 'book' as name, 10 as in_stock")
+		run(t, "go", "run", "-race", program)
+		settle(t)
+		equal(t, hasRow("orders", "table placed_orders") && hasRow("stock", "select from items where in_stock = 9"), true)
+	}
 }
 
-func TestNoDriverIsForcedOnAnybody(t *testing.T) {
-	equal(t, run(t, "go", "list", "-deps", "-f", "{{with .Module}}{{if not .Main}}{{.Path}}{{end}}{{end}}", "..", "../triumvirtest"), "")
+func TestASilentReplicaIsOvertaken(t *testing.T) {
+	s, r := plainShop(t), newRow()
+	var asked, ended atomic.Int32
+	wake := make(chan bool)
+	defer close(wake)
+	config := s.config()
+	config.Replicas = append([]string{gateway(t, func(p passage) (int, string) {
+		asked.Add(1)
+		defer ended.Add(1)
+		select {
+		case <-wake:
+		case <-p.Context().Done():
+		}
+		return 0, ""
+	})}, cluster.Replicas...)
+	hedging := must(triumvir.New(config))
+	until(t, "a call ends while its first request is open", func() bool {
+		before := ended.Load()
+		ok(t, must(triumvir.New(config)).Transact(t.Context(), putKey))
+		return asked.Load() > 0 && ended.Load() == before
+	})
+	ok(t, hedging.Transact(t.Context(), s.order(r, nil)))
+	r.isEverywhere(t)
+	until(t, "the replica is avoided", func() bool {
+		before := asked.Load()
+		ok(t, hedging.Transact(t.Context(), putKey))
+		return asked.Load() == before
+	})
+}
+
+func TestAForeignAnswerMayHideACommit(t *testing.T) {
+	r := newRow()
+	refusing := throughGateway(t, triumvir.Config{}, func(p passage) (int, string) {
+		if status, body := p.forward(); p.call == "transactions" {
+			return status, body
+		}
+		return http.StatusForbidden, "<html>"
+	})
+	fails(t, refusing.Transact(t.Context(), stacks[0].order(r, nil)), triumvir.ErrUnknown, "address of a replica")
+	r.isEverywhere(t)
+	fails(t, errorOf(refusing.Saga("hidden").Start(t.Context(), "1", nil)), triumvir.ErrUnknown, "address of a replica")
+}
+
+func TestANestedCallJoinsTheSameClusterOnly(t *testing.T) {
+	s, joined, separate := plainShop(t), newRow(), newRow()
+	respelt := throughGateway(t, s.config(), passage.forward)
+	another := throughGateway(t, triumvir.Config{}, func(p passage) (int, string) {
+		status, body := p.forward()
+		return status, strings.Replace(body, `"cluster":"`, `"cluster":"another`, 1)
+	})
+	fails(t, client.Transact(t.Context(), func(ctx Context, _ *Transaction) error {
+		ok(t, respelt.Transact(ctx, s.order(joined, nil)))
+		ok(t, another.Transact(ctx, stacks[0].order(separate, nil)))
+		return errOutOfStock
+	}), errOutOfStock, "")
+	joined.isNowhere(t)
+	separate.isEverywhere(t)
+}
+
+func TestAHookThatPanicsSkipsNoOther(t *testing.T) {
+	var calls []int
+	defer func() { equal(t, recover(), "a bug"); equal(t, calls, []int{1, 2}) }()
+	client.Transact(t.Context(), func(_ Context, txn *Transaction) error {
+		txn.OnCommit(func() { calls = append(calls, 1); panic("a bug") })
+		return txn.OnCommit(func() { calls = append(calls, 2) })
+	})
+}
+
+func TestVariablesOfTheApplication(t *testing.T) {
+	t.Setenv("REPLICAS", "3")
+	t.Setenv("CREDENTIALS", "user:secret")
+	must(triumvir.New(triumvir.Config{}))
+
+	t.Setenv("HTTP_PROXY", gateway(t, passage.forward))
+	silent := throughGateway(t, triumvir.Config{Patience: 1}, func(passage) (int, string) { return 0, "" })
+	fails(t, silent.Transact(t.Context(), putKey), triumvir.ErrUnavailable, "does not use HTTP_PROXY")
+}
+
+func TestMessageID(t *testing.T) {
+	record := triumvir.Received{Topic: "a", Partition: 1, Offset: 2, Timestamp: time.UnixMilli(3)}
+	for want, headers := range map[string]map[string]string{
+		"older":   {"triumvir_id": "older"},
+		"own":     {"triumvir_id": "own", "triumvir_topic": "a"},
+		"a/1/2/3": {"triumvir_id": "copied", "triumvir_topic": "b"},
+	} {
+		record.Headers = headers
+		equal(t, must(triumvir.MessageID(record, "")), want)
+		equal(t, must(triumvir.MessageID(record, "triumvir_id")), headers["triumvir_id"])
+		fails(t, errorOf(triumvir.MessageID(record, "id")), nil, "lacks the header")
+	}
+	equal(t, must(triumvir.MessageID(triumvir.Received{Headers: map[string]string{"Nats-Msg-Id": "n"}}, "")), "n")
+	fails(t, errorOf(triumvir.MessageID(triumvir.Received{}, "")), nil, "has no id")
 }

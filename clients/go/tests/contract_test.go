@@ -1,6 +1,6 @@
 package tests
 
-// The cases of docs/use/contract.md, by their numbers, with each driver. Cases 5 and 10 cannot occur in Go.
+// The cases of docs/use/contract.md, by their numbers, with At and each driver. Cases 5 and 10 cannot occur in Go.
 
 import (
 	"cmp"
@@ -359,7 +359,7 @@ func Test16OnlyTransientErrorsAreRetried(t *testing.T) {
 func Test17AParticipantIsDown(t *testing.T) {
 	each(t, func(t *testing.T, s *stack) {
 		var refusals atomic.Int32
-		gateway := func(p passage) (int, string) {
+		handle := func(p passage) (int, string) {
 			if strings.Contains(string(p.body), "keys") && refusals.Add(-1) >= 0 {
 				return 503, `{"code": "TV0057", "retry": "same-request", "applied": "not-applied", "title": "keys is down"}`
 			}
@@ -373,11 +373,11 @@ func Test17AParticipantIsDown(t *testing.T) {
 			return errors.Join(s.order(r, nil)(ctx, txn), putKey(ctx, txn))
 		}
 		refusals.Store(math.MaxInt32)
-		fails(t, throughGateway(t, triumvir.Config{Patience: 1}, gateway).Transact(t.Context(), work), triumvir.ErrUnavailable, "")
+		fails(t, throughGateway(t, triumvir.Config{Patience: 1}, handle).Transact(t.Context(), work), triumvir.ErrUnavailable, "")
 		r.isNowhere(t)
 		refusals.Store(2)
 		whileDown = 0
-		ok(t, throughGateway(t, triumvir.Config{}, gateway).Transact(t.Context(), work))
+		ok(t, throughGateway(t, triumvir.Config{}, handle).Transact(t.Context(), work))
 		equal(t, whileDown, 1)
 		r.isEverywhere(t)
 	})

@@ -1,4 +1,4 @@
-// The tests of the whole module. They share one cluster, and keep the drivers out of the root package's dependencies.
+// The tests of the whole module. They share one cluster, and are a module of their own, which has the drivers.
 package tests
 
 import (
@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"triumvir.dev/triumvir"
+	"triumvir.dev/triumvir/tests/libraries"
 	"triumvir.dev/triumvir/triumvirtest"
 )
 
@@ -30,7 +31,7 @@ type (
 )
 
 var (
-	isMySQL   = os.Getenv("MYSQL_TCP_PORT") != ""
+	isMySQL   = libraries.IsMySQL
 	databases = []string{"orders", "stock"}
 	auditors  = map[string]*sql.DB{}
 	cluster   *triumvirtest.LocalCluster
@@ -42,6 +43,10 @@ var (
 func TestMain(m *testing.M) {
 	if !isMySQL && os.Getenv("PGHOST") == "" {
 		log.Fatal("the tests need a server with the databases orders and stock: set PGHOST, PGPORT and PGUSER, or MYSQL_TCP_PORT")
+	}
+	if os.Getenv(victim) != "" {
+		orderAsVictim()
+		return
 	}
 	service := httptest.NewServer(http.HandlerFunc(payments))
 	defer service.Close()
@@ -61,16 +66,8 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-func either[T any](postgres, mysql T) T {
-	if isMySQL {
-		return mysql
-	}
-	return postgres
-}
-
-func dsn(database string) string {
-	return os.ExpandEnv(either("sslmode=disable dbname=", "app@tcp(127.0.0.1:$MYSQL_TCP_PORT)/")) + database
-}
+func either[T any](postgres, mysql T) T { return libraries.Either(postgres, mysql) }
+func dsn(database string) string        { return libraries.DSN(database) }
 
 func onlyWithPostgres(t *testing.T) {
 	if isMySQL {
@@ -142,6 +139,7 @@ type row int64
 var lastRow atomic.Int64
 
 func newRow() row            { return row(lastRow.Add(1)) }
+func (r row) text() string   { return fmt.Sprint(int64(r)) }
 func (r row) insert() string { return fmt.Sprintf("insert into t values (%d)", r) }
 func (r row) query() string  { return fmt.Sprintf("select n from t where n = %d", r) }
 
@@ -175,8 +173,14 @@ func (p passage) forward() (int, string) {
 	return response.StatusCode, string(must(io.ReadAll(response.Body)))
 }
 
-// throughGateway returns a client whose requests handle answers. With the status 0, the connection is cut.
+// throughGateway returns a client whose requests handle answers.
 func throughGateway(t *testing.T, config triumvir.Config, handle func(passage) (int, string)) *triumvir.Client {
+	config.Replicas = []string{gateway(t, handle)}
+	return must(triumvir.New(config))
+}
+
+// gateway returns the address of a server whose requests handle answers. With the status 0, the connection is cut.
+func gateway(t *testing.T, handle func(passage) (int, string)) string {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		status, body := handle(passage{r, path.Base(r.URL.Path), must(io.ReadAll(r.Body))})
 		if status == 0 {
@@ -187,6 +191,5 @@ func throughGateway(t *testing.T, config triumvir.Config, handle func(passage) (
 		io.WriteString(w, body)
 	}))
 	t.Cleanup(server.Close)
-	config.Replicas = []string{server.URL}
-	return must(triumvir.New(config))
+	return server.URL
 }

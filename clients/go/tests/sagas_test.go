@@ -17,6 +17,10 @@ import (
 
 // working returns a new kind of sagas, with a worker until the end of the test.
 func working(t *testing.T, steps ...triumvir.AnyStep) (Context, *triumvir.Saga) {
+	return workingWith(t, client, steps...)
+}
+
+func workingWith(t *testing.T, client *triumvir.Client, steps ...triumvir.AnyStep) (Context, *triumvir.Saga) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	kind := client.Saga(fmt.Sprint("order-", newRow()))
 	var worker errgroup.Group

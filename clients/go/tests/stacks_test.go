@@ -3,7 +3,6 @@ package tests
 import (
 	"context"
 	"database/sql"
-	"fmt"
 	"testing"
 
 	_ "github.com/go-sql-driver/mysql"
@@ -47,7 +46,6 @@ type stack struct {
 var stacks = either(
 	[]*stack{
 		{name: "pgx", open: pgxPool},
-		{name: "pgx-parameters", open: pgxPoolWithParameters},
 		{name: "stdlib", open: func(dsn string) pool { return sqlPool(openSQL(dsn)) }},
 		{name: "pq", open: func(dsn string) pool { return sqlPool(guarded("postgres", dsn)) }},
 		{name: "gorm", open: gormPool},
@@ -185,24 +183,4 @@ func pgxPool(dsn string) pool {
 		ask:  func(text string, into *string) error { return db.QueryRow(context.Background(), text).Scan(into) },
 		stop: db.Close,
 	}
-}
-
-// pgxPoolWithParameters inserts rows in the round trip of BEGIN.
-func pgxPoolWithParameters(dsn string) pool {
-	p := pgxPool(dsn)
-	at := p.at
-	p.at = func(ctx Context, txn *Transaction, name string, block func(handle) error, options ...triumvir.BlockOption) error {
-		return at(ctx, txn, name, func(h handle) error {
-			exec := h.exec
-			h.exec = func(text string, args ...any) error {
-				var r row
-				if fmt.Sscanf(text, "insert into t values (%d)", &r); text == r.insert() {
-					return exec(insertRow, r)
-				}
-				return exec(text, args...)
-			}
-			return block(h)
-		}, options...)
-	}
-	return p
 }

@@ -1,13 +1,10 @@
-// Package triumvirpgx enlists pgx and its pool in Triumvir's transactions.
+// Package triumvirpgx enlists pgx and its pool in Triumvir's transactions. It needs pgx 5.7.2 or later.
 package triumvirpgx
 
 import (
 	"context"
-	"database/sql/driver"
-	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -41,17 +38,12 @@ var owners sync.Map
 
 // block implements [branch.Conn].
 type block struct {
+	session
 	work   func(pgx.Tx) error
 	pool   *pgxpool.Pool
-	pooled *pgxpool.Conn
-	conn   *pgx.Conn
 	branch *branch.Branch
 	inner  pgx.Tx
-
-	opening    []string        // the statements after BEGIN
-	mayDefer   bool            // see canDefer
-	isDeferred atomic.Bool     // whether they have yet to be sent
-	ctx        context.Context // of the work, for calls that have none
+	ctx    context.Context // of the work, for calls that have none
 
 	mu       sync.Mutex // held during each call of the application
 	hasEnded bool
@@ -66,17 +58,13 @@ func (b *block) Acquire(ctx context.Context, of *branch.Branch) (err error) {
 		}
 		b.conn = b.pooled.Conn()
 		owners.Store(b.conn, b)
-		if b.mayDefer = b.canDefer(); b.mayDefer {
-			// With the same name in each block, pgx prepares the guard only once.
-			of.Guard = "triumvir_guard"
-		}
 		return nil
 	}
-	if b.conn == nil {
+	if of.IsOwn = true; b.conn == nil {
 		return of.Refuse("the pool or the connection is nil")
 	}
 	if _, isOwned := owners.LoadOrStore(b.conn, b); isOwned {
-		return of.Refuse(branch.Shared)
+		return of.Refuse(branch.InUse)
 	}
 	switch session := b.conn.PgConn(); {
 	case session.IsClosed():
@@ -92,34 +80,11 @@ func (b *block) Acquire(ctx context.Context, of *branch.Branch) (err error) {
 	return err
 }
 
-func (b *block) BeginLocal(ctx context.Context) (driver.Tx, error) {
-	return local{b.conn}, b.begin(ctx)
-}
-
-func (b *block) Exec(ctx context.Context, statement string) (int64, error) {
-	if err := b.catchUp(ctx); err != nil {
-		return 0, err
-	}
-	tag, err := b.conn.Exec(ctx, statement)
-	return tag.RowsAffected(), err
-}
-
-func (b *block) Ask(ctx context.Context, statement string) (text string, err error) {
-	if err := b.catchUp(ctx); err != nil {
-		return "", err
-	}
-	err = b.conn.QueryRow(ctx, statement, pgx.QueryExecModeExec).Scan(&text)
-	if errors.Is(err, pgx.ErrNoRows) {
-		return "", nil
-	}
-	return text, err
-}
-
 func (b *block) Work(ctx context.Context) error {
 	defer func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		_ = b.check("") // The branch keeps the mistake.
+		_ = b.check() // The branch keeps the mistake.
 		b.hasEnded = true
 		if session := b.conn.PgConn(); session.TxStatus() == failed && !session.IsClosed() {
 			b.branch.Refuse(branch.Failed)
@@ -133,42 +98,24 @@ func (b *block) Work(ctx context.Context) error {
 	return b.work(&tx{block: b})
 }
 
-// check says why the statement must not be sent.
-func (b *block) check(statement string) error {
+// check says why no statement may be sent.
+func (b *block) check() error {
 	switch session := b.conn.PgConn(); {
 	case b.hasEnded:
 		return fmt.Errorf("%w: the block at %s has ended: %w", triumvir.ErrNotPrepared, b.branch.Participant, pgx.ErrTxClosed)
 	case session.IsBusy():
 		return b.branch.Refuse(branch.OpenRows)
-	case session.TxStatus() == idle && !b.isDeferred.Load():
+	case session.TxStatus() == idle:
 		return b.branch.FoundEnded()
 	}
-	return b.branch.Check(statement)
+	return b.branch.Mistake()
 }
 
 func (b *block) Release(keep bool) {
-	if !keep {
-		b.close()
-	}
-	owners.Delete(b.conn)
 	if b.pooled != nil {
-		b.pooled.Release()
+		owners.Delete(b.conn)
+	} else {
+		defer owners.Delete(b.conn)
 	}
-}
-
-func (b *block) close() {
-	ctx, cancel := context.WithTimeout(context.Background(), branch.CleanUp)
-	defer cancel()
-	_ = b.conn.Close(ctx)
-}
-
-// local is an ordinary transaction, for the fake.
-type local struct{ conn *pgx.Conn }
-
-func (l local) Commit() error   { return l.end("COMMIT") }
-func (l local) Rollback() error { return l.end("ROLLBACK") }
-
-func (l local) end(statement string) error {
-	_, err := l.conn.Exec(context.Background(), statement)
-	return err
+	b.session.Release(keep)
 }

@@ -18,34 +18,25 @@ type tx struct {
 
 func (t *tx) inner() pgx.Tx { return cmp.Or(t.point, t.block.inner) }
 
-// call is checked for a method that needs the transaction.
-func call[T any](ctx context.Context, t *tx, statement string, method func() (T, error)) (T, error) {
-	return checked(t, statement, func() (result T, err error) {
-		if err = t.block.catchUp(ctx); err != nil {
-			return result, err
-		}
-		return method()
-	})
-}
-
-// checked runs a method of the driver, unless that would be a mistake.
-func checked[T any](t *tx, statement string, method func() (T, error)) (result T, err error) {
+// call runs a method of the driver, unless that would be a mistake.
+func call[T any](ctx context.Context, t *tx, statement string, method func() (T, error)) (result T, err error) {
 	b := t.block
 	if !b.mu.TryLock() {
-		return result, b.branch.Refuse(branch.Shared)
+		return result, b.branch.Refuse(branch.InUse)
 	}
 	defer b.mu.Unlock()
-	if err = b.check(statement); err != nil {
+	if err = b.check(); err != nil {
 		return result, err
 	}
-	if result, err = method(); err != nil && b.mayDefer {
-		delete(sessionOf(b.conn).known, statement) // So does pgx.
+	if err = b.branch.Admit(ctx, statement); err != nil {
+		return result, err
 	}
+	result, err = method()
 	return result, b.branch.Observe(err)
 }
 
 func (t *tx) Begin(ctx context.Context) (pgx.Tx, error) {
-	inner, err := call(ctx, t, "", func() (pgx.Tx, error) { return t.inner().Begin(ctx) })
+	inner, err := call(ctx, t, "SAVEPOINT", func() (pgx.Tx, error) { return t.inner().Begin(ctx) })
 	if err != nil {
 		return nil, err
 	}
@@ -61,19 +52,14 @@ func (t *tx) Rollback(context.Context) error {
 }
 
 func (t *tx) Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error) {
-	return checked(t, sql, func() (pgconn.CommandTag, error) {
-		if t.block.isDeferred.Load() {
-			return t.block.execFirst(ctx, sql, args)
-		}
-		return t.inner().Exec(ctx, sql, args...)
-	})
+	return call(ctx, t, sql, func() (pgconn.CommandTag, error) { return t.inner().Exec(ctx, sql, args...) })
 }
 
 func (t *tx) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
 	rows, err := call(ctx, t, sql, func() (pgx.Rows, error) { return t.inner().Query(ctx, sql, args...) })
 	if rows == nil {
 		// Callers of pgx may leave the error to the rows.
-		return pgx.FailedBatchResults(&pgx.Batch{}, err).Query()
+		return &storedRows{err: err}, err
 	}
 	return rows, err
 }
@@ -81,18 +67,22 @@ func (t *tx) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, erro
 func (t *tx) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
 	row, err := call(ctx, t, sql, func() (pgx.Row, error) { return t.inner().QueryRow(ctx, sql, args...), nil })
 	if err != nil {
-		return pgx.FailedBatchResults(&pgx.Batch{}, err).QueryRow()
+		return firstRow{&storedRows{err: err}}
 	}
 	return row
 }
 
 func (t *tx) SendBatch(ctx context.Context, batch *pgx.Batch) pgx.BatchResults {
-	for _, query := range batch.QueuedQueries {
-		_ = t.block.branch.Check(query.SQL) // The branch keeps the mistake.
-	}
-	results, err := call(ctx, t, "", func() (pgx.BatchResults, error) { return t.inner().SendBatch(ctx, batch), nil })
+	results, err := call(ctx, t, firstOf(batch), func() (pgx.BatchResults, error) {
+		for _, query := range batch.QueuedQueries {
+			if err := t.block.branch.Check(query.SQL); err != nil {
+				return nil, err
+			}
+		}
+		return t.inner().SendBatch(ctx, batch), nil
+	})
 	if err != nil {
-		return pgx.FailedBatchResults(batch, err)
+		return &storedBatch{err: err}
 	}
 	return results
 }
@@ -110,28 +100,26 @@ func (t *tx) LargeObjects() pgx.LargeObjects {
 	defer t.block.mu.Unlock()
 	if t.block.hasEnded && !t.block.isLent {
 		// It cannot carry an error, and would work in somebody else's transaction.
-		panic(t.block.check(""))
+		panic(t.block.check())
 	}
-	if t.block.catchUp(t.block.ctx); t.inner() == nil {
-		// BEGIN has failed. This is a closed Tx.
-		var batch pgx.Batch
-		batch.BeginTx(neverCommits)
-		return pgx.FailedBatchResults(&batch, nil).Tx().LargeObjects()
-	}
+	t.block.lend()
 	t.block.isLent = true
 	return t.inner().LargeObjects()
 }
 
 func (t *tx) Conn() *pgx.Conn {
-	b := t.block
-	if b.isDeferred.Load() {
-		b.mu.Lock()
+	if b := t.block; b.mu.TryLock() {
 		defer b.mu.Unlock()
-		if !b.hasEnded {
-			_ = b.catchUp(b.ctx) // The branch keeps the error, and the connection is closed.
-		}
+		b.lend()
 	}
-	return b.conn
+	return t.block.conn
+}
+
+// lend is called before the application sends statements unseen. It needs the lock.
+func (b *block) lend() {
+	if !b.hasEnded && !b.conn.PgConn().IsBusy() {
+		_ = b.branch.Admit(b.ctx, "") // The branch keeps the error.
+	}
 }
 
 type savepoint struct {

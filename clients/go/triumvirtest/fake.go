@@ -16,9 +16,10 @@ import (
 	"triumvir.dev/triumvir/internal/branch"
 )
 
-// A Fake is a cluster inside the test's process. It is the Transport of a [triumvir.Config].
+// A Fake is a cluster inside the test's process. It is the Transport of a [triumvir.Config], which can also
+// have Databases.
 //
-// Each block is an ordinary transaction that keeps its connection until the commit, so no database needs prepared
+// Each branch is an ordinary transaction that keeps its connection until the commit, so no database needs prepared
 // transactions. The client refuses the same mistakes. Parts and the starts of sagas are recorded, but not run. Isolation
 // levels are ignored, and a deferred constraint can fail after another database has committed.
 type Fake struct {
@@ -38,7 +39,7 @@ type Point int
 
 const (
 	AtBegin   Point = iota // before the work, for example with triumvir.ErrUnavailable
-	AtPrepare              // at the end of a block
+	AtPrepare              // when the work in a database is prepared
 	AtCommit               // before the decision, for example with triumvir.ErrConflict
 	AtAnswer               // after the commit. Any error becomes triumvir.ErrUnknown
 )

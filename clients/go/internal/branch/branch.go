@@ -1,4 +1,4 @@
-// Package branch runs one block on one database connection, and names the application's mistakes.
+// Package branch runs a transaction's work on one database connection, and names the application's mistakes.
 package branch
 
 import (
@@ -18,23 +18,19 @@ import (
 // CleanUp is how long a rollback may take, and a PREPARE after its context has ended.
 const CleanUp = 5 * time.Second
 
+// How long the end of a savepoint may take. Libraries give it no context.
+const savepointTimeout = time.Minute
+
 // A Conn is a driver's connection, and the application's work for it.
 type Conn interface {
+	Session
 	// Acquire takes the connection. If it succeeds, Release follows.
 	Acquire(ctx context.Context, b *Branch) error
-	// Begin begins a transaction in PostgreSQL, and runs first in the same round trip. That may be the one of
-	// the next statement.
+	// Begin begins a transaction in PostgreSQL, and runs first in the same round trip. For the fake, first is nil, and
+	// the database can be any.
 	Begin(ctx context.Context, first []string) error
-	// BeginLocal begins an ordinary transaction, for the fake.
-	BeginLocal(ctx context.Context) (driver.Tx, error)
-	// Exec returns the number of rows.
-	Exec(ctx context.Context, statement string) (int64, error)
-	// Ask returns the text in the first row, or "".
-	Ask(ctx context.Context, statement string) (string, error)
 	// Work calls the application. Afterwards, even after a panic, its handle no longer reaches the connection.
 	Work(ctx context.Context) error
-	// Release gives the connection back, or closes it.
-	Release(keep bool)
 }
 
 // A dialect has the statements of one kind of server.
@@ -43,13 +39,15 @@ type dialect interface {
 	// prepare releases the connection if it succeeds.
 	prepare(ctx context.Context) error
 	rollBack(ctx context.Context) error
+	// level returns the session's isolation level.
+	level(ctx context.Context) (string, error)
 	// Take tries to become the holder of the message, without a long wait.
 	Take(ctx context.Context) (bool, error)
 	// Holder returns the id of the transaction that holds the message, if that is prepared.
 	Holder(ctx context.Context) (string, error)
 }
 
-// A Branch is the work of one block. Its names and ids are safe between quotes.
+// A Branch is a transaction's work in one database. Its names and ids are safe between quotes.
 type Branch struct {
 	Participant, Txn string
 	Kind             string        // the participant's, as the cluster names it
@@ -58,16 +56,21 @@ type Branch struct {
 	Message          *Message      // of Once in this block, or in one that is open around it
 	HasOnce          bool          // whether it is this block
 	Fake             Fake
+	Database         *Database
+	Describe         func(ctx context.Context, participant string) (*Database, error) // asks the cluster again
+	IsPrompt         bool                                                             // whether the commit request follows PREPARE at once
 
-	Guard    string // the name of the guard, if Conn.Acquire has chosen one
+	IsOwn    bool   // whether the connection is the application's, and goes to no pool
 	Unfence  string // undoes what Conn.Begin has set in the session
-	NotBegun error  // why a BEGIN has failed that Conn.Begin has deferred
 	IsFenced bool   // whether the session is read-only outside this transaction
 	WasLost  bool   // whether the connection has failed
 	Leak     error  // why work may have been committed outside the transaction
 
 	dialect
+	snapshot
 	conn       Conn
+	key        any  // of the connection
+	isChanged  bool // whether the application has changed a setting of the session
 	hasEnded   bool // see FoundEnded
 	mistake    atomic.Pointer[error]
 	isPostgres atomic.Bool // whether a statement has failed with an SQLSTATE
@@ -87,7 +90,7 @@ func (b *Branch) Begin(ctx context.Context, conn Conn) error {
 		b.WasLost = true
 		return err
 	}
-	b.conn = conn
+	b.conn, b.key = conn, conn.Key()
 	return b.explain(b.begin(ctx))
 }
 
@@ -95,15 +98,17 @@ func (b *Branch) Begin(ctx context.Context, conn Conn) error {
 func (b *Branch) Work(ctx context.Context) error {
 	err := b.explain(b.conn.Work(ctx))
 	switch {
-	case b.NotBegun != nil && !errors.Is(err, b.NotBegun):
-		// The application may have replaced it by its own error. With both, a lost connection is still retried.
-		return errors.Join(b.NotBegun, err)
 	case err == nil || errors.Is(err, sql.ErrTxDone):
 		return cmp.Or(b.Mistake(), ctx.Err(), err)
 	case b.hasEnded && sqlState(err) == "25006":
 		return b.Mistake()
-	case ctx.Err() != nil && (sqlState(err) == "57014" || errors.Is(err, driver.ErrBadConn)):
-		// Some drivers report only what the end of the context has caused.
+	}
+	return interrupted(ctx, err)
+}
+
+// interrupted adds the end of ctx to an error that it has caused. Some drivers report only that error.
+func interrupted(ctx context.Context, err error) error {
+	if ctx.Err() != nil && !errors.Is(err, ctx.Err()) && (sqlState(err) == "57014" || errors.Is(err, driver.ErrBadConn)) {
 		return fmt.Errorf("%w: %w", ctx.Err(), err)
 	}
 	return err
@@ -136,6 +141,10 @@ func (b *Branch) Close(ctx context.Context) {
 }
 
 func (b *Branch) release(keep bool) {
+	// The pool's next user must not get the application's settings.
+	if keep = keep && (b.IsOwn || !b.isChanged); !keep {
+		b.Database.setChecked(b.key, false)
+	}
 	b.conn.Release(keep)
 	b.conn = nil
 }
@@ -149,14 +158,35 @@ func (b *Branch) exec(ctx context.Context, statements ...string) error {
 	return nil
 }
 
-// Check is called before each statement of the application. One that would end the transaction is never sent, because
-// those after it would commit by themselves.
-func (b *Branch) Check(statement string) error {
-	dialect := sqltext.Postgres
-	if b.Kind == "mariadb" {
-		dialect = sqltext.MySQL
+// Admit is called before each statement of a block, while nobody else uses the connection.
+func (b *Branch) Admit(ctx context.Context, statement string) error {
+	facts := b.read(statement)
+	if err := b.check(facts); err != nil {
+		return err
 	}
-	switch sqltext.Ends(statement, dialect) {
+	if err := b.lead(ctx, facts, nil); err != nil {
+		return b.Fail(b.explain(err))
+	}
+	return nil
+}
+
+// Check is the part of Admit that sends nothing.
+func (b *Branch) Check(statement string) error {
+	facts := b.read(statement)
+	b.isChanged = b.isChanged || facts.SetsSession
+	return b.check(facts)
+}
+
+func (b *Branch) read(statement string) sqltext.Facts {
+	if b.Kind == "mariadb" {
+		return sqltext.Read(statement, sqltext.MySQL)
+	}
+	return sqltext.Read(statement, sqltext.Postgres)
+}
+
+// check refuses a statement that would end the transaction, because those after it would commit by themselves.
+func (b *Branch) check(facts sqltext.Facts) error {
+	switch facts.Ends {
 	case sqltext.Commit:
 		return b.Refuse(Committed)
 	case sqltext.Rollback:

@@ -1,8 +1,10 @@
 package branch
 
 import (
+	"database/sql"
 	"database/sql/driver"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"reflect"
@@ -16,18 +18,26 @@ var (
 	ErrAlreadyDone = errors.New("triumvir: already done")
 )
 
+// ErrEnded is the error of work that comes too late.
+var ErrEnded = fmt.Errorf("%w: the transaction has ended, so this work cannot be part of it: wait for all goroutines "+
+	"inside the transaction. For separate work, use triumvir.Independent(ctx)", ErrNotPrepared)
+
 // The mistakes of applications.
 const (
 	Committed  = guardText + ". Remove the commit from this block: the transaction commits at its end, in all databases"
 	RolledBack = "a rollback or a refused commit has ended the transaction inside the block. Remove it, also " +
 		"`defer tx.Rollback()`: returning an error rolls back. To go on after an error, use a savepoint"
 	OpenRows    = "the rows of a query or the results of a batch are still open. Close them first"
-	Shared      = "another block or goroutine uses the same connection. Give each its own"
+	InUse       = "another block or goroutine uses the same connection. Give each its own"
 	AlreadyOpen = "the connection has an open transaction already. Commit it or roll it back before this block"
 
-	Failed      = "a statement in this block has failed, and the program went on. To go on after an error, use a savepoint"
-	deadlock    = "the server has rolled back after a deadlock, and the program went on. Return that error: then it is retried"
-	notInXA     = "COMMIT, ROLLBACK, BEGIN or a change of the schema inside a distributed transaction. Remove it"
+	Failed   = "a statement in this block has failed, and the program went on. To go on after an error, use a savepoint"
+	deadlock = "the server has rolled back after a deadlock, and the program went on. Return that error: then it is retried"
+	notInXA  = "COMMIT, ROLLBACK, BEGIN or a change of the schema inside a distributed transaction. Remove it"
+	several  = "a text with several statements begins or ends a transaction or a savepoint. Send each by itself"
+	mixed    = "a rollback to a savepoint would also undo statements from outside its block or its Tx. Run them before or after it"
+	lateLock = "LOCK TABLE comes after Once or a savepoint has taken the snapshot, so this isolation level would read old " +
+		"data. Use read committed, or give Once to another database"
 	foreignStmt = "Tx.Stmt cannot take a statement that was prepared outside the block. Use Tx.Prepare, or sqlc's New(tx)"
 )
 
@@ -48,6 +58,10 @@ var (
 	transientStates = regexp.MustCompile("^(08|40|53|57P0[123]|55P03)")
 	// The same in MariaDB and MySQL, where most errors have only the SQLSTATE HY000.
 	transientNumbers = []int{1020, 1040, 1053, myLockTimeout, myDeadlock, 1402, 1613, 1614, 1927, 3572, 4031}
+	// A lock was not free at once.
+	lockRefusals = []int{myLockTimeout, 3572}
+	// The user lacks a privilege.
+	denials = []int{1044, myDenied, 1143, 1227}
 	// XA ROLLBACK does not know the id, or the server has rolled back by itself.
 	nothingLeft = []int{1397, 1402, 1613, 1614}
 )
@@ -65,7 +79,7 @@ func Transient(err error, wasLost bool) bool {
 	return wasLost && has(err, func(err error) bool {
 		_, isNetwork := err.(*net.OpError)
 		// The texts are those of go-sql-driver/mysql and pgx.
-		return isNetwork || err == driver.ErrBadConn || err == io.EOF || err == io.ErrUnexpectedEOF ||
+		return isNetwork || err == driver.ErrBadConn || err == sql.ErrConnDone || err == io.EOF || err == io.ErrUnexpectedEOF ||
 			err.Error() == "invalid connection" || err.Error() == "conn closed"
 	})
 }

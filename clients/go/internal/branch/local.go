@@ -1,9 +1,6 @@
 package branch
 
-import (
-	"context"
-	"database/sql/driver"
-)
+import "context"
 
 // A Fake is a transport that takes the place of the cluster, and of prepared transactions.
 type Fake interface {
@@ -16,16 +13,11 @@ type Fake interface {
 }
 
 // local is an ordinary transaction in any database.
-type local struct {
-	*Branch
-	tx driver.Tx
-}
+type local struct{ *Branch }
 
-func (l *local) begin(ctx context.Context) (err error) {
-	// Drivers watch this context until the commit.
-	l.tx, err = l.conn.BeginLocal(context.WithoutCancel(ctx))
-	return err
-}
+func (l *local) begin(ctx context.Context) error { return l.conn.Begin(ctx, nil) }
+
+func (l *local) level(context.Context) (string, error) { return l.Isolation, nil }
 
 func (l *local) prepare(ctx context.Context) error {
 	if l.isPostgres.Load() {
@@ -36,11 +28,13 @@ func (l *local) prepare(ctx context.Context) error {
 	}
 	conn := l.conn
 	err := l.Fake.Hold(l.Branch, func(commit bool) (err error) {
-		defer func() { conn.Release(err == nil) }()
+		statement := "ROLLBACK"
 		if commit {
-			return l.tx.Commit()
+			statement = "COMMIT"
 		}
-		return l.tx.Rollback()
+		_, err = conn.Exec(context.Background(), statement)
+		conn.Release(err == nil && (l.IsOwn || !l.isChanged))
+		return err
 	})
 	if err == nil {
 		l.conn = nil
@@ -48,12 +42,9 @@ func (l *local) prepare(ctx context.Context) error {
 	return err
 }
 
-func (l *local) rollBack(context.Context) error {
+func (l *local) rollBack(ctx context.Context) error {
 	l.Fake.Drop(l.Branch)
-	if l.tx == nil {
-		return driver.ErrBadConn
-	}
-	return l.tx.Rollback()
+	return l.exec(ctx, "ROLLBACK")
 }
 
 func (l *local) Take(context.Context) (bool, error) {

@@ -4,10 +4,13 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 )
 
 const (
 	xaFormat = 1414943281
+	// The length of the column for the participant in triumvir_branch.
+	nameMax = 40
 
 	// Five seconds replace the server's default, as in PostgreSQL. The insert of Once waits only for one.
 	mysqlRemember  = "SET @triumvir_timeout = @@innodb_lock_wait_timeout, innodb_lock_wait_timeout = "
@@ -15,6 +18,9 @@ const (
 	mysqlForOnce   = mysqlRemember + "1"
 	mysqlAfterOnce = "SET innodb_lock_wait_timeout = CAST(IF(@triumvir_timeout = 50, 5, @triumvir_timeout) AS UNSIGNED)"
 	mysqlRestore   = "SET innodb_lock_wait_timeout = CAST(COALESCE(@triumvir_timeout, @@innodb_lock_wait_timeout) AS UNSIGNED)"
+
+	// Only MariaDB reads this comment.
+	mysqlServer = "COALESCE(/*M! 'mariadb', */ 'mysql')"
 
 	mysqlTable = "CREATE TABLE IF NOT EXISTS triumvir_received (consumer varchar(255), id varchar(255), " +
 		"txn char(36) NOT NULL, at datetime NOT NULL, PRIMARY KEY (consumer, id), INDEX (at)) " +
@@ -29,6 +35,8 @@ type mysql struct {
 	hasStarted bool
 	// A start that fails can leave its isolation level, or somebody else's transaction, to the session's next user.
 	startFailure error
+	// "mariadb" or "mysql", once it is known.
+	server string
 }
 
 func (m *mysql) xa(verb string) string {
@@ -45,7 +53,41 @@ func (m *mysql) begin(ctx context.Context) error {
 	} else if err != nil {
 		return err
 	}
+	if err := m.identify(ctx, m.ask); err != nil {
+		return err
+	}
 	return m.start(ctx, m.Isolation)
+}
+
+// ask runs a query outside the transaction, and learns in the same round trip which server this is.
+func (m *mysql) ask(ctx context.Context, query string) (string, error) {
+	text, err := m.conn.Ask(ctx, "SELECT CONCAT_WS('/', "+mysqlServer+", @@autocommit + 0, ("+query+"))")
+	if err != nil {
+		return "", err
+	}
+	m.server, text, _ = strings.Cut(text, "/")
+	autocommit, text, _ := strings.Cut(text, "/")
+	if autocommit == "0" {
+		// The query may have begun a transaction.
+		err = m.exec(ctx, "ROLLBACK")
+	}
+	return text, err
+}
+
+func (m *mysql) level(ctx context.Context) (level string, err error) {
+	if err = m.findServer(ctx); err == nil && m.server == "mysql" {
+		level, err = m.conn.Ask(ctx, "SELECT @@transaction_isolation")
+	} else if err == nil {
+		level, err = m.conn.Ask(ctx, "SELECT @@tx_isolation")
+	}
+	return strings.ReplaceAll(level, "-", " "), err
+}
+
+func (m *mysql) findServer(ctx context.Context) (err error) {
+	if m.server == "" {
+		m.server, err = m.conn.Ask(ctx, "SELECT "+mysqlServer)
+	}
+	return err
 }
 
 func (m *mysql) start(ctx context.Context, isolation string) error {
@@ -59,17 +101,20 @@ func (m *mysql) start(ctx context.Context, isolation string) error {
 }
 
 func (m *mysql) prepare(ctx context.Context) error {
-	server, err := m.conn.Ask(ctx, "SELECT /*M! 'mariadb', */ 'mysql'")
-	if err != nil {
+	if err := m.findServer(ctx); err != nil {
 		return err
 	}
+	name := m.Participant
+	if m.IsPrompt && len(name) < nameMax {
+		name += " "
+	}
 	marker := fmt.Sprintf("INSERT INTO triumvir_branch (participant, txn, connection) "+
-		"VALUES ('%s', '%s', /*M! -connection_id() + */ 0)", m.Participant, m.Txn)
+		"VALUES ('%s', '%s', /*M! -connection_id() + */ 0)", name, m.Txn)
 	if err := m.exec(ctx, marker, mysqlRestore, m.xa("END"), m.xa("PREPARE")); err != nil {
 		return err
 	}
 	// MariaDB lets others commit the branch only after its session has ended.
-	m.release(server == "mysql")
+	m.release(m.server == "mysql")
 	return nil
 }
 
@@ -130,7 +175,7 @@ func (m *mysql) Holder(ctx context.Context) (string, error) {
 	}
 	holder, err := m.conn.Ask(ctx, "SELECT txn FROM "+m.Message.row())
 	if holder != "" {
-		marker := fmt.Sprintf("triumvir_branch WHERE participant = '%s' AND txn = '%s'", m.Participant, stored(holder))
+		marker := fmt.Sprintf("triumvir_branch WHERE participant IN ('%s', '%[1]s ') AND txn = '%s'", m.Participant, stored(holder))
 		// Without the right to read it, every holder counts as prepared.
 		if prepared, failure := m.conn.Ask(ctx, "SELECT txn FROM "+marker); mysqlNumber(failure) != myDenied {
 			holder, err = prepared, failure

@@ -9,6 +9,9 @@ import (
 	"strings"
 )
 
+// Prompt is the label of prepared work whose commit request follows at once.
+const Prompt = "commit-follows"
+
 const (
 	guardText = "COMMIT inside a distributed transaction"
 	// No database sees a deadlock that spans two of them. Only a timeout ends it.
@@ -33,7 +36,7 @@ type postgres struct{ *Branch }
 
 // guard names a holdable cursor that fails when COMMIT evaluates it. After any end of the transaction, CLOSE fails.
 func (p postgres) guard() string {
-	return cmp.Or(p.Guard, "triumvir_"+strings.ReplaceAll(p.Txn, "-", ""))
+	return "triumvir_" + strings.ReplaceAll(p.Txn, "-", "")
 }
 
 // first ends with postgresTimeout.
@@ -41,6 +44,10 @@ func (p postgres) first() (first []string) {
 	if p.Isolation != "" {
 		first = append(first, "SET TRANSACTION ISOLATION LEVEL "+p.Isolation)
 	}
+	return append(first, p.guards()...)
+}
+
+func (p postgres) guards() (first []string) {
 	first = append(first, "DECLARE "+p.guard()+" CURSOR WITH HOLD FOR SELECT ('"+guardText+", backend ' || pg_backend_pid())::int")
 	if p.StepTimeout > 0 {
 		first = append(first, fmt.Sprintf(stepTimeout, p.StepTimeout.Milliseconds()))
@@ -49,15 +56,39 @@ func (p postgres) first() (first []string) {
 }
 
 func (p postgres) begin(ctx context.Context) error {
-	err := p.conn.Begin(ctx, p.first())
+	err := p.identify(ctx, p.askIdentity)
+	if err == nil {
+		err = p.conn.Begin(ctx, p.first())
+	}
 	if mysqlNumber(err) != 0 {
 		return p.wrongDriver()
 	}
 	return err
 }
 
+// askIdentity lets the server compare. For a query, some drivers prepare a statement, which fails behind a pooler.
+func (p postgres) askIdentity(ctx context.Context, query string) (string, error) {
+	value := p.Database.Identity.Value
+	isSame, err := p.hasRow(ctx, fmt.Sprintf("SELECT 1 WHERE (%s) = convert_from(decode('%x', 'hex'), 'UTF8')", query, value))
+	if isSame || err != nil {
+		return value, err
+	}
+	return p.conn.Ask(ctx, query)
+}
+
+func (p postgres) level(ctx context.Context) (string, error) {
+	return p.conn.Ask(ctx, "SHOW transaction_isolation")
+}
+
 func (p postgres) prepare(ctx context.Context) error {
-	err := p.exec(ctx, "CLOSE "+p.guard()+"; "+p.Unfence+"PREPARE TRANSACTION 'triumvir/"+p.Participant+"/"+p.Txn+"'")
+	if err := p.guardAgain(ctx); err != nil {
+		return err
+	}
+	name := "triumvir/" + p.Participant + "/" + p.Txn
+	if p.IsPrompt {
+		name += "/" + Prompt
+	}
+	err := p.exec(ctx, "CLOSE "+p.guard()+"; "+p.Unfence+"PREPARE TRANSACTION '"+name+"'")
 	if err == nil {
 		p.release(true)
 	}

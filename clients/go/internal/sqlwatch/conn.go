@@ -1,4 +1,4 @@
-// Package sqlwatch wraps a connection of a database/sql driver, to see its statements and their errors. Where the
+// Package sqlwatch wraps a connection of a database/sql driver, to refuse its statements. Where the
 // driver lacks an optional method, the wrapper does what database/sql would.
 package sqlwatch
 
@@ -7,36 +7,21 @@ import (
 	"database/sql/driver"
 )
 
-// A Conn is a watched connection. database/sql makes one call at a time on it, its statements and its rows.
+// A Conn is a watched connection.
 type Conn struct {
 	driver.Conn
-	Before   func(ctx context.Context, statement string) error // may refuse the statement
-	After    func(error) error
-	OpenRows int
+	Before func(context.Context) error // may refuse a statement
 }
 
-// New wraps conn, without the watchers that it may have.
-func New(conn driver.Conn) *Conn {
-	if watched, ok := conn.(*Conn); ok {
-		conn = watched.Conn
-	}
-	return &Conn{
-		Conn:   conn,
-		Before: func(context.Context, string) error { return nil },
-		After:  func(err error) error { return err },
-	}
-}
-
-func watch[T any](ctx context.Context, c *Conn, statement string, run func() (T, error)) (result T, err error) {
-	if err = c.Before(ctx, statement); err != nil {
+func watch[T any](ctx context.Context, c *Conn, run func() (T, error)) (result T, err error) {
+	if err = c.Before(ctx); err != nil {
 		return result, err
 	}
-	result, err = run()
-	return result, c.After(err)
+	return run()
 }
 
 func (c *Conn) ExecContext(ctx context.Context, text string, args []driver.NamedValue) (driver.Result, error) {
-	return watch(ctx, c, text, func() (driver.Result, error) {
+	return watch(ctx, c, func() (driver.Result, error) {
 		if conn, ok := c.Conn.(driver.ExecerContext); ok {
 			return conn.ExecContext(ctx, text, args)
 		}
@@ -45,16 +30,16 @@ func (c *Conn) ExecContext(ctx context.Context, text string, args []driver.Named
 }
 
 func (c *Conn) QueryContext(ctx context.Context, text string, args []driver.NamedValue) (driver.Rows, error) {
-	return watch(ctx, c, text, func() (driver.Rows, error) {
+	return watch(ctx, c, func() (driver.Rows, error) {
 		if conn, ok := c.Conn.(driver.QueryerContext); ok {
-			return c.opened(conn.QueryContext(ctx, text, args))
+			return conn.QueryContext(ctx, text, args)
 		}
 		return nil, driver.ErrSkip
 	})
 }
 
 func (c *Conn) PrepareContext(ctx context.Context, text string) (driver.Stmt, error) {
-	prepared, err := watch(ctx, c, text, func() (driver.Stmt, error) {
+	prepared, err := watch(ctx, c, func() (driver.Stmt, error) {
 		if conn, ok := c.Conn.(driver.ConnPrepareContext); ok {
 			return conn.PrepareContext(ctx, text)
 		}
@@ -67,7 +52,7 @@ func (c *Conn) PrepareContext(ctx context.Context, text string) (driver.Stmt, er
 }
 
 func (c *Conn) BeginTx(ctx context.Context, options driver.TxOptions) (driver.Tx, error) {
-	return watch(ctx, c, "", func() (driver.Tx, error) {
+	return watch(ctx, c, func() (driver.Tx, error) {
 		if conn, ok := c.Conn.(driver.ConnBeginTx); ok {
 			return conn.BeginTx(ctx, options)
 		}
@@ -107,7 +92,7 @@ type stmt struct {
 }
 
 func (s *stmt) ExecContext(ctx context.Context, args []driver.NamedValue) (driver.Result, error) {
-	return watch(ctx, s.conn, "", func() (driver.Result, error) {
+	return watch(ctx, s.conn, func() (driver.Result, error) {
 		if stmt, ok := s.Stmt.(driver.StmtExecContext); ok {
 			return stmt.ExecContext(ctx, args)
 		}
@@ -116,11 +101,11 @@ func (s *stmt) ExecContext(ctx context.Context, args []driver.NamedValue) (drive
 }
 
 func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (driver.Rows, error) {
-	return watch(ctx, s.conn, "", func() (driver.Rows, error) {
+	return watch(ctx, s.conn, func() (driver.Rows, error) {
 		if stmt, ok := s.Stmt.(driver.StmtQueryContext); ok {
-			return s.conn.opened(stmt.QueryContext(ctx, args))
+			return stmt.QueryContext(ctx, args)
 		}
-		return s.conn.opened(s.Query(values(args)))
+		return s.Query(values(args))
 	})
 }
 

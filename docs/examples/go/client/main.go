@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"log"
 
@@ -11,22 +10,23 @@ import (
 )
 
 func main() {
-	orders, err1 := triumvir.Open("pgx", "dbname=orders")
-	stock, err2 := triumvir.Open("pgx", "dbname=stock")
-	client, err3 := triumvir.New(triumvir.Config{})
-	if err := errors.Join(err1, err2, err3); err != nil {
+	ordersPool, err1 := triumvir.Open("pgx", "dbname=orders")
+	stockPool, err2 := triumvir.Open("pgx", "dbname=stock")
+	if err := errors.Join(err1, err2); err != nil {
 		log.Fatal(err)
 	}
+	orders, stock := triumvir.Wrap(ordersPool), triumvir.Wrap(stockPool)
+	client, err := triumvir.New(triumvir.Config{Databases: map[string]any{"orders": orders, "stock": stock}})
+	if err != nil {
+		log.Fatal(err)
+	}
+
 	if err := client.Transact(context.Background(), func(ctx context.Context, t *triumvir.Transaction) error {
-		return errors.Join(
-			t.At(ctx, "orders", orders, func(tx *sql.Tx) error {
-				_, err := tx.ExecContext(ctx, "insert into placed_orders values ($1, $2)", 8, "book")
-				return err
-			}),
-			t.At(ctx, "stock", stock, func(tx *sql.Tx) error {
-				_, err := tx.ExecContext(ctx, "update items set in_stock = in_stock - 1 where name = $1", "book")
-				return err
-			}))
+		if _, err := orders.ExecContext(ctx, "insert into placed_orders values ($1, $2)", 8, "book"); err != nil {
+			return err
+		}
+		_, err := stock.ExecContext(ctx, "update items set in_stock = in_stock - 1 where name = $1", "book")
+		return err
 	}); err != nil {
 		log.Fatal(err)
 	}

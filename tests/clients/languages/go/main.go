@@ -16,14 +16,13 @@ import (
 )
 
 func main() {
-	name, client := os.Args[1], must(triumvir.New(triumvir.Config{}))
-	db := must(sql.Open("pgx", "dbname="+name))
+	name := os.Args[1]
+	db := triumvir.Wrap(must(sql.Open("pgx", "dbname="+name)))
+	client := must(triumvir.New(triumvir.Config{Databases: map[string]any{name: db}}))
 	http.HandleFunc("POST /", func(w http.ResponseWriter, r *http.Request) {
 		err := client.Join(r.Context(), r.Header.Get("Triumvir-Id"), func(ctx context.Context, t *triumvir.Transaction) error {
-			return t.At(ctx, name, db, func(tx *sql.Tx) error {
-				_, err := tx.ExecContext(ctx, "insert into shared (number) values ($1)", r.URL.Query().Get("number"))
-				return err
-			})
+			_, err := db.ExecContext(ctx, "insert into shared (number) values ($1)", r.URL.Query().Get("number"))
+			return err
 		})
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)

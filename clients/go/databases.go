@@ -1,0 +1,215 @@
+package triumvir
+
+import (
+	"cmp"
+	"context"
+	"database/sql/driver"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"triumvir.dev/triumvir/internal/branch"
+)
+
+// A transaction with several databases waits at least this long for a connection, and at most twice as long.
+const poolTimeout = 2500 * time.Millisecond
+
+func driversOf(databases map[string]any) (map[string]Driver, error) {
+	drivers, names := map[string]Driver{}, map[Driver]string{}
+	for name, database := range databases {
+		if err := checkName(name); err != nil {
+			return nil, err
+		}
+		if db, ok := database.(interface{ Driver() driver.Driver }); ok && !reflect.ValueOf(db).IsZero() {
+			database = db.Driver()
+		}
+		d, ok := database.(Driver)
+		if !ok || reflect.TypeOf(d).Kind() != reflect.Pointer || reflect.ValueOf(d).IsNil() {
+			return nil, fmt.Errorf("triumvir: Databases: %s must be the result of Wrap or triumvirpgx.Wrap, or a pointer to a Driver", name)
+		}
+		if names[d] != "" {
+			return nil, fmt.Errorf("triumvir: Databases: %s and %s are the same", name, names[d])
+		}
+		drivers[name], names[d] = d, name
+	}
+	return drivers, nil
+}
+
+// adopt adds the databases of a client whose call joins the transaction.
+func (t *Transaction) adopt(caller *Client) {
+	if caller == t.client || len(caller.drivers) == 0 {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	all := maps.Clone(caller.drivers)
+	maps.Copy(all, t.drivers)
+	t.drivers = all
+}
+
+// Databases names databases that the transaction must use. If it never enters one of them, it fails. That catches code
+// whose statements lack the context, and so commit by themselves.
+func (t *Transaction) Databases(participants ...string) error {
+	return t.change("Databases", func() error {
+		t.expected = append(t.expected, participants...)
+		return nil
+	})
+}
+
+// In runs a block of work with options for a registered database. Without options, no block is needed: the first
+// statement with the transaction's context enters its database.
+//
+// A transaction can have many blocks at one database, also nested or concurrent ones. They share one connection.
+// [Isolation] and [Once] belong to the first use of the database.
+func (t *Transaction) In(ctx context.Context, participant string, work func(ctx context.Context) error, options ...BlockOption) error {
+	ctx = branch.Fork(context.WithValue(ctx, contextKey{}, t))
+	var undone error // the failure that a savepoint has taken back
+	err := t.during("a block at "+participant, func() error {
+		b := t.newBlock(participant)
+		shared, err := t.branchFor(ctx, b, options)
+		if err != nil {
+			return err
+		}
+		if !b.hasSavepoint {
+			return cmp.Or(work(ctx), shared.Mistake())
+		}
+		point, err := shared.BeginBlock(ctx)
+		if err != nil {
+			return err
+		}
+		before := t.countAdditions()
+		if err = work(ctx); err == nil {
+			err = shared.End(point, true)
+		}
+		switch {
+		case err == nil:
+		case point.IsSpread() || t.countAdditions() != before:
+			return fmt.Errorf("its savepoint cannot take back what was added or done in other databases meanwhile: %w", err)
+		case shared.End(point, false) == nil:
+			undone = err
+			return nil
+		}
+		return err
+	})
+	return cmp.Or(err, undone)
+}
+
+func (t *Transaction) countAdditions() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.additions
+}
+
+// branchFor returns the branch in a registered database, and begins it at the first call.
+func (t *Transaction) branchFor(ctx context.Context, b *block, options []BlockOption) (shared *branch.Shared, err error) {
+	what, isNew := "the work at "+b.Participant, false
+	err = t.change(what, func() error {
+		if err := b.apply(options); err != nil {
+			return err
+		}
+		d := t.drivers[b.Participant]
+		switch shared = t.branches[b.Participant]; {
+		case shared != nil && b.HasOnce:
+			return mistakef("%s: Once must come before all other work in its database", b.Participant)
+		case shared != nil:
+			return nil
+		case d == nil:
+			return cmp.Or(checkName(b.Participant), mistakef("%s is not in Config.Databases", b.Participant))
+		}
+		if err := t.checkNew(b.Participant); err != nil {
+			return err
+		}
+		b.IsPrompt = t.isPrompt
+		if err := t.shareOnce(b); err != nil {
+			return err
+		}
+		shared = branch.Share(&b.Branch, func(ctx context.Context) (branch.Session, error) { return t.acquire(ctx, b.Participant, d) })
+		t.branches[b.Participant], isNew = shared, true
+		return nil
+	})
+	switch {
+	case err != nil, !isNew && b.Isolation == "":
+		return shared, err
+	case !isNew:
+		return shared, shared.CheckLevel(ctx, b.Isolation)
+	}
+	defer shared.Yield()
+	defer func() {
+		if err != nil {
+			shared.Fail(err)
+			t.mu.Lock()
+			defer t.mu.Unlock()
+			t.doom(what, err)
+		}
+	}()
+	err = errInterrupted
+	return shared, t.begin(ctx, &b.Branch, &shared.Plain)
+}
+
+// acquire does not wait for ever while the transaction uses another database. Transactions that enter two in opposite
+// orders can each hold what the other needs.
+func (t *Transaction) acquire(ctx context.Context, participant string, d Driver) (Conn, error) {
+	dry := refusedf("%s: the pool has no free connection, while this transaction holds one of another database. Enter "+
+		"the databases in the same order everywhere, or enlarge the pools", participant)
+	dry.isConflict = true
+	limited, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var watch func()
+	watch = func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		if len(t.branches) > 1 {
+			cancel(dry)
+		} else if limited.Err() == nil {
+			time.AfterFunc(poolTimeout, watch)
+		}
+	}
+	defer time.AfterFunc(poolTimeout+rand.N(poolTimeout), watch).Stop()
+	conn, err := d.Acquire(limited)
+	if err != nil && errors.Is(context.Cause(limited), dry) {
+		return nil, dry
+	}
+	return conn, err
+}
+
+// seal ends the work in the registered databases, and adds their parts. It needs the lock.
+func (t *Transaction) seal() error {
+	for _, shared := range t.branches {
+		if err := shared.Seal(); err != nil {
+			return err
+		}
+	}
+	for _, name := range t.expected {
+		if t.branches[name] == nil && t.parts[name] == nil {
+			return mistakef("the transaction has named %s, but never entered it. A statement without the transaction's "+
+				"context commits by itself: pass ctx, in GORM with WithContext", name)
+		}
+	}
+	for name, shared := range t.branches {
+		if t.parts[name], t.prepared = preparedFields, append(t.prepared, name); shared.IsPrompt && shared.Kind == "postgres" {
+			t.parts[name] = promptFields
+		}
+	}
+	return nil
+}
+
+// prepare prepares the branches in the registered databases, in parallel.
+func (t *Transaction) prepare(ctx context.Context) error {
+	names := slices.Sorted(maps.Keys(t.branches))
+	failures := make([]error, len(names))
+	var others sync.WaitGroup
+	for i, name := range names {
+		if prepare := func() { failures[i] = t.branches[name].Prepare(Independent(ctx)) }; i < len(names)-1 {
+			spawn(&others, prepare)
+		} else {
+			prepare()
+		}
+	}
+	others.Wait()
+	return cmp.Or(cmp.Or(failures...), ctx.Err())
+}

@@ -1,0 +1,64 @@
+package branch
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+)
+
+// Keys keep closed connections in memory, so there is a limit.
+const checkedMax = 1000
+
+// A Database is what the cluster says about a participant.
+type Database struct {
+	Kind     string
+	Identity *struct{ Query, Value string } // absent in older clusters
+
+	mu      sync.Mutex
+	checked map[any]bool // the keys of the connections that lead to it
+}
+
+func (d *Database) isChecked(key any) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.Identity == nil || d.checked[key]
+}
+
+func (d *Database) setChecked(key any, is bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.checked == nil || len(d.checked) >= checkedMax {
+		d.checked = map[any]bool{}
+	}
+	if delete(d.checked, key); is && key != nil {
+		d.checked[key] = true
+	}
+}
+
+// identify makes sure that the connection leads to the participant's database. Work that is prepared in another one
+// would stay there for ever. ask runs the query outside a transaction.
+func (b *Branch) identify(ctx context.Context, ask func(ctx context.Context, query string) (string, error)) error {
+	for isFresh := false; !b.Database.isChecked(b.key); isFresh = true {
+		identity := b.Database.Identity
+		found, err := ask(ctx, identity.Query)
+		isDenied := sqlState(err) == "42501" || slices.Contains(denials, mysqlNumber(err))
+		switch {
+		case isDenied, err == nil && found == identity.Value:
+			b.Database.setChecked(b.key, true)
+			return nil
+		case err != nil && sqlState(err) != "42P01" && mysqlNumber(err) != myNoTable:
+			return err
+		case isFresh:
+			return fmt.Errorf("%w: the connection for %s leads to another database than the cluster's %[2]s: it has "+
+				"the identity %q, not %q. Check its URL", ErrNotPrepared, b.Participant, found, identity.Value)
+		}
+		// The database may have moved.
+		moved, err := b.Describe(ctx, b.Participant)
+		if err != nil {
+			return err
+		}
+		b.Database = moved
+	}
+	return nil
+}

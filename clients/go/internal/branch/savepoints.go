@@ -1,0 +1,159 @@
+package branch
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// An origin is where a statement comes from.
+type origin struct {
+	strand *Strand
+	via    *Point // whose handle it has used
+}
+
+func originOf(ctx context.Context, via *Point) origin {
+	if via != nil {
+		return origin{cmp.Or(strandOf(ctx), via.strand), via}
+	}
+	return origin{strand: strandOf(ctx)}
+}
+
+func (o origin) isVia(point *Point) bool {
+	return o.via == point || o.via != nil && o.via.isVia(point)
+}
+
+type pointKind int
+
+const (
+	ofHandle pointKind = iota // a library's transaction
+	ofBlock                   // a block with the option
+	ofBegin                   // the statement BEGIN
+	ofName                    // the statement SAVEPOINT
+)
+
+// A Point is a savepoint in a shared branch.
+type Point struct {
+	origin
+	kind pointKind
+	name string // the application's
+	born int64
+
+	isMixed      bool // whether others have used the branch since
+	isDone       bool // it stays in the server until all later ones are done, too
+	wasUnguarded bool
+}
+
+func (p *Point) label() string { return fmt.Sprint("triumvir_", p.born) }
+
+// covers reports whether the application expects that a rollback to the savepoint undoes such a statement.
+func (p *Point) covers(from origin) bool {
+	if p.kind == ofHandle {
+		return from.isVia(p)
+	}
+	for strand := from.strand; strand != p.strand; strand = strand.parent {
+		if strand == nil || strand.born < p.born {
+			return false
+		}
+	}
+	return p.via == nil || from.isVia(p.via)
+}
+
+// Begin makes the savepoint for a library's transaction.
+func (s *Shared) Begin(ctx context.Context, via *Point) (*Point, error) {
+	point := &Point{origin: originOf(ctx, via)}
+	return point, s.Use(ctx, func() error { return s.open(ctx, point) })
+}
+
+// BeginBlock makes the savepoint of a block. ctx has that block's new strand.
+func (s *Shared) BeginBlock(ctx context.Context) (*Point, error) {
+	point := &Point{origin: originOf(ctx, nil), kind: ofBlock}
+	point.strand.saves = s
+	return point, s.Use(ctx, func() error { return s.open(ctx, point) })
+}
+
+// IsSpread reports whether the savepoint's block has used another database.
+func (p *Point) IsSpread() bool { return p.strand.isSpread.Load() }
+
+// End releases a savepoint, or rolls back to it.
+func (s *Shared) End(point *Point, keep bool) error {
+	return s.Use(context.Background(), func() error {
+		ctx, cancel := context.WithTimeout(context.Background(), savepointTimeout)
+		defer cancel()
+		return s.end(ctx, point, keep)
+	})
+}
+
+func (s *Shared) open(ctx context.Context, point *Point) error {
+	if err := s.touch(point.origin); err != nil {
+		return err
+	}
+	point.born, point.wasUnguarded = ticks.Add(1), s.isUnguarded
+	s.points = append(s.points, point)
+	return s.control(ctx, "SAVEPOINT ", point)
+}
+
+// find returns the savepoint that a statement names, or that of its BEGIN.
+func (s *Shared) find(from origin, name string) *Point {
+	for _, point := range slices.Backward(s.points) {
+		isMeant := point.kind == ofName && point.covers(from) || point.kind == ofBegin && point.origin == from
+		if isMeant && point.name == name && !point.isDone {
+			return point
+		}
+	}
+	return nil
+}
+
+func (s *Shared) end(ctx context.Context, point *Point, keep bool) (err error) {
+	switch {
+	case point.isDone:
+		return sql.ErrTxDone
+	case keep:
+		err = s.failed()
+	default:
+		err = s.rollBackTo(ctx, point)
+	}
+	if err != nil {
+		return err
+	}
+	point.isDone = true
+	for _, later := range s.points[slices.Index(s.points, point):] {
+		later.isDone = later.isDone || later.kind == ofName && point.covers(later.origin)
+	}
+	// RELEASE also ends all later savepoints.
+	left := len(s.points)
+	for left > 0 && s.points[left-1].isDone {
+		left--
+	}
+	if left < len(s.points) {
+		point, s.points = s.points[left], s.points[:left]
+		return s.control(ctx, "RELEASE SAVEPOINT ", point)
+	}
+	return nil
+}
+
+func (s *Shared) rollBackTo(ctx context.Context, point *Point) error {
+	if point.isMixed {
+		return s.Fail(errors.Join(s.named(mixed), s.failure))
+	}
+	if err := s.control(ctx, "ROLLBACK TO SAVEPOINT ", point); err != nil {
+		return err
+	}
+	left := slices.Index(s.points, point) + 1
+	for _, later := range s.points[left:] {
+		later.isDone = true
+	}
+	s.points, s.failure, s.isUnguarded = s.points[:left], nil, point.wasUnguarded
+	return nil
+}
+
+func (s *Shared) control(ctx context.Context, verb string, point *Point) error {
+	if err := s.exec(ctx, verb+point.label()); err != nil {
+		// After a deadlock, MariaDB has no savepoints left. That failure decides about a retry.
+		return s.Fail(cmp.Or(s.failed(), interrupted(ctx, err)))
+	}
+	return nil
+}

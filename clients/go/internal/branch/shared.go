@@ -1,0 +1,186 @@
+package branch
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"triumvir.dev/triumvir/internal/sqltext"
+)
+
+// Shared is the branch of a registered database. All blocks and goroutines of its transaction take turns at it.
+type Shared struct {
+	*Branch
+	Plain Plain
+
+	turn     chan struct{} // full while somebody uses the connection
+	isClosed atomic.Bool
+	nowait   atomic.Pointer[error] // the last error of a statement with NOWAIT
+
+	// These need the turn.
+	points  []*Point
+	failure error // of a statement, until a rollback to a savepoint takes it back
+}
+
+// Share returns a branch whose turn the caller has.
+func Share(b *Branch, take func(context.Context) (Session, error)) *Shared {
+	s := &Shared{Branch: b, Plain: Plain{Take: take}, turn: make(chan struct{}, 1)}
+	s.turn <- struct{}{}
+	return s
+}
+
+// Yield ends a turn.
+func (s *Shared) Yield() { <-s.turn }
+
+// Use calls f while nobody else uses the connection.
+func (s *Shared) Use(ctx context.Context, f func() error) error {
+	select {
+	case s.turn <- struct{}{}:
+	case <-ctx.Done():
+		return s.Fail(ctx.Err())
+	}
+	defer s.Yield()
+	if s.isClosed.Load() {
+		return ErrEnded
+	}
+	if err := s.Mistake(); err != nil {
+		return err
+	}
+	return f()
+}
+
+// Run calls send for a statement of the application, which has come through the handle of via, if that is not nil. It
+// turns the statements that control a transaction into savepoints.
+func (s *Shared) Run(ctx context.Context, via *Point, statement string, send func() error) error {
+	facts, from := s.read(statement), originOf(ctx, via)
+	return s.Use(ctx, func() error {
+		switch facts.Verb {
+		case sqltext.Begin:
+			if err := s.checkLevel(ctx, facts.Name); err != nil {
+				return err
+			}
+			return s.open(ctx, &Point{origin: from, kind: ofBegin})
+		case sqltext.Savepoint:
+			return s.open(ctx, &Point{origin: from, kind: ofName, name: facts.Name})
+		case sqltext.RollbackTo, sqltext.Release, sqltext.End:
+			if point := s.find(from, facts.Name); point != nil && facts.Verb == sqltext.RollbackTo {
+				return s.rollBackTo(ctx, point)
+			} else if point != nil {
+				return s.end(ctx, point, facts.Ends != sqltext.Rollback)
+			} else if facts.Verb != sqltext.End {
+				return s.Refuse("this block has no savepoint " + facts.Name)
+			}
+		}
+		if err := s.check(facts); err != nil {
+			return err
+		}
+		if facts.Verb == sqltext.Several {
+			return s.Refuse(several)
+		}
+		if err := s.touch(from); err != nil {
+			return err
+		}
+		if err := s.lead(ctx, facts, s.points); err != nil {
+			return s.Fail(err)
+		}
+		s.failure = errors.New("a panic in the driver")
+		s.failure = interrupted(ctx, s.explain(send()))
+		if failure := s.failure; facts.HasNowait && (sqlState(failure) == "55P03" || slices.Contains(lockRefusals, mysqlNumber(failure))) {
+			s.nowait.Store(&failure)
+		}
+		return s.failure
+	})
+}
+
+// touch notes who uses the branch, and refuses that after a failed statement, as PostgreSQL does.
+func (s *Shared) touch(from origin) error {
+	for _, point := range s.points {
+		point.isMixed = point.isMixed || !point.covers(from)
+	}
+	for strand := from.strand; strand != nil; strand = strand.parent {
+		if strand.saves != nil && strand.saves != s && strand.saves.Txn == s.Txn {
+			strand.isSpread.Store(true)
+		}
+	}
+	return s.failed()
+}
+
+func (s *Shared) failed() error {
+	if s.failure == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: %w", s.named(Failed), s.failure)
+}
+
+// CheckLevel refuses another isolation level than the branch has.
+func (s *Shared) CheckLevel(ctx context.Context, level string) error {
+	return s.Use(ctx, func() error { return s.checkLevel(ctx, level) })
+}
+
+func (s *Shared) checkLevel(ctx context.Context, level string) (err error) {
+	if level == "" || s.Fake != nil || s.failure != nil {
+		return nil
+	}
+	has := s.Isolation
+	if has == "" {
+		if has, err = s.level(ctx); err != nil {
+			return s.Fail(err)
+		}
+	}
+	if !strings.EqualFold(has, level) {
+		return s.Refuse(strings.ToLower(fmt.Sprintf("the transaction has begun there with %s, and cannot change to %s", has, level)) +
+			". Give the level to its first block")
+	}
+	return nil
+}
+
+// IsNowait reports whether err says that a lock was not free for a statement that did not want to wait.
+func (s *Shared) IsNowait(err error) bool {
+	nowait := s.nowait.Load()
+	return nowait != nil && errors.Is(err, *nowait)
+}
+
+// Seal refuses all further statements. It returns why the branch must not be prepared.
+func (s *Shared) Seal() error {
+	s.isClosed.Store(true)
+	select {
+	case s.turn <- struct{}{}:
+	default:
+		return s.named("the transaction ends before a statement: wait for all goroutines, or start them with Go")
+	}
+	defer s.Yield()
+	err := cmp.Or(s.Mistake(), s.failed())
+	if err == nil && slices.ContainsFunc(s.points, func(p *Point) bool { return !p.isDone && p.kind != ofName }) {
+		return s.named("a transaction that was begun inside this one is still open. Commit it or roll it back")
+	}
+	return err
+}
+
+// Prepare follows Seal.
+func (s *Shared) Prepare(ctx context.Context) error {
+	s.turn <- struct{}{}
+	defer s.Yield()
+	return s.Branch.Prepare(ctx)
+}
+
+// Close rolls back unless the work is prepared, and reports whether the connection was lost. It does not wait for a
+// statement that still runs: the rollback follows that.
+func (s *Shared) Close(ctx context.Context) (wasLost bool) {
+	s.isClosed.Store(true)
+	finish := func() bool {
+		defer s.Yield()
+		s.Branch.Close(ctx)
+		return s.WasLost
+	}
+	select {
+	case s.turn <- struct{}{}:
+		return finish()
+	default:
+		go func() { s.turn <- struct{}{}; finish() }()
+		return false
+	}
+}

@@ -1,0 +1,132 @@
+package triumvirpgx
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"triumvir.dev/triumvir"
+	"triumvir.dev/triumvir/internal/sqltext"
+)
+
+var errBare = fmt.Errorf("%w: the connection of a registered database is shared. For Conn and LargeObjects, use "+
+	"triumvirpgx.At", triumvir.ErrNotPrepared)
+
+// joined is a pgx.Tx in the branch of a registered pool.
+type joined struct{ handle *triumvir.Handle }
+
+func run[T any](ctx context.Context, j *joined, sql string, send func(context.Context, *pgx.Conn) (T, error)) (result T, err error) {
+	err = j.handle.Run(ctx, sql, func(ctx context.Context, conn triumvir.Conn) (err error) {
+		result, err = send(ctx, conn.(session).conn)
+		return err
+	})
+	return result, err
+}
+
+func (j *joined) Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error) {
+	return run(ctx, j, sql, func(ctx context.Context, conn *pgx.Conn) (pgconn.CommandTag, error) {
+		return conn.Exec(ctx, sql, args...)
+	})
+}
+
+func (j *joined) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
+	rows, err := run(ctx, j, sql, func(ctx context.Context, conn *pgx.Conn) (*storedRows, error) {
+		return j.store(conn.Query(ctx, sql, args...))
+	})
+	return cmp.Or(rows, &storedRows{err: err}), err
+}
+
+func (j *joined) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
+	rows, _ := j.Query(ctx, sql, args...) // The rows have the error.
+	return firstRow{rows}
+}
+
+func (j *joined) SendBatch(ctx context.Context, batch *pgx.Batch) pgx.BatchResults {
+	// The copy has no callbacks, which could send statements themselves.
+	var plain pgx.Batch
+	var texts []byte
+	for _, query := range batch.QueuedQueries {
+		plain.Queue(query.SQL, query.Arguments...)
+		texts = append(append(texts, query.SQL...), "\n;"...)
+	}
+	stored := &storedBatch{queries: batch.QueuedQueries}
+	if batch.Len() == 1 && sqltext.Read(firstOf(batch), sqltext.Postgres).Verb != sqltext.Other {
+		texts = append(texts, "SELECT"...) // Then a lone BEGIN is refused as in any other batch.
+	}
+	_, stored.err = run(ctx, j, string(texts), func(ctx context.Context, conn *pgx.Conn) (any, error) {
+		results := conn.SendBatch(ctx, &plain)
+		defer results.Close()
+		for range plain.Len() {
+			rows, err := j.store(results.Query())
+			if err != nil {
+				return nil, err
+			}
+			stored.results = append(stored.results, rows)
+		}
+		return nil, results.Close()
+	})
+	return stored
+}
+
+func (j *joined) CopyFrom(ctx context.Context, table pgx.Identifier, columns []string, source pgx.CopyFromSource) (int64, error) {
+	// The source could send statements itself.
+	var rows [][]any
+	var err error
+	for err == nil && source.Next() {
+		var row []any
+		row, err = source.Values()
+		row = slices.Clone(row)
+		for i, value := range row {
+			if bytes, ok := value.([]byte); ok {
+				row[i] = slices.Clone(bytes)
+			}
+		}
+		rows = append(rows, row)
+	}
+	err = cmp.Or(err, source.Err())
+	return run(ctx, j, "", func(ctx context.Context, conn *pgx.Conn) (int64, error) {
+		if err != nil {
+			return 0, err
+		}
+		return conn.CopyFrom(ctx, table, columns, pgx.CopyFromRows(rows))
+	})
+}
+
+func (j *joined) Prepare(ctx context.Context, name, sql string) (*pgconn.StatementDescription, error) {
+	// Under its name, the statement would later run unseen. So it is checked as one of several.
+	return run(ctx, j, sql+"\n;SELECT", func(ctx context.Context, conn *pgx.Conn) (*pgconn.StatementDescription, error) {
+		return conn.Prepare(ctx, name, sql)
+	})
+}
+
+func (j *joined) Begin(ctx context.Context) (pgx.Tx, error) {
+	handle, err := j.handle.Begin(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &joined{handle}, nil
+}
+
+func (j *joined) Commit(context.Context) error   { return asPgx(j.handle.Commit()) }
+func (j *joined) Rollback(context.Context) error { return asPgx(j.handle.Rollback()) }
+func (j *joined) Conn() *pgx.Conn                { panic(errBare) }
+func (j *joined) LargeObjects() pgx.LargeObjects { panic(errBare) }
+
+func asPgx(err error) error {
+	if err == sql.ErrTxDone {
+		return pgx.ErrTxClosed
+	}
+	return err
+}
+
+func firstOf(batch *pgx.Batch) string {
+	if batch.Len() == 0 {
+		return ""
+	}
+	return batch.QueuedQueries[0].SQL
+}

@@ -1,0 +1,107 @@
+package triumvirpgx
+
+import (
+	"context"
+	"database/sql"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"triumvir.dev/triumvir"
+)
+
+// A Pool is a pool of pgx that finds the transaction in the context of each call. Its methods are those of
+// [pgxpool.Pool], and include the interface of sqlc.
+type Pool struct{ pool *pgxpool.Pool }
+
+// Wrap is [triumvir.Wrap] for pgx. Register its result in [triumvir.Config].Databases.
+func Wrap(pool *pgxpool.Pool) *Pool { return &Pool{pool} }
+
+var levels = map[pgx.TxIsoLevel]sql.IsolationLevel{
+	pgx.ReadUncommitted: sql.LevelReadCommitted, pgx.ReadCommitted: sql.LevelReadCommitted,
+	pgx.RepeatableRead: sql.LevelRepeatableRead, pgx.Serializable: sql.LevelSerializable,
+}
+
+// Acquire makes the pool a [triumvir.Driver]. Applications do not call it.
+func (p *Pool) Acquire(ctx context.Context) (triumvir.Conn, error) {
+	pooled, err := p.pool.Acquire(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return session{pooled.Conn(), pooled}, nil
+}
+
+// querier is what the pool and a handle have in common.
+type querier interface {
+	Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error)
+	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
+	SendBatch(ctx context.Context, batch *pgx.Batch) pgx.BatchResults
+	CopyFrom(ctx context.Context, table pgx.Identifier, columns []string, rows pgx.CopyFromSource) (int64, error)
+}
+
+func (p *Pool) route(ctx context.Context) (querier, error) {
+	handle, err := triumvir.Find(ctx, p, sql.LevelDefault)
+	if handle == nil {
+		return p.pool, err
+	}
+	return &joined{handle}, nil
+}
+
+// Exec runs a statement.
+func (p *Pool) Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error) {
+	to, err := p.route(ctx)
+	if err != nil {
+		return pgconn.CommandTag{}, err
+	}
+	return to.Exec(ctx, sql, args...)
+}
+
+// Query runs a query. Inside a transaction, it reads all rows into memory.
+func (p *Pool) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
+	to, err := p.route(ctx)
+	if err != nil {
+		return &storedRows{err: err}, err
+	}
+	return to.Query(ctx, sql, args...)
+}
+
+// QueryRow runs a query for one row.
+func (p *Pool) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
+	rows, _ := p.Query(ctx, sql, args...) // The rows have the error.
+	return firstRow{rows}
+}
+
+// SendBatch runs a batch. Inside a transaction, it reads all results into memory.
+func (p *Pool) SendBatch(ctx context.Context, batch *pgx.Batch) pgx.BatchResults {
+	to, err := p.route(ctx)
+	if err != nil {
+		return &storedBatch{err: err}
+	}
+	return to.SendBatch(ctx, batch)
+}
+
+// CopyFrom copies rows into a table. Inside a transaction, it reads them into memory first.
+func (p *Pool) CopyFrom(ctx context.Context, table pgx.Identifier, columns []string, rows pgx.CopyFromSource) (int64, error) {
+	to, err := p.route(ctx)
+	if err != nil {
+		return 0, err
+	}
+	return to.CopyFrom(ctx, table, columns, rows)
+}
+
+// Begin is BeginTx without options.
+func (p *Pool) Begin(ctx context.Context) (pgx.Tx, error) { return p.BeginTx(ctx, pgx.TxOptions{}) }
+
+// BeginTx makes a savepoint inside a transaction, where only the isolation level of the options counts. The methods
+// Conn and LargeObjects of that Tx panic: they need [At].
+func (p *Pool) BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, error) {
+	handle, err := triumvir.Find(ctx, p, levels[options.IsoLevel])
+	if err != nil {
+		return nil, err
+	}
+	if handle == nil {
+		return p.pool.BeginTx(ctx, options)
+	}
+	return (&joined{handle}).Begin(ctx)
+}

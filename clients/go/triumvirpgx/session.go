@@ -1,0 +1,45 @@
+package triumvirpgx
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"triumvir.dev/triumvir/internal/branch"
+)
+
+// session implements triumvir.Conn.
+type session struct {
+	conn   *pgx.Conn
+	pooled *pgxpool.Conn // nil for a connection of the application
+}
+
+func (s session) Exec(ctx context.Context, statement string) (int64, error) {
+	tag, err := s.conn.Exec(ctx, statement)
+	return tag.RowsAffected(), err
+}
+
+func (s session) Ask(ctx context.Context, statement string) (string, error) {
+	var text sql.NullString
+	err := s.conn.QueryRow(ctx, statement, pgx.QueryExecModeExec).Scan(&text)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return "", nil
+	}
+	return text.String, err
+}
+
+func (s session) Key() any { return s.conn }
+
+func (s session) Release(keep bool) {
+	if !keep {
+		ctx, cancel := context.WithTimeout(context.Background(), branch.CleanUp)
+		defer cancel()
+		_ = s.conn.Close(ctx)
+	}
+	if s.pooled != nil {
+		s.pooled.Release()
+	}
+}
