@@ -9,10 +9,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"net"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"testing"
 
 	"golang.org/x/sync/errgroup"
@@ -223,8 +221,6 @@ func TestRegistered16Retries(t *testing.T) {
 		sending := func(statement string) triumvir.Work {
 			return first(func(ctx Context, _ *Transaction) error { return s.orders.Exec(ctx, statement) })
 		}
-		reset := &net.OpError{Op: "read", Err: syscall.ECONNRESET}
-		s.refuses(reset, "", first(func(Context, *Transaction) error { return reset }))
 		s.refuses(nil, "missing", sending("select 1 from missing"))
 
 		locked, holder := s.commits(nil), must(auditors["orders"].Begin())

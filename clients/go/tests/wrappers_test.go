@@ -7,7 +7,10 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"net"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -182,6 +185,24 @@ func TestTheTransactionEndsBeforeAStatement(t *testing.T) {
 	holder.Rollback()
 	left.Wait()
 	s.commits(nil)
+}
+
+// The error ends the context of a statement, for which the driver closes its connection.
+func TestTheErrorOfAnotherSocketIsNotRetried(t *testing.T) {
+	s, reset := plainShop(t), &net.OpError{Op: "read", Err: syscall.ECONNRESET}
+	sleep := either("select pg_sleep(3)", "select sleep(3)")
+	s.refuses(reset, "", func(ctx Context, txn *Transaction) error {
+		if txn.ID() != txn.FirstAttempt() {
+			return nil
+		}
+		var hasEnded atomic.Bool
+		txn.Go(ctx, func(ctx Context) error { defer hasEnded.Store(true); return s.orders.Exec(ctx, sleep) })
+		until(t, "the statement runs", func() bool {
+			running := either("select from pg_stat_activity where query = '", "select 1 from information_schema.processlist where info = '")
+			return hasEnded.Load() || hasRow("orders", running+sleep+"'")
+		})
+		return reset
+	})
 }
 
 func TestPoolsThatRunDry(t *testing.T) {

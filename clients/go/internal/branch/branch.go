@@ -68,12 +68,13 @@ type Branch struct {
 
 	dialect
 	snapshot
-	conn       Conn
-	key        any  // of the connection
-	isChanged  bool // whether the application has changed a setting of the session
-	hasEnded   bool // see FoundEnded
-	mistake    atomic.Pointer[error]
-	isPostgres atomic.Bool // whether a statement has failed with an SQLSTATE
+	conn           Conn
+	key            any  // of the connection
+	isChanged      bool // whether the application has changed a setting of the session
+	hasEnded       bool // see FoundEnded
+	mistake        atomic.Pointer[error]
+	wasInterrupted atomic.Bool // whether the end of a context has made a call fail
+	isPostgres     atomic.Bool // whether a statement has failed with an SQLSTATE
 }
 
 // Begin takes the connection and begins. Whatever it returns, Close must follow.
@@ -87,11 +88,11 @@ func (b *Branch) Begin(ctx context.Context, conn Conn) error {
 		b.dialect = &mysql{Branch: b}
 	}
 	if err := conn.Acquire(ctx, b); err != nil {
-		b.WasLost = true
+		b.WasLost = ctx.Err() == nil
 		return err
 	}
 	b.conn, b.key = conn, conn.Key()
-	return b.explain(b.begin(ctx))
+	return b.interrupted(ctx, b.explain(b.begin(ctx)))
 }
 
 // Work calls the application. Its own error wins over a mistake that it has made before.
@@ -103,12 +104,15 @@ func (b *Branch) Work(ctx context.Context) error {
 	case b.hasEnded && sqlState(err) == "25006":
 		return b.Mistake()
 	}
-	return interrupted(ctx, err)
+	return b.interrupted(ctx, err)
 }
 
 // interrupted adds the end of ctx to an error that it has caused. Some drivers report only that error.
-func interrupted(ctx context.Context, err error) error {
-	if ctx.Err() != nil && !errors.Is(err, ctx.Err()) && (sqlState(err) == "57014" || errors.Is(err, driver.ErrBadConn)) {
+func (b *Branch) interrupted(ctx context.Context, err error) error {
+	if err == nil || ctx.Err() == nil {
+		return err
+	}
+	if b.wasInterrupted.Store(true); !errors.Is(err, ctx.Err()) && (sqlState(err) == "57014" || errors.Is(err, driver.ErrBadConn)) {
 		return fmt.Errorf("%w: %w", ctx.Err(), err)
 	}
 	return err
@@ -136,8 +140,10 @@ func (b *Branch) Close(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), CleanUp)
 	defer cancel()
-	b.WasLost = b.rollBack(ctx) != nil
-	b.release(!b.WasLost)
+	err := b.rollBack(ctx)
+	// Drivers close a connection to interrupt a statement. The reason for that may be the error of any other socket.
+	b.WasLost = err != nil && !b.wasInterrupted.Load()
+	b.release(err == nil)
 }
 
 func (b *Branch) release(keep bool) {
@@ -198,6 +204,9 @@ func (b *Branch) check(facts sqltext.Facts) error {
 // Observe is called with the error of each statement, and returns it. A server remembers only the errors that it has
 // sent itself.
 func (b *Branch) Observe(err error) error {
+	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
+		b.wasInterrupted.Store(true)
+	}
 	switch {
 	case err == nil || err == driver.ErrSkip:
 	case sqlState(err) != "":

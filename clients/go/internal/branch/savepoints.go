@@ -153,7 +153,7 @@ func (s *Shared) rollBackTo(ctx context.Context, point *Point) error {
 func (s *Shared) control(ctx context.Context, verb string, point *Point) error {
 	if err := s.exec(ctx, verb+point.label()); err != nil {
 		// After a deadlock, MariaDB has no savepoints left. That failure decides about a retry.
-		return s.Fail(cmp.Or(s.failed(), interrupted(ctx, err)))
+		return s.Fail(cmp.Or(s.failed(), s.interrupted(ctx, err)))
 	}
 	return nil
 }

@@ -56,8 +56,8 @@ func (s *Shared) Use(ctx context.Context, f func() error) error {
 // Run calls send for a statement of the application, which has come through the handle of via, if that is not nil. It
 // turns the statements that control a transaction into savepoints.
 func (s *Shared) Run(ctx context.Context, via *Point, statement string, send func() error) error {
-	facts, from := s.read(statement), originOf(ctx, via)
 	return s.Use(ctx, func() error {
+		facts, from := s.read(statement), originOf(ctx, via)
 		switch facts.Verb {
 		case sqltext.Begin:
 			if err := s.checkLevel(ctx, facts.Name); err != nil {
@@ -85,10 +85,10 @@ func (s *Shared) Run(ctx context.Context, via *Point, statement string, send fun
 			return err
 		}
 		if err := s.lead(ctx, facts, s.points); err != nil {
-			return s.Fail(err)
+			return s.Fail(s.interrupted(ctx, err))
 		}
 		s.failure = errors.New("a panic in the driver")
-		s.failure = interrupted(ctx, s.explain(send()))
+		s.failure = s.interrupted(ctx, s.explain(send()))
 		if failure := s.failure; facts.HasNowait && (sqlState(failure) == "55P03" || slices.Contains(lockRefusals, mysqlNumber(failure))) {
 			s.nowait.Store(&failure)
 		}
