@@ -18,11 +18,15 @@ type block struct {
 	branch.Branch
 	hasSavepoint bool
 	additions    int // those of the transaction when the block began
+
+	// These are unused. BlockOption exposes this type, so its exported fields are part of the released interface.
+	Guard    string
+	NotBegun error
 }
 
 func (t *Transaction) newBlock(participant string) *block {
 	return &block{Branch: branch.Branch{
-		Participant: participant, Txn: t.id, StepTimeout: t.stepTimeout, Fake: t.client.fake, Describe: t.client.describe,
+		Participant: participant, Txn: t.id, StepTimeout: t.stepTimeout, Fake: t.client.fake, Cluster: describer{t.client},
 	}}
 }
 

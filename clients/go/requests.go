@@ -80,10 +80,12 @@ func (c *Client) database(ctx context.Context, participant string) (*branch.Data
 	if err := checkName(participant); err != nil || c.fake != nil {
 		return &branch.Database{}, err
 	}
-	return c.describe(ctx, participant)
+	return describer{c}.Describe(ctx, participant)
 }
 
-func (c *Client) describe(ctx context.Context, participant string) (*branch.Database, error) {
+type describer struct{ *Client }
+
+func (c describer) Describe(ctx context.Context, participant string) (*branch.Database, error) {
 	begun, err := c.begin(ctx, participant)
 	if err != nil {
 		return nil, err

@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"triumvir.dev/triumvir"
-	"triumvir.dev/triumvir/tests/libraries"
+	"triumvir.dev/triumvir/tests/internal/libraries"
 )
 
 // The variable that makes the test program an application, with the address of its cluster.

@@ -21,7 +21,7 @@ import (
 	"time"
 
 	"triumvir.dev/triumvir"
-	"triumvir.dev/triumvir/tests/libraries"
+	"triumvir.dev/triumvir/tests/internal/libraries"
 	"triumvir.dev/triumvir/triumvirtest"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"triumvir.dev/triumvir"
-	"triumvir.dev/triumvir/tests/libraries"
+	"triumvir.dev/triumvir/tests/internal/libraries"
 )
 
 type Handle = libraries.Handle

@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"triumvir.dev/triumvir"
-	"triumvir.dev/triumvir/tests/libraries"
+	"triumvir.dev/triumvir/tests/internal/libraries"
 	"triumvir.dev/triumvir/triumvirpgx"
 )
 

@@ -57,8 +57,8 @@ type Branch struct {
 	HasOnce          bool          // whether it is this block
 	Fake             Fake
 	Database         *Database
-	Describe         func(ctx context.Context, participant string) (*Database, error) // asks the cluster again
-	IsPrompt         bool                                                             // whether the commit request follows PREPARE at once
+	Cluster          Cluster
+	IsPrompt         bool // whether the commit request follows PREPARE at once
 
 	IsOwn    bool   // whether the connection is the application's, and goes to no pool
 	Unfence  string // undoes what Conn.Begin has set in the session

@@ -10,6 +10,11 @@ import (
 // Keys keep closed connections in memory, so there is a limit.
 const checkedMax = 1000
 
+// A Cluster can be asked again about a participant.
+type Cluster interface {
+	Describe(ctx context.Context, participant string) (*Database, error)
+}
+
 // A Database is what the cluster says about a participant.
 type Database struct {
 	Kind     string
@@ -54,7 +59,7 @@ func (b *Branch) identify(ctx context.Context, ask func(ctx context.Context, que
 				"the identity %q, not %q. Check its URL", ErrNotPrepared, b.Participant, found, identity.Value)
 		}
 		// The database may have moved.
-		moved, err := b.Describe(ctx, b.Participant)
+		moved, err := b.Cluster.Describe(ctx, b.Participant)
 		if err != nil {
 			return err
 		}

@@ -14,7 +14,7 @@ import (
 	"sync/atomic"
 
 	"triumvir.dev/triumvir"
-	"triumvir.dev/triumvir/tests/libraries"
+	"triumvir.dev/triumvir/tests/internal/libraries"
 )
 
 const poolSize = 4
