@@ -3,16 +3,19 @@
     python benches/python/order.py REVISION
 
 It needs psycopg, a cluster with the participants `orders` and `stock`, and their server in PGHOST, PGPORT and PGUSER.
-It replaces the table `bench` in both databases.
+If `stock` is on a second server, STOCK_PORT has its port. It replaces the table `bench` in both databases.
 """
 
 from __future__ import annotations
 
+import functools
+import inspect
 import os
 import statistics
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
@@ -28,25 +31,35 @@ PAIRS = 9
 SECONDS = 1.5
 
 
+def connect(name: str) -> psycopg.Connection:
+    return psycopg.connect(dbname=name, port=os.environ.get("STOCK_PORT") if name == "stock" else None)
+
+
 def rate(clients: int) -> float:
     """Orders in a second, with the package in PYTHONPATH. Each client is a thread with its own connections."""
     from triumvir import Transaction, Triumvir
 
-    @Triumvir().transaction
-    def place(transaction: Transaction, connections: dict[str, psycopg.Connection]) -> None:
-        for name, connection in connections.items():
-            with transaction.at(name, nullcontext(connection)):
+    own = threading.local()
+    # An earlier revision gets the connection in each block.
+    is_registered = "databases" in inspect.signature(Triumvir).parameters
+    pools = {name: functools.partial(lambda name: nullcontext(own.connections[name]), name) for name in DATABASES}
+
+    @(Triumvir(databases=pools) if is_registered else Triumvir()).transaction
+    def place(transaction: Transaction) -> None:
+        for name, pool in pools.items():
+            with transaction.at(name) if is_registered else transaction.at(name, pool()) as connection:
                 connection.execute("insert into bench values (1)")
 
     def client(connections: dict[str, psycopg.Connection]) -> float:
-        place(connections)
+        own.connections = connections
+        place()
         began, orders = time.monotonic(), 0
         while time.monotonic() < began + SECONDS:
-            place(connections)
+            place()
             orders += 1
         return orders / (time.monotonic() - began)
 
-    connections = [{name: psycopg.connect(dbname=name) for name in DATABASES} for _ in range(clients)]
+    connections = [{name: connect(name) for name in DATABASES} for _ in range(clients)]
     with ThreadPoolExecutor(clients) as threads:
         return sum(threads.map(client, connections))
 
@@ -58,7 +71,7 @@ def measure(source: Path, clients: int) -> float:
 
 def compare(revision: str) -> None:
     for name in DATABASES:
-        with psycopg.connect(dbname=name) as connection:
+        with connect(name) as connection:
             connection.execute("drop table if exists bench; create table bench (n int)")
     with tempfile.TemporaryDirectory() as earlier:
         source = subprocess.check_output(["git", "ls-tree", "--name-only", revision, *SOURCES], cwd=ROOT, text=True)

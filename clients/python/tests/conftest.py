@@ -77,13 +77,18 @@ def run(cluster: LocalCluster, *command: str) -> str:
     return subprocess.run([program(), *command], env=environment, stdout=subprocess.PIPE, check=False, text=True).stdout
 
 
-def kill_leader(cluster: LocalCluster) -> None:
-    """Kills the leader with SIGKILL. `triumvir dev` starts it again after 3 seconds."""
+def leader(cluster: LocalCluster) -> int:
+    """Its process."""
     leaders: list[int] = []
     while len(leaders) != 1:
         status = json.loads(run(cluster, "cluster", "status", "--output", "json"))
         leaders = [replica["pid"] for replica in status["replicas"] if replica["role"] == "leader"]
-    os.kill(leaders[0], signal.SIGKILL)
+    return leaders[0]
+
+
+def kill_leader(cluster: LocalCluster) -> None:
+    """`triumvir dev` starts it again after 3 seconds."""
+    os.kill(leader(cluster), signal.SIGKILL)
 
 
 @contextmanager

@@ -9,7 +9,7 @@ MODULES = ["triumvir", "triumvir.django", "triumvir.testing", "triumvir.testing.
 PROTOCOLS = ["__init__", "__call__", "__enter__", "__exit__", "__aenter__", "__aexit__"]
 # Without an underscore, but only for the package itself.
 INTERNAL = re.compile(
-    r"(Transaction|Saga\w*|Step|Call)\.__init__|django\.(R|Database|run)$|Fake\.(end|hold|outcome|reach|release)$"
+    r"(Transaction|Saga\w*|Step|Call|Block)\.__init__|django\.(R|Database|run)$|Fake\.(end|hold|outcome|reach|release)$"
 )
 
 
@@ -20,18 +20,22 @@ def is_ours(thing) -> bool:
 def call(function) -> Iterator[str]:
     """The ways to call it. A further parameter without a default changes the part `needs`."""
     yield "async" if inspect.iscoroutinefunction(function) else "def"
-    needed = []
+    needed, positional = [], []
     for place, parameter in enumerate(inspect.signature(function).parameters.values()):
         if parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD):
             yield "*" if parameter.kind == parameter.VAR_POSITIONAL else "**"
             continue
         if parameter.kind != parameter.KEYWORD_ONLY:
+            positional.append(parameter.name)
             yield f"{place}:{parameter.name}"
         if parameter.kind != parameter.POSITIONAL_ONLY:
             yield f"{parameter.name}="
         if parameter.default is parameter.empty:
             needed.append(parameter.name)
-    yield f"needs({','.join(needed)})"
+    # A call that gives further positional arguments works, too.
+    for count in range(len(positional) + 1):
+        if count == 0 or positional[count - 1] not in needed:
+            yield f"needs({','.join(dict.fromkeys([*positional[:count], *needed]))})"
 
 
 def describe_class(name: str, kind: type) -> Iterator[tuple[str, list[str]]]:

@@ -4,6 +4,8 @@ Programs are coroutines. With a driver for threads they never wait, and run in t
 """
 
 import asyncio
+import functools
+import importlib.util
 import inspect
 from contextlib import asynccontextmanager, closing, contextmanager, nullcontext, suppress
 from unittest import mock
@@ -13,16 +15,17 @@ import MySQLdb
 import project  # noqa: F401
 import psycopg
 import psycopg2
+import psycopg2.pool
 import pymysql
 import servers
 import sqlalchemy
 from django.db import connections
 from django.db import transaction as plain
-from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
-from sqlalchemy.orm import Session
+from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker, create_async_engine
+from sqlalchemy.orm import Session, sessionmaker
 
 import triumvir.django
-from triumvir import AsyncTriumvir, Triumvir
+from triumvir import AsyncTriumvir, Triumvir, guarded
 
 
 async def done(result):
@@ -50,7 +53,9 @@ async def entered(block, is_async=False):
 class Stack:
     """A driver that follows PEP 249, with a pool that resets nothing."""
 
-    is_async = False
+    is_async = is_registered = False
+    size = 8
+    """That of the pools."""
 
     def __init__(self, name, connect=None, autocommit=False):
         self.name, self.connect, self.autocommit = name, connect, autocommit
@@ -58,7 +63,20 @@ class Stack:
     def open(self):
         self.idle = {database: [] for database in servers.DATABASES}
         self.loop = asyncio.new_event_loop()
-        self.client = AsyncTriumvir() if self.is_async else Triumvir()
+        self.pools = {database: guarded(self.pool(database)) for database in servers.DATABASES}
+        self.client = self.new_client()
+
+    def registered(self):
+        """The same driver, with its pools registered."""
+        self.name, self.is_registered = f"{self.name}-registered", True
+        return self
+
+    def pool(self, database):
+        return functools.partial(self.source, database)
+
+    def new_client(self, *replicas, **options):
+        databases = self.pools if self.is_registered else None
+        return (AsyncTriumvir if self.is_async else Triumvir)(*replicas, **{"databases": databases, **options})
 
     def close(self):
         self.client.close()
@@ -79,7 +97,12 @@ class Stack:
         return await done((client or self.client).transact(work))
 
     def at(self, transaction, database, **options):
-        return entered(transaction.at(database, self.source(database), **options), self.is_async)
+        connection = [] if self.is_registered else [self.source(database)]
+        return entered(transaction.at(database, *connection, **options), self.is_async)
+
+    def stray(self, database):
+        """A connection from the registered object itself."""
+        return entered(self.pools[database](), self.is_async)
 
     def alone(self, database):
         """A connection outside of any distributed transaction."""
@@ -124,6 +147,62 @@ class Stack:
             await self.execute(connection, "rollback to savepoint own")
             raise
 
+    @asynccontextmanager
+    async def inner(self, connection):
+        """A transaction, as code that knows nothing of Triumvir writes it."""
+        if hasattr(connection, "transaction"):
+            async with entered(connection.transaction(), self.is_async):
+                yield
+            return
+        await self.execute(connection, "begin")
+        try:
+            yield
+        except Exception:
+            await self.execute(connection, "rollback")
+            raise
+        await self.execute(connection, "commit")
+
+
+class Psycopg2Pool(Stack):
+    def pool(self, database):
+        return psycopg2.pool.ThreadedConnectionPool(1, self.size, dbname=database)
+
+    @contextmanager
+    def source(self, database):
+        connection = self.pools[database].getconn()
+        try:
+            yield connection
+        finally:
+            self.pools[database].putconn(connection)
+
+    stray = Stack.alone
+
+    async def close_connections(self):
+        for pool in self.pools.values():
+            pool.closed or pool.closeall()
+
+    def inner(self, connection):
+        return entered(connection)
+
+
+class PsycopgPool(Stack):
+    def pool(self, database):
+        import psycopg_pool
+
+        kind = psycopg_pool.AsyncConnectionPool if self.is_async else psycopg_pool.ConnectionPool
+        pool = kind(f"dbname={database}", kwargs={"autocommit": True}, min_size=1, max_size=self.size, open=False)
+        self.run(done(pool.open()))
+        return pool
+
+    def source(self, database):
+        return self.pools[database].connection()
+
+    stray = Stack.alone
+
+    async def close_connections(self):
+        for pool in self.pools.values():
+            await done(pool.close())
+
 
 class AsyncPsycopg(Stack):
     is_async = True
@@ -156,6 +235,27 @@ class Asyncpg(AsyncPsycopg):
         await (connection.close() if method == "close" else connection.execute(method))
 
 
+class AsyncPsycopgPool(PsycopgPool, AsyncPsycopg):
+    pass
+
+
+class AsyncpgPool(Asyncpg):
+    def pool(self, database):
+        async def create():
+            return await asyncpg.create_pool(database=database, min_size=0, max_size=self.size)
+
+        return self.run(create())
+
+    def source(self, database):
+        return self.pools[database].acquire()
+
+    stray = Stack.alone
+
+    async def close_connections(self):
+        for pool in self.pools.values():
+            await pool.close()
+
+
 class Alchemy(Stack):
     def __init__(self, driver, with_session, is_async=False, autocommit=False):
         name = ["sqlalchemy", driver, "session" if with_session else "connection"]
@@ -163,14 +263,25 @@ class Alchemy(Stack):
         self.driver, self.with_session, self.is_async = driver, with_session, is_async
 
     def open(self):
-        super().open()
         server = f"mysql+{self.driver}://shop@127.0.0.1:{servers.MYSQL['port']}"
         server = server if servers.IS_MYSQL else f"postgresql+{self.driver}://"
         create = create_async_engine if self.is_async else sqlalchemy.create_engine
         options = {"isolation_level": "AUTOCOMMIT"} if self.autocommit else {}
+        if self.size == 1:
+            options.update(pool_size=1, max_overflow=0, pool_timeout=0.2)
         if self.driver == "pymysql":
             options["connect_args"] = {"ssl_disabled": True}
         self.engines = {database: create(f"{server}/{database}", **options) for database in servers.DATABASES}
+        super().open()
+
+    def pool(self, database):
+        engine = self.engines[database]
+        return (async_sessionmaker if self.is_async else sessionmaker)(engine) if self.with_session else engine
+
+    stray = Stack.alone
+
+    def inner(self, connection):
+        return entered(connection.begin(), self.is_async)
 
     async def close_connections(self):
         for engine in self.engines.values():
@@ -238,6 +349,12 @@ if servers.IS_MYSQL:
         Alchemy("mysqldb", with_session=False),
         Alchemy("mysqldb", with_session=True, autocommit=True),
     ]
+    REGISTERED = [
+        Stack("pymysql", lambda name: pymysql.connect(**servers.PYMYSQL, database=name)),
+        Stack("mysqlclient", lambda name: MySQLdb.connect(**servers.MYSQL, db=name, autocommit=True), autocommit=True),
+        Alchemy("pymysql", with_session=True),
+        Alchemy("mysqldb", with_session=False, autocommit=True),
+    ]
 else:
     DRIVERS = [
         *both(Stack, "psycopg", lambda name, auto: psycopg.connect(dbname=name, autocommit=auto)),
@@ -255,6 +372,22 @@ else:
         Alchemy("asyncpg", with_session=False, is_async=True, autocommit=True),
         Alchemy("psycopg", with_session=False, is_async=True),
     ]
+    REGISTERED = [
+        Stack("psycopg", lambda name: psycopg.connect(dbname=name)),
+        AsyncPsycopg("psycopg-async", lambda name: psycopg.AsyncConnection.connect(dbname=name, autocommit=True), True),
+        Psycopg2Pool("psycopg2"),
+        AsyncpgPool("asyncpg", autocommit=True),
+        Alchemy("psycopg", with_session=True),
+        Alchemy("psycopg2", with_session=False, autocommit=True),
+        Alchemy("asyncpg", with_session=True, is_async=True),
+        Alchemy("psycopg", with_session=False, is_async=True),
+    ]
+REGISTERED = [stack.registered() for stack in REGISTERED]
+# The connections of these pools are those of the first two above.
+POOLS = []
+if not servers.IS_MYSQL and importlib.util.find_spec("psycopg_pool"):
+    POOLS = [PsycopgPool("psycopg-pool", None, True), AsyncPsycopgPool("psycopg-pool-async", None, True)]
+    POOLS = [stack.registered() for stack in POOLS]
 # Django refuses PostgreSQL 13. `cargo xtask test --servers oldest` says that it did not run.
 HAS_DJANGO = servers.IS_MYSQL or int(servers.query("orders", "show server_version_num")[0][0]) >= 140000
-ALL = [*DRIVERS, *[Django("django", autocommit=True)] * HAS_DJANGO]
+ALL = [*DRIVERS, *REGISTERED, *[Django("django", autocommit=True)] * HAS_DJANGO]

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from triumvir import AsyncTriumvir, Error, Triumvir, Unknown
+from triumvir import AsyncTriumvir, Error, Triumvir, Unknown, sending
 from triumvir.ids import new_id
 
 SHARED = json.loads((Path(__file__).parents[2] / "answers.json").read_text())
@@ -20,6 +20,7 @@ class Script:
         self.steps = [step.split() for step in case["steps"] if "+java" not in step]
         self.part = {"prepared": True} if case.get("prepared") else {"request": 1}
         self.runs, self.faults, self.commits, self.server = [], [], {}, None
+        self.lock, self.has_ended = threading.Lock(), threading.Event()
 
     def work(self, transaction):
         assert not self.faults
@@ -61,12 +62,16 @@ def replica(script):
         disable_nagle_algorithm = True
 
         def do_POST(self):
+            body = self.rfile.read(int(self.headers["Content-Length"]))
             try:
-                name = script.answer(self.server, self.path, self.rfile.read(int(self.headers["Content-Length"])))
+                with script.lock:
+                    name = script.answer(self.server, self.path, body)
             except Exception as fault:
                 script.faults.append(fault)
                 name = "forbidden"
             answer = SHARED["answers"][name]
+            if "silent" in answer:
+                script.has_ended.wait()
             self.close_connection = "status" not in answer or "cut" in answer
             if "status" in answer:
                 text = answer["body"] if isinstance(answer["body"], str) else json.dumps(answer["body"])
@@ -104,7 +109,8 @@ def with_asyncio(script, replicas, patience):
 
 @pytest.mark.parametrize("transact", [with_threads, with_asyncio])
 @pytest.mark.parametrize("case", SHARED["cases"], ids=lambda case: case["name"])
-def test_the_client_follows_the_script(case, transact):
+def test_the_client_follows_the_script(case, transact, monkeypatch):
+    monkeypatch.setattr(sending, "HEDGE", case.get("hedge", 3600))
     script, result = Script(case), "committed"
     with ExitStack() as servers:
         try:
@@ -112,6 +118,8 @@ def test_the_client_follows_the_script(case, transact):
         except Error as error:
             result = type(error).__name__.lower()
             assert not isinstance(error, Unknown) or error.id == script.runs[-1]
+        finally:
+            script.has_ended.set()
     assert script.faults == []
     assert [step for step in script.steps if "any" not in step] == []
     assert (result, len(script.runs)) == (case["result"], case["runs"])

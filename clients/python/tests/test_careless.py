@@ -1,19 +1,43 @@
-"""Random careless programs, audited against what their caller was told. TRIUMVIR_PROGRAMS sets their number."""
+"""Random careless programs, audited against what their caller was told. TRIUMVIR_PROGRAMS sets their number.
+
+Those for registered databases come from tests/clients/careless, and run in `interpreter.py`. The programs here add
+blocks on the application's own connection, Django, another user of the same pools, and cancellations.
+"""
 
 import asyncio
 import itertools
 import os
 import random
+import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext, suppress
+from pathlib import Path
 
 import pytest
 import servers
 import stacks
 from servers import DATABASES, numbers
 
+from triumvir import Conflict
+
 PROGRAMS = int(os.environ.get("TRIUMVIR_PROGRAMS", "15"))
 MISTAKES = ["commit()", "rollback()", "close()", "commit", "rollback", "select nothing from t"]
+
+
+def test_the_programs_of_all_languages(triumvir_cluster, monkeypatch):
+    tests = Path(__file__).parent
+    monkeypatch.syspath_prepend(tests.parents[2] / "tests/clients/careless")
+    import run as auditor
+
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
+    with subprocess.Popen([sys.executable, tests / "interpreter.py"], **pipes) as interpreter:
+        run = auditor.Run(auditor.Server(), interpreter)
+        for stack in run.read()["stacks"]:
+            for first in range(0, PROGRAMS, auditor.AT_ONCE):
+                run.batch(stack, range(first, first + auditor.AT_ONCE))
+        run.finish()
+    servers.create_tables()
 
 
 class OutOfStock(Exception):
@@ -35,13 +59,15 @@ class Program:
         self.random = random.Random(f"{self.seed} {self.attempts}")
         self.written = {database: set() for database in DATABASES}
         for database in self.random.sample(DATABASES, 2):
-            with suppress(Exception) if self.chance(0.3) and self.stack in stacks.DRIVERS else nullcontext():
+            with (
+                suppress(Exception) if self.chance(0.3) and not isinstance(self.stack, stacks.Django) else nullcontext()
+            ):
                 if self.chance(0.3):
                     await self.stack.transact(lambda inner, database=database: self.block(inner, database))
                 else:
                     await self.block(transaction, database)
         if self.chance(0.15):
-            raise ConnectionError if self.attempts < 3 else OutOfStock
+            raise Conflict("a lock") if self.attempts < 3 else OutOfStock
         if self.chance(0.1):
             raise OutOfStock
 
@@ -54,6 +80,9 @@ class Program:
     async def step(self, connection, database):
         if self.chance(0.25):
             mistake = self.random.choice(MISTAKES)
+            if mistake == "rollback()" and self.stack.is_registered and getattr(self.stack, "with_session", False):
+                # That is no mistake there.
+                return
             self.log.append(mistake)
             with suppress(Exception) if self.chance(0.7) else nullcontext():
                 if mistake.endswith("()"):
@@ -124,7 +153,11 @@ class Bystander:
         return succeeded
 
 
-@pytest.mark.parametrize("stack", stacks.ALL, ids=lambda stack: stack.name, indirect=True)
+# The registered libraries share the code that gives a connection back, so half of them are enough.
+WITH_BYSTANDER = [stack for stack in stacks.ALL if stack not in stacks.REGISTERED[1::2]]
+
+
+@pytest.mark.parametrize("stack", WITH_BYSTANDER, ids=lambda stack: stack.name, indirect=True)
 def test_careless_programs_commit_all_or_nothing(stack):
     bystander, outcomes = Bystander(stack), set()
     with ThreadPoolExecutor(1) as bystander.threads:
@@ -133,7 +166,7 @@ def test_careless_programs_commit_all_or_nothing(stack):
             is_committed = bystander.beside(stack.transact(program.__call__))
             program.audit(is_committed)
             outcomes.add(is_committed)
-        if not stack.is_async:
+        if isinstance(stack, stacks.Django):
             bystander.threads.submit(stack.run, stack.close_connections()).result()
     assert outcomes == {True, False}
     assert servers.rows(-(2**31), bystander.first)["orders"] == bystander.kept
@@ -161,7 +194,7 @@ class Cancelled:
                 resume, value = self.coroutine.throw, error
 
 
-ASYNC = [stack for stack in stacks.ALL if stack.is_async]
+ASYNC = [stack for stack in stacks.ALL if stack.is_async and (not stack.is_registered or "asyncpg" in stack.name)]
 if ASYNC:
 
     @pytest.mark.parametrize("stack", ASYNC, ids=lambda stack: stack.name, indirect=True)

@@ -1,20 +1,26 @@
 """`Triumvir` with psycopg, real databases and a real cluster."""
 
+import importlib.util
+import inspect
 import json
 import logging
 import os
 import random
+import signal
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from pathlib import Path
 
 import psycopg
 import psycopg2
 import pytest
 import servers
-from conftest import kill_leader, run
+from conftest import kill_leader, leader, run
+from gateway import post
 
-from triumvir import NotPrepared, Refused, Triumvir, Unavailable, Unknown
+from triumvir import Conflict, NotPrepared, Refused, Triumvir, Unavailable, Unknown, sending
 from triumvir.testing import LocalCluster
 
 pytestmark = pytest.mark.usefixtures("triumvir_cluster")
@@ -201,6 +207,60 @@ def test_settings_are_checked(tmp_path):
         Triumvir(credentials=tmp_path)
 
 
+def test_variables_of_the_application_are_not_taken(triumvir_cluster, monkeypatch):
+    monkeypatch.setenv("CREDENTIALS", '{"key": "made-up-secret"}')
+    monkeypatch.setenv("TRIUMVIR_REPLICAS", ",".join(triumvir_cluster.replicas))
+    for own in ("3", "web:two"):
+        monkeypatch.setenv("REPLICAS", own)
+        Triumvir().transact(lambda transaction: None)
+
+
+def test_the_error_says_that_a_proxy_is_not_used(monkeypatch):
+    monkeypatch.setenv("http_proxy", "http://127.0.0.1:1")
+    with pytest.raises(Unavailable, match=r"(?i)_proxy is not used"):
+        Triumvir(["127.0.0.1:1"], patience=0).transact(lambda transaction: None)
+
+
+def test_another_spelling_of_the_addresses_joins_and_another_cluster_does_not(shop, triumvir_cluster):
+    spelt = Triumvir([one.replace("127.0.0.1", "localhost") for one in triumvir_cluster.replicas])
+    with LocalCluster({"keys": "kv"}) as other, triumvir.begin() as transaction:
+        # A new cluster gets its id after a moment.
+        for replica in (*triumvir_cluster.replicas, *other.replicas):
+            assert servers.until(
+                lambda one=replica: "cluster" in post(one, "/v1/transactions", {"participants": []})[1]
+            )
+        assert spelt.transact(lambda inner: inner.id) == transaction.id
+        assert Triumvir(other.replicas).transact(lambda inner: inner.id) != transaction.id
+
+
+def test_a_second_copy_of_the_package_does_not_commit_alone():
+    path = Path(inspect.getfile(Triumvir)).with_name("__init__.py")
+    spec = importlib.util.spec_from_file_location("second_copy", path)
+    sys.modules["second_copy"] = second = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(second)
+    with pytest.raises(second.NotPrepared, match="second copy"), triumvir.begin():
+        second.Triumvir().transact(lambda transaction: None)
+
+
+def test_a_stopped_replica_is_overtaken(shop, triumvir_cluster, monkeypatch):
+    """Without the second request, the client would wait for the first one for ever."""
+    monkeypatch.setattr(sending, "ANSWER_TIMEOUT", 3600)
+    for number in (1, 2, 3):
+        place_order(number)
+    stopped = leader(triumvir_cluster)
+    os.kill(stopped, signal.SIGSTOP)
+    try:
+        with triumvir.begin() as transaction:
+            transaction.add("keys", operations=[{"put": {"key": "overtaken", "value": 1}}])
+    except Conflict:
+        # The cluster has answered.
+        pass
+    finally:
+        os.kill(stopped, signal.SIGCONT)
+    place_order(4)
+    assert shop.orders() == [1, 2, 3, 4]
+
+
 def test_the_log_says_what_is_repeated(shop, triumvir_cluster, caplog):
     caplog.set_level(logging.INFO)
     Triumvir(["127.0.0.1:1", *triumvir_cluster.replicas]).transact(lambda transaction: None)
@@ -224,12 +284,13 @@ def test_hooks_run_once_after_the_commit(shop):
         calls.append(place_order(1))
         transaction.on_commit(lambda: sent.append(shop.orders()))
         transaction.on_commit(lambda: Triumvir(["127.0.0.1:1"], patience=0).transact(print))
+        transaction.on_commit(lambda: sent.append("later"))
         if len(calls) == 1:
-            raise ConnectionError
+            raise OutOfStock
 
     with pytest.raises(Unavailable) as raised:
         Triumvir(retry_on=[Exception]).transact(work)
-    assert (len(calls), sent, raised.value.triumvir_outcome) == (2, [[1]], "committed")
+    assert (len(calls), sent, raised.value.triumvir_outcome) == (2, [[1], "later"], "committed")
 
 
 def test_the_level_of_a_connection_with_autocommit_counts(shop):

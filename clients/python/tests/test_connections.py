@@ -1,15 +1,13 @@
 """Kept connections, with a server that closes them."""
 
-import asyncio
 import threading
+from contextlib import closing
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from triumvir.connections import Connections
+from triumvir.connections import Connections, NoAnswer, Request
 from triumvir.credentials import Credentials
-from triumvir.exchange import NoAnswer, Request
-from triumvir.streams import Streams
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -47,25 +45,10 @@ def server():
         server.shutdown()
 
 
-@pytest.fixture(params=["threads", "asyncio"])
-def send(request, monkeypatch):
-    monkeypatch.delenv("CREDENTIALS", raising=False)
-    if request.param == "threads":
-        connections = Connections(Credentials(None))
+@pytest.fixture
+def send():
+    with closing(Connections(Credentials(None))) as connections:
         yield connections.send
-        connections.close()
-        return
-    streams, loop = Streams(Credentials(None)), asyncio.new_event_loop()
-
-    def send(request):
-        # The loop of an application runs all the time, and so sees the end of a connection.
-        loop.run_until_complete(asyncio.sleep(0))
-        return loop.run_until_complete(streams.send(request))
-
-    yield send
-    streams.close()
-    loop.run_until_complete(asyncio.sleep(0))
-    loop.close()
 
 
 def test_a_lost_answer_is_reported(server, send):

@@ -21,7 +21,7 @@ from stacks import done, entered
 
 from triumvir import AsyncTriumvir, Conflict, NotPrepared, Refused, Triumvir, Unavailable
 from triumvir.drivers import sql
-from triumvir.transaction import Visit
+from triumvir.visit import Visit
 
 
 def having(chosen):
@@ -30,11 +30,19 @@ def having(chosen):
 
 every = having(stacks.ALL)
 # Django has no blocks for single databases. test_django.py has its forms.
-with_blocks = having(stacks.DRIVERS)
+with_blocks = having([*stacks.DRIVERS, *stacks.REGISTERED])
+# For the cases that depend on the requests to the cluster, and hardly on a registered library.
+most = having([stack for stack in stacks.ALL if stack not in stacks.REGISTERED[2:]])
+with_own_connections = having(stacks.DRIVERS)
+registered = having(stacks.REGISTERED)
 ALCHEMY = [stack for stack in stacks.DRIVERS if isinstance(stack, stacks.Alchemy)]
 # Those whose connection can have an open transaction before a block.
 OPENING = [stack for stack in stacks.DRIVERS if not stack.autocommit or stack.name == "asyncpg"]
 SESSIONS = [stack for stack in ALCHEMY if stack.with_session]
+
+
+def is_session(stack):
+    return getattr(stack, "with_session", False)
 
 
 class OutOfStock(Exception):
@@ -78,7 +86,7 @@ class Order:
 @pytest.mark.parametrize("form", ["method", "text"])
 def test_01_a_commit_in_the_block(stack, form):
     order = Order(stack, lambda c: stack.call(c, "commit") if form == "method" else stack.execute(c, "commit"))
-    if stack in SESSIONS and form == "method":
+    if is_session(stack) and form == "method":
         order.place()
         assert order.is_placed()
         return
@@ -99,6 +107,10 @@ def test_02_a_rollback_in_the_block(stack, form, then):
             await stack.call(orders, "commit")
 
     order = Order(stack, get_or_create)
+    if is_session(stack) and stack.is_registered and form == "method":
+        order.place()
+        assert order.rows() == {"orders": {order.second} if "write" in then else set(), "stock": {order.number}}
+        return
     with pytest.raises(NotPrepared, match=r"orders.*: .*(ROLLBACK|rollback|COMMIT)"):
         order.place()
     assert order.is_nowhere()
@@ -147,7 +159,7 @@ if not IS_MYSQL:  # These servers refuse a connection with an open transaction.
                 await stack.write(orders, order.number)
                 attempts.append(transaction.id)
                 if len(attempts) == 1:
-                    raise ConnectionError("the first attempt fails")
+                    raise Conflict("the first attempt fails")
             await order.take(transaction)
 
         async def request():
@@ -188,7 +200,7 @@ def test_03_a_connection_that_is_back_in_its_pool_is_not_touched(stack):
     assert servers.rows(other, other)["orders"] == {other}
 
 
-@with_blocks
+@with_own_connections
 def test_03_a_connection_is_in_one_block_at_a_time(stack):
     async def program(transaction):
         async with stack.at(transaction, "orders") as orders:
@@ -273,7 +285,7 @@ def test_08_a_nested_call_joins(stack):
             await stack.write(orders, order.number)
         attempts.append(transaction.id)
         if len(attempts) == 1:
-            raise ConnectionError("the first attempt fails")
+            raise Conflict("the first attempt fails")
 
     order, attempts = Order(stack), []
     order.place(program)
@@ -281,7 +293,7 @@ def test_08_a_nested_call_joins(stack):
     assert order.is_placed()
 
 
-@with_blocks
+@with_own_connections
 def test_08_a_second_visit_is_refused_at_once(stack):
     async def program(transaction):
         await order(transaction)
@@ -331,8 +343,8 @@ def test_09_the_error_of_a_statement_is_caught(stack, savepoint):
             async with stack.savepoint(orders) if savepoint else nullcontext():
                 await stack.write(orders, order.number)
 
-    # In MariaDB and MySQL, each statement has a savepoint of its own.
-    order, goes_on = Order(stack, duplicate), savepoint or IS_MYSQL
+    # In MariaDB and MySQL, each statement on the application's own connection has a savepoint of its own.
+    order, goes_on = Order(stack, duplicate), savepoint or (IS_MYSQL and not stack.is_registered)
     with nullcontext() if goes_on else pytest.raises(NotPrepared, match="has failed"):
         order.place()
     assert order.is_placed() if goes_on else order.is_nowhere()
@@ -394,7 +406,7 @@ def test_11_the_transaction_is_used_after_its_end(stack):
     assert order.is_nowhere()
 
 
-@every
+@most
 def test_12_the_commit_is_interrupted(stack, triumvir_cluster, caplog):
     class Timeout(Exception):
         pass
@@ -423,7 +435,7 @@ def test_12_the_commit_is_interrupted(stack, triumvir_cluster, caplog):
     order, tasks, has_asked = Order(stack), [], threading.Event()
     signal.signal(signal.SIGUSR1, expire)
     with gateway(triumvir_cluster.replicas[0], interrupt) as (address, _):
-        error = stack.run(place(type(stack.client)([address], retry_on=[Timeout])))
+        error = stack.run(place(stack.new_client([address], retry_on=[Timeout])))
     assert (order.calls, order.is_placed()) == (1, True)
     # A machine that is very slow has no time to find the outcome.
     assert error.triumvir_outcome in ("committed", "unknown")
@@ -451,7 +463,7 @@ def test_13_ids_and_names_are_checked(stack):
     assert order.is_placed()
 
 
-@every
+@most
 @pytest.mark.parametrize("status", [200, 408, 504])
 def test_14_a_gateway_loses_the_answer(stack, triumvir_cluster, status):
     def lose(path, answer):
@@ -459,11 +471,11 @@ def test_14_a_gateway_loses_the_answer(stack, triumvir_cluster, status):
 
     order = Order(stack)
     with gateway(triumvir_cluster.replicas[0], lose) as (address, paths):
-        order.place(client=type(stack.client)([address]))
+        order.place(client=stack.new_client([address]))
     assert (order.calls, order.is_placed()) == (1, True)
 
 
-@every
+@most
 def test_15_threads_loops_and_forks_share_a_client(stack):
     def place(order):
         own = order.stack
@@ -517,17 +529,55 @@ if not IS_MYSQL:
 
 
 @every
-def test_16_a_lock_timeout_is_retried(stack):
+@pytest.mark.parametrize("nowait", [False, True])
+def test_16_a_lock_timeout_is_retried(stack, nowait):
     async def lock(orders):
         if order.calls == 1:
-            await stack.execute(orders, f"select n from t where n = {locked.number} for update nowait")
+            if not (nowait or IS_MYSQL):
+                await stack.execute(orders, "set local lock_timeout = 1")
+            elif not nowait:
+                await stack.execute(orders, "set innodb_lock_wait_timeout = 0")
+            await stack.execute(orders, f"select n from t where n = {locked.number} for update {'nowait' * nowait}")
 
     locked, order = Order(stack), Order(stack, lock)
     locked.place()
     with servers.connect("orders") as holder, holder.cursor() as cursor:
         cursor.execute("begin")
         cursor.execute(f"select n from t where n = {locked.number} for update")
+        is_refused = nowait and stack.is_registered
+        with pytest.raises(Exception, match=r"(?i)lock") if is_refused else nullcontext():
+            order.place()
+    assert (
+        (order.calls, order.is_nowhere()) == (1, True) if is_refused else (order.calls, order.is_placed()) == (2, True)
+    )
+
+
+@every
+def test_16_the_lost_connection_of_another_socket_is_not_retried(stack):
+    async def charge(orders):
+        if order.calls == 1:
+            raise ConnectionResetError
+
+    order = Order(stack, charge)
+    with pytest.raises(ConnectionResetError):
         order.place()
+    assert order.is_nowhere()
+
+
+@every
+def test_16_the_lost_connection_of_a_block_is_retried(stack):
+    async def lose(orders):
+        if order.calls == 1 and IS_MYSQL:
+            session = await stack.execute(orders, "select connection_id()")
+            with stacks.pymysql.connect(**servers.PYMYSQL) as other:
+                other.cursor().execute(f"kill {session}")
+            while True:
+                await stack.execute(orders, "select 1")
+        if order.calls == 1:
+            await stack.execute(orders, "select pg_terminate_backend(pg_backend_pid()), pg_sleep(100)")
+
+    order = Order(stack, lose)
+    order.place()
     assert (order.calls, order.is_placed()) == (2, True)
 
 
@@ -547,7 +597,7 @@ def test_17_a_participant_is_away(triumvir_cluster):
                 stack.open()
                 order = Order(stack)
                 with pytest.raises(Unavailable, match="keys has been down"):
-                    order.place(with_key(order), type(stack.client)(patience=0.1))
+                    order.place(with_key(order), stack.new_client(patience=0.1))
                 assert (order.calls, order.is_nowhere()) == (1, True)
                 stack.close()
             placed = threads.submit(waiting.place, with_key(waiting), Triumvir(patience=600))
@@ -597,7 +647,9 @@ def test_the_package_sends_the_statements_that_the_cluster_names(triumvir_cluste
     visit = Visit(Triumvir().join(answer["id"]), "orders", None, savepoint=False)
     own = (sql.mysql if IS_MYSQL else sql.postgres)(visit)
     for step in ("first", "last", "rollback"):
-        assert [one for one in getattr(own, step) if "timeout" not in one] == answer["participants"][0][step]
+        assert [one for one in getattr(own, step) if "timeout" not in one and one != sql.CHECK_LOCKS] == answer[
+            "participants"
+        ][0][step]
 
 
 @pytest.mark.parametrize("careless", [False, True])
@@ -615,10 +667,10 @@ def test_plain_http_has_the_same_guard(triumvir_cluster, careless):
     assert (status == 409 and order.is_nowhere()) if careless else (status < 300 and order.is_placed())
 
 
-@every
+@most
 def test_a_commit_needs_one_request(stack, triumvir_cluster):
     with gateway(triumvir_cluster.replicas[0]) as (address, paths):
-        client = type(stack.client)([address])
+        client = stack.new_client([address])
         Order(stack).place(client=client)
         for _ in range(3):
             paths.clear()
@@ -638,7 +690,9 @@ def test_the_fake_is_as_strict(stack, triumvir_fake, mistake):
         if mistake:
             await stack.call(orders, mistake)
 
-    order, is_right = Order(stack, careless), not mistake or (mistake == "commit" and stack in SESSIONS)
+    order, is_right = Order(stack, careless), not mistake or (mistake == "commit" and is_session(stack))
+    if mistake == "rollback" and is_session(stack) and stack.is_registered:
+        return
     triumvir_fake.fail("commit", Conflict("a lock"))
     with nullcontext() if is_right else pytest.raises(OutOfStock if mistake == "raise" else NotPrepared):
         order.place()

@@ -2,21 +2,44 @@
 
 import asyncio
 import json
+from concurrent.futures import Future
 
 import pytest
 from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
 
-from triumvir import Unavailable, Unknown
-from triumvir.exchange import Answer, Branches, Cluster, NoAnswer, Pause
-from triumvir.streams import read
+from triumvir import Refused, Unavailable, Unknown, sending
+from triumvir.connections import Answer, NoAnswer
+from triumvir.exchange import Cluster
+from triumvir.steps import Pause, run
+from triumvir.transaction import Branches, State
 
 COMMITTED = {"results": {}, "applying": []}
+FORBIDDEN = {"retry": "no", "applied": "not-applied"}
 
 
-def commit(patience=60.0):
-    parts = {"orders": {"prepared": True}}
-    return Cluster(["a:1", "b:2"], patience).commit(Branches("new", "first", parts))
+class Replicas:
+    """In place of the connections. `answer` gets each request, and returns `None` for silence."""
+
+    def __init__(self, answer, patience=60.0):
+        self.answer, self.requests, self.futures = answer, [], []
+        self.cluster = Cluster(["a:1", "b:2", "c:3"], patience, self)
+
+    def start(self, request):
+        self.requests.append(request)
+        self.futures.append(future := Future())
+        result = self.answer(request)
+        if isinstance(result, Exception):
+            future.set_exception(result)
+        elif result:
+            future.set_result(result)
+        return future
+
+    def commit(self):
+        return self.cluster.commit(Branches("new", "first", {"orders": {"prepared": True}}, {}, State(self.cluster)))
+
+    def asked(self):
+        return "".join(request.replica[0] for request in self.requests)
 
 
 def answer(status, content):
@@ -24,72 +47,70 @@ def answer(status, content):
 
 
 def test_the_client_pauses_after_it_has_asked_all_replicas():
-    steps = commit()
-    assert next(steps).replica == "a:1"
-    assert steps.throw(NoAnswer("gone")).replica == "b:2"
-    assert isinstance(steps.throw(NoAnswer("gone")), Pause)
-    assert next(steps).replica == "a:1"
+    replicas = Replicas(lambda _: NoAnswer("gone"))
+    for step in replicas.commit():
+        if isinstance(step, Pause):
+            break
+    assert replicas.asked() == "abc"
 
 
 def test_an_error_that_says_applied_is_no_refusal():
-    steps = commit()
-    next(steps)
     with pytest.raises(Unknown):
-        steps.send(answer(500, {"retry": "no", "applied": "applied"}))
+        run(Replicas(lambda _: answer(500, {"retry": "no", "applied": "applied"})).commit())
 
 
 def test_without_an_answer_the_outcome_is_unknown():
-    steps = commit(patience=-1)
-    next(steps)
-    with pytest.raises(Unknown, match=r"a:1, b:2 .* a:1 has not answered \(gone\)") as raised:
-        steps.throw(NoAnswer("gone"))
+    with pytest.raises(Unknown, match=r"a:1, b:2, c:3 .* a:1 has not answered \(gone\)") as raised:
+        run(Replicas(lambda _: NoAnswer("gone"), patience=-1).commit())
     assert raised.value.id == "new"
 
 
 def test_the_commit_belongs_to_the_trace_of_the_application():
+    replicas = Replicas(lambda _: answer(200, COMMITTED))
     with TracerProvider().get_tracer("shop").start_as_current_span("request") as span:
-        headers = next(commit()).headers
+        run(replicas.commit())
     trace_id = trace.format_trace_id(span.get_span_context().trace_id)
-    assert headers["traceparent"].split("-")[1] == trace_id
-
-
-def test_asyncio_reads_answers_in_chunks():
-    async def main():
-        reader = asyncio.StreamReader()
-        reader.feed_data(
-            b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n{}\r\nA;x\r\n          \r\n0\r\n\r\n"
-        )
-        assert await read(reader) == (Answer(200, b"{}          "), True)
-        reader.feed_data(b"HTTP/1.1 503 Busy\r\nConnection: close\r\nContent-Length: 2\r\n\r\n{}")
-        assert await read(reader) == (Answer(503, b"{}"), False)
-
-    asyncio.run(main())
+    assert replicas.requests[0].headers["traceparent"].split("-")[1] == trace_id
 
 
 def test_a_commit_that_has_reached_nobody_is_not_in_doubt():
-    steps = commit(patience=-1)
-    next(steps)
     with pytest.raises(Unavailable):
-        steps.throw(NoAnswer("refused", was_sent=False))
+        run(Replicas(lambda _: NoAnswer("refused", was_sent=False), patience=-1).commit())
 
 
-def test_the_client_finds_the_leader_and_avoids_a_silent_replica():
-    cluster, asked = Cluster(["a:1", "b:2", "c:3"], 60), []
-    for _ in range(4):
-        steps = cluster.commit(Branches("new", "new", {"keys": {}}))
-        request = next(steps)
-        if request.replica == "b:2":
-            request = steps.throw(NoAnswer("refused", was_sent=False))
-        asked.append(request.replica)
-        with pytest.raises(StopIteration):
-            steps.send(answer(200, {**COMMITTED, "leader": len(asked) > 2}))
-    assert asked == ["a:1", "c:3", "a:1", "a:1"]
+@pytest.mark.parametrize("failure", [NoAnswer("refused", was_sent=False), None])
+def test_the_client_finds_the_leader_and_avoids_a_silent_replica(monkeypatch, failure):
+    def respond(request):
+        return failure if request.replica == "b:2" else answer(200, {**COMMITTED, "leader": len(replicas.requests) > 4})
+
+    monkeypatch.setattr(sending, "HEDGE", 0.001)
+    replicas = Replicas(respond)
+    for _ in range(5):
+        run(replicas.commit())
+    assert replicas.asked() == "abcacc"
+
+
+@pytest.mark.parametrize(
+    ("late", "error"), [(answer(200, COMMITTED), None), (answer(403, FORBIDDEN), Refused), (NoAnswer("gone"), Unknown)]
+)
+def test_a_refusal_waits_for_the_request_that_is_still_open(monkeypatch, late, error):
+    monkeypatch.setattr(sending, "HEDGE", 0)
+    replicas = Replicas(lambda request: answer(403, FORBIDDEN) if request.replica == "b:2" else None)
+    steps = replicas.commit()
+    while next(steps).seconds is not None:
+        pass
+    first = replicas.futures[0]
+    first.set_exception(late) if isinstance(late, Exception) else first.set_result(late)
+    with pytest.raises(error or StopIteration):
+        next(steps)
+    assert replicas.asked() == "ab"
 
 
 def test_a_timeout_of_the_caller_leaves_a_replica_that_hangs():
-    cluster = Cluster(["a:1", "b:2"], 60)
-    steps = cluster.draw()
-    assert next(steps).replica == "a:1"
+    replicas = Replicas(lambda _: None)
+    steps = replicas.cluster.draw()
+    next(steps)
     with pytest.raises(asyncio.CancelledError):
         steps.throw(asyncio.CancelledError())
-    assert next(cluster.draw()).replica == "b:2"
+    next(replicas.cluster.draw())
+    assert replicas.asked() == "ab"

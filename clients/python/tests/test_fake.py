@@ -3,9 +3,12 @@
 import asyncio
 import json
 import sqlite3
+from contextlib import nullcontext
 from unittest.mock import AsyncMock, MagicMock
 
 import pytest
+from sqlalchemy import create_engine, text
+from sqlalchemy.orm import sessionmaker
 
 from triumvir import AlreadyDone, AsyncTriumvir, Conflict, NotPrepared, Refused, Triumvir, Unavailable, Unknown
 from triumvir.values import document
@@ -172,6 +175,36 @@ def test_a_service_can_join(orders, triumvir_fake):
         insert(transaction.id, 2)
         assert placed(orders) == []
     assert placed(orders) == [2]
+
+
+@pytest.mark.parametrize("library", ["sqlite3", "sqlalchemy"])
+@pytest.mark.parametrize("fails", [False, True])
+def test_registered_databases(orders, triumvir_fake, library, fails):
+    is_bare, stock = library == "sqlite3", MagicMock()
+    source = (lambda: sqlite3.connect(orders)) if is_bare else sessionmaker(create_engine(f"sqlite:///{orders}"))
+
+    @Triumvir(databases={"orders": source, "stock": stock}).transaction
+    def place(transaction):
+        for number in (1, 2):
+            with transaction.at("orders") as handle:
+                handle.execute((str if is_bare else text)(f"insert into placed values ({number})"))
+        with transaction.at("stock") as handle:
+            handle.execute("update items …")
+
+    triumvir_fake.fail("commit", Refused("no money") if fails else Conflict("a lock"))
+    with pytest.raises(Refused) if fails else nullcontext():
+        place()
+    assert (placed(orders), stock.commit.call_count) == (([], 0) if fails else ([1, 2], 1))
+
+
+def test_none_is_not_published_silently(triumvir_fake, caplog):
+    def publish(transaction):
+        transaction.add("events", publish=[{"to": "a", "data": None}])
+
+    triumvir.transact(publish)
+    assert "`data` is None" in caplog.text
+    with pytest.raises(TypeError, match="`data` is None"):
+        Triumvir(databases={"orders": MagicMock()}).transact(publish)
 
 
 def test_a_missing_table_is_not_retried(tmp_path, triumvir_fake, caplog):

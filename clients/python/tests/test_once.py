@@ -111,7 +111,7 @@ def test_only_the_first_delivery_that_commits_counts(stack, request, fake):
         failed.place()
     first.place()
     with pytest.raises(AlreadyDone, match=str(key[1])):
-        second.place(client=type(stack.client)(retry_on=[Exception]))
+        second.place(client=stack.new_client(retry_on=[Exception]))
     other = Delivery(stack, ("biller", key[1]))
     other.place()
     assert failed.is_nowhere() and first.is_placed() and second.is_nowhere() and other.is_placed()
@@ -369,7 +369,7 @@ def test_the_forms_of_django(stack):
     atomic, key = triumvir.django.atomic, new_key()
     with atomic(once=key) as transaction:
         pass
-    assert list(transaction.parts) == ["orders", "stock"], "the block with `once` is prepared first"
+    assert list(transaction.parts) == ["orders", "stock"]
     with pytest.raises(AlreadyDone), atomic(once=key):
         pass
     with pytest.raises(TransactionManagementError, match="outermost"), atomic(), atomic(once=new_key()):

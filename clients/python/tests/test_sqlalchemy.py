@@ -1,12 +1,13 @@
 """`Triumvir` with SQLAlchemy."""
 
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 
 import pytest
 from sqlalchemy import create_engine, text, update
+from sqlalchemy.exc import IntegrityError
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, sessionmaker
 
-from triumvir import NotPrepared, Triumvir
+from triumvir import Conflict, NotPrepared, Triumvir
 
 pytestmark = pytest.mark.usefixtures("triumvir_cluster")
 triumvir = Triumvir()
@@ -65,7 +66,7 @@ def engines():
 
 @pytest.mark.parametrize("form", [Session, lambda engine: sessionmaker(engine).begin(), None])
 def test_an_object_of_an_attempt_that_was_rolled_back_is_refused(shop, engines, form):
-    order, failures = Order(number=1, item="book"), [ConnectionError()]
+    order, failures = Order(number=1, item="book"), [Conflict("a lock")]
 
     def place_order(transaction):
         with transaction.at("orders", form(engines["orders"]) if form else nullcontext(kept)) as orders:
@@ -81,7 +82,7 @@ def test_an_object_of_an_attempt_that_was_rolled_back_is_refused(shop, engines, 
 
 
 def test_a_session_that_stays_open_reads_again(shop, engines):
-    failures = [ConnectionError()]
+    failures = [Conflict("a lock")]
 
     @triumvir.transaction
     def take(transaction):
@@ -107,7 +108,7 @@ def test_the_commit_of_a_session_expires_its_objects(shop, engines):
 
 
 def test_a_retry_does_not_drop_an_object_that_was_added_before_it(shop, engines):
-    failures = [ConnectionError()]
+    failures = [Conflict("a lock")]
 
     @triumvir.transaction
     def place_order(transaction):
@@ -123,3 +124,63 @@ def test_a_retry_does_not_drop_an_object_that_was_added_before_it(shop, engines)
         with pytest.raises(NotPrepared, match="Move them into the block"):
             place_order()
     assert (shop.orders(), shop.books()) == ([], 10)
+
+
+@pytest.fixture
+def registered(engines):
+    return Triumvir(databases={name: sessionmaker(engine) for name, engine in engines.items()})
+
+
+def test_existing_functions_share_a_transaction(shop, registered):
+    def create(session, number):
+        with session.begin():
+            session.add(order := Order(number=number, item="book"))
+        return order
+
+    def create_if_absent(session, number):
+        try:
+            session.add(Order(number=number, item="book"))
+            session.commit()
+        except IntegrityError:
+            session.rollback()
+
+    with registered.begin() as transaction:
+        with transaction.at("orders") as orders:
+            first = create(orders, 1)
+        with transaction.at("orders") as orders:
+            orders.expunge(first)
+            create_if_absent(orders, 1)
+            create_if_absent(orders, 2)
+            with suppress(LookupError), orders.begin_nested():
+                create(orders, 3)
+                raise LookupError
+        with suppress(LookupError), transaction.at("orders", savepoint=True) as orders:
+            create_if_absent(orders, 4)
+            raise LookupError
+        with transaction.at("stock") as stock:
+            book = stock.get(Item, "book")
+        book.in_stock -= 1
+        assert shop.orders() == []
+    assert (shop.orders(), shop.books(), book.in_stock) == ([1, 2], 9, 9)
+
+
+def test_a_registered_session_refuses_an_object_of_an_earlier_attempt(shop, registered):
+    order, failures = Order(number=1, item="book"), [Conflict("a lock")]
+
+    def place_order(transaction):
+        with transaction.at("orders") as orders:
+            orders.add(order)
+        if failures:
+            raise failures.pop()
+
+    with pytest.raises(NotPrepared, match="Create or load it inside"):
+        registered.transact(place_order)
+    assert shop.orders() == []
+
+
+@pytest.mark.parametrize("mistake", ["close", "flush"])
+def test_a_registered_session_loses_no_object_silently(shop, registered, mistake):
+    with pytest.raises(NotPrepared), registered.begin() as transaction, transaction.at("orders") as orders:
+        orders.add(Order(number=1, item="book" if mistake == "close" else None))
+        with suppress(Exception):
+            getattr(orders, mistake)()

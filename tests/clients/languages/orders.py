@@ -8,11 +8,12 @@ import psycopg
 from triumvir import Triumvir
 
 number, *ports = sys.argv[1:]
+triumvir = Triumvir(databases={"orders": lambda: psycopg.connect(dbname="orders")})
 
 
-@Triumvir().transaction
+@triumvir.transaction
 def place(transaction):
-    with transaction.at("orders", psycopg.connect(dbname="orders")) as orders:
+    with transaction.at("orders") as orders:
         orders.execute("insert into shared values (%s)", [number])
     for participant, port in zip(["stock", "payments"], ports, strict=True):
         transaction.add(participant, prepared=True)

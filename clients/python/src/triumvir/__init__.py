@@ -1,12 +1,12 @@
 """One transaction over several databases, message brokers and services.
 
-    triumvir = Triumvir()
+    triumvir = Triumvir(databases={"orders": orders_pool, "stock": stock_pool})
 
     @triumvir.transaction
     def place_order(transaction, number, item):
-        with transaction.at("orders", psycopg.connect(dbname="orders")) as orders:
+        with transaction.at("orders") as orders:
             orders.execute("insert into placed_orders values (%s, %s)", [number, item])
-        with transaction.at("stock", psycopg.connect(dbname="stock")) as stock:
+        with transaction.at("stock") as stock:
             stock.execute("update items set in_stock = in_stock - 1 where name = %s", [item])
 
 `AsyncTriumvir` does the same with asyncio, and `triumvir.django.atomic` with Django.
@@ -16,6 +16,9 @@ from .aio import AsyncTransaction, AsyncTriumvir
 from .client import Transaction, Triumvir
 from .errors import AlreadyDone, Conflict, Error, NotPrepared, Refused, Unavailable, Unknown
 from .receiving import message_id
+from .registered.block import Block
+from .registered.driver import Driver
+from .registered.sources import guarded
 from .sagas.aio import AsyncSaga, AsyncSagaHandle, AsyncStep
 from .sagas.attempt import Call
 from .sagas.base import SagaDescription
@@ -28,8 +31,10 @@ __all__ = [
     "AsyncStep",
     "AsyncTransaction",
     "AsyncTriumvir",
+    "Block",
     "Call",
     "Conflict",
+    "Driver",
     "Error",
     "NotPrepared",
     "Refused",
@@ -41,5 +46,6 @@ __all__ = [
     "Triumvir",
     "Unavailable",
     "Unknown",
+    "guarded",
     "message_id",
 ]

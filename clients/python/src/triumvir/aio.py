@@ -2,23 +2,23 @@
 
 from __future__ import annotations
 
-import asyncio
-import functools
 import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from typing import TYPE_CHECKING, Any, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar, overload
 
 from . import drivers
 from .base import Client
+from .context import inside
 from .decorating import Work, check_function, finished
 from .drivers.inbox import claim
-from .exchange import IsConnected, Outcome, Pause, Request
+from .exchange import Outcome
 from .receiving import Once
+from .registered.block import REGISTERED, Block
 from .sagas.data import Duration
 from .steps import Steps, clean_up, run_async
-from .streams import Streams
-from .transaction import Branches, Isolation, Visit, inside
+from .transaction import Branches, Isolation
+from .visit import Lock, Terms, Visit, named
 
 if TYPE_CHECKING:
     from typing_extensions import Concatenate, ParamSpec
@@ -39,6 +39,18 @@ class AsyncTransaction(Branches):
         super().__init__(of.id, of.first_attempt, of.parts, of.results, of._state)
         self._client = client
 
+    @overload
+    def at(
+        self,
+        participant: str,
+        *,
+        isolation: Isolation | None = None,
+        savepoint: bool = False,
+        once: Once | None = None,
+        lock: Lock = (),
+    ) -> AbstractAsyncContextManager[Any]: ...
+
+    @overload
     def at(
         self,
         participant: str,
@@ -47,21 +59,46 @@ class AsyncTransaction(Branches):
         isolation: Isolation | None = None,
         savepoint: bool = False,
         once: Once | None = None,
-    ) -> AbstractAsyncContextManager[C]:
-        """Works in a database. Write `async with transaction.at("orders", X) as c:` in place of `async with X as c:`.
+        lock: Lock = (),
+    ) -> AbstractAsyncContextManager[C]: ...
 
-        X is a connection from a pool of asyncpg, an asynchronous connection of psycopg, or an asynchronous
-        connection or session of SQLAlchemy. Everything else is as in `Transaction.at`.
-        """
-        return self._client._visit(Visit(self, participant, isolation, savepoint, once), connection)
+    def at(
+        self,
+        participant: str,
+        connection: AbstractAsyncContextManager[Any] = REGISTERED,
+        *,
+        isolation: Isolation | None = None,
+        savepoint: bool = False,
+        once: Once | None = None,
+        lock: Lock = (),
+    ) -> AbstractAsyncContextManager[Any]:
+        """Works in a database: `async with transaction.at("orders") as orders:`. See `Transaction.at`."""
+        client = self._client
+        if connection is not REGISTERED:
+            return client._visit(Visit(self, participant, isolation, savepoint, once, lock), connection)
+        terms = Terms(self, participant, isolation, savepoint, once, lock)
+        return Block(terms, client._hold, is_async=True)._async_entered()
+
+    async def run(self, function: Callable[P, Awaitable[R]], *args: P.args, **kwargs: P.kwargs) -> R:
+        """Calls a function in another task, so that its nested calls join this transaction."""
+        with self._state.watch("a nested transaction"), inside(self):
+            return await function(*args, **kwargs)
+
+
+class Decorator(Protocol):
+    @overload
+    def __call__(
+        self, work: Callable[Concatenate[AsyncTransaction, P], Awaitable[R]]
+    ) -> Callable[P, Coroutine[Any, Any, R]]: ...
+
+    @overload
+    def __call__(
+        self, work: Callable[Concatenate[S, AsyncTransaction, P], Awaitable[R]]
+    ) -> Callable[Concatenate[S, P], Coroutine[Any, Any, R]]: ...
 
 
 class AsyncTriumvir(Client):
     """A client of a cluster. All tasks and event loops can share it. Its methods are those of `Triumvir`."""
-
-    @functools.cached_property
-    def _streams(self) -> Streams:
-        return Streams(self._credentials)
 
     @overload
     def transaction(
@@ -73,12 +110,23 @@ class AsyncTriumvir(Client):
         self, work: Callable[Concatenate[S, AsyncTransaction, P], Awaitable[R]]
     ) -> Callable[Concatenate[S, P], Coroutine[Any, Any, R]]: ...
 
-    def transaction(self, work: Callable[..., Any]) -> Callable[..., Any]:
-        """Decorates a function or a method whose work is committed everywhere, or nowhere. See `transact`."""
+    @overload
+    def transaction(self, *, databases: Sequence[str]) -> Decorator: ...
+
+    def transaction(self, work: Callable[..., Any] | None = None, *, databases: Sequence[str] = ()) -> Any:
+        """Decorates a function or a method whose work is committed everywhere, or nowhere. See `transact`.
+
+        With `databases`, nothing is committed unless the work has a block at each of them.
+        """
+        if work is None:
+            return lambda work: self._decorate(work, named(databases))
+        return self._decorate(work, named(databases))
+
+    def _decorate(self, work: Callable[..., Any], databases: set[str]) -> Callable[..., Any]:
         function = Work(work, is_async=True)
 
         async def transacted(*args: Any, **kwargs: Any) -> Any:
-            return await self.transact(function.bind(args, kwargs))
+            return await self.transact(function.bind(args, kwargs, databases))
 
         return function.wraps(transacted)
 
@@ -107,13 +155,17 @@ class AsyncTriumvir(Client):
                 return result
 
     @asynccontextmanager
-    async def begin(self, first_attempt: str | None = None) -> AsyncIterator[AsyncTransaction]:
+    async def begin(
+        self, first_attempt: str | None = None, *, databases: Sequence[str] = ()
+    ) -> AsyncIterator[AsyncTransaction]:
         """One attempt: a block whose work is committed at its end. After `Conflict`, the caller can try it again."""
         if outer := await self._run(self._outer(can_wait=True)):
             with outer._state.watch("a nested transaction"):
+                outer._state.expected |= named(databases)
                 yield AsyncTransaction(self, outer)
             return
         async with self._attempt(first_attempt) as transaction:
+            transaction._state.expected |= named(databases)
             yield transaction
         await run_async(self._call_hooks(transaction))
 
@@ -136,10 +188,6 @@ class AsyncTriumvir(Client):
         The cluster forgets the outcome after an hour. Then the answer is `expired`.
         """
         return await self._run(self._cluster.abort(txn, participants, self._cluster.patience))
-
-    def close(self) -> None:
-        """Closes the connections. The next call opens new ones."""
-        self._streams.close()
 
     @asynccontextmanager
     async def _attempt(self, first_attempt: str | None) -> AsyncIterator[AsyncTransaction]:
@@ -168,23 +216,14 @@ class AsyncTriumvir(Client):
     async def _branch(self, visit: Visit, connection: AbstractAsyncContextManager[C]) -> AsyncIterator[C]:
         async with connection as opened:
             visit.opened(connection, opened)
-            branch = drivers.branch(opened, visit, await self._run(self._cluster.check(visit.participant)))
+            branch = drivers.branch(opened, visit, (await self._run(self._cluster.check(visit.participant))).kind)
             async with branch.async_block():
                 if visit.once or visit.inside_once:
                     await self._run(claim(branch, self._cluster))
                 yield opened
 
     async def _run(self, steps: Steps[R]) -> R:
-        return await run_async(steps, self._do)
-
-    def _do(self, step: Any) -> Any:
-        if isinstance(step, Request):
-            return self._streams.send(step)
-        if isinstance(step, IsConnected):
-            return self._streams.is_connected(step.replica)
-        if isinstance(step, Pause):
-            return asyncio.sleep(step.seconds)
-        return step
+        return await run_async(steps)
 
 
 async def awaited(result: Awaitable[R]) -> R:

@@ -6,12 +6,13 @@ import logging
 import random
 import re
 import time
+import traceback
 from collections.abc import Iterator, Sequence
 
 from .errors import AlreadyDone, Conflict, Unavailable, Unknown
-from .exchange import PAUSE, PAUSE_MAX, Cluster, Pause
-from .steps import Steps
-from .transaction import Branches
+from .exchange import PAUSE, PAUSE_MAX, Cluster
+from .steps import Pause, Steps
+from .transaction import Branches, State
 
 log = logging.getLogger("triumvir")
 
@@ -20,7 +21,11 @@ log = logging.getLogger("triumvir")
 PASSING = re.compile("08|40|53|57P0[123]|55P03")
 # The same in MariaDB and MySQL, where most errors have only the SQLSTATE HY000. Those from 2000 are the driver's.
 PASSING_NUMBERS = {1020, 1040, 1053, 1205, 1213, 1402, 1613, 1614, 1927, 2002, 2003, 2006, 2013, 2055, 3572, 4031}
+# Those of both that say that a connection is lost, or cannot be opened.
+LOST = re.compile("08|57P0[123]")
+LOST_NUMBERS = {1053, 1927, 2002, 2003, 2006, 2013, 2055, 4031}
 MYSQL_DRIVERS = ("pymysql", "MySQLdb", "asyncmy")
+DRIVERS = (*MYSQL_DRIVERS, "psycopg", "asyncpg", "pg8000", "pgdb", "sqlalchemy.", "django.db.")
 # Drivers report a wrong password like a lost connection. But it does not pass.
 HOPELESS = re.compile(
     'password authentication failed|no password supplied|no pg_hba.conf entry|(role|database) ".*" does not exist'
@@ -44,7 +49,9 @@ class Attempts:
 
     def begin(self, transaction: Branches) -> None:
         if self.last:
-            transaction._state.owed = self.last._state.owed | self.last._state.brought
+            before = self.last._state
+            transaction._state.owed = before.owed | before.brought
+            transaction._state.may_be_prompt = before.may_be_prompt and not before.is_late
         self.last = transaction
 
     def wait_after(self, error: Exception) -> Steps[None]:
@@ -54,7 +61,8 @@ class Attempts:
             raise error
         if isinstance(error, AlreadyDone):
             raise error
-        if time.monotonic() > self._until or not (isinstance(error, self._retry_on) or may_pass(error)):
+        state = self.last._state if self.last else State(self._cluster)
+        if time.monotonic() > self._until or not (isinstance(error, self._retry_on) or may_pass(error, state)):
             raise error
         log.warning("doing the work again: %s", error)
         away = [name for cause in causes(error) if isinstance(cause, Unavailable) for name in cause.participants]
@@ -67,19 +75,28 @@ class Attempts:
                 raise error
 
 
-def may_pass(error: BaseException) -> bool:
+def may_pass(error: BaseException, state: State) -> bool:
     """Whether the same work may succeed later. The innermost error with a code decides."""
     chain = list(causes(error))
     if isinstance(error, Conflict) or any(isinstance(one, Unavailable) and one.participants for one in chain):
         return True
+    if has_any(chain, state.refused_locks):
+        return False
+    is_ours = has_any(chain, state.database_errors)
+    # The package does not see how the application opens and uses a connection that it passes to `at`.
+    may_be_ours = is_ours or bool(state.visited) or not state.is_strict
     for cause in reversed(chain):
         if number := mysql_number(cause):
-            return number in PASSING_NUMBERS
-        if state := sqlstate(cause):
-            return bool(PASSING.match(state)) and not is_wrong_statement(cause)
+            return number in PASSING_NUMBERS and (may_be_ours or number not in LOST_NUMBERS)
+        if code := sqlstate(cause):
+            return bool(PASSING.match(code)) and not is_wrong_statement(cause) and (may_be_ours or not LOST.match(code))
         if type(cause).__module__ == "sqlite3":
             return "is locked" in str(cause)
-    return any(map(is_lost_connection, chain))
+    return any(is_lost_connection(one) and (is_ours or (may_be_ours and is_from_driver(one))) for one in chain)
+
+
+def has_any(chain: list[BaseException], errors: list[BaseException]) -> bool:
+    return not set(map(id, chain)).isdisjoint(map(id, errors))
 
 
 def causes(error: BaseException | None) -> Iterator[BaseException]:
@@ -110,3 +127,11 @@ def is_lost_connection(error: BaseException) -> bool:
     # PEP 249 gives this class the same name in every driver.
     names = {base.__name__ for base in type(error).__mro__}
     return ("OperationalError" in names or isinstance(error, ConnectionError)) and not HOPELESS.search(str(error))
+
+
+def is_from_driver(error: BaseException) -> bool:
+    """Not from another socket of the application. asyncpg lets the errors of its socket pass as they are."""
+    if isinstance(error, ConnectionError):
+        modules = [frame.f_globals.get("__name__", "") for frame, _ in traceback.walk_tb(error.__traceback__)]
+        return any(module.startswith(("asyncpg", "pg8000")) for module in modules)
+    return any(base.__module__.startswith(DRIVERS) for base in type(error).__mro__)

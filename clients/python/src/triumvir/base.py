@@ -5,19 +5,24 @@ from __future__ import annotations
 import logging
 import os
 import threading
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
+from typing import Any
 
 from .attempts import Attempts
+from .connections import Connections
+from .context import Entry, around, check_joins, inside
 from .credentials import Credentials
 from .drivers.inbox import count_abort
 from .errors import Conflict, Error, Refused, Unavailable, Unknown
-from .exchange import ABORT_PATIENCE, Cluster, Pause
-from .ids import checked_id
+from .exchange import ABORT_PATIENCE, Cluster
+from .ids import checked_id, checked_name
+from .registered import held, sources
 from .sagas.release import release
 from .sagas.requests import Requests
-from .steps import Steps
-from .transaction import Branches, Phase, State, around, inside
+from .steps import Pause, Steps
+from .transaction import Branches, Phase, State
+from .visit import Terms
 
 log = logging.getLogger("triumvir")
 
@@ -32,6 +37,7 @@ class Client:
         replicas: Sequence[str] | None = None,
         credentials: str | os.PathLike[str] | None = None,
         *,
+        databases: Mapping[str, Any] | None = None,
         retry_on: Sequence[type[Exception]] = (),
         patience: float = 60.0,
     ) -> None:
@@ -41,56 +47,92 @@ class Client:
           `TRIUMVIR_REPLICAS`, or those of `triumvir dev`.
         - `credentials`: the directory with the certificate of this application, if the cluster is encrypted. By
           default the one in `TRIUMVIR_CREDENTIALS`.
+        - `databases`: by participant, where `at` takes its connection from: a pool, an engine or a sessionmaker of
+          SQLAlchemy, or a function that connects.
         - `retry_on`: errors after which `transact` does the work again, in addition to deadlocks, lock timeouts and
           lost connections.
         - `patience`: for how many seconds a call that fails is repeated.
         """
-        self._cluster = Cluster(replicas, patience)
+        self._cluster = Cluster(replicas, patience, Connections(Credentials(credentials)))
         self._sagas = Requests(self._cluster)
-        self._credentials = Credentials(credentials)
+        self._databases = {checked_name(name): sources.register(name, one) for name, one in (databases or {}).items()}
         self._retry_on = tuple(retry_on)
 
     def independent(self) -> AbstractContextManager[None]:
         """A `with` block in which transactions commit by themselves, and do not join the one around it."""
         return inside(None)
 
+    def close(self) -> None:
+        """Closes the connections to the cluster. The next call opens new ones."""
+        self._cluster.connections.close()
+
     def _attempts(self) -> Attempts:
         return Attempts(self._cluster, self._retry_on)
 
     def _outer(self, *, can_wait: bool) -> Steps[Branches | None]:
         """The transaction to join. A task that starts while that commits learns its outcome first."""
-        while (outer := around(self._cluster.replicas)) and outer._state.phase == "committing":
-            if not can_wait and outer._state.runner[0] == threading.get_ident():
+        while (entry := (yield from self._around())) and entry.transaction._state.phase == "committing":
+            if not can_wait and entry.transaction._state.runner[0] == threading.get_ident():
                 break
             yield Pause(0.005)
-        return outer
+        if not entry:
+            return None
+        check_joins(entry, is_strict=bool(self._databases))
+        return entry.transaction
+
+    def _around(self) -> Steps[Entry | None]:
+        for entry in list(around()):
+            if not isinstance(entry, Entry) or (yield from self._cluster.is_same(entry.transaction._state.cluster)):
+                return entry
+        return None
+
+    def _state(self) -> State:
+        return State(self._cluster, is_strict=bool(self._databases))
 
     def _new(self, first_attempt: str | None) -> Steps[Branches]:
         first_attempt = first_attempt and checked_id(first_attempt)
-        txn = yield from self._cluster.draw()
-        return Branches(txn, first_attempt or txn, _state=State(self._cluster.replicas))
+        txn, state = (yield from self._cluster.draw()), self._state()
+        # An earlier attempt may have failed because its PREPARE was slow.
+        state.may_be_prompt = not first_attempt
+        return Branches(txn, first_attempt or txn, {}, {}, state)
 
     def _foreign(self, txn: str) -> Branches:
-        txn = checked_id(txn)
-        return Branches(txn, txn, _state=State(self._cluster.replicas, is_foreign=True))
+        txn, state = checked_id(txn), self._state()
+        state.is_foreign = True
+        return Branches(txn, txn, {}, {}, state)
+
+    def _hold(self, terms: Terms) -> held.Held:
+        """The branch at a registered database. The fake has its own."""
+        return held.Held(terms, self._source(terms.participant))
+
+    def _source(self, participant: str) -> Any:
+        if participant not in self._databases:
+            raise ValueError(
+                f"{participant} is not registered: give the client `databases={{{participant!r}: …}}`, or pass a "
+                "connection to `at`"
+            )
+        return self._databases[participant]
 
     def _commit(self, transaction: Branches) -> Steps[None]:
         state = transaction._state
+        if not (state.failure or state.running):
+            yield from held.flush_all(state)
         state.seal()
         try:
             yield from self._start_sagas(transaction)
+            yield from held.prepare_all(state)
+        except BaseException as error:
+            state.phase = "aborted"
+            raise_if_taken_for_dead(state, error)
+            raise
+        try:
             yield from self._cluster.commit(transaction)
         except Error as error:
             state.phase = "unknown" if isinstance(error, Unknown) else "aborted"
             # After a conflict, the cluster has told the databases. Without an answer, it would not hear the abort.
             if isinstance(error, Conflict) or (isinstance(error, Unknown) and not error.answer):
                 state.needs_abort = False
-            has_rivals = state.once or state.starts
-            if has_rivals and type(error) is Refused and error.answer.get("cause") and not error.participant:
-                # Aborted on request: another delivery or start took this one for dead. A retry learns how that ends.
-                if state.once:
-                    count_abort(state.once[1])
-                raise Conflict(str(error), error.answer) from None
+            raise_if_taken_for_dead(state, error)
             raise
         state.phase = "committed"
 
@@ -102,7 +144,7 @@ class Client:
                 saga = yield from self._sagas.start(name, input, transaction.id)
             except Unknown as error:
                 raise Unavailable(f"nothing is committed: the start of {name} had no answer") from error
-            if saga["transaction"] == transaction.id and not transaction.parts:
+            if saga["transaction"] == transaction.id and not (transaction.parts or state.held):
                 # Only a request with `step` commits without parts.
                 state.result = state.result or "null"
 
@@ -110,6 +152,7 @@ class Client:
         """Lets the databases roll back what they have prepared. Without this they do it after 30 seconds."""
         state = transaction._state
         try:
+            yield from held.abandon_all(state)
             if state.phase in ("committing", "committed"):
                 yield from self._find_outcome(transaction, error)
             elif state.may_be_bound or (state.needs_abort and (state.prepared or transaction.prepared())):
@@ -132,12 +175,20 @@ class Client:
             tell(error, transaction, "its commit was interrupted")
 
     def _call_hooks(self, transaction: Branches) -> Steps[None]:
-        try:
-            for hook in transaction._state.hooks:
+        """Calls all of them, and then raises the first error."""
+        errors = []
+        for hook in transaction._state.hooks:
+            try:
                 yield hook()
-        except BaseException as error:
-            tell(error, transaction, "a function for on_commit has failed")
-            raise
+            except BaseException as error:
+                tell(error, transaction, "a function for on_commit has failed")
+                if not isinstance(error, Exception):
+                    raise
+                errors.append(error)
+        for later in errors[1:]:
+            log.warning("another function for on_commit has failed", exc_info=later)
+        if errors:
+            raise errors[0]
 
     def _abort(self, transaction: Branches, error: BaseException) -> Steps[str]:
         state = transaction._state
@@ -152,6 +203,17 @@ class Client:
                 raise
         # One of the names that were given to `add` may be wrong.
         return (yield from self._cluster.abort(transaction.id, own, patience, step))
+
+
+def raise_if_taken_for_dead(state: State, error: BaseException) -> None:
+    """The cluster, another delivery or another start may have aborted it for being slow. A retry can succeed."""
+    if not (isinstance(error, Refused) and error.answer.get("cause") and not error.participant):
+        return
+    state.is_late = state.is_prompt
+    if type(error) is Refused and (state.is_prompt or state.once or state.starts):
+        if state.once:
+            count_abort(state.once[1])
+        raise Conflict(str(error), error.answer) from None
 
 
 def tell(error: BaseException, transaction: Branches, what: str) -> None:

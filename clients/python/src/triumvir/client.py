@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
-import functools
-import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
-from typing import TYPE_CHECKING, Any, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar, overload
 
 from . import drivers
 from .base import Client
-from .connections import Connections
+from .context import inside
 from .decorating import Work, check_function, finished
 from .drivers.inbox import claim
-from .exchange import IsConnected, Outcome, Pause, Request
+from .exchange import Outcome
 from .receiving import Once
+from .registered.block import REGISTERED, Block
 from .sagas.data import Duration
 from .steps import Steps, run
-from .transaction import Branches, Isolation, Visit, inside
+from .transaction import Branches, Isolation
+from .visit import Lock, Terms, Visit, named
 
 if TYPE_CHECKING:
     from typing_extensions import Concatenate, ParamSpec
@@ -38,6 +38,18 @@ class Transaction(Branches):
         super().__init__(of.id, of.first_attempt, of.parts, of.results, of._state)
         self._client = client
 
+    @overload
+    def at(
+        self,
+        participant: str,
+        *,
+        isolation: Isolation | None = None,
+        savepoint: bool = False,
+        once: Once | None = None,
+        lock: Lock = (),
+    ) -> AbstractContextManager[Any]: ...
+
+    @overload
     def at(
         self,
         participant: str,
@@ -46,29 +58,58 @@ class Transaction(Branches):
         isolation: Isolation | None = None,
         savepoint: bool = False,
         once: Once | None = None,
-    ) -> AbstractContextManager[C]:
-        """Works in a database. Write `with transaction.at("orders", X) as c:` in place of `with X as c:`.
+        lock: Lock = (),
+    ) -> AbstractContextManager[C]: ...
 
-        X is a connection of psycopg, psycopg2, PyMySQL or mysqlclient, or a connection or a session of SQLAlchemy.
+    def at(
+        self,
+        participant: str,
+        connection: AbstractContextManager[Any] = REGISTERED,
+        *,
+        isolation: Isolation | None = None,
+        savepoint: bool = False,
+        once: Once | None = None,
+        lock: Lock = (),
+    ) -> AbstractContextManager[Any]:
+        """Works in a database that is registered with the client: `with transaction.at("orders") as orders:`.
+
         What the block does is committed together with the whole transaction. An error in it rolls back all of that,
-        even if it is caught. With `savepoint`, it rolls back only this block.
+        even if it is caught. With `savepoint`, it rolls back only this block. All blocks at one database share a
+        connection, and are prepared at the end of the transaction.
 
         With `once=(consumer, id)`, the whole transaction commits at most once for this message. If one has committed
-        already, `AlreadyDone` is raised. Give it to the first block.
+        already, `AlreadyDone` is raised. Give it to the first block. `lock` has `LOCK TABLE` statements, which run
+        before PostgreSQL takes the snapshot.
+
+        With a `connection`, this is the only block at its database, and is prepared at its own end. Write
+        `with transaction.at("orders", X) as c:` in place of `with X as c:`.
         """
-        return self._client._visit(Visit(self, participant, isolation, savepoint, once), connection)
+        client = self._client
+        if connection is not REGISTERED:
+            return client._visit(Visit(self, participant, isolation, savepoint, once, lock), connection)
+        terms = Terms(self, participant, isolation, savepoint, once, lock)
+        return Block(terms, client._hold, is_async=False)._entered()
+
+    def run(self, function: Callable[P, R], *args: P.args, **kwargs: P.kwargs) -> R:
+        """Calls a function in another thread, so that its nested calls join this transaction."""
+        with self._state.watch("a nested transaction"), inside(self):
+            return finished(function(*args, **kwargs))
 
     def on_commit(self, function: Callable[[], object]) -> None:
         check_function(function, is_async=False)
         super().on_commit(function)
 
 
+class Decorator(Protocol):
+    @overload
+    def __call__(self, work: Callable[Concatenate[Transaction, P], R]) -> Callable[P, R]: ...
+
+    @overload
+    def __call__(self, work: Callable[Concatenate[S, Transaction, P], R]) -> Callable[Concatenate[S, P], R]: ...
+
+
 class Triumvir(Client):
     """A client of a cluster. Threads and forked processes can share it."""
-
-    @functools.cached_property
-    def _connections(self) -> Connections:
-        return Connections(self._credentials)
 
     @overload
     def transaction(self, work: Callable[Concatenate[Transaction, P], R]) -> Callable[P, R]: ...
@@ -76,10 +117,21 @@ class Triumvir(Client):
     @overload
     def transaction(self, work: Callable[Concatenate[S, Transaction, P], R]) -> Callable[Concatenate[S, P], R]: ...
 
-    def transaction(self, work: Callable[..., Any]) -> Callable[..., Any]:
-        """Decorates a function or a method whose work is committed everywhere, or nowhere. See `transact`."""
+    @overload
+    def transaction(self, *, databases: Sequence[str]) -> Decorator: ...
+
+    def transaction(self, work: Callable[..., Any] | None = None, *, databases: Sequence[str] = ()) -> Any:
+        """Decorates a function or a method whose work is committed everywhere, or nowhere. See `transact`.
+
+        With `databases`, nothing is committed unless the work has a block at each of them.
+        """
+        if work is None:
+            return lambda work: self._decorate(work, named(databases))
+        return self._decorate(work, named(databases))
+
+    def _decorate(self, work: Callable[..., Any], databases: set[str]) -> Callable[..., Any]:
         function = Work(work, is_async=False)
-        return function.wraps(lambda *args, **kwargs: self.transact(function.bind(args, kwargs)))
+        return function.wraps(lambda *args, **kwargs: self.transact(function.bind(args, kwargs, databases)))
 
     def transact(self, work: Callable[Concatenate[Transaction, P], R], *args: P.args, **kwargs: P.kwargs) -> R:
         """Calls `work` with a new transaction, and commits what it has done: everywhere, or nowhere.
@@ -104,13 +156,15 @@ class Triumvir(Client):
                 return result
 
     @contextmanager
-    def begin(self, first_attempt: str | None = None) -> Iterator[Transaction]:
+    def begin(self, first_attempt: str | None = None, *, databases: Sequence[str] = ()) -> Iterator[Transaction]:
         """One attempt: a block whose work is committed at its end. After `Conflict`, the caller can try it again."""
         if outer := self._run(self._outer(can_wait=False)):
             with outer._state.watch("a nested transaction"):
+                outer._state.expected |= named(databases)
                 yield Transaction(self, outer)
             return
         with self._attempt(first_attempt) as transaction:
+            transaction._state.expected |= named(databases)
             yield transaction
         run(self._call_hooks(transaction))
 
@@ -133,10 +187,6 @@ class Triumvir(Client):
         The cluster forgets the outcome after an hour. Then the answer is `expired`.
         """
         return self._run(self._cluster.abort(txn, participants, self._cluster.patience))
-
-    def close(self) -> None:
-        """Closes the connections. The next call opens new ones."""
-        self._connections.close()
 
     @contextmanager
     def _attempt(self, first_attempt: str | None) -> Iterator[Transaction]:
@@ -164,20 +214,11 @@ class Triumvir(Client):
     def _branch(self, visit: Visit, connection: AbstractContextManager[C]) -> Iterator[C]:
         with connection as opened:
             visit.opened(connection, opened)
-            branch = drivers.branch(opened, visit, self._run(self._cluster.check(visit.participant)))
+            branch = drivers.branch(opened, visit, self._run(self._cluster.check(visit.participant)).kind)
             with branch.block():
                 if visit.once or visit.inside_once:
                     self._run(claim(branch, self._cluster))
                 yield opened
 
     def _run(self, steps: Steps[R]) -> R:
-        return run(steps, self._do)
-
-    def _do(self, step: Any) -> Any:
-        if isinstance(step, Request):
-            return self._connections.send(step)
-        if isinstance(step, IsConnected):
-            return self._connections.is_connected(step.replica)
-        if isinstance(step, Pause):
-            return time.sleep(step.seconds)
-        return step
+        return run(steps)

@@ -1,98 +1,122 @@
-"""Sends requests to replicas, and keeps the connections."""
+"""Sends requests to replicas with `http.client`, and keeps the connections.
+
+Each request runs in a thread of its own, so that the caller can ask a second replica meanwhile. That also serves
+asyncio, for which the standard library has no HTTP client.
+"""
 
 from __future__ import annotations
 
 import os
 import select
-import socket
+from collections.abc import Mapping
+from concurrent.futures import Future
 from contextlib import suppress
+from dataclasses import dataclass
+from http.client import HTTPConnection, HTTPException, HTTPSConnection
 
+from . import background
 from .credentials import Credentials
-from .exchange import Answer, NoAnswer, Request
-from .messages import ANSWER_TIMEOUT, CONNECT_TIMEOUT, LINE_MAX, address, decode, encode
-from .steps import run
+
+# How long a replica may take to accept a connection, and to answer: it gives up after 10 seconds itself.
+CONNECT_TIMEOUT = 3.0
+ANSWER_TIMEOUT = 15.0
 
 
-class Connection:
-    def __init__(self, replica: str, credentials: Credentials) -> None:
-        tls, (host, port) = credentials.context(), address(replica)
-        plain = socket.create_connection((host, port), CONNECT_TIMEOUT)
-        plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self._socket = tls.wrap_socket(plain, server_hostname=host) if tls else plain
-        self._socket.settimeout(ANSWER_TIMEOUT)
-        self._reader = self._socket.makefile("rb")
+class NoAnswer(Exception):
+    """A replica has sent no answer. It may have received the request, if that `was_sent`."""
 
-    def ask(self, request: Request) -> tuple[Answer, bool]:
-        self._socket.sendall(encode(request))
-        return run(decode(lambda: self._reader.readline(LINE_MAX), self._exactly, self._reader.read))
+    def __init__(self, reason: str, *, was_sent: bool = True) -> None:
+        super().__init__(reason)
+        self.was_sent = was_sent
 
-    def is_closed(self) -> bool:
-        """Between two requests, the end is all that there can be to read."""
-        if not hasattr(select, "poll"):
-            return bool(select.select([self._socket], [], [], 0)[0])
-        poll = select.poll()
-        poll.register(self._socket, select.POLLIN)
-        return bool(poll.poll(0))
 
-    def close(self) -> None:
-        self._reader.close()
-        self._socket.close()
+@dataclass(frozen=True)
+class Request:
+    """A request to one replica."""
 
-    def _exactly(self, size: int) -> bytes:
-        data = self._reader.read(size)
-        if len(data) != size:
-            raise ConnectionError("the answer is incomplete")
-        return data
+    replica: str
+    path: str
+    body: bytes
+    headers: Mapping[str, str]
+    method: str = "POST"
+    timeout: float = ANSWER_TIMEOUT
+
+
+@dataclass(frozen=True)
+class Answer:
+    status: int
+    body: bytes
 
 
 class Connections:
-    """Connections that several threads may use."""
+    """Connections that all threads, tasks and forked processes may use."""
 
     def __init__(self, credentials: Credentials) -> None:
         self._credentials = credentials
         self._process = os.getpid()
-        self._idle: dict[str, list[Connection]] = {}
+        self._idle: dict[str, list[HTTPConnection]] = {}
+
+    def start(self, request: Request) -> Future[Answer]:
+        return background.submit(lambda: self.send(request))
 
     def send(self, request: Request) -> Answer:
-        """Sends a request. Raises `NoAnswer` if the answer does not arrive."""
+        """Raises `NoAnswer` if the answer does not arrive."""
         connection = self._take(request.replica)
         try:
-            connection = connection or Connection(request.replica, self._credentials)
+            connection = connection or self._open(request.replica)
+            connection.sock.settimeout(request.timeout)
             # Only once: after a failure, the caller must know that the replica may have received the request.
-            return self._ask(connection, request)
-        except (OSError, ValueError) as error:
+            connection.request(request.method, request.path, request.body, request.headers)
+            response = connection.getresponse()
+            answer = Answer(response.status, response.read())
+        except (OSError, ValueError, HTTPException) as error:
+            if connection:
+                connection.close()
             raise NoAnswer(f"{error!r:.200}", was_sent=connection is not None) from error
+        if connection.sock:
+            self._kept(request.replica).append(connection)
+        return answer
 
     def is_connected(self, replica: str) -> bool:
         if connection := self._take(replica):
-            self._idle.setdefault(replica, []).append(connection)
+            self._kept(replica).append(connection)
         return connection is not None
 
     def close(self) -> None:
         for idle in list(self._idle.values()):
-            while idle:
-                idle.pop().close()
+            with suppress(IndexError):
+                while True:
+                    idle.pop().close()
 
-    def _take(self, replica: str) -> Connection | None:
-        """A kept connection that the replica has not closed."""
+    def _open(self, replica: str) -> HTTPConnection:
+        if tls := self._credentials.context():
+            connection: HTTPConnection = HTTPSConnection(replica, timeout=CONNECT_TIMEOUT, context=tls)
+        else:
+            connection = HTTPConnection(replica, timeout=CONNECT_TIMEOUT)
+        connection.connect()
+        return connection
+
+    def _kept(self, replica: str) -> list[HTTPConnection]:
         if self._process != os.getpid():
             # The connections belong to the process that has forked this one.
             self._idle, self._process = {}, os.getpid()
-        idle = self._idle.setdefault(replica, [])
+        return self._idle.setdefault(replica, [])
+
+    def _take(self, replica: str) -> HTTPConnection | None:
+        """A kept connection that the replica has not closed."""
+        idle = self._kept(replica)
         # Another thread can take the last one at any time.
         with suppress(IndexError):
-            while (connection := idle.pop()).is_closed():
+            while is_closed(connection := idle.pop()):
                 connection.close()
             return connection
         return None
 
-    def _ask(self, connection: Connection, request: Request) -> Answer:
-        is_kept = False
-        try:
-            answer, is_kept = connection.ask(request)
-        finally:
-            if is_kept:
-                self._idle.setdefault(request.replica, []).append(connection)
-            else:
-                connection.close()
-        return answer
+
+def is_closed(connection: HTTPConnection) -> bool:
+    """Between two requests, the end is all that there can be to read."""
+    if not hasattr(select, "poll"):
+        return bool(select.select([connection.sock], [], [], 0)[0])
+    poll = select.poll()
+    poll.register(connection.sock, select.POLLIN)
+    return bool(poll.poll(0))

@@ -16,7 +16,7 @@ class Credentials:
 
     def context(self) -> ssl.SSLContext | None:
         """What a new connection needs, or `None` without encryption. Certificates are replaced while programs run."""
-        folder = self._folder or os.environ.get("TRIUMVIR_CREDENTIALS") or os.environ.get("CREDENTIALS")
+        folder = self._folder or os.environ.get("TRIUMVIR_CREDENTIALS") or older()
         if not folder:
             return None
         authority, certificate, key = (Path(folder, name) for name in ("ca.crt", "tls.crt", "tls.key"))
@@ -26,3 +26,9 @@ class Credentials:
         context = ssl.create_default_context(cafile=authority)
         context.load_cert_chain(certificate, key)
         return context
+
+
+def older() -> str | None:
+    """The variable `CREDENTIALS`, unless the application has its own of this name, which may be a secret."""
+    folder = os.environ.get("CREDENTIALS")
+    return folder if folder and os.path.isfile(os.path.join(folder, "ca.crt")) else None

@@ -48,8 +48,12 @@ class Work:
         names = list(self._signature.parameters) if self._signature else []
         self._place = 1 if names[:1] in (["self"], ["cls"]) else 0
 
-    def bind(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Callable[[Any], Any]:
-        return lambda transaction: self._function(*args[: self._place], transaction, *args[self._place :], **kwargs)
+    def bind(self, args: tuple[Any, ...], kwargs: dict[str, Any], databases: set[str]) -> Callable[[Any], Any]:
+        def work(transaction: Any) -> Any:
+            transaction._state.expected |= databases
+            return self._function(*args[: self._place], transaction, *args[self._place :], **kwargs)
+
+        return work
 
     def wraps(self, wrapper: F) -> F:
         """Gives `wrapper` the name and the other parameters of the function. Web frameworks read them."""

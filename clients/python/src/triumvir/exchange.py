@@ -1,142 +1,92 @@
-"""What a client asks the cluster, and what the answers mean.
-
-Nothing here does I/O. Each method of `Cluster` is a generator that yields what to do next: send a request, or
-pause. The clients do that, and send the answer back or throw `NoAnswer`.
-"""
+"""What a client asks the cluster, and what the answers mean."""
 
 from __future__ import annotations
 
 import json
 import logging
-import random
-import sys
-import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from importlib import import_module
-from typing import Any, Literal
-from urllib.parse import quote
+from typing import TYPE_CHECKING, Any, Literal
 
+from .connections import Connections
 from .errors import Conflict, Error, Refused, Unavailable, Unknown
 from .ids import Clock, checked_id
 from .replicas import Replicas
+from .sending import AWAY, Exchange, Reply, Sending, explain, maybe_applied
 from .steps import Steps
-from .transaction import Branches
 from .values import document
 
-Call = Literal["begin", "commit", "abort", "claim", "describe", "change"]
-"""The last three are about sagas."""
+if TYPE_CHECKING:
+    from .transaction import Branches
+
 Outcome = Literal["aborted", "committed", "expired"]
 # What the status of the answer to an abort says.
 OUTCOMES: dict[int, Outcome] = {200: "aborted", 409: "committed", 410: "expired"}
-# The statuses with which the answer to a commit states the outcome.
-DECIDED = (200, 202, 409)
-# A field that tells the answer of a replica from that of a gateway. Each error has `retry`.
-SIGNS: dict[Call, str] = {
-    "begin": "participants",
-    "commit": "results",
-    "abort": "outcome",
-    "claim": "leader",
-    "describe": "state",
-    "change": "state",
-}
-# With these statuses below 500, a gateway says that it has given up waiting or is busy.
-GATEWAY_FAILURES = (408, 429, 499)
-AWAY = "TV0057"
 
 log = logging.getLogger("triumvir")
 
-# The first pause after all replicas were asked, and the longest one.
+# The first pause before work is retried, and the longest one.
 PAUSE = 0.05
 PAUSE_MAX = 1.0
 # Before the work begins, nothing is locked, so the application can be told soon.
 BEGIN_PATIENCE = 10.0
-# Databases undo by themselves what nobody commits, so a failure need not wait long for the cluster.
+# Databases roll back by themselves what nobody commits, so a failure need not wait long for the cluster.
 ABORT_PATIENCE = 3.0
 
 
-class NoAnswer(Exception):
-    """A replica has sent no answer. It may have received the request, if that `was_sent`."""
-
-    def __init__(self, reason: str, *, was_sent: bool = True) -> None:
-        super().__init__(reason)
-        self.was_sent = was_sent
-
-
 @dataclass(frozen=True)
-class Request:
-    """A request to one replica."""
+class Database:
+    """What the cluster says about a participant."""
 
-    replica: str
-    path: str
-    body: bytes
-    headers: Mapping[str, str]
-    method: str = "POST"
-
-
-@dataclass(frozen=True)
-class Pause:
-    seconds: float
-
-
-@dataclass(frozen=True)
-class IsConnected:
-    """Asks whether a connection to the replica is open."""
-
-    replica: str
-
-
-@dataclass(frozen=True)
-class Answer:
-    status: int
-    body: bytes
-
-
-@dataclass
-class Exchange:
-    """One request, which may be sent several times."""
-
-    call: Call
-    txn: str
-    body: str
-    patience: float
-    holds_locks: bool = False
-    """Then it does not wait for a participant that is away."""
-    in_doubt: bool = False
-    """Whether it may have been applied. A refusal says nothing about the times before."""
-    method: str = "POST"
-    path: str = ""
-    """Unless it is about a transaction."""
+    kind: str
+    """`postgres` or `mariadb`."""
+    query: str | None = None
+    identity: str | None = None
+    """What the query returns in this database, and in no other."""
 
 
 class Cluster:
     """The replicas of a cluster."""
 
-    def __init__(self, replicas: Sequence[str] | None, patience: float) -> None:
-        self.replicas = Replicas(replicas)
-        self.patience = patience
+    def __init__(self, replicas: Sequence[str] | None, patience: float, connections: Connections) -> None:
+        self.replicas, self.patience, self.connections = Replicas(replicas), patience, connections
         self._clock: Clock | None = None
-        # The databases that were there at the last question, with their kinds.
-        self._databases: dict[str, str] = {}
+        self._id = ""
+        # The databases that were there at the last question.
+        self._databases: dict[str, Database] = {}
 
     def draw(self) -> Steps[str]:
         """Draws the id of a new transaction. Without a connection it asks, so that no work begins in vain."""
         txn = self._clock and self._clock.draw()
-        if txn and (yield IsConnected(self.replicas.current())):
+        if txn and self.connections.is_connected(self.replicas.current()):
             return txn
         answer = yield from self._begin([])
         return checked_id(answer["id"])
 
-    def check(self, participant: str) -> Steps[str]:
-        """The kind of a database. Refuses other participants, and those that are away."""
-        if kind := self._databases.get(participant):
-            return kind
+    def identify(self) -> Steps[str]:
+        """The id of the cluster. It is empty if the cluster has none yet, or if an earlier release does not tell."""
+        if not self._id:
+            yield from self._begin([])
+        return self._id
+
+    def is_same(self, other: Cluster) -> Steps[bool]:
+        """False only if it is known to be another cluster: its addresses may merely be spelt differently."""
+        if self.replicas.overlap(other.replicas):
+            return True
+        ids = (yield from self.identify()), (yield from other.identify())
+        return not all(ids) or ids[0] == ids[1]
+
+    def check(self, participant: str, *, again: bool = False) -> Steps[Database]:
+        """Refuses participants that are no databases, and those that are away."""
+        if not again and (database := self._databases.get(participant)):
+            return database
         answer = yield from self._begin([participant])
         known = answer["participants"][0]
         if not (known["prepare"] or known.get("first")):
             raise Refused(f"{participant} ({known['kind']}) cannot use your own transaction: use `add`", {})
-        self._databases[participant] = kind = str(known["kind"])
-        return kind
+        identity = known.get("identity") or {}
+        self._databases[participant] = database = Database(known["kind"], identity.get("query"), identity.get("value"))
+        return database
 
     def is_back(self, participants: Sequence[str]) -> Steps[bool]:
         """Whether none of these participants is away."""
@@ -200,98 +150,14 @@ class Cluster:
             raise Unavailable(explain(answer), participants=list(participants))
         if status != 200:
             raise Refused(explain(answer), answer)
-        self._clock = Clock(checked_id(answer["id"]))
+        self._clock, self._id = Clock(checked_id(answer["id"])), answer.get("cluster") or self._id
         return answer
 
-    def send(self, exchange: Exchange) -> Steps[tuple[int, dict[str, Any]]]:
-        """Sends a request to one replica after another until the answer is final.
-
-        That is safe: the cluster applies a request once, however often it is sent.
-        """
-        call, txn = exchange.call, exchange.txn
-        until, pause, tries = time.monotonic() + exchange.patience, PAUSE, 0
-        headers = {"Content-Type": "application/json", **(trace_context() if call == "commit" else {})}
-        path = "/v1/transactions" if call == "begin" else f"/v1/transactions/{quote(txn, safe='')}/{call}"
-        while True:
-            replica = self.replicas.current()
-            try:
-                answer = yield Request(replica, exchange.path or path, exchange.body.encode(), headers, exchange.method)
-                status, content = answer.status, read(answer, call)
-            except Refused as error:
-                if call in ("commit", "change") and exchange.in_doubt:
-                    raise Unknown(str(error), id=txn) from None
-                raise
-            except NoAnswer as error:
-                # A replica that has crashed may have forwarded the request before.
-                exchange.in_doubt |= error.was_sent
-                reason = f"{replica} has not answered ({error})"
-                self.replicas.failed(replica, is_silent=True, was_reached=error.was_sent)
-            except BaseException:
-                # Cancelled or interrupted. A caller with a short timeout would otherwise never leave a hung replica.
-                self.replicas.failed(replica, is_silent=False, was_reached=True)
-                raise
-            else:
-                exchange.in_doubt |= maybe_applied(content)
-                self.replicas.answered(replica, content.get("leader"))
-                if (exchange.holds_locks or call == "begin") and content.get("code") == AWAY:
-                    return status, content
-                if content.get("retry") != "same-request":
-                    if call == "commit" and exchange.in_doubt and status not in DECIDED:
-                        self._clock = None
-                        raise Unknown(explain(content), content, id=txn)
-                    return status, content
-                reason = explain(content)
-                self.replicas.failed(replica, is_silent=False, was_reached=True)
-            tries += 1
-            if time.monotonic() > until:
-                raise self._given_up(exchange, reason)
-            # The first one tells that something is wrong. The others come several times a second.
-            log.log(logging.WARNING if tries == 1 else logging.INFO, "asking another replica: %s", reason)
-            if tries % len(self.replicas.all()) == 0:
-                yield Pause(pause * random.uniform(0.5, 1))
-                pause = min(2 * pause, PAUSE_MAX)
-
-    def _given_up(self, exchange: Exchange, reason: str) -> Error:
-        if exchange.call == "claim":
-            return Unavailable(reason + self.replicas.advice())
-        self._clock = None
-        text = f"none of the replicas {', '.join(self.replicas.all())} could answer in time: {reason}"
-        if exchange.call == "change" and exchange.in_doubt:
-            return Unknown(f"the saga may be started or changed, and the call can be retried: {text}")
-        if exchange.call == "abort" or (exchange.call == "commit" and exchange.in_doubt):
-            return Unknown(text, id=exchange.txn)
-        return Unavailable(text + self.replicas.advice())
-
-
-def read(answer: Answer, call: Call) -> dict[str, Any]:
-    """The document in the answer of a replica."""
-    try:
-        content = json.loads(answer.body)
-    except ValueError:
-        content = None
-    if isinstance(content, dict) and (SIGNS[call] if answer.status < 300 else "retry") in content:
-        return content
-    text = f"status {answer.status} without a document of Triumvir"
-    if not 300 <= answer.status < 500 or answer.status in GATEWAY_FAILURES:
-        # From a gateway, which may have forwarded the request.
-        raise NoAnswer(text)
-    raise Refused(f"{text}: is this the HTTP address of a replica?", {})
-
-
-def maybe_applied(answer: Mapping[str, Any]) -> bool:
-    """Whether this error says that the transaction is applied, or may be."""
-    return answer.get("applied") in ("applied", "unknown")
-
-
-def explain(answer: Mapping[str, Any]) -> str:
-    """The message of an error: what has happened, and what to do."""
-    what = ": ".join(answer[key] for key in ("title", "detail") if answer.get(key))
-    return f"{what} ({answer.get('code')}). Next: {answer.get('next')}"
-
-
-def trace_context() -> dict[str, str]:
-    """The current span of the application, if it uses OpenTelemetry. The commit then appears below it."""
-    headers: dict[str, str] = {}
-    if "opentelemetry.trace" in sys.modules:
-        import_module("opentelemetry.propagate").inject(headers)
-    return headers
+    def send(self, exchange: Exchange) -> Steps[Reply]:
+        try:
+            return (yield from Sending(exchange, self.replicas, self.connections).run())
+        except Error:
+            if exchange.call != "claim":
+                # The next transaction asks the cluster before it begins any work.
+                self._clock = None
+            raise

@@ -43,22 +43,23 @@ def stored(value: object) -> str:
     return text[: LENGTH_MAX - len(end)] + end
 
 
-def message_id(message: Any) -> str:
+def message_id(message: Any, *, header: str | None = None) -> str:
     """The id of a received message, for `once`. It is the same in each delivery.
 
     Pass a message of confluent-kafka, kafka-python, aiokafka, nats-py, aio-pika or Qpid Proton, or the properties of
-    one of pika. Raises `ValueError` if it has no id.
+    one of pika. With `header`, the id is that header. Raises `ValueError` if the message has no id.
     """
-    if hasattr(message, "offset"):
+    if not any(hasattr(message, sign) for sign in ("offset", "reply", "message_id", "group_id")):
+        raise TypeError(f"{type(message).__name__} is no message of a known client. With pika, pass the properties")
+    if header is not None:
+        if (found := headers(message).get(header)) in (None, "", b""):
+            raise ValueError(f"the message has no header {header!r}")
+    elif hasattr(message, "offset"):
         found = of_kafka(message)
     elif hasattr(message, "reply"):
         found = of_nats(message)
-    elif hasattr(message, "message_id"):
-        found = message.message_id
-    elif hasattr(message, "group_id"):
-        found = message.id
     else:
-        raise TypeError(f"{type(message).__name__} is no message of a known client. With pika, pass the properties")
+        found = message.message_id if hasattr(message, "message_id") else message.id
     if found in (None, "", b""):
         raise ValueError("the message has no id: let its publisher set one, or take one from its content")
     if isinstance(found, (bytes, memoryview)):
@@ -67,17 +68,24 @@ def message_id(message: Any) -> str:
     return str(int(found) if isinstance(found, int) else found)
 
 
-def of_kafka(message: Any) -> object:
-    def field(name: str) -> Any:
-        # confluent-kafka has methods.
-        value = getattr(message, name)
-        return value() if callable(value) else value
+def field(message: Any, name: str) -> Any:
+    # confluent-kafka has methods.
+    value = getattr(message, name)
+    return value() if callable(value) else value
 
-    if ours := dict(field("headers") or ()).get("triumvir_id"):
-        return ours
+
+def headers(message: Any) -> dict[str, Any]:
+    return dict(field(message, "properties" if hasattr(message, "group_id") else "headers") or ())
+
+
+def of_kafka(message: Any) -> object:
+    found = headers(message)
+    topic, partition, offset, time = (field(message, name) for name in ("topic", "partition", "offset", "timestamp"))
+    # A stream processor copies the headers to each record that it makes of one.
+    if found.get("triumvir_id") and found.get("triumvir_topic", topic) in (topic, topic.encode()):
+        return found["triumvir_id"]
     # With the time, because the offsets begin again if a topic is created again.
-    time = field("timestamp")
-    return f"{field('topic')}/{field('partition')}/{field('offset')}/{time[1] if isinstance(time, tuple) else time}"
+    return f"{topic}/{partition}/{offset}/{time[1] if isinstance(time, tuple) else time}"
 
 
 def of_nats(message: Any) -> object:

@@ -7,6 +7,8 @@ import os
 import re
 import time
 from collections.abc import Sequence
+from concurrent.futures import Future
+from typing import Any
 
 # The HTTP addresses of `triumvir dev`.
 DEFAULT = "127.0.0.1:7501,127.0.0.1:7502,127.0.0.1:7503"
@@ -14,6 +16,8 @@ DEFAULT = "127.0.0.1:7501,127.0.0.1:7502,127.0.0.1:7503"
 HTTP_ABOVE = 100
 # For how many seconds the search for the leader avoids a replica that has not answered.
 AVOIDED = 30.0
+ADDRESS = re.compile(r"([\w.-]+|\[[\da-fA-F:.]+\]):\d+")
+PROXIES = ("HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY")
 
 
 class Replicas:
@@ -38,33 +42,47 @@ class Replicas:
     def answered(self, replica: str, is_leader: bool | None) -> None:
         """After the answer of a follower, the next request tries another replica: the leader need not forward it."""
         self._has_answered = True
-        if is_leader is False:
-            now = time.monotonic()
-            others = (one for one in self._after(replica) if now - self._silent.get(one, -AVOIDED) >= AVOIDED)
-            self._choose(next(others, replica))
+        self._silent.pop(replica, None)
+        if is_leader is not None:
+            self._choose(replica if is_leader else self._next(replica) or replica)
+
+    def overtaken(self, answer: Future[Any], replica: str) -> None:
+        """Avoids a replica that is slow or silent, until its answer arrives."""
+        self._silent[replica] = time.monotonic()
+        if self.current() == replica:
+            self._choose(self._next(replica) or replica)
+        answer.add_done_callback(lambda _: answer.exception() or self._silent.pop(replica, None))
 
     def failed(self, replica: str, *, is_silent: bool, was_reached: bool) -> None:
         """The next request goes to the replica after this one. Another thread may have moved on already."""
-        self._choose(next(iter(self._after(replica)), replica))
+        self._choose(self._next(replica) or next(iter(self.after(replica)), replica))
         if is_silent:
             self._silent[replica] = time.monotonic()
         if is_silent and was_reached and not (self._has_answered or self._given) and is_shared():
             # It may be a gRPC port.
             self._above = HTTP_ABOVE if replica in addresses(configured()) else 0
-        elif self._above and not self._has_answered and self._number % len(self.all()) == 0:
+        elif self._above and not self._has_answered and replica == self.all()[-1]:
             self._above = 0
 
     def advice(self) -> str:
         """What to check if no replica answers."""
+        variable = next((name for name in os.environ if name.upper() in PROXIES and os.environ[name]), None)
+        proxy = f". {variable} is not used: the replicas must be reachable directly" if variable else ""
         if self._has_answered:
-            return ""
+            return proxy
         origin = " in TRIUMVIR_REPLICAS" if not self._given and is_shared() else ""
-        return f". The addresses{origin} must be the HTTP ports, by default {HTTP_ABOVE} above the gRPC ports"
+        ports = f". The addresses{origin} must be the HTTP ports, by default {HTTP_ABOVE} above the gRPC ports"
+        return ports + proxy
 
-    def _after(self, replica: str) -> tuple[str, ...]:
+    def after(self, replica: str) -> tuple[str, ...]:
         replicas = self.all()
         at = replicas.index(replica) if replica in replicas else -1
         return replicas[at + 1 :] + replicas[: max(at, 0)]
+
+    def _next(self, replica: str) -> str | None:
+        """The first one after it that is not avoided."""
+        now = time.monotonic()
+        return next((one for one in self.after(replica) if now - self._silent.get(one, -AVOIDED) >= AVOIDED), None)
 
     def _choose(self, replica: str) -> None:
         replicas = self.all()
@@ -74,18 +92,28 @@ class Replicas:
 
 def is_shared() -> bool:
     """Whether the addresses come from the variable that the command line reads, too."""
-    return bool(os.environ.get("TRIUMVIR_REPLICAS")) and ":" not in os.environ.get("REPLICAS", "")
+    return bool(os.environ.get("TRIUMVIR_REPLICAS")) and not older()
 
 
 def configured() -> str:
-    return os.environ["TRIUMVIR_REPLICAS"] if is_shared() else os.environ.get("REPLICAS", DEFAULT)
+    return os.environ["TRIUMVIR_REPLICAS"] if is_shared() else older() or DEFAULT
+
+
+def older() -> str | None:
+    """The variable `REPLICAS`, unless the application has its own of this name."""
+    text = os.environ.get("REPLICAS")
+    return text if text and all(map(ADDRESS.fullmatch, split(text))) else None
+
+
+def split(text: str) -> list[str]:
+    return [replica.strip().removeprefix("http://").rstrip("/") for replica in text.split(",")]
 
 
 @functools.lru_cache(maxsize=16)
 def addresses(text: str, above: int = 0) -> tuple[str, ...]:
     """Checks the addresses in a text with commas. `above` is added to the ports."""
-    found = [replica.strip().removeprefix("http://").rstrip("/") for replica in text.split(",")]
-    wrong = [replica for replica in found if not re.fullmatch(r"([\w.-]+|\[[\da-fA-F:.]+\]):\d+", replica)]
+    found = split(text)
+    wrong = [replica for replica in found if not ADDRESS.fullmatch(replica)]
     if wrong:
         raise ValueError(f"replicas: {', '.join(wrong) or 'none'}: an address is HOST:PORT, such as 127.0.0.1:7501")
     return tuple(f"{host}:{int(port) + above}" for host, _, port in (replica.rpartition(":") for replica in found))

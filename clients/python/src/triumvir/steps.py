@@ -1,16 +1,23 @@
 """Code that runs with threads and with asyncio alike.
 
-It is written as generators. They yield a step, and get its result or its error back. A step is something for the
-cluster, or what a driver's method has returned: `yield connection.execute(…)`. With asyncio, that is awaited.
+It is written as generators. They yield a step, and get its result or its error back. A step is one of the classes
+below, or what a driver's method has returned: `yield connection.execute(…)`. With asyncio, that is awaited.
 """
 
 from __future__ import annotations
 
 import asyncio
+import concurrent.futures
+import contextvars
+import functools
 import inspect
-from collections.abc import Awaitable, Callable, Generator
+import time
+from collections.abc import Awaitable, Generator, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import Any, TypeVar
+
+from . import background
 
 T = TypeVar("T")
 Steps = Generator[Any, Any, T]
@@ -18,18 +25,95 @@ Steps = Generator[Any, Any, T]
 # For how long a clean-up can delay a cancellation.
 SHIELD_SECONDS = 5.0
 
+# The event loop keeps only weak references to its tasks.
+_tasks: set[asyncio.Task[Any]] = set()
 
-def same(step: Any) -> Any:
-    return step
+
+class Step:
+    def block(self) -> Any:
+        raise NotImplementedError
+
+    async def wait(self) -> Any:
+        raise NotImplementedError
 
 
-def run(steps: Steps[T], do: Callable[[Any], Any] = same) -> T:
+@dataclass
+class Pause(Step):
+    seconds: float
+
+    def block(self) -> None:
+        time.sleep(self.seconds)
+
+    async def wait(self) -> None:
+        await asyncio.sleep(self.seconds)
+
+
+@dataclass
+class Wait(Step):
+    """Waits until one of the futures is done, or for some seconds."""
+
+    futures: Sequence[concurrent.futures.Future[Any]]
+    seconds: float | None
+
+    def block(self) -> None:
+        concurrent.futures.wait(self.futures, self.seconds, concurrent.futures.FIRST_COMPLETED)
+
+    async def wait(self) -> None:
+        loop, is_over = asyncio.get_running_loop(), asyncio.Event()
+
+        def wake(_: object) -> None:
+            # The loop may be closed.
+            with suppress(RuntimeError):
+                loop.call_soon_threadsafe(is_over.set)
+
+        for future in self.futures:
+            future.add_done_callback(wake)
+        timer = None if self.seconds is None else loop.call_later(self.seconds, is_over.set)
+        try:
+            await is_over.wait()
+        finally:
+            if timer:
+                timer.cancel()
+
+
+@dataclass
+class Together(Step):
+    """Runs steps in parallel, waits for all, and raises the first error. A cancellation does not stop them."""
+
+    all: Sequence[Steps[None]]
+
+    def block(self) -> None:
+        calls = [functools.partial(contextvars.copy_context().run, run, steps) for steps in self.all[1:]]
+        others = [background.submit(call) for call in calls]
+        try:
+            for steps in self.all[:1]:
+                run(steps)
+        finally:
+            errors = [other.exception() for other in others]
+        for error in filter(None, errors):
+            raise error
+
+    async def wait(self) -> None:
+        tasks = [asyncio.ensure_future(run_async(steps)) for steps in self.all]
+        for task in tasks:
+            _tasks.add(task)
+            task.add_done_callback(_tasks.discard)
+        for error in filter(None, await asyncio.shield(asyncio.gather(*tasks, return_exceptions=True))):
+            raise error
+
+
+def result_of(returned: Any) -> Steps[Any]:
+    """What a method yields in the end, which returns a value, an awaitable or steps."""
+    return (yield from returned) if inspect.isgenerator(returned) else (yield returned)
+
+
+def run(steps: Steps[T]) -> T:
     """Runs the steps in this thread."""
     try:
         step = next(steps)
         while True:
             try:
-                result = do(step)
+                result = step.block() if issubclass(type(step), Step) else step
                 if hasattr(type(result), "__await__"):
                     drop(result)
                     raise TypeError("this connection is for asyncio: use AsyncTriumvir and `async with`")
@@ -42,13 +126,13 @@ def run(steps: Steps[T], do: Callable[[Any], Any] = same) -> T:
         return value
 
 
-async def run_async(steps: Steps[T], do: Callable[[Any], Any] = same) -> T:
+async def run_async(steps: Steps[T]) -> T:
     """Runs the steps in this task."""
     try:
         step = next(steps)
         while True:
             try:
-                result = do(step)
+                result = step.wait() if issubclass(type(step), Step) else step
                 if inspect.isawaitable(result):
                     result = await result
             except BaseException as error:

@@ -2,39 +2,29 @@
 
 from __future__ import annotations
 
-import asyncio
+import logging
 import os
-import threading
-from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
-from contextvars import ContextVar
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
-from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal
 
+from .context import Runner, runner
 from .errors import AlreadyDone, NotPrepared
 from .ids import checked_id, checked_name
-from .receiving import Key, Once, checked_key
+from .receiving import Key
 from .values import document
 
 if TYPE_CHECKING:
-    from .drivers.branch import Branch
-    from .replicas import Replicas
+    from .exchange import Cluster
+    from .registered.held import Held
+
+log = logging.getLogger("triumvir")
 
 Phase = Literal["open", "committing", "committed", "aborted", "unknown"]
 Isolation = Literal["read committed", "repeatable read", "serializable"]
-ISOLATIONS = ("READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE")
 # Parts that are lists: a second `add` appends to them.
 LISTS = ("publish", "sql", "operations")
-
-# The transactions around the running code, the innermost first.
-_around: ContextVar[tuple[Branches, ...]] = ContextVar("triumvir", default=())
-
-
-def runner() -> tuple[int, object]:
-    """The thread and the task of the caller."""
-    loop = asyncio._get_running_loop()
-    return threading.get_ident(), loop and asyncio.current_task(loop)
 
 
 @dataclass(eq=False)
@@ -48,7 +38,9 @@ class Fate:
 class State:
     """What a transaction shares with the nested calls that join it."""
 
-    replicas: Replicas | None = None
+    cluster: Cluster
+    is_strict: bool = False
+    """Whether its client has registered databases."""
     is_foreign: bool = False
     """Whether another service commits it."""
     phase: Phase = "open"
@@ -57,6 +49,21 @@ class State:
     running: list[str] = field(default_factory=list)
     """The blocks and nested calls that have not ended."""
     visited: set[str] = field(default_factory=set)
+    """Where a block has got its connection from the application."""
+    held: dict[str, Held] = field(default_factory=dict)
+    """The registered databases that it has entered."""
+    expected: set[str] = field(default_factory=set)
+    """The databases that it must enter."""
+    may_be_prompt: bool = False
+    """Whether work that is prepared at the end may say that the commit request follows at once."""
+    is_prompt: bool = False
+    """Whether some work has said so."""
+    is_late: bool = False
+    """Whether the cluster has then given up waiting for the request."""
+    database_errors: list[BaseException] = field(default_factory=list)
+    """The errors that are known to come from the connections of its blocks."""
+    refused_locks: list[BaseException] = field(default_factory=list)
+    """Those of them that answer a NOWAIT."""
     prepared: list[str] = field(default_factory=list)
     """Where this process has prepared work, or has tried to."""
     brought: set[str] = field(default_factory=set)
@@ -81,7 +88,7 @@ class State:
     hooks: list[Callable[[], object]] = field(default_factory=list)
     fates: list[Fate] = field(default_factory=list)
     process: int = field(default_factory=os.getpid)
-    runner: tuple[int, object] = field(default_factory=runner)
+    runner: Runner = field(default_factory=runner)
 
     def doom(self, what: str, error: BaseException | None = None) -> None:
         self.failure = self.failure or (what, error)
@@ -118,6 +125,8 @@ class State:
                 f"{lost}: the changes from before the block were rolled back with a failed attempt, and the retry has "
                 "not made them again. Move them into the block"
             )
+        if missing := ", ".join(sorted(self.expected - self.visited - self.held.keys())):
+            raise NotPrepared(f"nothing is committed: the transaction names {missing}, but has no block there")
         self.phase = "committing"
 
     @contextmanager
@@ -142,10 +151,10 @@ class Branches:
     """The id of the transaction."""
     first_attempt: str
     """The id of the first transaction that tried the same work."""
-    parts: dict[str, dict[str, Any]] = field(default_factory=dict)
-    results: dict[str, Any] = field(default_factory=dict)
+    parts: dict[str, dict[str, Any]]
+    results: dict[str, Any]
     """After the commit: what the participants have returned, such as the rows of a query."""
-    _state: State = field(default_factory=State, repr=False)
+    _state: State = field(repr=False)
 
     def gid(self, participant: str) -> str:
         """The name under which the application prepares its work in PostgreSQL."""
@@ -161,6 +170,7 @@ class Branches:
         with self._state.watch(f"add({participant!r})"):
             self._check_own("add")
             document(participant, part)
+            self._check_content(participant, part.get("publish"))
             earlier = self.parts.get(participant, {})
             key = next(iter(part), "")
             if key in LISTS and earlier.keys() == part.keys() == {key}:
@@ -180,139 +190,24 @@ class Branches:
         return [name for name, part in self.parts.items() if "prepared" in part]
 
     def _check_new(self, participant: str) -> None:
-        if self._state.is_call:
+        state = self._state
+        if state.is_call:
             raise TypeError(f"a saga's call has no parts: move the work at {participant} into a step")
-        if participant in self.parts or participant in self._state.visited:
+        if participant in self.parts or participant in state.visited or participant in state.held:
             raise ValueError(
-                f"{participant} already has its part of this transaction: do all its work in one block, and pass the "
-                "connection to the functions that need it"
+                f"{participant} already has its part of this transaction: do all its work in one block, or register "
+                "the database with the client, and pass no connection to any of its blocks"
             )
+
+    def _check_content(self, participant: str, messages: object) -> None:
+        """`None` is what a broker's client returns for a message without content, so it is rarely meant as JSON."""
+        listed = messages if isinstance(messages, Sequence) else ()
+        if any(isinstance(one, Mapping) and one.get("data", 0) is None for one in listed):
+            why = f'{participant}: `data` is None. Write `b"null"` for JSON, `b""` for no content, or `tombstone`'
+            if self._state.is_strict:
+                raise TypeError(why)
+            log.warning("publishing null to %s", why)
 
     def _check_own(self, method: str) -> None:
         if self._state.is_foreign:
             raise TypeError(f"`{method}` is for the service that commits: this one has only joined the transaction")
-
-
-class Visit:
-    """One block `with transaction.at(…)`. The transaction cannot commit unless it ends with prepared work."""
-
-    def __init__(
-        self, transaction: Branches, participant: str, isolation: str | None, savepoint: bool, once: Once | None = None
-    ) -> None:
-        self.transaction, self._savepoint = transaction, savepoint
-        self._state, self._what = transaction._state, f"the block at {participant}"
-        with self._state.watch(self._what):
-            self.participant, self.txn = checked_name(participant), checked_id(transaction.id)
-            self.isolation = isolation and isolation.upper().replace("_", " ")
-            if self.isolation not in (None, *ISOLATIONS):
-                raise ValueError(f"isolation must be one of {', '.join(ISOLATIONS).lower()}: {isolation!r}")
-            transaction._check_new(participant)
-            self.once = None if once is None else self._checked_once(once)
-            earlier = self._state.once
-            self.inside_once = earlier[1] if earlier and earlier[0] in self.all_open() else None
-            """The message of a block that has not ended, so that this one may be prepared first."""
-            self._state.visited.add(self.participant)
-            self._state.running.append(self._what)
-        self._added = savepoint and self._additions()
-        self.fate = Fate()
-        self._state.fates.append(self.fate)
-        self.is_fake = False
-        """Whether the work is committed directly, and not prepared."""
-        self.is_closed_after = False
-        """Whether the connection's own `with` block closes it."""
-        self.is_managed = False
-        """Whether that block also ends the transaction."""
-        self.branch: Branch | None = None
-
-    def _checked_once(self, once: Once) -> Key:
-        key = checked_key(once)
-        if self._savepoint:
-            raise ValueError("`once` cannot have a savepoint: the rest could commit without it, and so commit twice")
-        if self._state.once:
-            raise ValueError(f"the block at {self._state.once[0]} has `once` already, and that covers all others")
-        self._state.once = self.participant, key
-        return key
-
-    def opened(self, block: object, connection: object) -> None:
-        self.is_closed_after |= connection is block or isinstance(block, closing)
-
-    def _additions(self) -> tuple[object, ...]:
-        state = self._state
-        return {**self.transaction.parts}, len(state.prepared), len(state.hooks), len(state.starts)
-
-    def all_open(self) -> list[str]:
-        """The participants whose blocks have not ended. An error that leaves this block can come from any of them."""
-        return sorted(name for name in {*self._state.visited} if self._state.is_open_at(name))
-
-    def found_changes(self) -> None:
-        """The connection has changes from before the block. They commit or roll back with it."""
-        self._state.brought.add(self.participant)
-
-    def preparing(self) -> None:
-        self._state.check_open()
-        self._state.prepared.append(self.participant)
-
-    def prepared(self) -> None:
-        self._state.check_open()
-        self.transaction.parts[self.participant] = {"prepared": True}
-
-    def __enter__(self) -> None:
-        # A service that has joined has no other block in which nested calls could find the transaction.
-        self._before = enter(self.transaction) if self._state.is_foreign else None
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        if self._before is not None:
-            _around.set(self._before)
-        state = self._state
-        is_whole = error is None and self.participant in self.transaction.parts
-        self.fate.is_rolled_back |= not is_whole
-        if self._savepoint and isinstance(error, Exception):
-            state.visited.discard(self.participant)
-            if self._added != self._additions():
-                state.doom(
-                    f"{self._what} has failed, and its savepoint cannot take back what was added meanwhile", error
-                )
-        elif not is_whole:
-            how = f" with {error!r}" if error else ""
-            state.doom(f"{self._what} has failed{how}, and the program went on. `savepoint=True` allows that", error)
-        state.running.remove(self._what)
-        if state.is_foreign and error is None and state.failure:
-            raise NotPrepared(f"the transaction must not commit: {state.failure[0]}") from state.failure[1]
-
-
-def enter(transaction: Branches) -> tuple[Branches, ...]:
-    before = _around.get()
-    _around.set((transaction, *(one for one in before if one._state.phase != "committed")))
-    return before
-
-
-@contextmanager
-def inside(transaction: Branches | None) -> Iterator[None]:
-    """Nested calls in this block join `transaction`, or none."""
-    before = _around.get()
-    if transaction:
-        enter(transaction)
-    else:
-        _around.set(())
-    try:
-        yield
-    finally:
-        # No token: FastAPI leaves the block of a dependency in another context than it has entered it.
-        _around.set(before)
-
-
-def around(replicas: Replicas) -> Branches | None:
-    """The transaction of the same cluster that a nested call must join."""
-    for transaction in _around.get():
-        state = transaction._state
-        if state.process != os.getpid() or not (state.replicas and state.replicas.overlap(replicas)):
-            continue
-        if state.is_foreign:
-            if state.running:
-                return transaction
-        # A task that is left over from a transaction must not commit its share unless that one has committed.
-        elif state.phase == "open" or (state.phase != "committed" and state.runner != runner()):
-            return transaction
-    return None

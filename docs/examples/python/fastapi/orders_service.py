@@ -13,7 +13,7 @@ from pydantic import BaseModel
 from triumvir import AsyncTransaction, AsyncTriumvir
 
 app = FastAPI()
-triumvir = AsyncTriumvir()
+triumvir = AsyncTriumvir(databases={"orders": lambda: psycopg.AsyncConnection.connect(dbname="orders")})
 
 
 class Order(BaseModel):
@@ -31,7 +31,7 @@ async def stock_client() -> AsyncIterator[httpx.AsyncClient]:
 async def place_order(
     transaction: AsyncTransaction, order: Order, stock: Annotated[httpx.AsyncClient, Depends(stock_client)]
 ) -> Order:
-    async with transaction.at("orders", await psycopg.AsyncConnection.connect(dbname="orders")) as orders:
+    async with transaction.at("orders") as orders:
         await orders.execute("insert into placed_orders values (%s, %s)", [order.number, order.item])
     # Before the call: then an abort reaches the stock, too, even if the answer is lost.
     transaction.add("stock", prepared=True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -16,6 +16,7 @@ from ..client import Transaction
 from ..decorating import check_function, finished
 from ..receiving import Once
 from ..transaction import Isolation
+from ..visit import Lock
 from .scope import RolledBack, Scope, in_test_case, is_forbidden, received_in_test_case
 from .settings import client, participants
 
@@ -48,7 +49,7 @@ class atomic:
     are named. A `with` block raises the error, such as `triumvir.Conflict`.
 
     `once` is that of `Transaction.at`, in the first database. A decorator takes a function that makes it from the
-    arguments of the call.
+    arguments of the call. `lock` is that of `Transaction.at`, by alias.
     """
 
     # Django's TestCase marks its own blocks like this.
@@ -67,6 +68,7 @@ class atomic:
         retry: bool | None = None,
         isolation: Isolation | None = None,
         once: Once | Callable[..., Once] | None = None,
+        lock: Mapping[str, Lock] | None = None,
     ) -> None:
         if len(databases) in (2, 3) and all(isinstance(flag, bool) for flag in databases[1:]):
             # Django's `atomic(using, savepoint, durable)`.
@@ -78,7 +80,7 @@ class atomic:
             raise TypeError('name the databases: atomic("orders", "stock")')
         self._savepoint, self._durable, self._isolation = savepoint, durable, isolation
         self._retry = any(databases) if retry is None else retry
-        self._once = once
+        self._once, self._lock = once, lock or {}
 
     def __call__(self, work: Callable[P, R]) -> Callable[P, R]:
         check_function(work, is_async=False)
@@ -135,7 +137,9 @@ class atomic:
                 raise TransactionManagementError("only the outermost block can have `once`")
             if self._isolation and self._isolation != scope.isolation:
                 raise TransactionManagementError("only the outermost block can choose the isolation level")
-            scope.enlist(self._aliases())
+            if self._lock:
+                raise TransactionManagementError("only the outermost block can have `lock`")
+            scope.enlist(self._aliases(), {})
             with scope.nested(self._savepoint, self._durable, self._from_testcase):
                 yield scope.transaction
         else:
@@ -157,7 +161,7 @@ class atomic:
     def _outermost(self, transaction: Transaction, once: Once | None) -> Iterator[None]:
         _thread.scope = scope = Scope(transaction, self._isolation, self._durable, self._from_testcase)
         try:
-            with scope.outermost(self._aliases(), once):
+            with scope.outermost(self._aliases(), once, self._lock):
                 yield
         finally:
             _thread.scope = None

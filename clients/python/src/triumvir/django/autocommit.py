@@ -11,8 +11,9 @@ from typing import Any
 from django.conf import settings
 from django.db import connections
 
+from ..context import around
 from ..errors import NotPrepared
-from ..transaction import State, around
+from ..transaction import State
 from .settings import participants
 
 # All writes of the ORM. Raw SQL can hide one, for example in a function.
@@ -48,5 +49,4 @@ def checked(step: State, participant: str, execute: Callable[..., Any], sql: obj
 
 def is_inside(step: State) -> bool:
     """Not in a block of `independent`."""
-    outer = around(step.replicas) if step.replicas else None
-    return outer is not None and outer._state is step
+    return any(entry.transaction._state is step for entry in around())

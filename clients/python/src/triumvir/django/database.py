@@ -11,7 +11,7 @@ from django.db.transaction import TransactionManagementError
 
 from ..drivers.branch import CLOSED, override
 from ..steps import run
-from ..transaction import Visit
+from ..visit import Visit
 
 NESTED = (
     "this block is inside a block of Django's own `atomic`, so it cannot be prepared: use it as the outermost one. For "

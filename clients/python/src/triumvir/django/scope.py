@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 import logging
 from collections import ChainMap
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from typing import Any
@@ -14,10 +14,11 @@ from django.db import DEFAULT_DB_ALIAS, connections
 from django.db.transaction import Atomic
 
 from ..client import Transaction
-from ..drivers.branch import FAILED, override
+from ..drivers.branch import FAILED, Branch, override
 from ..errors import NotPrepared
 from ..receiving import Once
-from ..transaction import Visit
+from ..steps import Steps, Together, run
+from ..visit import Lock, Visit
 from .database import visiting
 from .settings import participant
 
@@ -58,6 +59,7 @@ def is_forbidden(connection: Any) -> bool:
 class Scope:
     def __init__(self, transaction: Transaction, isolation: str | None, durable: bool, from_testcase: bool) -> None:
         self.transaction, self.isolation = transaction, isolation
+        self._branches: list[tuple[Any, Branch]] = []
         self._durable, self._from_testcase = durable, from_testcase
         self._stack = ExitStack()
         self._connections: list[Any] = []
@@ -72,14 +74,14 @@ class Scope:
         self._is_told = False
 
     @contextmanager
-    def outermost(self, aliases: list[str], once: Once | None) -> Iterator[None]:
+    def outermost(self, aliases: list[str], once: Once | None, lock: Mapping[str, Lock]) -> Iterator[None]:
         with self._stack:
             if once is None:
-                self.enlist(aliases)
+                self.enlist(aliases, lock)
             else:
                 # The last to begin is prepared first. Then the next delivery finds whatever a crash leaves.
-                self.enlist(alias for alias in aliases if alias != aliases[0])
-                self.enlist(aliases[:1], once)
+                self.enlist((alias for alias in aliases if alias != aliases[0]), lock)
+                self.enlist(aliases[:1], lock, once)
             if not self._connections:
                 raise ValueError("no database participates: see DATABASES and TRIUMVIR in the settings")
             if connections[DEFAULT_DB_ALIAS] not in self._connections:
@@ -91,6 +93,23 @@ class Scope:
                 if not self._asked:
                     log.warning("%s is rolled back after an error at %s", self.transaction.id, broken[0])
                 raise RolledBack
+            self._prepare()
+
+    def _prepare(self) -> None:
+        """Prepares all databases in parallel. Otherwise, each would be prepared when its own block ends."""
+        state = self.transaction._state
+        # Inside another transaction, the rest of that may take long. So may the start of a saga.
+        is_prompt = state.may_be_prompt and not state.starts and "a nested transaction" not in state.running
+        if state.failure or (state.once and not is_prompt):
+            return
+        for connection, branch in self._branches if is_prompt else ():
+            branch.check()
+            if branch.kind == "postgres":
+                # Django defers foreign keys. In the PREPARE, their checks could take too long.
+                with connection.wrap_database_errors:
+                    run(branch.check_constraints())
+            branch.promise()
+        Together([prepared(*one) for one in self._branches]).block()
 
     @contextmanager
     def nested(self, savepoint: bool, durable: bool, from_testcase: bool) -> Iterator[None]:
@@ -100,14 +119,17 @@ class Scope:
                 point.is_ours = True
             yield
 
-    def enlist(self, aliases: Iterable[str], once: Once | None = None) -> None:
+    def enlist(self, aliases: Iterable[str], lock: Mapping[str, Lock], once: Once | None = None) -> None:
         for connection in (connections[alias] for alias in aliases):
             if connection in self._connections:
                 continue
-            visit = Visit(self.transaction, participant(connection.alias), self.isolation, savepoint=False, once=once)
+            name, locks = participant(connection.alias), lock.get(connection.alias, ())
+            visit = Visit(self.transaction, name, self.isolation, savepoint=False, once=once, lock=locks)
             atomic = block(connection, True, self._durable, self._from_testcase)
             self._stack.enter_context(visiting(connection, atomic, visit, self.transaction._client))
             self._stack.enter_context(connection.execute_wrapper(self._execute))
+            if visit.branch and not visit.is_fake:
+                self._branches.append((connection, visit.branch))
             for point in self._savepoints.values():
                 point.others.append(savepoint_of(connection))
             self._connections.append(connection)
@@ -230,6 +252,11 @@ class Scope:
         else:
             methods = {name: getattr(first, name) for name in ("on_commit", "set_rollback", "get_rollback")}
             override(self._stack, default, **{name: outside(default, name, one) for name, one in methods.items()})
+
+
+def prepared(connection: Any, branch: Branch) -> Steps[None]:
+    with connection.wrap_database_errors:
+        yield from branch.end_work()
 
 
 def outside(default: Any, name: str, method: Callable[..., Any]) -> Callable[..., Any]:

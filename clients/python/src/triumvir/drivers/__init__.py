@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from ..transaction import Visit
+from ..visit import Visit
 from .branch import Branch
 from .mysql import Mysql
 from .postgres import Asyncpg, Postgres, Psycopg, Psycopg2

@@ -12,9 +12,9 @@ from typing import Any
 
 from sqlalchemy import event
 
-from ..steps import Steps
-from ..transaction import Visit
-from . import mysql, objects, sql
+from ..steps import Steps, run
+from ..visit import Visit
+from . import identity, mysql, objects, sql
 from .branch import COMMITTED, FAILED, Branch, first_value, override
 from .postgres import is_idle
 
@@ -43,12 +43,16 @@ class Alchemy(Branch):
         yield self.call(self.begin_session if self.session else lambda: self.start(self.connection))
 
     def ask(self, statement: str) -> Steps[str | None]:
-        def ask() -> str | None:
-            result = (self.connection or self.session.connection()).exec_driver_sql(statement)
-            return first_value(result.first() if result.returns_rows else None)
-
-        value: str | None = yield self.call(ask)
+        value: str | None = yield self.call(lambda: run(self.ask_directly(statement)))
         return value
+
+    def ask_directly(self, statement: str) -> Steps[str | None]:
+        result = yield (self.connection or self.session.connection()).exec_driver_sql(statement)
+        return first_value(result.first() if result.returns_rows else None)
+
+    def identify(self) -> Steps[None]:
+        """`start` does it, because a session has no connection yet."""
+        yield from ()
 
     def flush(self) -> Steps[None]:
         if self.session:
@@ -135,6 +139,7 @@ class Alchemy(Branch):
                 connection.begin()
             self.execute(["BEGIN", *self.sql.first] if self.has_begun else self.sql.first)
             self.has_started = True
+            run(identity.verify_in_branch(self, driver, self.ask_directly))
             if was_open and connection.exec_driver_sql(sql.HAS_CHANGES).first():
                 self.visit.found_changes()
             if not self.session:

@@ -9,8 +9,9 @@ from typing import Any, NoReturn
 from ..attempts import causes, mysql_number, sqlstate
 from ..errors import NotPrepared
 from ..steps import Steps, clean_up, run, run_async
-from ..transaction import Visit
-from .sql import GUARD_TEXT, Sql
+from ..visit import Visit
+from . import identity, sql
+from .sql import GUARD_TEXT, LATE_LOCK_TEXT, Sql
 
 COMMITTED = f"{GUARD_TEXT}. Remove the commit from this block: the transaction commits at its end, in all databases"
 ROLLED_BACK = (
@@ -25,6 +26,10 @@ DEADLOCK = (
 SHARED = "another block uses the same connection. Give each thread, task and database its own"
 NOT_IN_XA = "COMMIT, ROLLBACK, BEGIN or a change of the schema inside a distributed transaction. Remove it"
 ALREADY_OPEN = "the connection has an open transaction already. Commit it or roll it back before this block"
+LATE_LOCK = (
+    "LOCK TABLE came after the transaction's snapshot, so at this isolation level the block may have read old data. "
+    "Give the statement to the option `lock` of the first block at this database"
+)
 
 # The errors of MariaDB and MySQL that show these mistakes.
 MYSQL_MISTAKES = {1399: NOT_IN_XA, 1400: ALREADY_OPEN}
@@ -43,7 +48,7 @@ class Branch:
         self.mistake: str | None = None
         self.is_open = False
         """Whether the connection has something to roll back."""
-        self.is_ending = False
+        self.is_ending = self.is_prepared = False
         self.sql = Sql([], [], [])
         self.was_idle = False
         """Whether the connection came without a transaction, in PostgreSQL."""
@@ -64,6 +69,10 @@ class Branch:
 
     def has_row(self, statement: str) -> Steps[bool]:
         return (yield from self.ask(statement)) is not None
+
+    def identify(self) -> Steps[None]:
+        """Refuses a connection that leads to another database. The branch has begun, but has no work yet."""
+        yield from identity.verify_in_branch(self, self.connection, self.ask)
 
     def flush(self) -> Steps[None]:
         yield from ()
@@ -87,6 +96,7 @@ class Branch:
     def block(self) -> Iterator[None]:
         try:
             run(self.begin())
+            run(self.identify())
             yield
             run(self._end())
         except BaseException as error:
@@ -97,6 +107,7 @@ class Branch:
     async def async_block(self) -> AsyncIterator[None]:
         try:
             await run_async(self.begin())
+            await run_async(self.identify())
             yield
             await run_async(self._end())
         except BaseException as error:
@@ -117,16 +128,30 @@ class Branch:
             if not isinstance(error, Exception):
                 raise
 
+    def check_constraints(self) -> Steps[None]:
+        """Does now what PostgreSQL would do in the PREPARE."""
+        self.is_ending = True
+        yield from self.ask("SET CONSTRAINTS ALL IMMEDIATE")
+
+    def promise(self) -> None:
+        """The commit request follows the PREPARE at once."""
+        self.visit.is_prompt = True
+        self.sql = (sql.postgres if self.kind == "postgres" else sql.mysql)(self.visit)
+
     def _end(self) -> Steps[None]:
+        if not self.is_prepared:
+            yield from self.end_work()
+        self.visit.prepared()
+
+    def end_work(self) -> Steps[None]:
         self.check()
         yield from self.flush()
         self.check()
         self.is_ending = True
         self.visit.preparing()
         yield from self.prepare()
-        self.is_open = self.visit.is_fake
+        self.is_open, self.is_prepared = self.visit.is_fake, True
         self.changes.close()
-        self.visit.prepared()
 
     def _fail(self, error: BaseException) -> Steps[None]:
         """Rolls back. Raises `NotPrepared` if `error` is the server's word for a mistake of the application."""
@@ -139,13 +164,7 @@ class Branch:
 
     def explain(self, error: BaseException) -> Steps[str | None]:
         yield from ()
-        state = sqlstate(error)
-        if state == "22P02" and GUARD_TEXT in str(error):
-            return COMMITTED
-        if self.is_ending and state in POSTGRES_MISTAKES:
-            return POSTGRES_MISTAKES[state]
-        number = mysql_number(error)
-        return DEADLOCK if number == 1399 and "ROLLBACK ONLY" in str(error) else MYSQL_MISTAKES.get(number or 0)
+        return mistake_behind(error, is_ending=self.is_ending)
 
     def failed_by(self, mistake: str) -> None:
         """The block fails because of this mistake."""
@@ -182,11 +201,22 @@ class Branch:
         return release
 
 
+def mistake_behind(error: BaseException, *, is_ending: bool) -> str | None:
+    """The mistake of the application for which this is the server's word."""
+    state = sqlstate(error)
+    if state == "22P02":
+        return COMMITTED if GUARD_TEXT in str(error) else LATE_LOCK if LATE_LOCK_TEXT in str(error) else None
+    if is_ending and state in POSTGRES_MISTAKES:
+        return POSTGRES_MISTAKES[state]
+    number = mysql_number(error)
+    return DEADLOCK if number == 1399 and "ROLLBACK ONLY" in str(error) else MYSQL_MISTAKES.get(number or 0)
+
+
 def first_value(row: Any) -> str | None:
     if row is None:
         return None
     value = next(iter(row.values() if isinstance(row, Mapping) else row))
-    return value.decode() if isinstance(value, bytes) else str(value)
+    return None if value is None else value.decode() if isinstance(value, bytes) else str(value)
 
 
 def override(changes: ExitStack, target: Any, **methods: Callable[..., Any]) -> None:

@@ -11,16 +11,18 @@ import hashlib
 import logging
 import time
 from contextlib import suppress
+from typing import Protocol
 
 from ..attempts import causes, mysql_number, sqlstate
 from ..errors import AlreadyDone, Conflict, Error, NotPrepared
-from ..exchange import ABORT_PATIENCE, Cluster, Pause
+from ..exchange import ABORT_PATIENCE, Cluster
 from ..ids import checked_id
 from ..receiving import Key
-from ..steps import Steps
+from ..steps import Pause, Steps
+from ..visit import Terms
 from . import sql
-from .branch import Branch
 from .mysql import NOTHING_LEFT
+from .sql import Sql
 
 log = logging.getLogger("triumvir")
 
@@ -53,6 +55,22 @@ aborts: dict[Key, int] = {}
 ABORTS_MAX = 10_000
 # The PostgreSQL participants where the table was seen.
 with_table: set[str] = set()
+
+
+class Branch(Protocol):
+    """A branch that has begun, and has no work yet."""
+
+    kind: str | None
+    sql: Sql
+    was_idle: bool
+    has_started: bool
+
+    @property
+    def visit(self) -> Terms: ...
+
+    def ask(self, statement: str) -> Steps[str | None]: ...
+
+    def has_row(self, statement: str) -> Steps[bool]: ...
 
 
 def count_abort(key: Key) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 
 from ..attempts import MYSQL_DRIVERS, mysql_number
 from ..steps import Steps
-from ..transaction import Visit
+from ..visit import Visit
 from . import sql
 from .branch import CLOSED, COMMITTED, ROLLED_BACK, Branch, override
 

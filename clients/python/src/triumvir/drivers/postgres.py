@@ -15,7 +15,7 @@ from typing import Any
 
 from ..attempts import sqlstate
 from ..steps import Steps, run, run_async
-from ..transaction import Visit
+from ..visit import Visit
 from . import sql
 from .branch import CLOSED, COMMITTED, ROLLED_BACK, Branch, first_value, override, owners
 
@@ -185,7 +185,7 @@ class Psycopg(Postgres):
     def ask(self, statement: str) -> Steps[str | None]:
         # Past the application's `row_factory`.
         result = (yield self.connection.execute(statement, prepare=False)).pgresult
-        return result.get_value(0, 0).decode() if result.ntuples else None
+        return first_value([result.get_value(0, 0)] if result.ntuples else None)
 
     def finish(self, statements: list[str]) -> Steps[None]:
         yield from self.execute(statements)

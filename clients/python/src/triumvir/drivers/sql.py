@@ -4,15 +4,18 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ..transaction import Visit
+from ..visit import PROMPT, Terms
 
 GUARD_TEXT = "COMMIT inside a distributed transaction"
+LATE_LOCK_TEXT = "LOCK TABLE after the snapshot"
 XA_FORMAT = 1414943281
 # One row if the transaction has changed or locked a row in PostgreSQL.
 HAS_CHANGES = "SELECT 1 WHERE txid_current_if_assigned() IS NOT NULL"
 
 # No database sees a deadlock that spans two of them. Only a timeout ends it. These replace the servers' defaults.
 POSTGRES_TIMEOUT = "SELECT set_config('lock_timeout', '5s', true) WHERE current_setting('lock_timeout') = '0'"
+# The same, if no snapshot may be taken yet.
+POSTGRES_TIMEOUT_FOR_LOCK = "SET LOCAL lock_timeout = '5s'"
 MYSQL_TIMEOUT = (
     "SET @triumvir_timeout = @@innodb_lock_wait_timeout, "
     "innodb_lock_wait_timeout = CAST(IF(@@innodb_lock_wait_timeout = 50, 5, @@innodb_lock_wait_timeout) AS UNSIGNED)"
@@ -26,6 +29,21 @@ MYSQL_RESTORE = (
     "SET innodb_lock_wait_timeout = CAST(COALESCE(@triumvir_timeout, @@innodb_lock_wait_timeout) AS UNSIGNED)"
 )
 
+# The tables that are locked against writers. One that the transaction has created, altered or truncated is left out.
+LOCKED = (
+    "SELECT relation::text FROM pg_catalog.pg_locks l JOIN pg_catalog.pg_class c ON c.oid = l.relation "
+    "WHERE pid = pg_backend_pid() AND relkind IN ('r', 'p') AND age(c.xmin) > 0 "
+    "AND mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')"
+)
+NOTE_LOCKS = f"SELECT set_config('triumvir.locked', array_to_string(ARRAY({LOCKED}), ','), true)"
+# Fails if the transaction has one snapshot, and has locked a table after it.
+CHECK_LOCKS = (
+    f"SELECT ('{LATE_LOCK_TEXT}, backend ' || pg_backend_pid())::int "
+    "WHERE current_setting('transaction_isolation') IN ('repeatable read', 'serializable') "
+    f"AND EXISTS ({LOCKED} AND relation::text <> ALL "
+    "(string_to_array(coalesce(current_setting('triumvir.locked', true), ''), ',')))"
+)
+
 
 @dataclass(frozen=True)
 class Sql:
@@ -34,17 +52,27 @@ class Sql:
     rollback: list[str]
 
 
-def postgres(visit: Visit) -> Sql:
-    """COMMIT evaluates a holdable cursor, and this one fails. After any end of the transaction, CLOSE fails."""
-    guard = "triumvir_" + visit.txn.replace("-", "")
-    declare = f"DECLARE {guard} CURSOR WITH HOLD FOR SELECT ('{GUARD_TEXT}, backend ' || pg_backend_pid())::int"
+def postgres(visit: Terms) -> Sql:
+    close = f"CLOSE {guard_name(visit)}"
     if visit.is_fake:
-        return Sql([declare], [f"CLOSE {guard}"], ["ROLLBACK"])
-    prepare = f"PREPARE TRANSACTION 'triumvir/{visit.participant}/{visit.txn}'"
-    return Sql([*isolation(visit), declare, timeouts(visit)], [f"CLOSE {guard}", prepare], ["ROLLBACK"])
+        return Sql([*visit.lock, guard(visit)], [close], ["ROLLBACK"])
+    locks = [POSTGRES_TIMEOUT_FOR_LOCK, *visit.lock, NOTE_LOCKS] if visit.lock else []
+    name = f"triumvir/{visit.participant}/{visit.txn}" + f"/{PROMPT}" * visit.is_prompt
+    first = [*isolation(visit), *locks, guard(visit), timeouts(visit)]
+    return Sql(first, [close, CHECK_LOCKS, f"PREPARE TRANSACTION '{name}'"], ["ROLLBACK"])
 
 
-def timeouts(visit: Visit) -> str:
+def guard_name(visit: Terms) -> str:
+    return "triumvir_" + visit.txn.replace("-", "")
+
+
+def guard(visit: Terms) -> str:
+    """COMMIT evaluates a holdable cursor, and this one fails. After any end of the transaction, CLOSE fails."""
+    failure = f"('{GUARD_TEXT}, backend ' || pg_backend_pid())::int"
+    return f"DECLARE {guard_name(visit)} CURSOR WITH HOLD FOR SELECT {failure}"
+
+
+def timeouts(visit: Terms) -> str:
     """A worker that hangs in a step loses its locks with its attempt. One statement, so it costs no round trip."""
     if not (millis := visit.transaction._state.step_millis):
         return POSTGRES_TIMEOUT
@@ -55,12 +83,16 @@ def timeouts(visit: Visit) -> str:
     )
 
 
-def mysql(visit: Visit) -> Sql:
+def mysql(visit: Terms) -> Sql:
     """The server itself refuses COMMIT and ROLLBACK in an XA transaction."""
     xid = f"'{visit.txn}','{visit.participant}',{XA_FORMAT}"
+    if visit.lock:
+        raise ValueError("`lock` is for PostgreSQL: MariaDB and MySQL allow no LOCK TABLES in an XA transaction")
+    # A space after the name says that the commit request follows at once. The column has 40 characters.
+    name = visit.participant + " " * (visit.is_prompt and len(visit.participant) < 40)
     marker = (
         "INSERT INTO triumvir_branch (participant, txn, connection) "
-        f"VALUES ('{visit.participant}', '{visit.txn}', /*M! -connection_id() + */ 0)"
+        f"VALUES ('{name}', '{visit.txn}', /*M! -connection_id() + */ 0)"
     )
     return Sql(
         [MYSQL_TIMEOUT_FOR_ONCE if visit.once else MYSQL_TIMEOUT, *isolation(visit), f"XA START {xid}"],
@@ -69,5 +101,5 @@ def mysql(visit: Visit) -> Sql:
     )
 
 
-def isolation(visit: Visit) -> list[str]:
+def isolation(visit: Terms) -> list[str]:
     return [f"SET TRANSACTION ISOLATION LEVEL {visit.isolation}"] if visit.isolation else []

@@ -8,8 +8,8 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Any
 
 from ..aio import AsyncTransaction, AsyncTriumvir, awaited
+from ..context import inside
 from ..steps import run_async
-from ..transaction import inside
 from .attempt import Attempt, Call, Context
 from .base import BaseHandle, BaseSaga, End, SagaDescription
 from .data import Duration, Key

@@ -7,7 +7,6 @@ from typing import Any
 
 from ..errors import Refused, Unavailable
 from ..ids import checked_id
-from ..replicas import Replicas
 from ..transaction import Branches, State
 from .data import written
 from .plan import Plan
@@ -46,12 +45,15 @@ class Call(Context):
 
 
 class Attempt:
-    def __init__(self, plan: Plan, claim: Document, replicas: Replicas) -> None:
+    def __init__(self, plan: Plan, claim: Document, state: State) -> None:
         self.claim, self.function = claim, plan.functions[claim["step"], claim["undo"]]
         self.is_call = plan.steps[claim["step"]]["kind"] == "call"
-        self.state = State(replicas, may_be_bound=True, step_millis=int(claim["timeout_millis"]), is_call=self.is_call)
+        self.state = state
+        state.may_be_bound, state.step_millis, state.is_call = True, int(claim["timeout_millis"]), self.is_call
+        # An earlier attempt may have failed because its PREPARE was slow.
+        state.may_be_prompt = not claim["failures"]
         txn = checked_id(claim["id"])
-        self.transaction = Branches(txn, txn, _state=self.state)
+        self.transaction = Branches(txn, txn, {}, {}, state)
 
     def returned(self, result: object) -> None:
         self.state.result = written("the result", None if self.claim["undo"] else result)

@@ -7,7 +7,8 @@ from typing import Any
 from urllib.parse import quote
 
 from ..errors import Refused
-from ..exchange import Cluster, Exchange, explain
+from ..exchange import Cluster
+from ..sending import Exchange, explain
 from ..steps import Steps
 
 Document = dict[str, Any]
@@ -27,11 +28,12 @@ class Requests:
         return self._change("POST", f"{path(name)}/cancel", "{}")
 
     def describe(self, name: str, wait: float, patience: float) -> Steps[Document]:
-        return self._ask(Exchange("describe", "", "", patience, method="GET", path=path(name) + waiting(wait)))
+        where = path(name) + waiting(wait)
+        return self._ask(Exchange("describe", "", "", patience, method="GET", path=where, wait=wait))
 
     def claim(self, kind: str, plan: str, wait: float) -> Steps[Document]:
         """Asks only one replica: between two tries, a worker must see that it is to stop."""
-        return self._ask(Exchange("claim", "", plan, patience=0, path=f"/v1/claims/{kind}{waiting(wait)}"))
+        return self._ask(Exchange("claim", "", plan, patience=0, path=f"/v1/claims/{kind}{waiting(wait)}", wait=wait))
 
     def _change(self, method: str, path: str, body: str) -> Steps[Document]:
         return self._ask(Exchange("change", "", body, self._cluster.patience, method=method, path=path))

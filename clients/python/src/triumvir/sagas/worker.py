@@ -13,8 +13,8 @@ from contextlib import contextmanager
 
 from ..base import Client
 from ..errors import Unavailable
-from ..exchange import PAUSE, PAUSE_MAX, Pause
-from ..steps import Steps
+from ..exchange import PAUSE, PAUSE_MAX
+from ..steps import Pause, Steps
 from .attempt import Attempt
 from .plan import Plan
 
@@ -42,7 +42,7 @@ class Worker:
     def claim(self, wait: float) -> Steps[Attempt | None]:
         answer = yield from self._client._sagas.claim(self._plan.kind, self._body, wait)
         self._was_accepted = True
-        return Attempt(self._plan, answer, self._client._cluster.replicas) if "id" in answer else None
+        return Attempt(self._plan, answer, self._client._state()) if "id" in answer else None
 
     def next(self) -> Steps[Attempt | None]:
         """Waits for an attempt, through any outage. `None` if the worker stops."""

@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 import base64
 import difflib
+import functools
 import json
 import re
 import threading
 import time
-from collections.abc import AsyncIterator, Awaitable, Iterator, Mapping, MutableMapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, MutableMapping, Sequence
 from contextlib import (
     AbstractAsyncContextManager,
     AbstractContextManager,
@@ -25,7 +26,9 @@ from typing import Any, ClassVar, Literal, TypeVar, overload
 from unittest import mock
 
 from ..aio import AsyncTriumvir
+from ..base import Client
 from ..client import Triumvir
+from ..context import running_loop
 from ..drivers.branch import Branch
 from ..errors import AlreadyDone, Conflict, Refused, Unknown
 from ..exchange import Cluster, Outcome
@@ -36,9 +39,11 @@ from ..sagas.release import release
 from ..sagas.requests import Requests
 from ..sagas.threads import Saga
 from ..steps import Steps, run, run_async
-from ..transaction import Branches, Visit
+from ..transaction import Branches
 from ..values import document
+from ..visit import Terms, Visit
 from . import plain
+from .held import FakeHeld
 from .sagas import Sagas
 
 C = TypeVar("C")
@@ -68,10 +73,10 @@ class Fake:
         """A field that looks like one of these is refused as misspelt. Add such fields of your own participants."""
         self.received: MutableMapping[tuple[str, str], str] = {}
         """In place of the table of `once`: by consumer and message, the id of the committed transaction."""
-        self._holders: dict[tuple[str, str], Visit] = {}
+        self._holders: dict[tuple[str, str], Terms] = {}
         self._claiming = threading.Lock()
         self._failures: list[tuple[Step, str | None, Exception]] = []
-        self._held: dict[str, list[Held]] = {}
+        self._held: dict[str, list[Waiting]] = {}
         self._aborted: set[str] = set()
         self._sagas = Sagas()
         self._patches = ExitStack()
@@ -109,6 +114,8 @@ class Fake:
                 "abort": self._abort,
             }
             patches.enter_context(mock.patch.multiple(Cluster, **calls))
+            patches.enter_context(mock.patch.object(Cluster, "identify", identify))
+            patches.enter_context(mock.patch.object(Client, "_hold", lambda client, terms: self._hold(client, terms)))
             calls = {name: getattr(self._sagas, name) for name in vars(Requests) if not name.startswith("_")}
             patches.enter_context(mock.patch.multiple(Requests, **calls))
             patches.enter_context(mock.patch.object(Triumvir, "_branch", self._branch))
@@ -147,8 +154,8 @@ class Fake:
             with branch.block():
                 self._claim(visit)
                 yield opened
-                self._reach("prepare", visit.participant)
-            self._held.setdefault(visit.txn, []).append(Held(branch, block.pop_all(), None))
+                self._reach_prepare(visit)
+            self._keep(Waiting(visit, functools.partial(end_block, branch, block.pop_all().__exit__), None))
 
     @asynccontextmanager
     async def _async_branch(self, visit: Visit, connection: AbstractAsyncContextManager[C]) -> AsyncIterator[C]:
@@ -160,10 +167,27 @@ class Fake:
             async with branch.async_block():
                 self._claim(visit)
                 yield opened
-                self._reach("prepare", visit.participant)
-            self._held.setdefault(visit.txn, []).append(Held(branch, block.pop_all(), asyncio.get_running_loop()))
+                self._reach_prepare(visit)
+            self._keep(Waiting(visit, functools.partial(end_block, branch, block.pop_all().__aexit__), running_loop()))
 
-    def _claim(self, visit: Visit) -> None:
+    def _hold(self, client: Client, terms: Terms) -> FakeHeld:
+        def keep(held: FakeHeld) -> None:
+            self._reach_prepare(terms)
+            self._keep(Waiting(terms, held.end, running_loop() if isinstance(client, AsyncTriumvir) else None))
+
+        return FakeHeld(terms, client._source(terms.participant), self._claim, keep)
+
+    def _keep(self, work: Waiting) -> None:
+        self._held.setdefault(work.visit.txn, []).append(work)
+
+    def _reach_prepare(self, visit: Terms) -> None:
+        try:
+            self._reach("prepare", visit.participant)
+        except Exception as error:
+            visit.transaction._state.database_errors.append(error)
+            raise
+
+    def _claim(self, visit: Terms) -> None:
         if not (key := visit.once):
             return
         with self._claiming:
@@ -219,7 +243,7 @@ class Fake:
         if transaction.id in self._aborted:
             raise Refused(f"transaction {transaction.id} is aborted", {})
         for held in self._held.get(transaction.id, []):
-            if (name := held.branch.visit.participant) not in transaction.prepared():
+            if (name := held.visit.participant) not in transaction.prepared():
                 raise Refused(f"work is prepared at {name}, but the transaction lacks add({name!r}, prepared=True)", {})
         for name, part in transaction.parts.items():
             if wrong := self._wrong(json.loads(document(name, part))):
@@ -264,31 +288,39 @@ def is_text_or_hex(value: Any) -> bool:
     return isinstance(value, str) or (isinstance(digits, str) and bool(re.fullmatch("([0-9a-fA-F]{2})*", digits)))
 
 
-@dataclass
-class Held:
-    """Work in a database that waits for the end of its transaction, with the `with` block of its connection."""
+def identify(cluster: Cluster) -> Steps[str]:
+    """Clients with the same ports count as those of one cluster."""
+    yield from ()
+    return ",".join(sorted({replica.rpartition(":")[2] for replica in cluster.replicas.all()}))
 
-    branch: Branch
-    block: Any
+
+@dataclass
+class Waiting:
+    """Work in a database that waits for the end of its transaction."""
+
+    visit: Terms
+    finish: Callable[[Exception | None], Steps[None]]
+    """Rolls back after an error, and commits otherwise."""
     loop: asyncio.AbstractEventLoop | None
 
     def end(self, error: Exception | None) -> Steps[None]:
-        if not self.loop or self.loop is asyncio._get_running_loop():
-            yield from self._end(error)
+        if not self.loop or self.loop is running_loop():
+            yield from self.finish(error)
         elif self.loop.is_running():
             # A test client runs the service that has joined in a thread of its own.
-            asyncio.run_coroutine_threadsafe(run_async(self._end(error)), self.loop).result()
+            asyncio.run_coroutine_threadsafe(run_async(self.finish(error)), self.loop).result()
         else:
             raise RuntimeError("the event loop of a joined block has ended: use the test client in a `with` block")
 
-    def _end(self, error: BaseException | None) -> Steps[None]:
-        leave = self.block.__aexit__ if self.loop else self.block.__exit__
-        try:
-            if error:
-                yield from self.branch.abandon()
-            elif not self.branch.visit.is_managed:
-                yield from self.branch.commit()
-        except BaseException as failure:
-            yield leave(type(failure), failure, failure.__traceback__)
-            raise
-        yield leave(error and type(error), error, None)
+
+def end_block(branch: Branch, leave: Callable[..., Any], error: Exception | None) -> Steps[None]:
+    """Ends the work, and then the `with` block of its connection."""
+    try:
+        if error:
+            yield from branch.abandon()
+        elif not branch.visit.is_managed:
+            yield from branch.commit()
+    except BaseException as failure:
+        yield leave(type(failure), failure, failure.__traceback__)
+        raise
+    yield leave(error and type(error), error, None)

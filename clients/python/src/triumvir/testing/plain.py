@@ -10,7 +10,7 @@ from .. import drivers
 from ..drivers.branch import CLOSED, COMMITTED, ROLLED_BACK, Branch, override
 from ..drivers.mysql import Mysql
 from ..steps import Steps
-from ..transaction import Visit
+from ..visit import Visit
 
 # The numbers of SQLite's authorizer. Not every Python has the module.
 OK, IGNORE, TRANSACTION = 0, 2, 22

@@ -9,11 +9,10 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 
 from ..errors import Conflict
-from ..exchange import Pause
 from ..ids import new_id
 from ..sagas.base import END_WAIT
 from ..sagas.requests import Document
-from ..steps import Steps
+from ..steps import Pause, Steps
 from ..transaction import Branches
 from .course import NO_ROOM, TOO_LARGE, UNKNOWN, Course, refuse
 

@@ -1,0 +1,97 @@
+"""Finds out whether a connection leads to the database that the cluster knows under the participant's name.
+
+Work in any other database would stay prepared for ever.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+from ..attempts import causes, mysql_number, sqlstate
+from ..errors import NotPrepared
+from ..exchange import Database
+from ..steps import Steps
+from ..visit import Terms
+
+if TYPE_CHECKING:
+    from .branch import Branch
+
+Ask = Callable[[str], Steps[Any]]
+# The errors that say that a privilege is missing.
+DENIED = ("42501", 1044, 1142, 1143, 1227, 1370)
+
+# The sessions that have passed, with their participants.
+passed: set[tuple[object, ...]] = set()
+PASSED_MAX = 10_000
+
+
+def session_of(connection: Any) -> tuple[int, int] | None:
+    """What tells a physical connection from all others, also behind the proxy of a pool."""
+    if hasattr(connection, "pgconn"):
+        return id(connection.pgconn), connection.pgconn.backend_pid
+    if hasattr(connection, "get_server_pid"):
+        return id(connection.get_settings()), connection.get_server_pid()
+    method = getattr(connection, "get_backend_pid", None) or getattr(connection, "thread_id", None)
+    return (id(getattr(method, "__self__", connection)), method()) if method else None
+
+
+def is_mariadb(connection: Any, ask: Ask) -> Steps[bool]:
+    method = getattr(connection, "get_server_info", None)
+    return "MariaDB" in (method() if method else (yield from ask("SELECT version()")))
+
+
+def is_denied(error: BaseException) -> bool:
+    return any(sqlstate(cause) in DENIED or mysql_number(cause) in DENIED for cause in causes(error))
+
+
+def verify(terms: Terms, connection: Any, ask: Ask) -> Steps[bool]:
+    """Raises `NotPrepared` for another database. Returns whether it has had to ask the connection."""
+    cluster, name = terms.state.cluster, terms.participant
+    database: Database = yield from cluster.check(name)
+    session = session_of(connection)
+    if not database.query or (name, database, session) in passed:
+        return False
+    try:
+        found = yield from ask(database.query)
+    except Exception as error:
+        if not is_denied(error):
+            raise
+        found = database.identity
+    if found != database.identity:
+        # The database may have moved.
+        database = yield from cluster.check(name, again=True)
+    if database.query and found != database.identity:
+        raise NotPrepared(
+            f"the connection for {name} leads to another database than the cluster's {name}: it reaches "
+            f"{found or 'no database'}, and the cluster {database.identity}. Check its URL"
+        )
+    if len(passed) >= PASSED_MAX:
+        passed.clear()
+    if session:
+        passed.add((name, database, session))
+    return True
+
+
+def verify_in_branch(branch: Branch, connection: Any, ask: Ask) -> Steps[None]:
+    """For a connection that may have come with an open transaction, which a query must neither end nor fail."""
+
+    def ask_postgres(query: str) -> Steps[Any]:
+        yield from ask("SAVEPOINT triumvir")
+        try:
+            found = yield from ask(query)
+        except Exception as error:
+            if is_denied(error):
+                yield from ask("ROLLBACK TO SAVEPOINT triumvir")
+            raise
+        yield from ask("RELEASE SAVEPOINT triumvir")
+        return found
+
+    if branch.visit.is_fake:
+        return
+    if branch.kind == "postgres":
+        yield from verify(branch.visit, connection, ask_postgres)
+    elif (yield from verify(branch.visit, connection, ask)) and not (yield from is_mariadb(connection, ask)):
+        # In MySQL, the query has taken the snapshot.
+        for statement in (*branch.sql.rollback[:2], *branch.sql.first[1:]):
+            yield from ask(statement)

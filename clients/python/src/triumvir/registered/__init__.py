@@ -1,0 +1,1 @@
+"""Databases that are registered with the client. The package holds their connections until the transaction ends."""

@@ -1,0 +1,377 @@
+"""The driver for engines and sessionmakers of SQLAlchemy.
+
+The handle is a subclass of the library's connection or session, and its events show the statements. The classes for
+asyncio run the same code, through `run_sync`.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any
+from weakref import WeakKeyDictionary
+
+from sqlalchemy import Connection, Engine, event, exc
+from sqlalchemy.orm import Session
+
+from ..context import Runner, check_stray, runner
+from ..drivers import objects
+from ..drivers.alchemy import KINDS, ROLLED_BACK
+from ..drivers.branch import CLOSED, COMMITTED, FAILED, first_value
+from ..steps import Steps, run
+from .block import BUSY, Block
+from .driver import Driver, needs_begin
+
+if TYPE_CHECKING:
+    from .held import Held
+
+OWN = {"triumvir": True, "no_parameters": True}
+READING = ("SELECT", "SAVEPOINT", "RELEASE", "ROLLBACK")
+
+# The participants under which each engine is registered.
+names: WeakKeyDictionary[Engine, set[str]] = WeakKeyDictionary()
+
+
+def register(participant: str, source: Any) -> Any:
+    source = getattr(source, "session_factory", source)
+    options = getattr(source, "kw", None)
+    if not (hasattr(source, "dialect") and hasattr(source, "dispose")) and (options is None or options.get("binds")):
+        raise TypeError(f"{participant}: register an engine, or a sessionmaker that is bound to one engine")
+    # A sessionmaker can be configured later.
+    if options is None or options.get("bind"):
+        watched_engine(participant, source)
+    return source
+
+
+def watched_engine(participant: str, source: Any) -> tuple[Any, Engine]:
+    """The engine as the application has it, and the one for threads below that."""
+    given = source.kw.get("bind") if hasattr(source, "kw") else source
+    engine = getattr(given, "sync_engine", given)
+    if not isinstance(engine, Engine):
+        raise TypeError(f"{participant}: the sessionmaker is not bound to an engine")
+    participants = {participant}
+    if names.setdefault(engine, participants) is participants:
+        event.listen(engine, "before_cursor_execute", functools.partial(before, participants), retval=True)
+        event.listen(engine, "after_cursor_execute", after)
+        event.listen(engine, "handle_error", failed)
+        event.listen(engine, "commit", lambda connection: ending(connection, COMMITTED))
+        event.listen(engine, "rollback", lambda connection: ending(connection, ROLLED_BACK))
+    names[engine].add(participant)
+    return given, engine
+
+
+def driver_of(connection: Any) -> Alchemy | None:
+    return connection.driver if isinstance(connection, HeldConnection) else None
+
+
+def before(participants: set[str], connection: Any, _: Any, text: str, parameters: Any, context: Any, __: bool) -> Any:
+    if not (driver := driver_of(connection)):
+        check_stray(f"the engine of {', '.join(sorted(participants))}", participants)
+    elif not (context and context.execution_options.get("triumvir")):
+        text = driver.before_statement(text)
+    return text, parameters
+
+
+def after(connection: Any, *_: Any) -> None:
+    if driver := driver_of(connection):
+        driver.after_statement()
+
+
+def failed(context: Any) -> None:
+    if driver := driver_of(context.connection):
+        # An error can also come while the rows are read.
+        if driver.sender == runner() or isinstance(context.sqlalchemy_exception, exc.DBAPIError):
+            is_own = context.execution_context and context.execution_context.execution_options.get("triumvir")
+            if not is_own:
+                driver.watch.failed(context.original_exception)
+        driver.after_statement()
+
+
+def ending(connection: Any, mistake: str) -> None:
+    """The library is about to end the outermost transaction."""
+    if (driver := driver_of(connection)) and not driver.is_ending:
+        driver.watch.note(mistake)
+        if mistake == COMMITTED:
+            driver.watch.refuse(mistake)
+
+
+@dataclass
+class Level:
+    """The transactions of the library in one block."""
+
+    own: Any = None
+    """The savepoint that a session's `commit` and `rollback` end."""
+    begun: list[Any] = field(default_factory=list)
+    """The savepoints from `begin()`."""
+    has_written: bool = False
+
+
+class HeldConnection(Connection):
+    """`begin()` makes a savepoint, and `commit()` and `rollback()` end that."""
+
+    driver: Alchemy
+
+    def begin(self) -> Any:
+        return self.driver.note_begun(self.begin_nested()) if self.in_transaction() else super().begin()
+
+    def commit(self) -> None:
+        (self.driver.innermost() or self.driver.watch.refuse(COMMITTED)).commit()
+
+    def rollback(self) -> None:
+        if begun := self.driver.innermost():
+            begun.rollback()
+        else:
+            self.driver.watch.note(ROLLED_BACK)
+
+    def close(self) -> None:
+        self.driver.watch.note(CLOSED)
+
+
+class HeldSession(Session):
+    """To each block, it looks like a session of its own in the mode `create_savepoint`."""
+
+    driver: Alchemy
+
+    def begin(self, nested: bool = False) -> Any:
+        savepoint = super().begin(nested=True)
+        return savepoint if nested else self.driver.note_begun(savepoint)
+
+    def commit(self) -> None:
+        self._finish("commit")
+        if self.expire_on_commit:
+            self.expire_all()
+
+    def rollback(self) -> None:
+        self._finish("rollback")
+
+    def close(self) -> None:
+        """It would silently roll back what the block has done since its last commit."""
+        levels = self.driver.levels
+        if levels and (levels[-1].has_written or self.new or self.dirty or self.deleted):
+            self.driver.watch.refuse(CLOSED)
+
+    def _finish(self, how: str) -> None:
+        driver = self.driver
+        driver.watch.check_open()
+        if begun := driver.innermost():
+            getattr(begun, how)()
+        elif driver.levels:
+            level = driver.levels[-1]
+            getattr(level.own, how)()
+            level.own, level.has_written = self.begin_nested(), False
+        elif how == "commit":
+            self.flush()
+        else:
+            driver.watch.note(ROLLED_BACK)
+
+
+@functools.cache
+def held_session(usual: type[Session]) -> type[HeldSession]:
+    """Keeps the methods and the events of the application's class."""
+    made: type[HeldSession] = type(usual.__name__, (usual, HeldSession) if usual is not Session else (HeldSession,), {})
+    event.listen(made, "after_flush", lambda session, _: objects.note_flush(session, session.driver.held.visit.fate))
+    event.listen(made, "before_attach", refuse_stale)
+    return made
+
+
+def refuse_stale(session: HeldSession, instance: Any) -> None:
+    if objects.is_stale(instance):
+        session.driver.watch.refuse(objects.STALE)
+
+
+def connect(held: Held) -> Steps[Driver]:
+    driver = Alchemy(held)
+    yield driver.call(driver.connect)
+    return driver
+
+
+class Alchemy(Driver):
+    shows_statements = True
+    is_concurrent = False
+
+    def __init__(self, held: Held) -> None:
+        self.held, self.watch, self.source = held, held.watch, held.source
+        self.given, self.engine = watched_engine(held.visit.participant, held.source)
+        self.kind = KINDS.get(self.engine.dialect.name, self.engine.dialect.name)
+        self.follows_server = self.engine.dialect.driver == "psycopg"
+        self.bridge: Any = None
+        if self.given is not self.engine:
+            from sqlalchemy.ext.asyncio import AsyncSession
+
+            self.bridge = AsyncSession()
+        self.session: HeldSession | None = None
+        self.handed: Any = None
+        self.levels: list[Level] = []
+        self.sender: Runner | None = None
+        """Whose statement is running."""
+        self.is_in_event = self.is_ending = self.has_begun = False
+
+    def call(self, function: Callable[[], Any]) -> Any:
+        return self.bridge.run_sync(lambda _: function()) if self.bridge and not self.is_in_event else function()
+
+    def connect(self) -> None:
+        self.own = HeldConnection(self.engine)
+        self.own.driver, self.connection = self, self.own.connection.driver_connection
+
+    def begin(self) -> Any:
+        def begin() -> None:
+            self.has_begun = needs_begin(self.own.connection.dbapi_connection)
+            self.follows_server &= not self.has_begun
+            if self.has_begun:
+                self.send("BEGIN")
+            else:
+                self.own.begin()
+
+        return self.call(begin)
+
+    def send(self, statement: str) -> str | None:
+        result = self.own.exec_driver_sql(statement, execution_options=OWN)
+        return first_value(result.first() if result.returns_rows else None)
+
+    def execute(self, statement: str) -> Any:
+        return self.call(lambda: self.send(statement))
+
+    def execute_all(self, statements: Sequence[str]) -> Any:
+        # Prepared statements hold one command each.
+        if self.engine.dialect.driver.startswith("psycopg") and getattr(self.connection, "prepare_threshold", 1) != 0:
+            statements = ["; ".join(statements)]
+        return super().execute_all(statements)
+
+    def before_statement(self, text: str) -> str:
+        held = self.held
+        # This caller still has the turn if a listener of the application has stopped its last statement.
+        if self.sender != runner() and not held.turn.acquire(blocking=False):
+            self.watch.check_open()
+            self.watch.refuse(BUSY)
+        self.sender, self.is_in_event = None, True
+        try:
+            text = run(self.watch.before(text, held.blocks[-1] if held.blocks else self))
+        except BaseException:
+            held.turn.release()
+            raise
+        finally:
+            self.is_in_event = False
+        self.sender = runner()
+        if self.levels and not text.lstrip().upper().startswith(READING):
+            self.levels[-1].has_written = True
+        return text
+
+    def after_statement(self) -> None:
+        if self.sender == runner():
+            self.sender = None
+            self.held.turn.release()
+
+    def handle(self, block: Block) -> Any:
+        def enter() -> Any:
+            self.hand_out()
+            self.levels.append(Level(self.session.begin_nested() if self.session else None))
+            return self.handed
+
+        return self.call(enter)
+
+    def hand_out(self) -> None:
+        if self.handed is not None:
+            return
+        self.handed = self.own
+        if self.bridge:
+            from sqlalchemy.ext.asyncio import AsyncConnection
+
+            self.handed = AsyncConnection(self.given, self.own)
+        if hasattr(self.source, "kw"):
+            kind = self.source.class_
+            options = {**self.source.kw, "bind": self.handed, "join_transaction_mode": "rollback_only"}
+            if options.get("twophase"):
+                raise TypeError("leave out `twophase=True`: such a session commits each database by itself")
+            if self.bridge:
+                usual = options.get("sync_session_class") or kind.sync_session_class
+                self.handed = kind(**{**options, "sync_session_class": held_session(getattr(usual, "class_", usual))})
+            else:
+                self.handed = held_session(kind)(**options)
+            self.session = session = getattr(self.handed, "sync_session", self.handed)
+            session.driver = self
+
+    def note_begun(self, savepoint: Any) -> Any:
+        if self.levels:
+            self.levels[-1].begun.append(savepoint)
+        return savepoint
+
+    def innermost(self) -> Any:
+        """The savepoint from the last `begin()` in this block that has not ended."""
+        begun = self.levels[-1].begun if self.levels else []
+        current = (self.session or self.own).get_nested_transaction()
+        for savepoint in reversed(begun):
+            if savepoint.is_active or savepoint is current:
+                return savepoint
+        return None
+
+    def savepoint(self) -> Any:
+        def begin() -> Savepoint:
+            self.hand_out()
+            return Savepoint(self, (self.session or self.own).begin_nested())
+
+        return self.call(begin)
+
+    def flush(self) -> Any:
+        session = self.session
+        return self.call(session.flush) if session and (session.new or session.dirty or session.deleted) else None
+
+    def leave(self, is_failed: bool) -> Any:
+        def leave() -> None:
+            level, how = self.levels[-1], "rollback" if is_failed else "commit"
+            try:
+                while not self.session and (begun := self.innermost()):
+                    getattr(begun, how)()
+                if self.session:
+                    if not (is_failed or level.own.is_active):
+                        self.watch.refuse(FAILED)
+                    getattr(level.own, how)()
+            except BaseException:
+                if is_failed:
+                    self.levels.pop()
+                raise
+            self.levels.pop()
+            if self.levels:
+                self.levels[-1].has_written = True
+
+        return self.call(leave)
+
+    def rollback(self) -> Any:
+        return self.call(lambda: self.end("ROLLBACK", Connection.rollback))
+
+    def commit(self) -> Any:
+        return self.call(lambda: self.end("COMMIT", Connection.commit))
+
+    def end(self, statement: str, method: Callable[[Connection], None]) -> None:
+        self.is_ending = True
+        try:
+            if self.has_begun:
+                self.send(statement)
+            method(self.own)
+        finally:
+            self.is_ending = False
+
+    def release(self, close: bool) -> Any:
+        def release() -> None:
+            self.is_ending = True
+            try:
+                if close:
+                    self.own.invalidate()
+            finally:
+                Connection.close(self.own)
+                if self.session:
+                    Session.close(self.session)
+
+        return self.call(release)
+
+
+@dataclass
+class Savepoint:
+    driver: Alchemy
+    savepoint: Any
+
+    def commit(self) -> Any:
+        return self.driver.call(self.savepoint.commit)
+
+    def rollback(self) -> Any:
+        return self.driver.call(self.savepoint.rollback)

@@ -1,0 +1,197 @@
+"""What `at` hands out for psycopg, psycopg2, asyncpg, PyMySQL and mysqlclient: proxies that show each statement."""
+
+from __future__ import annotations
+
+import functools
+import inspect
+from collections.abc import Callable
+from typing import Any
+
+from ..attempts import mysql_number
+from ..drivers.branch import CLOSED
+from ..steps import Steps
+from .block import Block, Savepoint
+
+# The methods that run a statement: those whose first argument is its text, and the others.
+WITH_TEXT = {
+    *("execute", "executemany", "executescript", "query", "copy_expert"),
+    *("fetch", "fetchval", "fetchrow", "fetchmany", "prepare", "copy_from_query"),
+}
+WITHOUT_TEXT = {"callproc", "copy_from", "copy_to", "copy_to_table", "copy_from_table", "copy_records_to_table"}
+TEXT_NAMES = ("query", "command", "sql", "operation")
+# Those that return something which runs it later.
+DEFERRED = {"copy", "stream", "pipeline", "lobject"}
+# Those of a cursor that can meet the error of a statement which has seemed to succeed.
+READING = {"fetchone", "fetchmany", "fetchall", "nextset", "close"}
+
+
+class Proxy:
+    """Stands for an object of the driver."""
+
+    __slots__ = ("_block", "_connection", "_target")
+    _block: Block
+    _connection: Any
+    _target: Any
+
+    def __init__(self, target: Any, block: Block, connection: Any = None) -> None:
+        for name, value in zip(Proxy.__slots__, (block, connection or self, target)):
+            object.__setattr__(self, name, value)
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> Any:
+        return self._target.__class__
+
+    def __setattr__(self, name: str, value: object) -> None:
+        setattr(self._target, name, value)
+
+    def __getattr__(self, name: str) -> Any:
+        value = getattr(self._target, name)
+        if name == "connection":
+            return self._connection
+        return self._method(name, value) if callable(value) else value
+
+    def _method(self, name: str, method: Callable[..., Any]) -> Callable[..., Any]:
+        if name in WITH_TEXT or name in WITHOUT_TEXT:
+            return functools.partial(self._send, method, name in WITH_TEXT)
+        return functools.partial(self._defer, method) if name in DEFERRED else method
+
+    def _send(self, method: Callable[..., Any], has_text: bool, /, *args: Any, **kwargs: Any) -> Any:
+        name = next(filter(kwargs.__contains__, TEXT_NAMES), None) if has_text and not args else None
+        if name:
+            args = (kwargs.pop(name),)
+        text = self._text(args[0]) if has_text and args else ""
+
+        def send(instead: str) -> Any:
+            return method(*args, **kwargs) if instead is text else method(instead, *args[1:], **kwargs)
+
+        def steps() -> Steps[Any]:
+            return self._wrapped((yield from self._block._execute(text, send)))
+
+        return self._block._run(steps())
+
+    def _text(self, statement: Any) -> str:
+        if hasattr(statement, "as_string"):
+            statement = statement.as_string(self._target)
+        if isinstance(statement, (bytes, bytearray)):
+            return statement.decode(errors="replace")
+        # A template has the parts of its text in `strings`.
+        return statement if isinstance(statement, str) else " ? ".join(getattr(statement, "strings", ()))
+
+    def _defer(self, method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        self._block._check()
+        self._block._watch.touch()
+        return method(*args, **kwargs)
+
+    def _wrapped(self, result: Any) -> Any:
+        if result is self._target:
+            return self
+        kind = Cursor if hasattr(result, "fetchone") else Prepared if hasattr(result, "get_query") else None
+        return kind(result, self._block, self._connection) if kind else result
+
+
+class Prepared(Proxy):
+    """A prepared statement of asyncpg."""
+
+    __slots__ = ()
+
+    def _method(self, name: str, method: Callable[..., Any]) -> Callable[..., Any]:
+        if name == "cursor":
+            return functools.partial(self._defer, method)
+        return functools.partial(self._send, method, False) if name in WITH_TEXT else method
+
+
+class Cursor(Proxy):
+    __slots__ = ()
+
+    def _method(self, name: str, method: Callable[..., Any]) -> Callable[..., Any]:
+        return functools.partial(self._read, method) if name in READING else super()._method(name, method)
+
+    def _read(self, method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        try:
+            return method(*args, **kwargs)
+        except Exception as error:
+            # PostgreSQL itself fails the transaction.
+            if mysql_number(error):
+                self._block._watch.failed(error)
+            raise
+
+    def __iter__(self) -> Any:
+        return iter(self._target)
+
+    def __next__(self) -> Any:
+        return next(self._target)
+
+    def __aiter__(self) -> Any:
+        return self._target.__aiter__()
+
+    def __enter__(self) -> Cursor:
+        self._target.__enter__()
+        return self
+
+    def __exit__(self, *error: object) -> Any:
+        return self._read(self._target.__exit__, *error)
+
+    async def __aenter__(self) -> Cursor:
+        await self._target.__aenter__()
+        return self
+
+    async def __aexit__(self, *error: object) -> Any:
+        return await self._target.__aexit__(*error)
+
+
+class Connection(Proxy):
+    """`transaction()`, `with connection:` and `begin()` open savepoints. The package closes the connection."""
+
+    __slots__ = ("_savepoints",)
+    _savepoints: list[Savepoint]
+
+    def __init__(self, target: Any, block: Block) -> None:
+        super().__init__(target, block)
+        object.__setattr__(self, "_savepoints", [])
+
+    def _method(self, name: str, method: Callable[..., Any]) -> Callable[..., Any]:
+        block = self._block
+        if name in ("begin", "commit", "rollback"):
+            return lambda: block._run(block._in_turn(self._control(name)))
+        if name in ("close", "terminate", "connect", "reset"):
+            return lambda *_, **__: block._run(self._closed()) if inspect.iscoroutinefunction(method) else self._note()
+        if name == "ping":
+            # On a new connection, the rest of the block would commit by itself.
+            return lambda *_, **__: method(False)
+        if name == "transaction":
+            return self._transaction
+        return functools.partial(self._cursor, method) if name == "cursor" else super()._method(name, method)
+
+    def _control(self, name: str) -> Steps[None]:
+        watch = self._block._watch
+        yield from watch.own((yield from watch.before(name, self._block)))
+
+    def _note(self) -> None:
+        self._block._watch.note(CLOSED)
+
+    def _closed(self) -> Steps[None]:
+        self._note()
+        yield from ()
+
+    def _transaction(self, savepoint_name: str | None = None, force_rollback: bool = False, **options: Any) -> Any:
+        return Savepoint(self._block, options.get("isolation"), force_rollback)
+
+    def _cursor(self, method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        # That of asyncpg has its query already.
+        if hasattr(self._target, "fetchval"):
+            return self._defer(method, *args, **kwargs)
+        return Cursor(method(*args, **kwargs), self._block, self)
+
+    def __enter__(self) -> Connection:
+        self._savepoints.append(Savepoint(self._block).__enter__())
+        return self
+
+    def __exit__(self, *error: Any) -> bool:
+        return self._savepoints.pop().__exit__(*error)
+
+    async def __aenter__(self) -> Connection:
+        self._savepoints.append(await Savepoint(self._block).__aenter__())
+        return self
+
+    async def __aexit__(self, *error: Any) -> bool:
+        return await self._savepoints.pop().__aexit__(*error)

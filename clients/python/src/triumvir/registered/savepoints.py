@@ -1,0 +1,68 @@
+"""The savepoints on one connection, which blocks in several threads or tasks may share."""
+
+from __future__ import annotations
+
+import itertools
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+
+from ..context import Runner, runner
+
+# The savepoints and blocks that the running code, or the code that has started it, has opened.
+_opened: ContextVar[tuple[Span, ...]] = ContextVar("triumvir_opened", default=())
+
+
+@dataclass(eq=False)
+class Span:
+    """Something that one thread or task opens, and later ends."""
+
+    owner: Runner = field(default_factory=runner, init=False)
+    is_open: bool = field(default=True, init=False)
+
+    def __post_init__(self) -> None:
+        _opened.set((*(span for span in _opened.get() if span.is_open), self))
+
+    def covers_caller(self) -> bool:
+        return self in _opened.get() or self.owner == runner()
+
+
+@dataclass(eq=False)
+class Point(Span):
+    name: str
+    begun_in: object = None
+    """The block whose BEGIN it stands for."""
+    is_shared: bool = False
+    """Whether a statement from outside has come after it."""
+
+
+class Savepoints:
+    def __init__(self) -> None:
+        self.open: list[Point] = []
+        self._numbers = itertools.count(1)
+
+    def add(self, name: str | None = None, begun_in: object = None) -> Point:
+        self.note_statement()
+        self.open.append(point := Point(name or f"triumvir_{next(self._numbers)}", begun_in))
+        return point
+
+    def note_statement(self) -> None:
+        for point in self.open:
+            point.is_shared |= not point.covers_caller()
+
+    def named(self, name: str) -> Point | None:
+        return next((point for point in reversed(self.open) if point.name == name), None)
+
+    def begun_in(self, block: object) -> Point | None:
+        """The innermost BEGIN of the caller in this block."""
+        return next((one for one in reversed(self.open) if one.begun_in is block and one.covers_caller()), None)
+
+    def drop_after(self, point: Point) -> list[Point]:
+        """The server drops the later ones, when it releases a savepoint or rolls back to it."""
+        later = self.open[self.open.index(point) + 1 :]
+        for one in later:
+            self.remove(one)
+        return later
+
+    def remove(self, point: Point) -> None:
+        self.open.remove(point)
+        point.is_open = False

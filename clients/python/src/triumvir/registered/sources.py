@@ -1,0 +1,156 @@
+"""What can be registered as a database, and how a connection is taken from it."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import inspect
+import random
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, TypeVar, cast
+
+from ..context import check_stray
+from ..errors import Conflict
+from ..steps import Steps, result_of
+from .driver import Driver
+
+if TYPE_CHECKING:
+    from .held import Held
+
+T = TypeVar("T")
+
+# For how many seconds a transaction that has a connection waits for another. Two may wait for each other's.
+POOL_TIMEOUT = 2.0
+# The methods of a pool that take a connection.
+TAKING = ("connection", "getconn", "acquire", "execute", "fetch", "copy_")
+
+
+def guarded(pool: T) -> T:
+    """Wraps a pool, or a function that connects, so that it refuses to be used inside a transaction.
+
+    Register the result with the client, and use it in all other code. A query past `transaction.at` is then an error,
+    and does not commit by itself. An engine of SQLAlchemy needs no wrapper.
+    """
+    return pool if is_alchemy(pool) else cast(T, Guarded(pool))
+
+
+class Guarded:
+    def __init__(self, pool: Any) -> None:
+        self.__wrapped__ = pool
+
+    def __getattr__(self, name: str) -> Any:
+        value = getattr(self.__wrapped__, name)
+        return functools.partial(checked, value) if name.startswith(TAKING) and callable(value) else value
+
+    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+        return checked(self.__wrapped__, *args, **kwargs)
+
+    def __enter__(self) -> Guarded:
+        self.__wrapped__.__enter__()
+        return self
+
+    def __exit__(self, *error: object) -> Any:
+        return self.__wrapped__.__exit__(*error)
+
+    async def __aenter__(self) -> Guarded:
+        await self.__wrapped__.__aenter__()
+        return self
+
+    async def __aexit__(self, *error: object) -> Any:
+        return await self.__wrapped__.__aexit__(*error)
+
+    def __await__(self) -> Any:
+        yield from self.__wrapped__.__await__()
+        return self
+
+
+def checked(method: Callable[..., T], /, *args: Any, **kwargs: Any) -> T:
+    check_stray("a guarded pool", set())
+    return method(*args, **kwargs)
+
+
+def is_alchemy(source: Any) -> bool:
+    return any(base.__module__.startswith("sqlalchemy.") for base in type(source).__mro__)
+
+
+def is_pool(source: Any) -> bool:
+    return hasattr(source, "getconn") or hasattr(source, "acquire")
+
+
+def register(participant: str, source: Any) -> Any:
+    source = source.__wrapped__ if isinstance(source, Guarded) else source
+    if is_alchemy(source):
+        from . import alchemy
+
+        return alchemy.register(participant, source)
+    if not (is_pool(source) or callable(source)):
+        raise TypeError(
+            f"{participant}: register a pool, an engine, a sessionmaker or a function that connects, not a "
+            f"{type(source).__name__}"
+        )
+    return source
+
+
+def connect(held: Held) -> Steps[Driver]:
+    name, state = held.visit.participant, held.state
+    has_another = any(other.driver for other in [*state.held.values()]) or any(map(state.is_open_at, {*state.visited}))
+    timeout = POOL_TIMEOUT * random.uniform(0.5, 1) if has_another else max(state.cluster.patience, POOL_TIMEOUT)
+    try:
+        driver = yield from take(held, timeout)
+    except Exception as error:
+        if not is_exhausted(error):
+            raise
+        raise Conflict(f"{name}: the pool has no free connection") from error
+    kind = getattr(driver, "kind", None)
+    if held.kind and kind not in (None, held.kind):
+        yield from result_of(driver.release(False))
+        raise TypeError(f"{name} is of the kind {held.kind}, but the connection is for {kind}")
+    return driver
+
+
+def is_exhausted(error: Exception) -> bool:
+    library, kind = type(error).__module__.partition(".")[0], type(error).__name__
+    if library == "psycopg2":
+        return kind == "PoolError" and "exhausted" in str(error)
+    of_pools = [("psycopg_pool", "PoolTimeout"), ("psycopg_pool", "TooManyRequests"), ("sqlalchemy", "TimeoutError")]
+    return (library, kind) in of_pools or isinstance(error, asyncio.TimeoutError)
+
+
+def take(held: Held, timeout: float) -> Steps[Driver]:
+    # These import the blocks, which import this module.
+    from .bare import Bare, driver_for
+
+    source = held.source
+    give_back: Callable[[], Any]
+    if is_alchemy(source):
+        from . import alchemy
+
+        return (yield from alchemy.connect(held))
+    if hasattr(source, "getconn"):
+        # The pools of psycopg2 never wait.
+        found = yield source.getconn(timeout=timeout) if hasattr(source, "connection") else source.getconn()
+        give_back = functools.partial(source.putconn, found)
+    elif hasattr(source, "acquire"):
+        found = yield source.acquire(timeout=timeout)
+        give_back = functools.partial(source.release, found)
+    else:
+        found, give_back = yield from call(source, lambda made: isinstance(made, Driver) or bool(driver_for(made)))
+    if isinstance(found, Driver):
+        return found
+    kind: type[Bare] | None = driver_for(found)
+    if not kind:
+        yield give_back()
+        raise TypeError(f"{held.visit.participant}: {type(found).__name__} is no connection of a supported driver")
+    return kind(found, give_back)
+
+
+def call(function: Callable[[], Any], is_connection: Callable[[Any], bool]) -> Steps[tuple[Any, Callable[[], Any]]]:
+    """A function returns a connection, which is closed in the end, or a context manager that lends one."""
+    made = function()
+    if inspect.iscoroutine(made):
+        made = yield made
+    if not is_connection(made) and hasattr(made, "__aenter__"):
+        return (yield made.__aenter__()), lambda: made.__aexit__(None, None, None)
+    if not is_connection(made) and hasattr(made, "__enter__"):
+        return made.__enter__(), lambda: made.__exit__(None, None, None)
+    return made, getattr(made, "close", lambda: None)

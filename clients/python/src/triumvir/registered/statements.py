@@ -1,0 +1,85 @@
+"""Tells what a statement of the application does to its transaction."""
+
+from __future__ import annotations
+
+import functools
+import re
+from typing import NamedTuple
+
+# Quotes and comments. MariaDB and MySQL run what a comment with `!` contains.
+POSTGRES_QUOTED = re.compile(
+    r"""(?<!\w)[eE]'(?:[^'\\]|\\.|'')*'|'[^']*'|"[^"]*"|(?<!\w)(\$(?:[^\W\d]\w*)?\$).*?\1|--[^\n]*|/\*.*?\*/""", re.S
+)
+MYSQL_QUOTED = re.compile(
+    r"""'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|`[^`]*`|(?:--\s|#)[^\n]*|/\*M?!\d*|\*/|/\*.*?\*/""", re.S
+)
+# The body of a routine has semicolons and an END of its own.
+ROUTINE = re.compile(r"\bbegin\s+(not\s+)?atomic\b")
+WORK = r"(?:\s+(?:work|transaction))?"
+# The first that matches counts.
+PATTERNS = {
+    "begin": r"(?:begin|start\s+transaction)\b.*",
+    "commit": rf"(?:commit|end){WORK}",
+    "rollback": rf"(?:rollback|abort){WORK}",
+    "savepoint": r"savepoint\s*(\S+)",
+    "release": r"release\s+(?:savepoint\s*)?(\S+)",
+    "rollback to": rf"rollback{WORK}\s+to\s+(?:savepoint\s*)?(\S+)",
+    "forbidden": r"(?:commit|end|rollback|abort|savepoint|release|prepare\s+transaction|xa)\b.*",
+    "lock": r"lock\b.*",
+    "set local": r"set\s+(?:local|transaction|constraints)\b.*",
+    "set": r"(?:set|reset|use)\b.*",
+}
+KINDS = {kind: re.compile(pattern, re.S) for kind, pattern in PATTERNS.items()}
+SET_CONFIG = re.compile(r"\bset_config\s*\((?![^()]*,\s*true\s*\))")
+LEVEL = re.compile(r"isolation\s+level\s+(serializable|\w+\s+\w+)")
+CACHED_LENGTH_MAX = 2000
+
+
+class Statement(NamedTuple):
+    kind: str
+    """A key of `PATTERNS`, or `work`."""
+    name: str = ""
+    """Of the savepoint, or of the isolation level that a BEGIN asks for."""
+    has_lock: bool = False
+    has_nowait: bool = False
+    changes_session: bool = False
+
+
+def classify(text: str, is_mysql: bool) -> Statement:
+    return (cached if len(text) <= CACHED_LENGTH_MAX else read)(text, is_mysql)
+
+
+def read(text: str, is_mysql: bool) -> Statement:
+    plain = (MYSQL_QUOTED if is_mysql else POSTGRES_QUOTED).sub(unquoted, text).lower()
+    if ROUTINE.search(plain):
+        return Statement("work")
+    found = [one_of(part.strip()) for part in plain.split(";") if part.strip()]
+    kinds = [kind for kind, _ in found]
+    if len(found) == 1:
+        kind, name = found[0]
+    elif {"lock", "set local", "set", "work"}.issuperset(kinds):
+        kind, name = "work" if "work" in kinds else "lock" if "lock" in kinds else "set local", ""
+    else:
+        # After a failure, nobody could tell which of them have run.
+        kind, name = "forbidden", ""
+    changes_session = "set" in kinds or bool(SET_CONFIG.search(plain))
+    return Statement(kind, name, "lock" in kinds, bool(re.search(r"\bnowait\b", plain)), changes_session)
+
+
+cached = functools.lru_cache(maxsize=1024)(read)
+
+
+def unquoted(found: re.Match[str]) -> str:
+    """A quoted name stays as one word, which is no keyword unless it is plain."""
+    token = found[0]
+    if token[0] in '"`':
+        return " " + re.sub(r"\W", "_", token[1:-1]) + " "
+    return " " if token[0] in "-/#*" else " ? "
+
+
+def one_of(statement: str) -> tuple[str, str]:
+    for kind, pattern in KINDS.items():
+        if match := pattern.fullmatch(statement):
+            named = LEVEL.search(statement) if kind == "begin" else match
+            return kind, " ".join(named[1].split()) if named and named.groups() else ""
+    return "work", ""

@@ -1,0 +1,205 @@
+"""Sees each statement of the application at a registered database, before it is sent.
+
+A transaction inside a block becomes a savepoint. In PostgreSQL, the guard is sent only before the first statement that
+takes the snapshot, so that LOCK TABLE can come before that.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NoReturn
+
+from ..attempts import causes, mysql_number, sqlstate
+from ..drivers import sql
+from ..drivers.branch import COMMITTED, FAILED, ROLLED_BACK
+from ..drivers.postgres import is_idle
+from ..errors import NotPrepared
+from ..steps import Steps
+from .savepoints import Point, Savepoints
+from .statements import Statement, classify
+
+if TYPE_CHECKING:
+    from .held import Held
+
+FORBIDDEN = (
+    "this statement would end the transaction. Send only BEGIN, COMMIT, ROLLBACK and savepoints, each as a statement "
+    "of its own"
+)
+OVERLAP = (
+    "a rollback to a savepoint would also roll back the work of another thread or task. Let blocks at one database "
+    "that use savepoints or inner transactions run one after the other"
+)
+ISOLATION = "an inner transaction cannot have its own isolation level: give `isolation` to the first block"
+# What a server answers to NOWAIT.
+NOT_AVAILABLE = ("55P03", 1205, 3572)
+WORK = Statement("work")
+
+
+class Watch:
+    def __init__(self, held: Held) -> None:
+        self.held, self.state = held, held.state
+        self.savepoints = Savepoints()
+        self.mistake: tuple[str, BaseException | None] | None = None
+        """Why the branch cannot succeed any more."""
+        self.failure: BaseException | None = None
+        """The error of a statement, until a rollback to a savepoint."""
+        self.is_guarded = self.has_snapshot = self.has_early_lock = self.has_late_lock = False
+        self.has_changed_session = False
+        self._before_guard: list[Point] = []
+        self._running = WORK
+        self._undone: BaseException | None = None
+
+    def note(self, mistake: str, error: BaseException | None = None) -> None:
+        self.mistake = self.mistake or (mistake, error)
+        self.state.doom(f"{self.held.visit.participant}: {mistake}", error)
+
+    def refuse(self, mistake: str) -> NoReturn:
+        self.note(mistake)
+        raise NotPrepared(f"{self.held.visit.participant}: {mistake}")
+
+    def check(self) -> None:
+        """Raises `NotPrepared` unless the branch can go on."""
+        self.check_open()
+        self.check_whole()
+
+    def check_open(self) -> None:
+        self.state.check_open()
+        if self.held.has_ended:
+            raise NotPrepared(f"{self.held.visit.participant}: the work of this transaction has ended there")
+
+    def check_whole(self) -> None:
+        if self.mistake or self.failure:
+            why, error = self.mistake or (FAILED, self.failure)
+            raise NotPrepared(f"{self.held.visit.participant}: {why}") from error
+
+    def before(self, text: str, block: object) -> Steps[str]:
+        """Returns what to send in place of `text`. The caller has the turn."""
+        statement = self._running = classify(text, self.held.kind == "mariadb")
+        kind, point, self._undone = statement.kind, self.savepoints.begun_in(block), None
+        self.check_open()
+        if kind == "rollback to":
+            self.roll_back(self.savepoints.named(statement.name))
+            return text
+        if kind == "rollback" and point:
+            yield from self.end(point, keep=False)
+            return self.idle()
+        if kind == "rollback":
+            # No error yet: the application may be about to raise its own.
+            self.note(ROLLED_BACK)
+            return text if self.held.kind == "postgres" else self.idle()
+        if kind == "forbidden" or (kind == "commit" and not point):
+            self.refuse(FORBIDDEN if kind == "forbidden" else COMMITTED)
+        self.check_whole()
+        if kind == "begin":
+            yield from self.check_isolation(statement.name)
+            return f"SAVEPOINT {self.savepoints.add(begun_in=block).name}"
+        if kind == "commit" and point:
+            return self.release(point) or self.idle()
+        if kind == "savepoint":
+            self.savepoints.add(statement.name)
+        elif kind == "release":
+            if point := self.savepoints.named(statement.name):
+                self.savepoints.drop_after(point)
+                self.savepoints.remove(point)
+        else:
+            yield from self.before_work(statement)
+        return text
+
+    def before_work(self, statement: Statement) -> Steps[None]:
+        held = self.held
+        self.savepoints.note_statement()
+        self.has_changed_session |= statement.changes_session
+        if held.kind != "postgres":
+            return
+        if self.is_guarded and held.driver and is_idle(held.driver.connection):
+            self.refuse(ROLLED_BACK)
+        if self.has_snapshot:
+            self.has_late_lock |= statement.has_lock
+        elif statement.has_lock and not self.has_early_lock:
+            self.has_early_lock = True
+            if (yield from self.own("SHOW lock_timeout")) == "0":
+                yield from self.own(sql.POSTGRES_TIMEOUT_FOR_LOCK)
+        if statement.kind == "work" and statement.has_lock and not self.has_snapshot:
+            # The guard follows before the next statement.
+            self.has_snapshot = True
+        elif (statement.kind == "work" or self.has_snapshot) and (guard := self.guard()):
+            yield from self.own(*guard)
+
+    def guard(self) -> list[str]:
+        """The statements that are still needed for it."""
+        if self.is_guarded:
+            return []
+        locks = [sql.NOTE_LOCKS] * (self.has_early_lock and not self.has_snapshot)
+        self.is_guarded = self.has_snapshot = True
+        self._before_guard = list(self.savepoints.open)
+        return [*locks, sql.guard(self.held.visit), sql.timeouts(self.held.visit)]
+
+    def touch(self) -> None:
+        """Before work that the library sends later, such as COPY."""
+        self.check()
+        self.savepoints.note_statement()
+        self.has_snapshot = True
+
+    def failed(self, error: BaseException) -> None:
+        """A statement has failed. If that is a rollback to a savepoint, the error before it stays."""
+        self.failure = self.failure or self._undone or error
+        self.state.database_errors.append(error)
+        codes = (code for cause in causes(error) for code in (sqlstate(cause), mysql_number(cause)))
+        if self._running.has_nowait and any(code in NOT_AVAILABLE for code in codes):
+            self.state.refused_locks.append(error)
+
+    def own(self, *statements: str) -> Steps[str | None]:
+        try:
+            if len(statements) == 1:
+                return (yield from self.held.ask(statements[0]))
+            yield from self.held.send(statements)
+        except BaseException as error:
+            self.failed(error)
+            raise
+        return None
+
+    def idle(self) -> str:
+        """A statement that does nothing, and takes no snapshot."""
+        return {"postgres": "SHOW transaction_isolation", "mariadb": "DO 0"}.get(self.held.kind or "", "SELECT 1")
+
+    def check_isolation(self, level: str | None) -> Steps[None]:
+        if level and self.held.kind == "postgres" and level != (yield from self.own("SHOW transaction_isolation")):
+            self.refuse(ISOLATION)
+
+    def begin(self, isolation: str | None) -> Steps[Point]:
+        """Begins an inner transaction."""
+        self.check()
+        self._undone = None
+        yield from self.check_isolation(isolation)
+        point = self.savepoints.add()
+        yield from self.own(f"SAVEPOINT {point.name}")
+        return point
+
+    def end(self, point: Point, *, keep: bool) -> Steps[None]:
+        """Ends an inner transaction."""
+        self.check_open()
+        if not keep:
+            if not point.is_open:
+                self.refuse(OVERLAP)
+            self.roll_back(point)
+            yield from self.own(f"ROLLBACK TO SAVEPOINT {point.name}")
+        self._undone = None
+        if statement := self.release(point):
+            yield from self.own(statement)
+
+    def release(self, point: Point) -> str | None:
+        """The savepoint stays in the server if another task has a later one, which would be dropped with it."""
+        if not point.is_open:
+            return None
+        later = self.savepoints.open[self.savepoints.open.index(point) + 1 :]
+        self.savepoints.remove(point)
+        return None if later else f"RELEASE SAVEPOINT {point.name}"
+
+    def roll_back(self, point: Point | None) -> None:
+        self._undone, self.failure = self.failure, None
+        if not point:
+            return
+        self.savepoints.drop_after(point)
+        if point.is_shared or not point.covers_caller():
+            self.note(OVERLAP, self._undone)
+        if point in self._before_guard:
+            self.is_guarded = False

@@ -1,0 +1,82 @@
+"""The fake's branch at a registered database, which is committed directly."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+from unittest.mock import NonCallableMock
+
+from ..drivers import sql
+from ..registered import sources
+from ..registered.block import Block
+from ..registered.driver import Driver
+from ..registered.held import Held
+from ..steps import Steps, result_of
+from ..visit import Terms
+
+
+class FakeHeld(Held):
+    def __init__(
+        self, visit: Terms, source: Any, claim: Callable[[Terms], None], keep: Callable[[FakeHeld], None]
+    ) -> None:
+        super().__init__(visit, source)
+        visit.is_fake, visit.is_prompt = True, False
+        self._claim, self._keep, self._is_kept = claim, keep, False
+
+    def start(self) -> Steps[None]:
+        self.driver = Mocked(self.source) if isinstance(self.source, NonCallableMock) else (yield from self.connect())
+        self.kind = getattr(self.driver, "kind", None)
+        yield from result_of(self.driver.begin())
+        self._claim(self.visit)
+
+    def connect(self) -> Steps[Driver]:
+        driver = yield from sources.connect(self)
+        return Mocked(driver.connection) if isinstance(driver.connection, NonCallableMock) else driver
+
+    def prepare(self) -> Steps[None]:
+        self.watch.check_whole()
+        self.has_ended = True
+        self.visit.preparing()
+        if self.kind == "postgres" and self.watch.is_guarded:
+            with self.own_errors(is_ending=True):
+                yield from self.ask(f"CLOSE {sql.guard_name(self.visit)}")
+        self._keep(self)
+        self._is_kept = True
+
+    def abandon(self) -> Steps[None]:
+        """Once it is kept, only an abort rolls it back."""
+        if not self._is_kept:
+            yield from super().abandon()
+
+    def end(self, error: Exception | None) -> Steps[None]:
+        assert self.driver
+        driver, self.driver = self.driver, None
+        try:
+            yield from result_of(driver.rollback() if error else driver.commit())
+        finally:
+            yield from result_of(driver.release(self.watch.has_changed_session))
+
+
+class Mocked(Driver):
+    """Hands out the mock itself."""
+
+    def __init__(self, mock: Any) -> None:
+        self.mock = mock
+
+    def begin(self) -> None:
+        pass
+
+    def execute(self, statement: str) -> None:
+        pass
+
+    def handle(self, block: Block) -> Any:
+        return self.mock
+
+    def rollback(self) -> Any:
+        return self.mock.rollback()
+
+    def commit(self) -> Any:
+        return self.mock.commit()
+
+    def release(self, close: bool) -> None:
+        pass

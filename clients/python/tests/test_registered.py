@@ -1,0 +1,397 @@
+"""Databases that are registered with the client. test_contract.py has the cases that all blocks share."""
+
+import asyncio
+import contextvars
+import re
+import signal
+import subprocess
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext, suppress
+from copy import copy
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+import servers
+import stacks
+from interpreter import together
+from servers import IS_MYSQL, numbers
+from test_contract import Order, OutOfStock, every, having, is_session, registered, with_blocks
+
+from triumvir import NotPrepared, Triumvir
+from triumvir.exchange import Cluster
+from triumvir.registered import sources
+from triumvir.registered.statements import classify
+
+one = having(stacks.REGISTERED[:1])
+DJANGO = [stack for stack in stacks.ALL if isinstance(stack, stacks.Django)]
+BARE = [stack for stack in stacks.REGISTERED if not isinstance(stack, stacks.Alchemy)]
+SESSIONS = [stack for stack in stacks.REGISTERED if is_session(stack)]
+
+
+def write(stack, database, number):
+    async def work(transaction):
+        async with stack.at(transaction, database) as handle:
+            await stack.write(handle, number)
+
+    return work
+
+
+def before_commit(monkeypatch, look):
+    usual = Cluster.commit
+
+    def commit(cluster, work):
+        look(work)
+        return usual(cluster, work)
+
+    monkeypatch.setattr(Cluster, "commit", commit)
+
+
+@registered
+def test_a_database_is_entered_many_times_and_prepared_at_the_end(stack):
+    async def program(transaction):
+        await order(transaction)
+        async with stack.at(transaction, "orders") as orders:
+            await stack.transact(write(stack, "orders", order.second))
+            assert await stack.execute(orders, f"select count(*) from t where n >= {order.number}") == 2
+        assert servers.prepared() == []
+
+    order = Order(stack)
+    order.place(program)
+    assert order.rows() == {"orders": {order.number, order.second}, "stock": {order.number}}
+
+
+@having([*stacks.REGISTERED[:1], *DJANGO])
+def test_a_late_commit_request_is_retried_with_ordinary_work(stack, monkeypatch):
+    def be_late(work):
+        parts.append(work.parts["orders"])
+        if len(parts) == 1:
+            assert servers.left_prepared() == []
+
+    order, parts = Order(stack), []
+    before_commit(monkeypatch, be_late)
+    order.place()
+    assert parts == [{"prepared": IS_MYSQL or ["commit-follows"]}, {"prepared": True}]
+    assert order.is_placed()
+
+
+KILLED = """
+import os, signal, sys
+import stacks
+from test_contract import Order
+from triumvir.exchange import Cluster
+
+Cluster.commit = lambda _, work: work.prepared() and os.kill(os.getpid(), signal.SIGKILL)
+stack = stacks.REGISTERED[0]
+stack.open()
+order = Order(stack)
+order.number = int(sys.argv[1])
+order.place()
+"""
+
+
+def test_the_work_of_a_killed_application_is_rolled_back(triumvir_cluster):
+    order = Order(None)
+    killed = subprocess.run([sys.executable, "-c", KILLED, str(order.number)], cwd=Path(__file__).parent, check=False)
+    assert killed.returncode == -signal.SIGKILL
+    assert order.is_nowhere()
+
+
+@every
+def test_a_connection_to_another_database_is_refused_before_any_work(stack, monkeypatch):
+    def swapped(cluster, participant, **options):
+        return usual(cluster, {"orders": "stock", "stock": "orders"}[participant], **options)
+
+    order, usual = Order(stack, pytest.fail), Cluster.check
+    monkeypatch.setattr(Cluster, "check", swapped)
+    with pytest.raises(NotPrepared, match=r"leads to another database.*database orders.*database stock.*URL"):
+        order.place()
+    assert order.calls <= 1
+    assert servers.prepared() == []
+
+
+@having([stacks.DRIVERS[0], stacks.REGISTERED[0]])
+@pytest.mark.parametrize("change", ["moved", "denied", "absent"])
+def test_an_identity_that_is_old_denied_or_absent_stops_nothing(stack, monkeypatch, change):
+    def changed(cluster, participant, again=False):
+        database = yield from usual(cluster, participant, again=again)
+        if change == "moved":
+            return database if again else replace(database, identity="the old one")
+        denied = "SELECT user FROM mysql.user" if IS_MYSQL else "SELECT rolname FROM pg_authid"
+        return replace(database, query=denied if change == "denied" else None)
+
+    order, usual = Order(stack), Cluster.check
+    monkeypatch.setattr(Cluster, "check", changed)
+    order.place()
+    assert order.is_placed()
+
+
+@registered
+@pytest.mark.parametrize("failure", ["error", "statement"])
+def test_an_inner_transaction_is_a_savepoint(stack, failure):
+    async def inner(orders):
+        with pytest.raises(Exception, match=r"(?i)duplicate|sold out"):
+            async with stack.inner(orders):
+                await stack.write(orders, order.second)
+                if failure == "error":
+                    raise OutOfStock("sold out")
+                await stack.write(orders, order.number)
+        async with stack.inner(orders):
+            await stack.execute(orders, "select 1")
+
+    order = Order(stack, inner)
+    order.place()
+    assert order.is_placed()
+
+
+@having(SESSIONS)
+def test_a_session_rolls_back_only_to_its_last_commit_and_never_another_block(stack):
+    async def undecided(transaction):
+        async with stack.at(transaction, "orders") as orders:
+            await stack.write(orders, order.second)
+            await stack.call(orders, "rollback")
+
+    async def careless(orders):
+        await stack.transact(undecided)
+        await stack.call(orders, "commit")
+        with pytest.raises(Exception, match=r"(?i)duplicate"):
+            await stack.write(orders, order.number)
+        await stack.call(orders, "rollback")
+        await stack.call(orders, "close")
+
+    order = Order(stack, careless)
+    order.place()
+    assert order.is_placed()
+
+
+@having(BARE)
+def test_a_rollback_that_would_undo_the_write_of_another_block_commits_nothing(stack):
+    async def until(event):
+        await asyncio.to_thread(event.wait) if stack.is_async else event.wait()
+
+    async def one(transaction):
+        async with stack.at(transaction, "orders") as orders:
+            with suppress(OutOfStock):
+                async with stack.inner(orders):
+                    has_begun.set()
+                    await until(has_written)
+                    raise OutOfStock
+
+    async def other(transaction):
+        await until(has_begun)
+        await order(transaction)
+        has_written.set()
+
+    order, has_begun, has_written = Order(stack), threading.Event(), threading.Event()
+    with pytest.raises(NotPrepared, match="work of another thread or task"):
+        order.place(lambda transaction: together(stack, [one(transaction), other(transaction)]))
+    assert order.is_nowhere()
+
+
+@registered
+def test_blocks_at_one_database_can_run_concurrently(stack):
+    order = Order(stack)
+    order.place(lambda t: together(stack, [order(t), write(stack, "orders", order.second)(t)]))
+    assert order.rows() == {"orders": {order.number, order.second}, "stock": {order.number}}
+
+
+@registered
+def test_a_query_past_the_handle_is_refused(stack):
+    async def stray(_):
+        with pytest.raises(NotPrepared, match="would commit outside"):
+            async with stack.stray("stock") as stock:
+                await stack.write(stock, order.second)
+
+    async def separate(_):
+        with stack.client.independent():
+            async with stack.stray("stock") as stock:
+                await stack.execute(stock, "select 1")
+                stack.autocommit or await stack.call(stock, "rollback")
+
+    order = Order(stack, stray)
+    with pytest.raises(NotPrepared, match="would commit outside"):
+        order.place()
+    assert order.is_nowhere()
+    Order(stack, separate).place()
+
+
+@having(stacks.REGISTERED[:2])
+@pytest.mark.parametrize("is_passed", [False, True])
+def test_another_thread_or_task_joins_only_if_it_is_given_the_transaction(stack, is_passed):
+    async def program(transaction):
+        take = (lambda: stack.transact(order.take)) if stack.is_async else lambda: stack.run(stack.transact(order.take))
+        call = (lambda: transaction.run(take)) if is_passed else take
+        await write(stack, "orders", order.number)(transaction)
+        if stack.is_async:
+            return await asyncio.create_task(call())
+        with ThreadPoolExecutor(1) as threads:
+            threads.submit(contextvars.copy_context().run, call).result()
+
+    order = Order(stack)
+    with nullcontext() if is_passed else pytest.raises(NotPrepared, match="only inherited"):
+        order.place(program)
+    assert order.is_placed() if is_passed else order.is_nowhere()
+
+
+@one
+def test_a_transaction_can_name_its_databases(stack):
+    order = Order(stack)
+    decorate = stack.client.transaction(databases=["orders", "stock"])
+    with pytest.raises(NotPrepared, match="names orders"):
+        decorate(lambda transaction: stack.run(order.take(transaction)))()
+    with pytest.raises(NotPrepared, match="names orders, stock"), stack.client.begin(databases=servers.DATABASES):
+        pass
+    decorate(lambda transaction: stack.run(order(transaction)))()
+    assert order.is_placed()
+
+
+@one
+def test_both_forms_mix_at_different_databases(stack):
+    order = Order(stack)
+    with stack.client.begin() as transaction, transaction.at("orders", stack.source("orders")) as orders:
+        stack.run(stack.write(orders, order.number))
+        stack.run(order.take(transaction))
+    assert order.is_placed()
+    for second in ({"connection": nullcontext()}, {"isolation": "serializable"}, {"once": ("a", "b")}):
+        with pytest.raises(ValueError, match="orders"), stack.client.begin() as transaction:
+            with transaction.at("orders"):
+                transaction.at("orders", **second)
+    with pytest.raises(ValueError, match="not registered"), stack.client.begin() as transaction:
+        transaction.at("keys")
+
+
+@having([*stacks.REGISTERED[2:], *stacks.POOLS])
+def test_pools_that_run_dry_end_with_a_retry(stack, monkeypatch):
+    def opposite(first, second, number):
+        async def program(transaction):
+            await write(small, first, number)(transaction)
+            if number not in have_one:
+                have_one.append(number)
+                await asyncio.to_thread(both.wait) if small.is_async else both.wait()
+            await write(small, second, number)(transaction)
+
+        return small.transact(program, client)
+
+    monkeypatch.setattr(sources, "POOL_TIMEOUT", 0.1)
+    small, order, both, have_one = copy(stack), Order(stack), threading.Barrier(2, timeout=90), []
+    small.size = 1
+    small.open()
+    client = small.new_client(patience=600)
+    small.run(together(small, [opposite("orders", "stock", order.number), opposite("stock", "orders", order.second)]))
+    small.close()
+    assert order.rows() == {database: {order.number, order.second} for database in servers.DATABASES}
+
+
+@having([*stacks.REGISTERED, *stacks.POOLS])
+def test_a_setting_does_not_survive_in_the_pool(stack):
+    async def zone():
+        async with stack.alone("orders") as orders:
+            return await stack.execute(orders, "select @@time_zone" if IS_MYSQL else "show time zone")
+
+    change = "set time_zone = '+03:00'" if IS_MYSQL else "set time zone 'Asia/Tokyo'"
+    Order(stack, lambda orders: stack.execute(orders, change)).place()
+    assert stack.run(zone()) not in ("+03:00", "Asia/Tokyo")
+
+
+@one
+def test_a_step_of_a_saga_enters_a_database_twice(stack):
+    order, sagas = Order(stack), stack.client.saga(f"registered-{next(numbers)}")
+
+    @sagas.step
+    def place(step):
+        stack.run(order(step))
+        stack.run(write(stack, "orders", order.second)(step))
+
+    with stack.client.begin() as transaction, transaction.at("stock"):
+        saga = sagas.start(1)
+    with sagas.working(1):
+        assert saga.wait() == "done"
+    assert order.rows() == {"orders": {order.number, order.second}, "stock": {order.number}}
+
+
+@pytest.mark.parametrize(
+    ("text", "kind"),
+    [
+        ("/* done */ COMMIT ;", "commit"),
+        ("-- why\nend work", "commit"),
+        ("select 'a; commit'", "work"),
+        ("do $x$ begin perform 1; end $x$", "work"),
+        (r"select e'\'; commit'", "work"),
+        ("insert into t values (1); commit", "forbidden"),
+        ("commit and chain", "forbidden"),
+        ("prepare transaction 'mine'", "forbidden"),
+        ('ROLLBACK TO "a b"', "rollback to"),
+        ("create function f() returns int begin atomic select 1; end", "work"),
+    ],
+)
+def test_statements_are_told_apart(text, kind):
+    assert classify(text, False).kind == kind
+
+
+if not IS_MYSQL:
+
+    @having(stacks.REGISTERED[:2])
+    def test_the_databases_are_prepared_in_parallel(stack):
+        async def program(transaction):
+            for database in servers.DATABASES:
+                async with stack.at(transaction, database) as handle:
+                    await stack.execute(handle, "set local lock_timeout = '10min'")
+                    await stack.execute(handle, f"insert into late values ({number})")
+
+        def both_wait():
+            waiting = "select 1 from pg_stat_activity where wait_event_type = 'Lock' and query ~ 'PREPARE TRANS'"
+            return len(servers.query("orders", waiting)) == 2
+
+        number = next(numbers)
+        with servers.connect("orders") as orders, servers.connect("stock") as stock, ThreadPoolExecutor(1) as threads:
+            for holder in (orders, stock):
+                holder.execute(f"begin; insert into late values ({number})")
+            placed = threads.submit(Order(stack).place, program)
+            try:
+                assert servers.until(both_wait)
+            finally:
+                orders.rollback()
+                stock.rollback()
+            placed.result()
+
+    LOCK = "lock table t in share mode"
+
+    @with_blocks
+    @pytest.mark.parametrize("how", ["first", "option", "late"])
+    def test_lock_table_never_reads_old_data(stack, how):
+        async def program(transaction):
+            options = {"isolation": "repeatable read", "lock": LOCK if how == "option" else ()}
+            async with stack.at(transaction, "orders", **options) as orders:
+                if how == "late":
+                    await stack.execute(orders, "select 1")
+                if how != "option":
+                    servers.query("orders", f"insert into t values ({number})")
+                async with stack.savepoint(orders):
+                    await stack.execute(orders, LOCK)
+                    return await stack.execute(orders, f"select count(*) from t where n = {number}")
+
+        number, is_right = next(numbers), how == "option" or (how == "first" and stack.is_registered)
+        with nullcontext() if is_right else pytest.raises(NotPrepared, match="option `lock`"):
+            assert Order(stack).place(program) == (how == "first")
+
+    @having(DJANGO)
+    def test_django_has_the_option_lock(stack):
+        def lock(**options):
+            with stacks.triumvir.django.atomic("orders", isolation="serializable", **options):
+                stacks.connections["orders"].cursor().execute(LOCK)
+
+        lock(lock={"orders": LOCK})
+        with pytest.raises(NotPrepared, match="option `lock`"):
+            lock()
+
+    def test_the_driver_of_the_manual(shop, triumvir_cluster):
+        page = (Path(__file__).parents[3] / "docs/use/drivers-python.md").read_text()
+        exec(re.findall(r"```python\n(.*?)```", page, re.S)[0], {})
+        assert (shop.orders(), shop.books()) == ([1], 9)
+
+
+def test_a_connection_cannot_be_registered():
+    with pytest.raises(TypeError, match="register a pool"):
+        Triumvir(databases={"orders": servers.auditor("orders")})
