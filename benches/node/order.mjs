@@ -7,19 +7,19 @@ import { createInterface } from "node:readline";
 
 const load = createRequire(new URL("../../clients/node/package.json", import.meta.url));
 const { Pool } = load("pg");
-const { managed, Triumvir } = load("triumvir");
+const { guarded, Triumvir } = load("triumvir");
 
 const clients = Number(process.argv[2]);
 const [orders, stock] = ["orders", "stock"].map((database) =>
-  managed(new Pool({ database, max: clients })),
+  guarded(new Pool({ database, max: clients })),
 );
-const triumvir = new Triumvir();
+const triumvir = new Triumvir({ databases: { orders, stock } });
 
 /** Counts the orders that end in time. */
 async function client(number, end) {
   const insert = (db) => db.query({ name: "insert", text: "insert into work values ($1)", values: [number] });
   for (let committed = 0; ; committed++) {
-    await triumvir.transact((t) => Promise.all([t.at("orders", orders, insert), t.at("stock", stock, insert)]));
+    await triumvir.transact((t) => Promise.all([t.at("orders", insert), t.at("stock", insert)]));
     if (performance.now() > end) return committed;
   }
 }

@@ -1,60 +1,87 @@
 // One attempt: the work, and then its commit or its abort.
 
+import { countAbort } from "./branches/inbox";
 import { finished } from "./checks";
 import { ABORT_PATIENCE } from "./cluster/cluster";
 import type { Outcome } from "./cluster/exchange";
 import { inside } from "./context";
-import { countAbort } from "./drivers/inbox";
+import { prepareAll } from "./entry";
 import { Conflict, Refused, shown, TriumvirError, Unavailable, Unknown, unwrapped } from "./errors";
+import type { Registry } from "./holdings";
 import { release } from "./sagas/release";
 import type { State } from "./state";
 import { Transaction } from "./transaction";
-import { briefly, onAbort } from "./waiting";
+import { abortable, briefly, onAbort } from "./waiting";
 
 export async function attempt<R>(
   state: State,
+  registry: Registry,
   work: (transaction: Transaction) => R,
   signal?: AbortSignal,
 ): Promise<Awaited<R>> {
+  const { holdings } = state;
   const forget = onAbort(signal, () => state.cancel(signal?.reason));
   let result: Awaited<R>;
   try {
     signal?.throwIfAborted();
-    result = await state.race(inside({ state }, () => finished(work, new Transaction(state))));
-    state.seal();
+    result = await state.race(inside({ state }, () => finished(work, new Transaction(state, registry))));
+    state.checkFinished();
+    if (holdings.all.size) {
+      const unused = holdings.take([...holdings.all.values()].filter(({ entries }) => !entries));
+      const ends = [
+        ...unused.map(({ branch }) => branch?.abandon()),
+        ...holdings.entered().map(({ branch }) => branch?.seal()),
+      ];
+      await state.race(Promise.all(ends));
+      state.checkFinished();
+    }
+    state.phase = "committing";
   } catch (thrown) {
     const error = unwrapped(thrown);
     state.stop(error);
     // The abort must not overtake a PREPARE.
     await briefly(Promise.allSettled(state.blocks));
-    await giveUp(state, error);
+    await Promise.all([holdings.abandon(), giveUp(state, error)]);
     throw error;
   } finally {
     forget();
   }
-  await (state.decision = commit(state, signal));
+  try {
+    await (state.decision = commit(state, signal));
+  } catch (error) {
+    await holdings.abandon();
+    throw error;
+  }
+  await Promise.all(holdings.entered().map(({ branch }) => branch?.conclude(true)));
   if (state.hooks.length) await callHooks(state);
   return result;
 }
 
 async function commit(state: State, signal?: AbortSignal): Promise<void> {
+  const branches = state.holdings.entered();
+  let prepared: Promise<void> | undefined;
+  let isRequested = false;
   try {
+    // The cluster waits only briefly for the request that follows a PREPARE.
     if (state.starts.length) await startSagas(state, signal);
+    if (branches.length) await abortable((prepared = prepareAll(state, branches, state.isPrompt)), signal);
+    isRequested = true;
     await state.cluster.commit(state, signal);
     state.phase = "committed";
   } catch (error) {
-    if (!(error instanceof TriumvirError) || error === signal?.reason) return findOutcome(state, error);
-    state.phase = error instanceof Unknown ? "unknown" : "aborted";
+    if (isRequested && (!(error instanceof TriumvirError) || error === signal?.reason))
+      return findOutcome(state, error);
+    state.phase = isRequested && error instanceof Unknown ? "unknown" : "aborted";
+    if (prepared) await briefly(prepared);
     // After a conflict, the cluster has told the databases. Without an answer, it would not hear the abort.
-    const isInVain = error instanceof Conflict || (error instanceof Unknown && !error.answer);
+    const isInVain = isRequested && (error instanceof Conflict || (error instanceof Unknown && !error.answer));
     if (state.mayBeBound || !isInVain) await giveUp(state, error);
-    const hasRivals = state.once || state.starts.length;
-    if (hasRivals && !isInVain && error instanceof Refused && error.answer?.cause && !error.participant) {
-      // Aborted on request: another delivery or start took this one for dead. A retry learns how that ends.
-      if (state.once) countAbort(state.once.key);
-      throw new Conflict(error.message, { answer: error.answer });
-    }
-    throw error;
+    if (!(error instanceof Refused) || !error.answer?.cause || error.participant) throw error;
+    // No participant has refused. The PREPAREs were slow, or another delivery or start took this one for dead.
+    state.wasTooSlow = isRequested && state.isPrompt && branches.length > 0;
+    if (error instanceof Conflict || !(state.wasTooSlow || state.once || state.starts.length)) throw error;
+    if (state.once) countAbort(state.once.key);
+    throw new Conflict(error.message, { answer: error.answer });
   }
 }
 
@@ -67,7 +94,7 @@ async function startSagas(state: State, signal?: AbortSignal): Promise<void> {
         : error;
     });
     // Only a request with `step` commits without parts.
-    if (saga.transaction === state.id && !state.parts.size) state.result ??= "null";
+    if (saga.transaction === state.id && !state.parts.size && !state.holdings.all.size) state.result ??= "null";
   }
 }
 
@@ -103,11 +130,15 @@ async function abort(state: State, error: unknown): Promise<Outcome> {
 }
 
 async function callHooks(state: State): Promise<void> {
-  try {
-    for (const hook of state.hooks) await hook();
-  } catch (cause) {
-    const message = `transaction ${state.id} is committed, but a function for onCommit has failed with ${shown(cause)}`;
-    state.cluster.warn(message);
-    throw Object.assign(new TriumvirError(message, { cause }), { triumvirId: state.id, triumvirOutcome: "committed" });
+  let failure: Error | undefined;
+  for (const hook of state.hooks) {
+    try {
+      await hook();
+    } catch (cause) {
+      const message = `transaction ${state.id} is committed, but a function for onCommit has failed with ${shown(cause)}`;
+      state.cluster.warn(message);
+      failure ??= new TriumvirError(message, { cause });
+    }
   }
+  if (failure) throw Object.assign(failure, { triumvirId: state.id, triumvirOutcome: "committed" });
 }

@@ -1,29 +1,29 @@
-// The course of one `at`. The transaction cannot commit unless it ends with prepared work.
+// The course of one `at` that has a pool or a connection as its argument. It prepares its work when it ends.
 
+import { branchFor } from "./branches";
+import type { Branch } from "./branches/branch";
+import { claim } from "./branches/inbox";
 import { checkFunction, checkName, checkOptions, finished } from "./checks";
-import { inside, outside } from "./context";
-import type { Branch } from "./drivers/branch";
-import { claim } from "./drivers/inbox";
-import { type Source, sourceOf } from "./drivers/sources";
+import { inside } from "./context";
+import { sourceOf } from "./drivers/sources";
 import { shown, unwrapped } from "./errors";
 import { checkedKey, type Key } from "./receiving";
-import { isFinal } from "./retries";
 import type { State } from "./state";
 import type { AtOptions } from "./transaction";
-import { ignore } from "./waiting";
 
 /** The checked arguments of a block. */
 export interface Visit {
   state: State;
   participant: string;
+  isRegistered: boolean;
   isolation?: string;
+  lock?: readonly string[];
   once?: Key;
   /** The message of another block that has not ended, so that this one may be prepared first. */
   insideOnce?: Key;
 }
 
 const ISOLATIONS = ["read committed", "repeatable read", "serializable"];
-const PREPARED = { prepared: "true" };
 
 export async function block<R>(
   state: State,
@@ -32,40 +32,41 @@ export async function block<R>(
   work: (connection: unknown) => R,
   options: AtOptions,
 ): Promise<Awaited<R>> {
-  const what = `the block at ${typeof participant === "string" ? participant : shown(participant)}`;
+  const what = blockAt(participant);
   const { cluster, additions } = state;
   const { visit, source } = state.require(what, () => {
     checkFunction(work);
-    return { visit: enter(state, participant, options), source: sourceOf(database, cluster.standIn !== undefined) };
+    state.checkNew(participant);
+    const visit = checkedVisit(state, participant, options, false);
+    return { visit, source: sourceOf(database, cluster.standIn !== undefined) };
   });
   state.running.push(what);
   let branch: Branch | undefined;
   try {
-    if (source) branch = await connect(visit, source);
-    await branch?.begin();
-    if (cluster.standIn) cluster.standIn.claim(visit);
-    else if (branch && (visit.once || visit.insideOnce)) await claim(branch);
+    if (source) {
+      branch = await branchFor(visit, source);
+      await state.race(branch.open());
+      await branch.begin();
+    }
+    await claimMessage(visit, branch);
     state.checkOpen();
-    const connection = source && branch ? source.wrap(branch.handle) : database;
-    const result = await state.race(inside({ state, branch }, () => finished(work, connection)));
+    const handle = branch?.session.handle;
+    const running = branch?.gate.block(() => work(handle)) ?? inside({ state }, () => finished(work, database));
+    const result = await state.race(running);
     await branch?.seal();
     state.checkOpen();
     if (state.isForeign) state.checkWhole();
-    state.prepared.push(participant);
     state.additions++;
-    if (cluster.standIn) cluster.standIn.hold(visit, branch);
-    else await branch?.prepare();
+    const part = await prepare(visit, branch, false);
+    if (!cluster.standIn) await branch?.ended;
     state.checkOpen();
     if (state.isForeign) state.checkWhole();
-    state.parts.set(participant, PREPARED);
+    state.parts.set(participant, { prepared: part });
     return result;
   } catch (thrown) {
-    const own = unwrapped(thrown);
-    const error = isFinal(own) ? own : (branch?.lostBeforeBegin() ?? own);
+    const error = unwrapped(thrown);
     if (!options.savepoint) state.failed(what, error);
-    else if (state.additions !== additions) {
-      state.doom(`${what} has failed, and its savepoint cannot take back what was added meanwhile`, error);
-    }
+    else if (state.additions !== additions) state.doom(cannotTakeBack(what), error);
     await branch?.abandon();
     if (options.savepoint) state.visited.delete(participant);
     else if (state.isForeign) state.stop(error);
@@ -75,14 +76,25 @@ export async function block<R>(
   }
 }
 
-function enter(state: State, participant: string, options: AtOptions): Visit {
+export function blockAt(participant: unknown): string {
+  return `the block at ${typeof participant === "string" ? participant : shown(participant)}`;
+}
+
+export function cannotTakeBack(what: string): string {
+  return `${what} has failed, and its savepoint cannot take back what was added meanwhile`;
+}
+
+export function checkedVisit(state: State, participant: string, options: AtOptions, isRegistered: boolean): Visit {
   checkName(participant);
-  checkOptions(options, "isolation", "savepoint", "once");
+  checkOptions(options, "isolation", "savepoint", "once", "lock");
   const { isolation } = options;
   if (isolation !== undefined && !ISOLATIONS.includes(isolation)) {
     throw new TypeError(`isolation must be one of ${ISOLATIONS.join(", ")}: ${shown(isolation)}`);
   }
-  state.checkNew(participant);
+  const lock = options.lock === undefined ? undefined : [options.lock].flat();
+  if (lock?.some((statement) => typeof statement !== "string" || !/^\s*(lock|set\s+local)\s[^;]*$/i.test(statement))) {
+    throw new TypeError(`\`lock\` has LOCK and SET LOCAL statements, without semicolons: ${shown(options.lock)}`);
+  }
   const earlier = state.once;
   const once = options.once === undefined ? undefined : checkedKey(options.once);
   if (once) {
@@ -92,24 +104,23 @@ function enter(state: State, participant: string, options: AtOptions): Visit {
     state.once = { participant, key: once };
   }
   state.visited.add(participant);
-  const insideOnce = earlier && !state.parts.has(earlier.participant) ? earlier.key : undefined;
-  return { state, participant, isolation, once, insideOnce };
+  const insideOnce = earlier && !isRegistered && !state.parts.has(earlier.participant) ? earlier.key : undefined;
+  return { state, participant, isRegistered, isolation, lock, once, insideOnce };
 }
 
-async function connect(visit: Visit, { driver, lender }: Source): Promise<Branch> {
+/** Without a branch, the database is a mock. */
+export async function claimMessage(visit: Visit, branch?: Branch): Promise<void> {
+  const { standIn } = visit.state.cluster;
+  if (standIn) standIn.claim(visit);
+  else if (branch && (visit.once || visit.insideOnce)) await claim(branch);
+}
+
+/** Returns the JSON for `prepared` in the part. */
+export async function prepare(visit: Visit, branch: Branch | undefined, isPrompt: boolean): Promise<string> {
   const { state, participant } = visit;
-  const { cluster } = state;
-  if (!cluster.standIn) {
-    const kind = cluster.kinds.get(participant) ?? (await cluster.check(participant, state.signal));
-    if (kind !== driver.kind) {
-      throw new TypeError(`${participant} is of the kind ${kind}, but the connection is for ${driver.kind}`);
-    }
-  }
-  const coming = outside(lender.acquire);
-  try {
-    return driver.branch(visit, await state.race(coming), lender);
-  } catch (error) {
-    outside(() => coming.then((connection) => lender.release(connection, false)).catch(ignore));
-    throw error;
-  }
+  const { standIn } = state.cluster;
+  state.prepared.push(participant);
+  if (branch && !standIn) return branch.prepare(isPrompt);
+  standIn?.hold(visit, branch);
+  return "true";
 }

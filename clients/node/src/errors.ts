@@ -1,4 +1,5 @@
 import { inspect } from "node:util";
+import { shareClasses } from "./shared";
 
 /** A JSON document from the cluster. A replica describes all fields at `/v1/openapi.json`. */
 export interface Answer {
@@ -104,16 +105,43 @@ export class Malformed extends Refused {
   override name = "Malformed";
 }
 
+shareClasses({ TriumvirError, NotPrepared, AlreadyDone, Unavailable, Unknown, Refused, Conflict, Malformed });
+
 /** The fields that drivers add to errors. */
-export type Failure = Error & { code?: unknown; errno?: number; severity?: string; sqlState?: string };
+export interface Failure extends Error {
+  code?: unknown;
+  errno?: number;
+  severity?: string;
+  routine?: string;
+  sqlState?: string;
+  sql?: string;
+  /** Sequelize, TypeORM and Prisma keep the driver's error, or its fields, here. */
+  original?: unknown;
+  driverError?: unknown;
+  meta?: { driverAdapterError?: unknown };
+  originalCode?: string;
+  originalMessage?: string;
+}
 
 /** An error and those below it. Not by `instanceof`: under Jest, the errors of Node.js have another class. */
 export function causes(error: unknown): Failure[] {
   const chain: Failure[] = [];
-  for (let one = error as Failure; one && typeof one === "object" && !chain.includes(one); one = one.cause as Failure) {
+  for (let one = error as Failure; one && typeof one === "object" && !chain.includes(one);) {
     chain.push(one);
+    one = (one.cause ?? one.original ?? one.driverError ?? one.meta?.driverAdapterError) as Failure;
   }
   return chain;
+}
+
+/** The SQLSTATE of an error from PostgreSQL, or the number of one from MariaDB or MySQL. */
+export function codeOf({ code, errno, severity, sqlState, originalCode }: Failure): string | undefined {
+  if (errno && errno > 0 && sqlState !== undefined) return String(errno);
+  return originalCode ?? (severity && typeof code === "string" ? code : undefined);
+}
+
+/** The code of the innermost error from a database. */
+export function serverCode(error: unknown): string | undefined {
+  return causes(error).map(codeOf).findLast(Boolean);
 }
 
 /** Drizzle wraps every error of a query, and so would hide the name of a mistake. */

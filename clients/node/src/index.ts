@@ -1,8 +1,10 @@
-// There is one build, in CommonJS. ESM imports it, so both share the transactions and the classes of errors.
+// Node.js loads the build in CommonJS, also for ESM. Bundlers take the one with ES modules.
 
 export { type Options, type TransactOptions, Triumvir } from "./client";
 export type { Logger, Outcome } from "./cluster/exchange";
-export { type ConnectionOf, managed } from "./drivers/sources";
+export type { Driver, Gate, Session } from "./drivers/driver";
+export type { ConnectionOf, HandleOf } from "./drivers/handles";
+export { guarded, managed } from "./drivers/sources";
 export {
   AlreadyDone,
   type Answer,
@@ -14,6 +16,7 @@ export {
   Unavailable,
   Unknown,
 } from "./errors";
+export { messageId } from "./messages";
 export type { Once } from "./receiving";
 export type { SagaDescription, SagaHandle } from "./sagas/handle";
 export type { Saga, StepOptions, WaitOptions } from "./sagas/saga";

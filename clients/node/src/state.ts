@@ -1,5 +1,6 @@
 import type { Cluster } from "./cluster/cluster";
 import { AlreadyDone, NotPrepared, shown } from "./errors";
+import { Holdings } from "./holdings";
 import type { Key } from "./receiving";
 import type { Written } from "./values";
 import { ignore } from "./waiting";
@@ -19,6 +20,13 @@ export class State {
   readonly running: string[] = [];
   /** The ends of the blocks. */
   readonly blocks: Promise<unknown>[] = [];
+  readonly holdings = new Holdings(this);
+  /** The databases that the work must enter. */
+  readonly required = new Set<string>();
+  /** Whether the branches of registered databases say that the commit request follows at once. */
+  isPrompt = true;
+  /** Whether the cluster has aborted it because that request came too late. */
+  wasTooSlow = false;
   readonly visited = new Set<string>();
   /** Where this process has prepared work, or has tried to. */
   readonly prepared: string[] = [];
@@ -117,7 +125,9 @@ export class State {
     if (this.step?.isCall)
       throw new TypeError(`a saga's call has no parts: move the work at ${participant} into a step`);
     if (this.parts.has(participant) || this.visited.has(participant)) {
-      throw new NotPrepared(`${participant} already has its part of this transaction: do all its work in one block`);
+      throw new NotPrepared(
+        `${participant} already has its part of this transaction: do all its work in one block, or register it`,
+      );
     }
   }
 
@@ -130,14 +140,19 @@ export class State {
     });
   }
 
-  /** Ends the work. Throws unless all of it has succeeded. */
-  seal(): void {
+  /** Throws unless all of the work has ended, and has succeeded. */
+  checkFinished(): void {
     if (this.stopped) throw this.stopped.reason;
     this.checkWhole();
     if (this.running.length) {
       throw new NotPrepared(`the transaction ends before ${this.running.join(" and ")}: an \`await\` is missing`);
     }
-    this.phase = "committing";
+    const missing = [...this.required].filter((name) => !this.visited.has(name) && !this.parts.has(name));
+    if (missing.length) {
+      throw new NotPrepared(
+        `nothing is committed: the transaction names ${missing.join(" and ")}, but has no block there`,
+      );
+    }
   }
 
   /** Runs something that the transaction cannot commit without. */

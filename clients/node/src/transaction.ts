@@ -1,7 +1,10 @@
 import { block } from "./block";
 import { checkFunction } from "./checks";
-import type { ConnectionOf } from "./drivers/sources";
+import type { Native } from "./drivers/driver";
+import type { ConnectionOf, Databases, HandleOf } from "./drivers/handles";
+import { entry } from "./entry";
 import { shown } from "./errors";
+import type { Registry } from "./holdings";
 import type { Once } from "./receiving";
 import type { State } from "./state";
 import { appended, document, parsed, type Part, writtenPart } from "./values";
@@ -17,19 +20,24 @@ export interface AtOptions {
   savepoint?: boolean;
   /** Throws `AlreadyDone` if a committed transaction had the same consumer and message. */
   once?: Once;
+  /** For PostgreSQL: LOCK statements that run before the transaction takes its snapshot. Only the first block can have it. */
+  lock?: string | readonly string[];
 }
 
 /** One transaction over several databases, brokers and services. `transact` and `begin` pass it to your function. */
-export class Transaction {
+export class Transaction<D = Databases> {
   /** The id of this attempt. */
   readonly id: string;
   /** The id of the first attempt at the same work. */
   readonly firstAttempt: string;
   /** @internal */
   readonly state: State;
+  /** @internal */
+  readonly registry: Registry;
 
   /** @internal */
-  constructor(state: State) {
+  constructor(state: State, registry: Registry = {}) {
+    this.registry = registry;
     this.state = state;
     this.id = state.id;
     this.firstAttempt = state.firstAttempt;
@@ -51,18 +59,33 @@ export class Transaction {
   }
 
   /**
-   * Runs `work`, the *block*, on one connection of `database`, and prepares what it has done. `database` is a `managed`
-   * pool, Knex or Drizzle, or a single connection. A transaction has one block for each participant.
+   * Runs `work`, a *block*, with a handle for the registered database `participant`. All blocks at one database share one
+   * connection, and their work is prepared when the transaction ends.
    */
-  at<D extends object, R>(
+  at<N extends keyof D & string, R>(
+    participant: N,
+    work: (handle: HandleOf<D[N]>) => R,
+    options?: AtOptions,
+  ): Promise<Awaited<R>>;
+  /**
+   * Runs `work` on one connection of `database`, and prepares what it has done. `database` is a `guarded` pool, Knex or
+   * Drizzle, or a single connection. A transaction has one such block for each participant.
+   */
+  at<C extends object, R>(
     participant: string,
-    database: D,
-    work: (connection: ConnectionOf<D>) => R,
-    options: AtOptions = {},
-  ): Promise<Awaited<R>> {
-    const end = block(this.state, participant, database, work as (connection: unknown) => R, options);
-    this.state.blocks.push(end);
-    return this.state.reported(end);
+    database: C,
+    work: (connection: ConnectionOf<C>) => R,
+    options?: AtOptions,
+  ): Promise<Awaited<R>>;
+  at(participant: string, ...[second, third, fourth]: Native[]): Promise<unknown> {
+    const { state } = this;
+    // Knex is a function, too.
+    const isRegistered = typeof second === "function" && typeof third !== "function" && !second.withUserParams;
+    const end = isRegistered
+      ? entry(state, this.registry, participant, second, third === undefined ? {} : third)
+      : block(state, participant, second, third, fourth === undefined ? {} : fourth);
+    state.blocks.push(end);
+    return state.reported(end);
   }
 
   /** Adds a part that the participant does itself. A second `publish`, `sql` or `operations` appends to the first. */
@@ -80,8 +103,8 @@ export class Transaction {
   }
 
   /**
-   * Calls `hook` after the commit, and not at all otherwise. If it fails, `transact` rejects with an error that has
-   * `triumvirId`, and `triumvirOutcome: "committed"`.
+   * Calls `hook` after the commit, and not at all otherwise. If it fails, the others still run, and `transact` rejects
+   * with an error that has `triumvirId`, and `triumvirOutcome: "committed"`.
    */
   onCommit(hook: () => unknown): void {
     this.state.checkOpen();

@@ -9,6 +9,13 @@ export const CLEANUP = 5000;
 
 export function ignore(): void {}
 
+/** A promise, and the functions that settle it. */
+export function deferred<T>(): { promise: Promise<T>; resolve(value: T): void; reject(reason: unknown): void } {
+  let [resolve, reject]: [(value: T) => void, (reason: unknown) => void] = [ignore, ignore];
+  const promise = new Promise<T>((...both) => ([resolve, reject] = both));
+  return { promise, resolve, reject };
+}
+
 // Many transactions can share a signal, and Node.js warns of more than ten listeners.
 const listeners = new WeakMap<AbortSignal, Set<() => void>>();
 
@@ -49,9 +56,14 @@ export class Backoff {
     private readonly most = 1000,
   ) {}
 
-  pause(signal?: AbortSignal): Promise<void> {
+  /** The length of the next pause. */
+  millis(): number {
     const millis = (this.next * (1 + Math.random())) / 2;
     this.next = Math.min(2 * this.next, this.most);
-    return abortable(new Promise((resolve) => setTimeout(resolve, millis)), signal);
+    return millis;
+  }
+
+  pause(signal?: AbortSignal): Promise<void> {
+    return abortable(new Promise((resolve) => setTimeout(resolve, this.millis())), signal);
   }
 }

@@ -2,7 +2,11 @@
 
 import "./contract.mjs";
 import "./careless.mjs";
-import "./begin.mjs";
+import "./registered.mjs";
+import "./orms.mjs";
+import "./sessions.mjs";
+import "./contexts.mjs";
+import "./failures.mjs";
 import "./once.mjs";
 import "./sagas.mjs";
 import "./fake.mjs";

@@ -62,7 +62,8 @@ class Script {
     } catch (fault) {
       this.faults.push(fault);
     }
-    const { status, body, cut, location } = answer;
+    const { status, body, cut, location, silent } = answer;
+    if (silent) return;
     if (!status) return socket.end();
     const id = url.split("/")[3] ?? `00000000-0001-7${randomUUID().slice(15)}`;
     const bytes = Buffer.from((typeof body === "string" ? body : JSON.stringify(body)).replaceAll("$ID", id));
@@ -76,6 +77,7 @@ for (const given of cases) {
     const script = new Script(given);
     const replicas = await Promise.all([1, 2, 3].map(() => serve(test, script.handle)));
     const scripted = client({ replicas, patience: (given.patience ?? 180) * 1000 });
+    scripted.cluster.hedge = (given.hedge ?? 1e6) * 1000;
     const error = await scripted.transact((t) => script.work(t)).catch((error) => error);
     assert.deepEqual(script.faults, []);
     assert.deepEqual(

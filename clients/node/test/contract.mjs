@@ -7,7 +7,7 @@ import { Conflict, Malformed, Unavailable, Unknown } from "triumvir";
 import {
   assertRows,
   auditors,
-  behindGateway,
+  behindGateway as anyBehindGateway,
   client,
   gate,
   ignore,
@@ -18,26 +18,41 @@ import {
   OutOfStock,
   query,
   raise,
+  saying,
   triumvir,
   warnings,
 } from "./shop.mjs";
 import { withEach } from "./stacks.mjs";
 
-/** Drizzle wraps the errors of drivers. */
-const saying = (pattern) => (error) => pattern.test(`${error.message} ${error.cause?.message}`);
 const DOWN = [503, { code: "TV0057", title: "down", retry: "same-request", applied: "not-applied" }];
 
 withEach("the contract", (stack) => {
-  const { run } = stack;
+  const { run, client: triumvir, databases, isRegistered } = stack;
+  const withArguments = isRegistered ? ignore : test;
+  /** How a call joins the transaction. */
+  const joining = (t) => (isRegistered ? { transaction: t } : {});
+  /** The arguments of a block that does nothing. */
+  const idleBlock = async () => (isRegistered ? [ignore] : [(await stack.database("orders")).source, ignore]);
+  const behindGateway = (test, change, options) => anyBehindGateway(test, change, { databases, ...options });
   const swallowed = (db, text) => run(db, text).then(ignore, ignore);
 
   test("1: a commit in the block, also if its error is swallowed", async () => {
     for (const send of [run, swallowed]) await stack.order((db) => send(db, "commit")).fails(mistake(/orders: COMMIT/));
   });
 
-  test("1: a transaction of its own in the block", async () => {
-    const own = (db, n) => stack.transaction(db, async (inner) => run(inner, insert(n + 1)));
-    await stack.order(own).fails(mistake(/orders: .*BEGIN/));
+  test("1: a transaction of its own in the block is a savepoint", async () => {
+    const own = (db, n, then) => stack.transaction(db, async (inner) => run(inner, insert(n + 1)).then(then));
+    await stack.order((db, n) => own(db, n).then(() => raise())).fails(OutOfStock);
+    const { work, n } = stack.order(async (db, n) => {
+      await assert.rejects(
+        own(db, n, () => raise()),
+        OutOfStock,
+      );
+      await own(db, n);
+    });
+    await triumvir.transact(work);
+    await assertRows(n, [n, n + 1], [n]);
+    await stack.order((db) => run(db, "begin")).fails(mistake(/orders: a BEGIN/));
   });
 
   test("2: a rollback in the block", async () => {
@@ -57,8 +72,10 @@ withEach("the contract", (stack) => {
     await assertRows(other, stack.isSingle ? [] : [other], []);
   });
 
-  test("3: a query past the block's argument is part of the block", async () => {
-    const past = (_, n) => stack.direct("orders", insert(n + 1));
+  test("3: a query past the handle is refused, or with `managed` is part of the block", async () => {
+    const past = async (_, n) => stack.direct("orders", insert(n + 1));
+    if (isRegistered)
+      return stack.order((db, n) => past(db, n).catch(ignore)).fails(mistake(/past that block's handle/));
     await stack.order((db, n) => past(db, n).then(() => raise())).fails(OutOfStock);
     const { work, n } = stack.order(past);
     await triumvir.transact(work);
@@ -67,7 +84,7 @@ withEach("the contract", (stack) => {
 
   test("3: a query outside the block of its database is refused", async () => {
     const order = stack.order();
-    const stray = () => stack.direct("orders", insert(order.n + 1));
+    const stray = async () => stack.direct("orders", insert(order.n + 1));
     await order.fails(mistake(/outside the block/), (t) => stray().then(() => order.work(t)));
     await order.fails(mistake(/outside the block/), (t) => order.work(t).then(stray).catch(ignore));
   });
@@ -99,14 +116,17 @@ withEach("the contract", (stack) => {
 
   test("8: a nested call joins, also through another client", async () => {
     const order = stack.order();
-    await order.commits(async () => {
-      await client().transact(order.work);
+    await order.commits(async (t) => {
+      await client({ databases }).transact(order.work, joining(t));
       if (order.calls === 1) throw new Conflict("the first attempt fails");
     });
   });
 
-  test("8: a second block at one database is refused, and an independent call commits", async () => {
+  withArguments("8: a second block at one database is refused", async () => {
     await stack.order((_, n, t) => stack.write(t, "stock", n + 1)).fails(mistake(/one block/));
+  });
+
+  test("8: an independent call commits", async () => {
     const { work, n } = stack.order();
     const outer = () => triumvir.independent(() => triumvir.transact(work)).then(() => raise());
     await assert.rejects(triumvir.transact(outer), OutOfStock);
@@ -120,14 +140,16 @@ withEach("the contract", (stack) => {
     await order.fails(mistake(/block at orders has failed/), (t) =>
       block(t).then(() => stack.write(t, "stock", order.n)),
     );
-    await order.fails(mistake(/nested/), (t) => triumvir.transact(() => raise()).catch(() => order.work(t)));
+    await order.fails(mistake(/nested/), (t) =>
+      triumvir.transact(() => raise(), joining(t)).catch(() => order.work(t)),
+    );
     await order.commits((t) => block(t, true).then(() => order.work(t)));
   });
 
   test("9: the error of a statement is caught", async () => {
     const order = stack.order((db, n) => swallowed(db, insert(n)));
     // In MariaDB and MySQL, each statement has a savepoint of its own.
-    await (isMysql ? order.commits() : order.fails(mistake(/statement in this block has failed/)));
+    await (isMysql && !isRegistered ? order.commits() : order.fails(mistake(/statement in this block has failed/)));
     const withSavepoint = async (db, n) => {
       for (const text of ["savepoint s", insert(n + 1), insert(n), "rollback to savepoint s"])
         await swallowed(db, text);
@@ -151,23 +173,22 @@ withEach("the contract", (stack) => {
     });
     await order.fails(OutOfStock);
     hasEnded.open();
-    await assert.rejects(late, saying(/after its block|outside the block/));
+    await assert.rejects(late, saying(/after its block|outside the block|already released|no longer use/));
     await assert.rejects(order.work(ended), mistake(/has ended/));
     assert.throws(() => ended.add("keys", { operations: [] }), mistake(/has ended/));
     await assertRows(order.n, []);
   });
 
   test("11: a forgotten await", async () => {
-    const { source } = await stack.database("orders");
-    const order = stack.order();
+    const [idle, order] = [await idleBlock(), stack.order()];
     await order.fails(mistake(/ends before the block at orders/), async (t) => {
       await stack.write(t, "stock", order.n);
-      t.at("orders", source, ignore);
+      t.at("orders", ...idle);
     });
     const helper = async (db) => {
       for (;;) await run(db, "select 1");
     };
-    await stack.order((db) => void helper(db).catch(ignore)).fails(mistake(/`await` is missing/));
+    await stack.order((db) => void helper(db).catch(ignore)).fails(mistake(/`await` (is|may be) missing/));
   });
 
   test("11: one block of Promise.all fails while the other one runs", async () => {
@@ -212,8 +233,8 @@ withEach("the contract", (stack) => {
       assert.throws(() => triumvir.join(text), Malformed);
       await assert.rejects(triumvir.abort(text), Malformed);
     }
-    const { source } = await stack.database("orders");
-    await stack.order().fails(Malformed, (t) => t.at("a'b", source, ignore));
+    const idle = await idleBlock();
+    await stack.order().fails(Malformed, (t) => t.at("a'b", ...idle));
     await stack.order(ignore, { isolation: "serializable; commit" }).fails(TypeError);
   });
 
@@ -223,7 +244,7 @@ withEach("the contract", (stack) => {
     await order.commits(async (t) => {
       t.add("stock", { prepared: true });
       await service(t.id, order.n);
-      await assert.rejects(service(t.id, order.n + 1), /XAER_DUPID|already in use/);
+      await assert.rejects(service(t.id, order.n + 1), saying(/XAER_DUPID|already in use/));
       await stack.write(t, "orders", order.n);
     });
   });
@@ -248,7 +269,7 @@ withEach("the contract", (stack) => {
     await Promise.all(orders.map((order, i) => (i % 2 ? order.fails(OutOfStock) : order.commits())));
   });
 
-  test("16: a missing column is not retried, and a lock timeout is", async () => {
+  test("16: a missing column is not retried, and NOWAIT is only in a block with an argument", async () => {
     let calls = 0;
     await stack.order((db) => (calls++, run(db, "select no_column from t"))).fails(/no_column/);
     assert.equal(calls, 1);
@@ -257,8 +278,9 @@ withEach("the contract", (stack) => {
     const holder = await (auditors.orders.connect?.() ?? auditors.orders.getConnection());
     for (const text of [insert(row), "begin", lock]) await holder.query(text);
     const order = stack.order((db) => (order.calls === 1 ? run(db, lock) : holder.query("rollback")));
-    await order.commits().finally(() => holder.release());
-    assert(order.calls > 1);
+    const end = isRegistered ? order.fails(saying(/lock/i)) : order.commits();
+    await end.finally(() => holder.query("rollback").then(() => holder.release()));
+    assert.equal(order.calls > 1, !isRegistered);
   });
 
   test("17: a participant is down", async (test) => {
@@ -279,7 +301,9 @@ withEach("the contract", (stack) => {
   // MariaDB and MySQL defer no constraints.
   if (!isMysql) {
     test("18: a deferred constraint gives the driver's error", async () => {
-      await stack.order((db) => run(db, "insert into late values (1), (1)")).fails({ code: "23505", table: "late" });
+      await stack
+        .order((db) => run(db, "insert into late values (1), (1)"))
+        .fails(isRegistered ? saying(/late_n_key/) : { code: "23505", table: "late" });
     });
   }
 });

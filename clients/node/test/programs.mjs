@@ -16,12 +16,12 @@ function run(program, ...args) {
 }
 
 if (!isMysql) {
-  test("the page's program and the example place their orders", async () => {
+  test("the pages' programs and the example place their orders", async () => {
     await query("orders", "create table placed_orders (number int primary key, item text)");
     await query("stock", "create table items as select 'book' as name, 10 as in_stock");
-    await run(/```js\n(.*?)```/s.exec(await read("use/node.md"))[1]);
+    for (const page of ["node", "drivers-node"]) await run(/```js\n(.*?)```/s.exec(await read(`use/${page}.md`))[1]);
     await run(await read("examples/node/client/with_knex.mjs"), "9", "book");
-    assert.equal((await query("orders", "select from placed_orders")).length, 2);
-    assert.deepEqual(await query("stock", "select in_stock from items"), [{ in_stock: 8 }]);
+    assert.equal((await query("orders", "select from placed_orders")).length, 3);
+    assert.deepEqual(await query("stock", "select in_stock from items"), [{ in_stock: 7 }]);
   });
 }

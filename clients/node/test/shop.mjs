@@ -1,4 +1,4 @@
-// The database server of this run, and the cluster that all tests share.
+// The tables and the cluster that all tests share.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
@@ -6,39 +6,23 @@ import { createServer } from "node:http";
 import { text } from "node:stream/consumers";
 import { after } from "node:test";
 import { setTimeout } from "node:timers/promises";
-import mysql from "mysql2/promise";
-import pg from "pg";
 import { Triumvir } from "triumvir";
 import { LocalCluster } from "triumvir/testing";
+import { DATABASES, insert, isMysql, newPool, rowsOf, settings, url } from "./server.mjs";
 
-const { MYSQL_TCP_PORT, PGHOST, PGPORT, PGUSER } = process.env;
-assert(MYSQL_TCP_PORT || PGHOST, "the tests need a server: set PGHOST, PGPORT and PGUSER, or MYSQL_TCP_PORT");
-
-export const isMysql = Boolean(MYSQL_TCP_PORT);
-export const DATABASES = ["orders", "stock"];
-
-/** In MySQL, the application's user is not the adapter's, which can neither see nor end its connections. */
-export function settings(database, user = "shop") {
-  return isMysql ? { host: "127.0.0.1", port: Number(MYSQL_TCP_PORT), user, database } : { database };
-}
-
-export function newPool(database, user) {
-  return isMysql ? mysql.createPool(settings(database, user)) : new pg.Pool(settings(database));
-}
+export { DATABASES, insert, isMysql, newPool, rowsOf, settings };
 
 export const auditors = { orders: newPool("orders", "app"), stock: newPool("stock", "app") };
-export const rowsOf = (result) => result.rows ?? result[0];
 export const query = async (database, sql) => rowsOf(await auditors[database].query(sql));
 
 for (const database of DATABASES) {
-  await query(database, "drop table if exists t, late, exact, triumvir_received, placed_orders, items");
+  await query(database, "drop table if exists t, late, exact, triumvir_received, placed_orders, items, book, author");
   await query(database, "create table t (n int primary key)");
 }
 if (!isMysql) await query("orders", "create table late (n int unique deferrable initially deferred)");
 export const isMariadb = /MariaDB/.test((await query("orders", "select version() as v"))[0].v);
 
-const server = isMysql ? `mysql://app@127.0.0.1:${MYSQL_TCP_PORT}` : `postgres://${PGUSER}@${PGHOST}:${PGPORT}`;
-export const cluster = await LocalCluster.start({ orders: `${server}/orders`, stock: `${server}/stock`, keys: "kv" });
+export const cluster = await LocalCluster.start({ orders: url("orders"), stock: url("stock"), keys: "kv" });
 after(() => Promise.all([cluster.stop(), auditors.orders.end(), auditors.stock.end()]));
 
 export const warnings = [];
@@ -49,8 +33,10 @@ export const triumvir = client();
 let last = 0;
 /** Each test writes its own rows: one with this number, and perhaps one with the next. */
 export const nextNumber = () => (last += 2);
-export const insert = (n) => `insert into t values (${n})`;
 export const mistake = (message) => ({ name: "NotPrepared", message });
+/** Libraries wrap the errors of drivers. */
+export const saying = (pattern) => (error) =>
+  pattern.test(`${error.message} ${(error.cause ?? error.original)?.message}`);
 export const ignore = () => {};
 export class OutOfStock extends Error {}
 
@@ -99,7 +85,7 @@ export async function behindGateway(test, change, options) {
       const document = await answer.json();
       return document.retry === "same-request" ? setTimeout(50).then(forward) : [answer.status, document];
     };
-    const [status, document] = await change(request.url.split("/").at(-1), forward, request);
+    const [status, document] = await change(request.url.split("/").at(-1), forward, request, sent.body);
     response.writeHead(status).end(JSON.stringify(document));
   });
   return client({ replicas: [address], ...options });

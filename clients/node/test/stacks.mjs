@@ -8,7 +8,8 @@ import { Kysely, MysqlDialect, PostgresDialect, sql } from "kysely";
 import mysql from "mysql2";
 import pg from "pg";
 import { managed } from "triumvir";
-import { assertRows, insert, isMysql, newPool, nextNumber, rowsOf, settings, triumvir } from "./shop.mjs";
+import { LIBRARIES, openAll } from "./libraries.mjs";
+import { assertRows, client, insert, isMysql, newPool, nextNumber, rowsOf, settings, triumvir } from "./shop.mjs";
 
 const { drizzle } = await import(isMysql ? "drizzle-orm/mysql2" : "drizzle-orm/node-postgres");
 
@@ -19,14 +20,17 @@ const promises = {
   close: (db) => db.end(),
   async transaction(db, work) {
     await (db.beginTransaction?.() ?? db.query("begin"));
-    await work(db);
+    await work(db).catch(async (error) => {
+      await (db.rollback?.() ?? db.query("rollback"));
+      throw error;
+    });
     await (db.commit?.() ?? db.query("commit"));
   },
 };
 const callbacks = {
   run: (db, text) => promisify(db.query).call(db, text),
   rows: (result) => result.rows ?? result,
-  transaction: (db, work) => callbacks.run(db, "begin").then(() => work(db)),
+  transaction: (db, work) => promises.transaction({ query: (text) => callbacks.run(db, text) }, () => work(db)),
 };
 const builder = { transaction: (db, work) => db.transaction(work) };
 const destroy = (db) => db.destroy();
@@ -34,15 +38,8 @@ const callbackPool = (name) => (isMysql ? mysql.createPool(settings(name)) : new
 const connection = (name) => mysql.createConnection(settings(name));
 const single = { isSingle: true, close: isMysql ? destroy : promises.close };
 
-function withParameter(text) {
-  const n = /^insert into t values \((\d+)\)$/.exec(text)?.[1];
-  return n ? ["insert into t values ($1)", [n]] : [text];
-}
-
 const KINDS = {
   "a pool": {},
-  // The inserts share their round trip with BEGIN.
-  ...(!isMysql && { "a pool with parameters": { run: (db, text) => db.query(...withParameter(text)) } }),
   "a pool with callbacks": { ...callbacks, open: callbackPool },
   "a connection": {
     ...single,
@@ -71,6 +68,7 @@ const KINDS = {
 
 class Stack {
   #opened = {};
+  client = triumvir;
 
   constructor(kind) {
     Object.assign(this, promises, kind);
@@ -122,12 +120,12 @@ class Stack {
         };
         return this.at(t, "orders", block, options);
       },
-      commits: async (work = order.work, client = triumvir, limits = {}) => {
+      commits: async (work = order.work, client = this.client, limits = {}) => {
         const result = await client.transact(work, limits);
         await assertRows(n, [n]);
         return result;
       },
-      fails: async (error, work = order.work, client = triumvir, limits = {}) => {
+      fails: async (error, work = order.work, client = this.client, limits = {}) => {
         await assert.rejects(client.transact(work, limits), error);
         await assertRows(n, []);
       },
@@ -136,9 +134,44 @@ class Stack {
   }
 }
 
-/** Declares the same tests for each kind. */
+/** Both databases are registered with its client. */
+class Registered extends Stack {
+  isRegistered = true;
+
+  constructor(library, databases) {
+    super({ run: library.run, rows: library.rows, transaction: library.transaction });
+    Object.assign(this, { library, databases, client: client({ databases }) });
+  }
+
+  at(t, name, work, options) {
+    return t.at(name, work, options);
+  }
+
+  direct(name, text) {
+    return (this.library.direct ?? this.run)(this.databases[name], text);
+  }
+}
+
+/** By library. All tests share them. */
+export const registered = {};
+for (const [name, library] of Object.entries(LIBRARIES))
+  registered[name] = new Registered(library, await openAll(library));
+after(() =>
+  Promise.all(Object.values(registered).flatMap((one) => Object.values(one.databases).map(one.library.close))),
+);
+
+/** That of pg or mysql2. */
+export const [plain] = Object.values(registered);
+
+export function withRegistered(title, declare) {
+  for (const [name, stack] of Object.entries(registered))
+    describe(`${title}, with ${name} registered`, () => declare(stack, name));
+}
+
+/** Declares the same tests for each kind of argument, and each registered library. */
 export function withEach(title, declare) {
   for (const [name, kind] of Object.entries(KINDS)) describe(`${title}, with ${name}`, () => declare(new Stack(kind)));
+  withRegistered(title, declare);
 }
 
 export function withPool(title, declare, user) {

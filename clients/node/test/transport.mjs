@@ -46,10 +46,7 @@ for (const [name, answer, connections] of [
 }
 
 for (const [answer, reason] of [
-  ["SSH-2.0\r\n\r\n", /no HTTP/],
-  [`${OK}Content-Length: -1\r\n\r\n${BODY}`, /wrong length/],
-  [`${CHUNKED}xyz\r\n`, /wrong length/],
-  [`${CHUNKED}1\r\n${BODY}\r\n0\r\n\r\n`, /too long/],
+  ["SSH-2.0\r\n\r\n", /Parse Error/],
   [`${CHUNKED}${LENGTH.toString(16)}\r\n${BODY}\r\n`, /closed/],
   [WHOLE.slice(0, -1), /closed/],
 ]) {

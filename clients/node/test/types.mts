@@ -1,11 +1,16 @@
 // Is only compiled: the published types fit those of the drivers.
 
+import type { NodePgDatabase } from "drizzle-orm/node-postgres";
 import type { Knex } from "knex";
+import type { Kysely } from "kysely";
 import type * as callbacks from "mysql2";
 import type * as mysql from "mysql2/promise";
 import type * as pg from "pg";
-import { type ConnectionOf, managed, type Triumvir } from "triumvir";
+import type { Sql } from "postgres";
+import type * as sequelize from "sequelize";
+import { type ConnectionOf, type Driver, guarded, type HandleOf, managed, type Transaction, Triumvir } from "triumvir";
 import type { Fake } from "triumvir/testing";
+import type { DataSource, EntityManager } from "typeorm";
 
 type Same<A, B> = (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false;
 
@@ -17,6 +22,34 @@ export const blocksGet: [
   Same<ConnectionOf<callbacks.Pool>, callbacks.PoolConnection>,
   Same<ConnectionOf<Knex>, Knex>,
 ] = [true, true, true, true, true, true];
+
+type Tables = Kysely<{ t: { n: number } }>;
+type Prisma = { $transaction(work: unknown): Promise<unknown>; t: { count(): Promise<number> } };
+
+export const handlesAre: [
+  Same<HandleOf<pg.Pool>, pg.PoolClient>,
+  Same<HandleOf<mysql.Pool>, mysql.PoolConnection>,
+  Same<HandleOf<Prisma>, Prisma>,
+  Same<HandleOf<DataSource>, EntityManager>,
+  Same<HandleOf<sequelize.Sequelize>, sequelize.Transaction>,
+  Same<HandleOf<NodePgDatabase>, NodePgDatabase>,
+  Same<HandleOf<Tables>, Tables>,
+  Same<HandleOf<Knex>, Knex>,
+  Same<HandleOf<Sql>, Sql>,
+  Same<HandleOf<Driver<Date>>, Date>,
+] = [true, true, true, true, true, true, true, true, true, true];
+
+export async function registered(pool: pg.Pool, stock: Prisma, older: (t: Transaction) => void): Promise<number> {
+  const client = new Triumvir({ databases: { orders: guarded(pool), stock } });
+  // @ts-expect-error: this database is not registered.
+  await client.transact((t) => t.at("other", () => 1));
+  // @ts-expect-error: this handle has no `query`.
+  client.saga("order").step("reserve", (step) => step.at("stock", (db) => db.query("")));
+  await client.transact((t) => client.transact(older, { transaction: t }));
+  await client.join("").at("orders", (db) => db.query(""));
+  await count(client, pool, {} as Fake);
+  return client.transact((t) => t.at("stock", (db) => db.t.count()));
+}
 
 export async function count(triumvir: Triumvir, pool: pg.Pool, fake: Fake): Promise<number> {
   // @ts-expect-error: the input has another type.

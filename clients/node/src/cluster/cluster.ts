@@ -1,9 +1,10 @@
 // What a client asks the cluster, and what the answers mean.
 
 import type { Visit } from "../block";
+import type { Branch } from "../branches/branch";
+import type { Identity } from "../branches/identity";
 import { checkedId, checkFunction } from "../checks";
 import type { Options } from "../client";
-import type { Branch } from "../drivers/branch";
 import { type Answer, Conflict, Refused, shown, Unavailable, Unknown } from "../errors";
 import { sagaPath } from "../sagas/data";
 import type { State } from "../state";
@@ -27,12 +28,26 @@ export interface StandIn {
   hold(visit: Visit, branch?: Branch): void;
 }
 
+type Statements = { prepare?: string; first?: string[] };
+
+/** What the cluster says about a database. */
+export interface Database {
+  kind: string;
+  /** Whether a session must end after its PREPARE. */
+  disconnect?: boolean;
+  identity?: Identity;
+}
+
 export class Cluster {
   readonly replicas: Replicas;
   readonly transport: Transport;
   readonly patience: number;
-  /** The databases that were up at the last question, with their kinds. */
-  readonly kinds = new Map<string, string>();
+  /** The databases that were up at the last question. */
+  readonly databases = new Map<string, Database>();
+  /** After so many milliseconds without an answer, a request also goes to the next replica. */
+  hedge = 250;
+  /** The same for all replicas of one cluster. Those of earlier releases do not tell, nor does a new cluster at first. */
+  private id?: string;
   readonly standIn?: StandIn;
   clock?: Clock;
   private readonly logger: Logger;
@@ -69,15 +84,26 @@ export class Cluster {
     return checkedId((await this.begin([], signal)).id);
   }
 
-  /** The kind of a database. Refuses other participants, and those that are down. */
-  async check(participant: string, signal?: AbortSignal): Promise<string> {
+  /** Whether both clients reach one cluster, if that is known. */
+  isSame(other: Cluster): boolean | undefined {
+    if (other === this || this.replicas.overlap(other.replicas)) return true;
+    return this.id && other.id ? this.id === other.id : undefined;
+  }
+
+  async identify(): Promise<void> {
+    if (!this.id) await this.begin([]);
+  }
+
+  /** Describes a database. Refuses other participants, and those that are down. */
+  async check(participant: string, signal?: AbortSignal): Promise<Database> {
     const answer = await this.begin([participant], signal);
-    const [{ kind, prepare, first }] = answer.participants as { kind: string; prepare?: string; first?: string[] }[];
+    const [{ kind, disconnect, identity, prepare, first }] = answer.participants as (Database & Statements)[];
     if (!prepare && !first?.length) {
       throw new Refused(`${participant} (${kind}) cannot use your own transaction: use \`add\``, { answer: {} });
     }
-    this.kinds.set(participant, kind);
-    return kind;
+    const database = { kind, disconnect, identity: identity ?? undefined };
+    this.databases.set(participant, database);
+    return database;
   }
 
   /** Whether none of these participants is down. */
@@ -108,7 +134,7 @@ export class Cluster {
     };
     let { status, answer } = await send(this, exchange);
     if (answer.code === DOWN) {
-      this.kinds.clear();
+      this.databases.clear();
       if (!exchange.inDoubt || (await this.settle(state, signal)) === "aborted") {
         throw new Unavailable(explain(answer), [...state.parts.keys()]);
       }
@@ -169,6 +195,7 @@ export class Cluster {
         : error;
     });
     this.clock = new Clock(checkedId(answer.id));
+    this.id = typeof answer.cluster === "string" ? answer.cluster : undefined;
     return answer;
   }
 }

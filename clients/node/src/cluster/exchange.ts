@@ -1,9 +1,11 @@
-// Sends a request to one replica after another until the answer is final. That is safe: all requests are idempotent.
+// Sends a request to one replica after another until the answer is final, and also to the next one while a replica is
+// silent. That is safe: all requests are idempotent.
 
 import { type Answer, Refused, Unavailable, Unknown } from "../errors";
 import { parsed } from "../values";
 import { Backoff } from "../waiting";
 import type { Cluster } from "./cluster";
+import { Requests } from "./requests";
 import type { Reply, Request, Silence } from "./transport";
 
 /** How a transaction has ended. `expired` means that the cluster has forgotten the outcome. */
@@ -26,7 +28,10 @@ const SIGNS = {
   describe: "state",
   change: "state",
 };
-// The statuses with which the answer to a commit states the outcome.
+// The calls that change something, so that a lost answer leaves doubt.
+const CHANGES = ["commit", "abort", "change"];
+const ELECTION_MAX = 10_000;
+// The statuses with which their answers state the outcome.
 const DECIDED = [200, 202, 409];
 // With these statuses below 500, a gateway says that it has given up waiting or is busy.
 const GATEWAY_FAILURES = [408, 429, 499];
@@ -36,6 +41,8 @@ export interface Exchange extends Request {
   call: keyof typeof SIGNS;
   id?: string;
   patience?: number;
+  /** For how many milliseconds the replica may hold the request on purpose. */
+  wait?: number;
   /** Then it does not wait for a participant that is down. */
   isUrgent?: boolean;
   /** Whether it may have been applied. A refusal says nothing about the times before. */
@@ -48,15 +55,29 @@ export interface Final {
 }
 
 export async function send(cluster: Cluster, exchange: Exchange): Promise<Final> {
-  const { replicas, transport } = cluster;
+  const { replicas } = cluster;
   const { call, id, signal } = exchange;
-  const until = performance.now() + (exchange.patience ?? cluster.patience);
-  const backoff = new Backoff();
-  for (let tries = 1; ; tries++) {
+  const start = performance.now();
+  const requests = new Requests(cluster, exchange);
+  const backoffs = [new Backoff(50, 250), new Backoff(1000)];
+  /** The addresses that have given nothing but a gateway's refusal since any other reply. */
+  const wrong = new Set<string>();
+  /** A refusal that does not state the outcome. An open request may still do that. */
+  let refusal: Final | undefined;
+  for (let [due, failures] = [start, 0], isDue = true; !refusal || requests.open.length;) {
     signal?.throwIfAborted();
-    const replica = replicas.current;
-    const reply = read(await transport.send(replica, exchange), exchange);
+    if (isDue) {
+      requests.add();
+      due = performance.now() + (exchange.wait ?? 0) + cluster.hedge;
+    }
+    const next = await requests.next(refusal || requests.isFull ? Infinity : due);
+    isDue = !next;
+    if (!next) continue;
+    const { replica, overtaken } = next;
+    const reply = read(next.reply, call);
     let reason: string;
+    if ("isWrong" in reply && reply.isWrong) wrong.add(replica);
+    else wrong.clear();
     if ("reason" in reply) {
       // A replica that has crashed may have forwarded the request before.
       exchange.inDoubt ||= reply.wasSent;
@@ -64,27 +85,44 @@ export async function send(cluster: Cluster, exchange: Exchange): Promise<Final>
       // Also after an abort, or calls with a short timeout would ask a hung replica for ever.
       replicas.unanswered(replica, reply.wasSent && !signal?.aborted);
       signal?.throwIfAborted();
+      const hint = `${reply.reason}: is this the HTTP address of a replica?`;
+      if (wrong.size && !CHANGES.includes(call)) throw new Refused(hint, { answer: {} });
+      if (wrong.size === replicas.all.length) throw new Unknown(hint, id);
     } else {
       const { status, answer } = reply;
       exchange.inDoubt ||= mayBeApplied(answer);
+      for (const silent of overtaken) replicas.avoid(silent);
       replicas.answered(replica, answer.leader);
-      if (exchange.isUrgent && answer.code === DOWN) return reply;
+      if (exchange.isUrgent && answer.code === DOWN) {
+        exchange.inDoubt ||= requests.open.length > 0;
+        return reply;
+      }
       if (answer.retry !== "same-request") {
-        if (call !== "commit" || !exchange.inDoubt || DECIDED.includes(status)) return reply;
-        cluster.clock = undefined;
-        throw new Unknown(explain(answer), id, answer);
+        if (DECIDED.includes(status) || !CHANGES.includes(call)) return reply;
+        refusal ??= reply;
       }
       reason = explain(answer);
-      replicas.moveOn(replica);
+      if (!refusal) replicas.moveOn(replica);
     }
-    if (performance.now() > until) throw givenUp(cluster, exchange, reason);
+    if (refusal) continue;
+    const elapsed = performance.now() - start;
+    if (elapsed > (exchange.patience ?? cluster.patience)) {
+      exchange.inDoubt ||= requests.open.length > 0;
+      throw givenUp(cluster, exchange, reason);
+    }
     // The first one tells that something is wrong. The others come several times a second.
-    if (tries === 1) cluster.warn(`asking another replica: ${reason}`);
-    if (tries % replicas.all.length === 0) await backoff.pause(signal);
+    if (!failures++) cluster.warn(`asking another replica: ${reason}`);
+    // After a round, it pauses. During an election the pauses are short, because the application's rows are locked.
+    isDue = failures % replicas.all.length !== 0;
+    if (!isDue) due = performance.now() + backoffs[elapsed < ELECTION_MAX ? 0 : 1].millis();
   }
+  if (call !== "commit" || !exchange.inDoubt) return refusal;
+  cluster.clock = undefined;
+  throw new Unknown(explain(refusal.answer), id, refusal.answer);
 }
 
-function read(reply: Reply, { call, id, inDoubt }: Exchange): Final | Silence {
+/** An answer that is no document of Triumvir comes from a gateway, which may have forwarded the request. */
+function read(reply: Reply, call: Exchange["call"]): Final | (Silence & { isWrong?: boolean }) {
   if ("reason" in reply) return reply;
   const { status, text } = reply;
   try {
@@ -93,13 +131,8 @@ function read(reply: Reply, { call, id, inDoubt }: Exchange): Final | Silence {
   } catch {
     // It is no JSON object.
   }
-  const reason = `status ${status} without a document of Triumvir`;
-  // From a gateway, which may have forwarded the request.
-  if (status < 300 || status >= 500 || GATEWAY_FAILURES.includes(status)) return { reason, wasSent: true };
-  const message = `${reason}: is this the HTTP address of a replica?`;
-  throw inDoubt && (call === "commit" || call === "change")
-    ? new Unknown(message, id)
-    : new Refused(message, { answer: {} });
+  const isWrong = status >= 300 && status < 500 && !GATEWAY_FAILURES.includes(status);
+  return { reason: `status ${status} without a document of Triumvir`, wasSent: true, isWrong };
 }
 
 function givenUp(cluster: Cluster, { call, id, inDoubt }: Exchange, reason: string): Error {

@@ -25,13 +25,23 @@ export class Replicas {
   get all(): string[] {
     if (this.known) return this.known;
     const { REPLICAS: older, TRIUMVIR_REPLICAS: shared } = process.env;
-    if (older?.includes(":")) return (this.known = addresses(older));
+    // The application may have a variable of that name.
+    if (older?.split(",").every(address)) return (this.known = addresses(older));
     if (shared) this.other = addresses(shared, HTTP_ABOVE);
-    return (this.known = addresses(shared || older || DEFAULT));
+    return (this.known = addresses(shared || DEFAULT));
   }
 
+  /** The replica to ask first. */
   get current(): string {
-    return this.all[this.number];
+    const { all, number } = this;
+    return (this.silent.size && from(all, number).find((one) => !this.isAvoided(one))) || all[number];
+  }
+
+  /** The replica to ask after `last`, apart from those that are `busy`. */
+  after(last: string | undefined, busy: readonly string[]): string {
+    const at = last ? this.all.indexOf(last) : -1;
+    const order = from(this.all, at < 0 ? this.all.indexOf(this.current) : at + 1);
+    return order.find((one) => !busy.includes(one)) ?? order[0];
   }
 
   /** Whether both belong to one cluster. */
@@ -42,12 +52,22 @@ export class Replicas {
   /** After the answer of a follower, the next request tries another replica: the leader need not forward it. */
   answered(replica: string, isLeader: unknown): void {
     this.hasAnswered = true;
-    if (isLeader !== false) return;
-    this.moveOn(replica, (one) => performance.now() - (this.silent.get(one) ?? -AVOIDED) >= AVOIDED);
+    this.number = Math.max(this.all.indexOf(replica), 0);
+    if (isLeader === false) this.moveOn(replica, (one) => !this.isAvoided(one));
+  }
+
+  heard(replica: string): void {
+    this.silent.delete(replica);
+  }
+
+  /** Requests begin at other replicas until this one is heard. Returns whether there is one. */
+  avoid(replica: string): boolean {
+    this.silent.set(replica, performance.now());
+    return !this.isAvoided(this.current);
   }
 
   unanswered(replica: string, wasReached: boolean): void {
-    this.silent.set(replica, performance.now());
+    this.avoid(replica);
     this.moveOn(replica);
     if (this.hasAnswered || !this.other || !this.all.includes(replica)) return;
     if (wasReached || (this.isAbove && this.number === 0)) {
@@ -65,15 +85,30 @@ export class Replicas {
   /** What to check if no replica answers. */
   advice(): string {
     if (this.hasAnswered) return "";
+    const proxy = Object.keys(process.env).find((name) => /^(https?|all)_proxy$/i.test(name) && process.env[name]);
+    const direct = proxy ? `. The client reaches the cluster directly, and does not use ${proxy}` : "";
     const origin = this.other ? " in TRIUMVIR_REPLICAS" : "";
-    return `. The addresses${origin} must be the HTTP ports, by default ${HTTP_ABOVE} above the gRPC ports`;
+    return `. The addresses${origin} must be the HTTP ports, by default ${HTTP_ABOVE} above the gRPC ports${direct}`;
   }
+
+  private isAvoided(replica: string): boolean {
+    return performance.now() - (this.silent.get(replica) ?? -AVOIDED) < AVOIDED;
+  }
+}
+
+function from(all: string[], first: number): string[] {
+  return [...all.slice(first), ...all.slice(0, first)];
+}
+
+function address(text: string): [host: string, port: number] | undefined {
+  const [, host, port] = /^(?:http:\/\/)?([\w.-]+|\[[\da-f:.]+\]):(\d+)\/*$/i.exec(text.trim()) ?? [];
+  return +port > 0 && +port <= 65535 ? [host, +port] : undefined;
 }
 
 function addresses(text: string, above = 0): string[] {
   const all = text.split(",").map((one) => {
-    const [, host, port] = /^(?:http:\/\/)?([\w.-]+|\[[\da-f:.]+\]):(\d+)\/*$/i.exec(one.trim()) ?? [];
-    if (+port > 0 && +port <= 65535) return `${host}:${Math.min(+port + above, 65535)}`;
+    const found = address(one);
+    if (found) return `${found[0]}:${Math.min(found[1] + above, 65535)}`;
     throw new TypeError(`replicas: ${shown(one)}: an address is HOST:PORT, such as 127.0.0.1:7501`);
   });
   return [...new Set(all)];

@@ -1,13 +1,14 @@
-// Sends requests to replicas, and keeps the connections. It does without node:http, which is much slower.
+// Sends requests to replicas.
 
-import { readFileSync } from "node:fs";
-import net from "node:net";
+import { existsSync, readFileSync } from "node:fs";
+import http from "node:http";
+import https from "node:https";
+import type { Socket } from "node:net";
 import { join } from "node:path";
 import tls from "node:tls";
 import { outside } from "../context";
 import { shown } from "../errors";
 import { ignore, onAbort } from "../waiting";
-import { ResponseReader } from "./response";
 
 // How long a replica may take to accept a connection, and to answer: it gives up after 10 seconds itself.
 const CONNECT_TIMEOUT = 3000;
@@ -29,120 +30,111 @@ export interface Silence {
 
 export type Reply = { status: number; text: string } | Silence;
 
+/** Reads the certificates for each connection: they are replaced while programs run. */
+class SecureAgent extends https.Agent {
+  constructor(private readonly directory: string) {
+    super({ keepAlive: true, maxCachedSessions: 0 });
+  }
+
+  override createConnection(options: https.RequestOptions) {
+    return tls.connect({
+      ...(options as tls.ConnectionOptions),
+      path: undefined,
+      secureContext: certificates(this.directory),
+    });
+  }
+}
+
 export class Transport {
-  /** By replica. */
-  private readonly connections = new Map<string, Connection[]>();
+  private agent?: http.Agent;
+  /** By replica, the connections that are established. */
+  private readonly sockets = new Map<string, Set<Socket>>();
 
   constructor(private readonly credentials?: string) {
-    certificates(credentials);
+    const directory = directoryOf(credentials);
+    if (directory) certificates(directory);
   }
 
   isConnected(replica: string): boolean {
-    return this.connections.get(replica)?.some((one) => one.isEstablished && one.isOpen) ?? false;
+    return Boolean(this.sockets.get(replica)?.size);
   }
 
+  /** Its socket does not keep the process alive, because nobody may be waiting for the reply. */
   send(replica: string, request: Request): Promise<Reply> {
-    return outside(() => {
-      try {
-        return this.take(replica).send(request);
-      } catch (error) {
-        return Promise.resolve({ reason: (error as Error).message, wasSent: false });
-      }
-    });
+    const reply = outside(() => new Promise<Reply>((resolve) => this.start(replica, request, resolve)));
+    return reply.catch((error) => ({ reason: error.message, wasSent: false }));
   }
 
   close(): void {
-    this.connections.forEach((all) => all.forEach((one) => one.fail("the client is closed")));
-    this.connections.clear();
+    this.agent?.destroy();
+    this.sockets.clear();
   }
 
-  private take(replica: string): Connection {
-    const all = this.connections.get(replica) ?? [];
-    const idle = all.find((one) => one.isIdle);
-    if (idle) return idle;
-    const added = new Connection(replica, certificates(this.credentials));
-    this.connections.set(replica, [...all.filter((one) => one.isOpen), added]);
-    return added;
-  }
-}
-
-/** A connection to a replica, with at most one request at a time. */
-class Connection {
-  isEstablished = false;
-  private readonly socket: net.Socket;
-  private waiting?: { reader: ResponseReader; end(reply: Reply): void };
-
-  constructor(
-    private readonly replica: string,
-    secureContext?: tls.SecureContext,
-  ) {
+  private start(
+    replica: string,
+    { method, path, body, headers, signal }: Request,
+    resolve: (reply: Reply) => void,
+  ): void {
+    // The environment is read at the first use.
+    const directory = this.agent ? undefined : directoryOf(this.credentials);
+    const agent = (this.agent ??= directory ? new SecureAgent(directory) : new http.Agent({ keepAlive: true }));
+    const isSecure = agent instanceof SecureAgent;
     const colon = replica.lastIndexOf(":");
-    const [host, port] = [replica.slice(0, colon).replace(/[[\]]/g, ""), Number(replica.slice(colon + 1))];
-    const servername = net.isIP(host) ? undefined : host;
-    const timer = setTimeout(() => this.fail("no connection in time"), CONNECT_TIMEOUT).unref();
-    this.socket = secureContext ? tls.connect({ host, port, servername, secureContext }) : net.connect({ host, port });
-    this.socket
-      .setNoDelay()
-      .setKeepAlive(true, 1000)
-      .once(secureContext ? "secureConnect" : "connect", () => {
-        clearTimeout(timer);
-        this.isEstablished = true;
-      })
-      .on("data", (bytes) => this.read(bytes))
-      .on("end", () => this.read())
-      .on("error", (error: NodeJS.ErrnoException) => this.fail(error.message || String(error.code)))
-      .on("close", () => this.fail("the connection is closed"));
-    // The timer of a request keeps the process alive.
-    this.socket.unref();
-  }
-
-  get isOpen(): boolean {
-    return !this.socket.destroyed;
-  }
-
-  get isIdle(): boolean {
-    return !this.waiting && this.isOpen;
-  }
-
-  send({ method, path, body, headers = {}, signal }: Request): Promise<Reply> {
-    let head = `${method} ${path} HTTP/1.1\r\nhost: ${this.replica}\r\ncontent-type: application/json\r\n`;
-    for (const name in headers) head += `${name}: ${headers[name]}\r\n`;
-    this.socket.write(`${head}content-length: ${Buffer.byteLength(body)}\r\n\r\n${body}`);
-    return new Promise((resolve) => {
-      const timer = setTimeout(() => this.fail("no answer in time"), ANSWER_TIMEOUT);
-      let forget = ignore;
-      const end = (reply: Reply) => {
-        this.waiting = undefined;
-        clearTimeout(timer);
-        forget();
-        resolve(reply);
-      };
-      this.waiting = { reader: new ResponseReader(), end };
-      forget = onAbort(signal, () => this.fail("the request is cancelled"));
+    const request = (isSecure ? https : http).request({
+      agent,
+      host: replica.slice(0, colon).replace(/[[\]]/g, ""),
+      port: Number(replica.slice(colon + 1)),
+      method,
+      path,
+      headers: { ...headers, "content-type": "application/json", "content-length": Buffer.byteLength(body) },
     });
+    let [wasSent, forget] = [false, ignore];
+    const end = (reply: Reply) => {
+      timers.forEach(clearTimeout);
+      forget();
+      resolve(reply);
+    };
+    const fail = (reason: string) => {
+      end({ reason, wasSent });
+      request.destroy();
+    };
+    const timers = [setTimeout(fail, ANSWER_TIMEOUT, "no answer in time").unref()];
+    request.on("error", (error: NodeJS.ErrnoException) => fail(error.message || String(error.code)));
+    request.on("socket", (socket) => {
+      socket.unref();
+      if (request.reusedSocket) return void (wasSent = true);
+      const timer = setTimeout(fail, CONNECT_TIMEOUT, "no connection in time").unref();
+      timers.push(timer);
+      socket.setNoDelay().once(isSecure ? "secureConnect" : "connect", () => {
+        clearTimeout(timer);
+        wasSent = true;
+        this.count(replica, socket);
+      });
+    });
+    request.on("response", (response) => {
+      let text = "";
+      response.setEncoding("utf8").on("data", (more) => (text += more));
+      response.on("end", () => end({ status: response.statusCode ?? 0, text }));
+      response.on("error", () => fail("the connection is closed"));
+    });
+    request.end(body);
+    forget = onAbort(signal, () => fail("the request is cancelled"));
   }
 
-  fail(reason: string): void {
-    this.socket.destroy();
-    this.waiting?.end({ reason, wasSent: this.isEstablished });
-  }
-
-  private read(bytes?: Buffer): void {
-    const { waiting } = this;
-    try {
-      const response = waiting?.reader.read(bytes);
-      if (response) waiting?.end(response);
-      if (!waiting || !bytes || response?.isKept === false) this.fail("the connection is closed");
-    } catch (error) {
-      this.fail((error as Error).message);
-    }
+  private count(replica: string, socket: Socket): void {
+    const all = this.sockets.get(replica) ?? new Set();
+    this.sockets.set(replica, all.add(socket));
+    socket.once("close", () => all.delete(socket));
   }
 }
 
-/** Read for each connection: certificates are replaced while programs run. */
-function certificates(given?: string): tls.SecureContext | undefined {
-  const directory = given || process.env.TRIUMVIR_CREDENTIALS || process.env.CREDENTIALS;
-  if (!directory) return undefined;
+function directoryOf(given?: string): string | undefined {
+  const { TRIUMVIR_CREDENTIALS: ours, CREDENTIALS: older } = process.env;
+  // The application may have a variable of that name, with a secret.
+  return given || ours || (older && existsSync(join(older, "ca.crt")) ? older : undefined);
+}
+
+function certificates(directory: string): tls.SecureContext {
   try {
     const [ca, cert, key] = ["ca.crt", "tls.crt", "tls.key"].map((name) => readFileSync(join(directory, name)));
     return tls.createSecureContext({ ca, cert, key });

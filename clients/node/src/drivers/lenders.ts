@@ -1,103 +1,121 @@
-// Replaces methods of one pool or connection, so that no query inside a transaction commits by itself.
+// Takes connections from pools, and wraps their public methods, so that no query inside a transaction commits by itself.
 
 import { promisify } from "node:util";
-import { bound, outside, scopes } from "../context";
+import { SHARED, STRAY } from "../branches/mistakes";
+import { around, bound, outside, scopes } from "../context";
 import { NotPrepared } from "../errors";
-import type { State } from "../state";
+import { shared } from "../shared";
 import { ignore } from "../waiting";
-import { type Branch, type Driver, IS_HANDLE, type Lender, type Method, type Native, owners } from "./branch";
-import { SHARED, STRAY } from "./mistakes";
-import { postgres } from "./postgres";
+import type { Method, Native } from "./driver";
+import { IS_HANDLE, type Lender, type NativeSession, owners, type Wire } from "./native";
+import { pg } from "./pg";
 
-/** The pools and connections whose methods are replaced. */
-export const lenders = new WeakMap<object, Lender>();
-
-/** The caller's block on this lender. */
-function branchOn(lender: Lender): Branch | undefined {
-  return scopes().find(({ branch }) => branch?.lender === lender)?.branch;
+/** One kind of pool. */
+export interface Pool {
+  lender(core: Native): Lender;
+  guard(core: Native, lender: Lender, wire: Wire): void;
 }
 
-/** The caller's transaction. A saga's call promises no atomicity. */
-function around(): State | undefined {
-  return scopes().find(({ state }) => !state.step?.isCall)?.state;
+/** The pools and connections whose methods are wrapped. */
+export const lenders = shared("lenders", () => new WeakMap<object, Lender>());
+
+/** The caller's block on this lender, if that routes. A registered database never does. */
+function blockOn(lender: Lender): { isOpen: boolean; lend(): Native } | undefined {
+  if (!lender.routes) return undefined;
+  const branch = scopes().find(({ branch }) => branch?.source.lender === lender && !branch.visit.isRegistered)?.branch;
+  return branch && { isOpen: branch.gate.isOpen, lend: (branch.session as NativeSession).lend };
 }
 
 /** Gives the caller the connection of its block, or an error, or outside a transaction whatever `usual` gives. */
 function route(lender: Lender, usual: (callback: Method) => void, callback: Method): void {
   const state = around();
   if (!state) return usual(bound(callback));
-  const branch = branchOn(lender);
-  if (branch?.isActive) callback(undefined, branch.handle, branch.handle.release);
-  else if (state.phase !== "committing" || !state.decision)
+  const block = blockOn(lender);
+  if (block?.isOpen) {
+    const handle = block.lend();
+    callback(undefined, handle, handle.release);
+  } else if (state.phase !== "committing" || !state.decision) {
     process.nextTick(callback, state.refuse(STRAY), undefined, ignore);
-  else state.decision.catch(ignore).then(() => route(lender, usual, callback));
+  } else state.decision.catch(ignore).then(() => route(lender, usual, callback));
 }
 
-export function pgPool(pool: Native): Lender {
-  const [connect, query] = [pool.connect.bind(pool), pool.query.bind(pool)];
-  const lender: Lender = { acquire: connect, release: (client, isClosed) => client.release(isClosed) };
-  const routed = (callback: Method) => route(lender, connect, callback);
-  const promised = promisify(routed);
-  pool.connect = (callback?: Method) => (callback ? routed(callback) : promised());
-  pool.query = (...args: unknown[]) => {
-    const state = around();
-    if (!state || state.phase === "committing") return query(...args);
-    const branch = branchOn(lender);
-    return branch ? branch.handle.query(...args) : postgres.fail(args, state.refuse(STRAY), state);
-  };
-  // The pool drops an idle connection that is lost. Without a listener, it would also end the process.
-  pool.on("error", ignore);
-  return lender;
+/** Kysely and Drizzle have no listener on a connection that they hold, so its loss would end the process. */
+export function survive(pool: Native): void {
+  pool.off("acquire", listen).on("acquire", listen);
 }
 
-export function mysqlPool(pool: Native): Lender {
-  const [get, release] = [pool.getConnection.bind(pool), pool.releaseConnection.bind(pool)];
-  const lender: Lender = { acquire: promisify(get), release: (connection) => connection.release() };
-  pool.getConnection = (callback: Method) => route(lender, get, callback);
-  // This can call `getConnection` for somebody who waits.
-  pool.releaseConnection = (connection: Native) => connection[IS_HANDLE] || outside(() => release(connection));
-  return lender;
+function listen(connection: Native): void {
+  connection.off("error", ignore).on("error", ignore);
 }
 
-export function knexPool(client: Native): Lender {
-  const [acquire, release] = [client.acquireConnection.bind(client), client.releaseConnection.bind(client)];
-  const lender: Lender = {
-    acquire,
-    release(connection, isClosed) {
-      if (isClosed) connection.__knex__disposed = "closed at the end of a block";
-      release(connection);
-    },
-  };
-  const usual = (callback: Method) => acquire().then((connection: unknown) => callback(null, connection), callback);
-  client.acquireConnection = promisify((callback: Method) => route(lender, usual, callback));
-  client.releaseConnection = async (connection: Native) => connection[IS_HANDLE] || release(connection);
-  return lender;
-}
-
-export function single(connection: Native, driver: Driver): Lender {
-  const names = driver.methods.filter((name) => connection[name]);
-  const originals = Object.fromEntries(names.map((name) => [name, connection[name]]));
-  const lender: Lender = { isSingle: true, originals, acquire: async () => connection, release: ignore };
-  for (const name of names) {
-    connection[name] = (...args: Native[]) => {
-      const [branch, state] = [branchOn(lender), around()];
-      if (branch) return branch.handle[name](...args);
-      if (state) return driver.fail(args, state.refuse(STRAY), state);
-      if (owners.has(connection)) return driver.fail(args, new NotPrepared(SHARED));
-      return originals[name].call(connection, ...args.map((one) => (typeof one === "function" ? bound(one) : one)));
+export const pgPool: Pool = {
+  lender: (pool) => ({ acquire: () => pool.connect(), release: (client, isClosed) => client.release(isClosed) }),
+  guard(pool, lender) {
+    const [connect, query] = [pool.connect.bind(pool), pool.query.bind(pool)];
+    const routed = (callback: Method) => route(lender, connect, callback);
+    const promised = promisify(routed);
+    pool.connect = (callback?: Method) => (callback ? routed(callback) : promised());
+    pool.query = (...args: unknown[]) => {
+      const state = around();
+      if (!state || state.phase === "committing") return query(...args);
+      const block = blockOn(lender);
+      return block ? block.lend().query(...args) : pg.fail(args, state.refuse(STRAY), state);
     };
-  }
-  const { release } = connection;
-  if (!release) return lender;
-  // The application has taken it from a pool. It goes back as it came, and not before its block has ended.
-  connection.release = (...args: unknown[]) => {
-    const giveBack = () => {
-      lenders.delete(connection);
-      Object.assign(connection, originals, { release }).release(...args);
+    // The pool drops an idle connection that is lost. Without a listener, it would also end the process.
+    pool.on("error", ignore);
+    survive(pool);
+  },
+};
+
+export const mysqlPool: Pool = {
+  lender: (pool) => ({
+    acquire: promisify((callback: Method) => pool.getConnection(callback)),
+    release: (connection, isClosed) => isClosed || connection.release(),
+  }),
+  guard(pool, lender) {
+    const [get, release] = [pool.getConnection.bind(pool), pool.releaseConnection.bind(pool)];
+    pool.getConnection = (callback: Method) => route(lender, get, callback);
+    // This can call `getConnection` for somebody who waits.
+    pool.releaseConnection = (connection: Native) => connection[IS_HANDLE] || outside(() => release(connection));
+  },
+};
+
+export const knexPool: Pool = {
+  // Knex drops a connection that is closed.
+  lender: (client) => ({ acquire: () => client.acquireConnection(), release: (one) => client.releaseConnection(one) }),
+  guard(client, lender) {
+    const [acquire, release] = [client.acquireConnection.bind(client), client.releaseConnection.bind(client)];
+    const usual = (callback: Method) => acquire().then((connection: unknown) => callback(null, connection), callback);
+    client.acquireConnection = promisify((callback: Method) => route(lender, usual, callback));
+    client.releaseConnection = async (connection: Native) => connection[IS_HANDLE] || release(connection);
+  },
+};
+
+export const single: Pool = {
+  lender: (connection) => ({ isSingle: true, acquire: async () => connection, release: ignore }),
+  guard(connection, lender, wire) {
+    const names = wire.methods.filter((name) => connection[name]);
+    const originals = (lender.originals = Object.fromEntries(names.map((name) => [name, connection[name]])));
+    for (const name of names) {
+      connection[name] = (...args: Native[]) => {
+        const [block, state] = [blockOn(lender), around()];
+        if (block) return block.lend()[name](...args);
+        if (state) return wire.fail(args, state.refuse(STRAY), state);
+        if (owners.has(connection)) return wire.fail(args, new NotPrepared(SHARED));
+        return originals[name].call(connection, ...args.map((one) => (typeof one === "function" ? bound(one) : one)));
+      };
+    }
+    const { release } = connection;
+    if (!release) return;
+    // The application has taken it from a pool. It goes back as it came, and not before its block has ended.
+    connection.release = (...args: unknown[]) => {
+      const giveBack = () => {
+        lenders.delete(connection);
+        Object.assign(connection, originals, { release }).release(...args);
+      };
+      const owner = owners.get(connection);
+      if (owner) owner.onEnd = giveBack;
+      else outside(giveBack);
     };
-    const owner = owners.get(connection);
-    if (owner) owner.onEnd = giveBack;
-    else outside(giveBack);
-  };
-  return lender;
-}
+  },
+};

@@ -1,112 +1,105 @@
-// Recognises what the application passes as a database. By properties and not by class, so that no driver is imported.
+// Finds the driver for what the application registers, or passes to a block.
 
+import { SHARED } from "../branches/mistakes";
 import { NotPrepared } from "../errors";
-import { type Driver, IS_HANDLE, type Lender, type Native } from "./branch";
-import { knexPool, lenders, mysqlPool, pgPool, single } from "./lenders";
-import { SHARED } from "./mistakes";
-import { mysql } from "./mysql";
-import { postgres } from "./postgres";
-
-/** What a block gets: a connection for a pool, and otherwise an object like the one that was passed. */
-export type ConnectionOf<D> = D extends { getConnection(): Promise<infer C> }
-  ? C
-  : D extends { getConnection(callback: (error: Native, connection: infer C) => Native): void }
-    ? C
-    : D extends { totalCount: number; connect(callback: (error: Native, client: infer C, done: Native) => void): void }
-      ? NonNullable<C>
-      : D;
+import { shared } from "../shared";
+import { drizzle } from "./drizzle";
+import type { Driver, Library, Native } from "./driver";
+import { kysely } from "./kysely";
+import { lenders, single } from "./lenders";
+import { IS_HANDLE, type Lender, nativeDriver } from "./native";
+import { postgresJs } from "./postgres-js";
+import { prisma } from "./prisma";
+import { sequelize } from "./sequelize";
+import { guardedLender, shapeOf } from "./shapes";
+import { typeorm } from "./typeorm";
 
 export interface Source {
   driver: Driver;
-  lender: Lender;
-  /** Makes the block's argument. */
-  wrap(handle: Native): unknown;
+  /** The same object for all connections of one pool. */
+  origin: object;
+  lender?: Lender;
+  kind?: string;
 }
 
-interface Shape extends Omit<Source, "lender"> {
-  /** The pool or connection below all wrappers. */
-  core: Native;
-  lend(core: Native, driver: Driver): Lender;
-}
-
-const KNEX_DRIVERS: Partial<Record<string, Driver>> = { pg: postgres, mysql2: mysql };
-// It does not show the object, which may have a password.
+const LIBRARIES: Library[] = [prisma, drizzle, typeorm, sequelize, kysely, postgresJs];
+// These messages do not show the object, which may have a password.
 const UNSUPPORTED =
-  "a database is a pool or a connection of pg or mysql2, or Knex or Drizzle on one of them, and no promise or " +
-  "transaction. For Kysely, pass its pool";
+  "a database is a pool of pg or mysql2, an object of Prisma, TypeORM, Sequelize, Drizzle, Kysely, Knex or postgres.js, " +
+  "or a `Driver`, and no promise or transaction";
+const NO_ARGUMENT =
+  "the argument of `at` is a pool or a connection of pg or mysql2, or Knex or Drizzle on one of them, and no promise or " +
+  "transaction. Register other libraries with the option `databases` of the client";
+const ROUTES =
+  "`managed` sends a query to the transaction in whose context it runs. A task from a shared queue can have the context " +
+  "of another request. Use `guarded`, and send queries through the handle that `at` gives";
+
+const registered = new WeakMap<object, Source>();
+const warnings = shared("warnings", () => new Set<string>());
 
 /**
- * Makes a pool or a connection of pg or mysql2, Knex or Drizzle ready for `at`, and returns it. Call it where you create it.
- *
- * Inside its block, all its queries use the block's connection. Elsewhere in a transaction, they are refused: they would
- * commit by themselves. Outside transactions, it works as before.
+ * Returns `database`, or a copy of it, that refuses queries inside a transaction. They would commit by themselves: only
+ * those of the handle that `at` gives are part of the transaction. Outside transactions, it works as before. Call it
+ * where you create the database's object, and use only its result.
  */
-export function managed<D extends object>(database: D): D {
+export function guarded<D extends object>(database: D): D {
+  const library = libraryOf(database);
+  if (library) return library.guard(database) as D;
   const shape = shapeOf(database);
   if (!shape) throw new TypeError(UNSUPPORTED);
-  lenderOf(shape);
+  guardedLender(shape);
   return database;
 }
 
+/**
+ * As `guarded`, for pg, mysql2, Knex and Drizzle. But inside a block that has `database` as its argument, all its queries
+ * use the block's connection. Prefer `guarded`: a task from a shared queue can run in the block of another request.
+ */
+export function managed<D extends object>(database: D): D {
+  const shape = shapeOf(database);
+  if (!shape) throw new TypeError(NO_ARGUMENT);
+  guardedLender(shape).routes = true;
+  if (!warnings.has(ROUTES)) process.emitWarning(ROUTES, "TriumvirWarning");
+  warnings.add(ROUTES);
+  return database;
+}
+
+/** For the argument of a block. */
 export function sourceOf(database: object, mayBeMock: boolean): Source | undefined {
   const shape = shapeOf(database);
   if (!shape && mayBeMock && !("getExecutor" in database || "then" in database)) return undefined;
-  if (!shape) throw new TypeError(UNSUPPORTED);
+  if (!shape) throw new TypeError(NO_ARGUMENT);
   if (shape.core[IS_HANDLE]) throw new NotPrepared(SHARED);
-  // Now it would be too late for the queries before this block.
-  if (shape.lend !== single && !lenders.has(shape.core)) {
-    throw new TypeError("wrap the pool in `managed(…)` where you create it, so that none of its queries commits alone");
-  }
-  return { driver: shape.driver, lender: lenderOf(shape), wrap: shape.wrap };
-}
-
-function lenderOf({ core, driver, lend }: Shape): Lender {
-  let lender = lenders.get(core);
-  if (!lender) lenders.set(core, (lender = lend(core, driver)));
-  return lender;
-}
-
-const same = (handle: Native) => handle;
-const promised = (handle: Native) => handle.promise();
-
-function shapeOf(given: Native): Shape | undefined {
-  if (!given) return undefined;
-  if (given.withUserParams) return ofKnex(given);
-  if (given.$client) return ofDrizzle(given.$primary ?? given);
-  if (given.connect && typeof given.totalCount === "number")
-    return { core: given, driver: postgres, lend: pgPool, wrap: same };
-  if (given.connectionParameters) return { core: given, driver: postgres, lend: single, wrap: same };
-  const core = [given, given.pool, given.connection].find((one) => one?.promise && one.execute && one.config);
-  return (
-    core && {
-      core,
-      driver: mysql,
-      lend: core.getConnection ? mysqlPool : single,
-      wrap: core === given ? same : promised,
+  if (!lenders.has(shape.core)) {
+    // Now it would be too late for the queries before this block.
+    if (shape.pool !== single) {
+      throw new TypeError("wrap the pool in `guarded(…)` or `managed(…)` where you create it, or register it");
     }
-  );
+    guardedLender(shape).routes = true;
+  }
+  const lender = guardedLender(shape);
+  return { driver: nativeDriver(shape.wire, lender, shape.wrap), origin: shape.core, lender };
 }
 
-function ofKnex(knex: Native): Shape | undefined {
-  const driver = KNEX_DRIVERS[knex.client?.driverName];
-  if (!driver || knex.isTransaction) return undefined;
-  const wrap = (handle: Native) => {
-    // The copy has a client of its own.
-    const copy = knex.withUserParams(knex.userParams);
-    Object.assign(copy.client, { acquireConnection: async () => handle, [IS_HANDLE]: true });
-    return copy;
-  };
-  return { core: knex.client, driver, lend: knexPool, wrap };
+/** For a registered database. */
+export function registeredSource(database: Native, mayBeMock: boolean): Source | undefined {
+  const source = registered.get(database) ?? newSource(database);
+  if (source) registered.set(database, source);
+  else if (!mayBeMock || "then" in database) throw new TypeError(UNSUPPORTED);
+  return source;
 }
 
-function ofDrizzle(db: Native): Shape | undefined {
-  const below = shapeOf(db.session?.client);
-  if (!below) return undefined;
-  const wrap = (handle: Native) => {
-    const client = below.wrap(handle);
-    const session = Object.assign(Object.create(db.session), { client });
-    const copy = new db.constructor(db.dialect, session, session.schema, db.mode);
-    return Object.assign(copy, { $client: db.$client === db.session.client ? client : handle, $cache: db.$cache });
-  };
-  return { ...below, wrap };
+function newSource(database: Native): Source | undefined {
+  const driver = typeof database.withSession === "function" ? database : libraryOf(database)?.driver(database);
+  if (driver) return { driver, origin: database };
+  const shape = shapeOf(database);
+  if (!shape) return undefined;
+  if (shape.core[IS_HANDLE]) throw new NotPrepared(SHARED);
+  // Others must not use a single connection while a transaction has it.
+  const lender = shape.pool === single ? guardedLender(shape) : shape.pool.lender(shape.core);
+  return { driver: nativeDriver(shape.wire, lender, shape.wrap), origin: shape.core, lender };
+}
+
+function libraryOf(database: Native): Library | undefined {
+  return database ? LIBRARIES.find((library) => library.recognises(database)) : undefined;
 }

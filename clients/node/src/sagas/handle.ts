@@ -5,7 +5,7 @@ import type { Abortable } from "../waiting";
 import { sagaPath, word, written } from "./data";
 
 // How long one request waits for a saga's end. With the replica's own 10 seconds, it is below the timeout of a request.
-const END_WAIT = "4000ms";
+const END_WAIT = 4000;
 
 /** Where a saga is. Of one that ended long ago, only `name` and `state` are known. */
 export interface SagaDescription {
@@ -48,10 +48,10 @@ export class SagaHandle {
 
   /** Waits for the saga's end, also through an outage of the cluster. A stuck saga has not ended. */
   async wait(options: Abortable = {}): Promise<"done" | "undone"> {
-    const path = `?wait=${END_WAIT}`;
+    const path = `?wait=${END_WAIT}ms`;
     for (;;) {
       const { state } = await this.ask(
-        { call: "describe", method: "GET", path, body: "", patience: Infinity },
+        { call: "describe", method: "GET", path, body: "", patience: Infinity, wait: END_WAIT },
         options,
       );
       if (state === "done" || state === "undone") return state;

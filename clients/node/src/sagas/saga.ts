@@ -1,6 +1,7 @@
 import { checkFunction, checkOptions } from "../checks";
 import type { Triumvir } from "../client";
 import { outside } from "../context";
+import type { Databases } from "../drivers/handles";
 import { Malformed } from "../errors";
 import type { State } from "../state";
 import type { Transaction } from "../transaction";
@@ -43,7 +44,7 @@ type Declared = { name: string; retired: boolean } & Record<string, unknown>;
  * A kind of sagas, which `Triumvir.saga` returns. Only workers need to declare its steps. Inputs, results and signals
  * are JSON. The key of a saga (`SagaKey`) is a string, an integer or a `bigint`.
  */
-export class Saga<Input = unknown> {
+export class Saga<Input = unknown, D = Databases> {
   private readonly steps: Declared[] = [];
   private readonly code = new Map<string, Code>();
   private readonly within?: number;
@@ -60,7 +61,7 @@ export class Saga<Input = unknown> {
   }
 
   /** Appends a transaction that commits exactly once. Later steps get what `run` returns. */
-  step(name: string, run: (step: Step<Input>) => unknown, options: StepOptions<Step<Input>> = {}): this {
+  step(name: string, run: (step: Step<Input, D>) => unknown, options: StepOptions<Step<Input, D>> = {}): this {
     return this.addWork("step", name, run, options);
   }
 
@@ -83,13 +84,12 @@ export class Saga<Input = unknown> {
   }
 
   /**
-   * Starts a saga, or finds the one with this key and input. Inside a transaction, the saga starts if and only if that
-   * transaction commits.
+   * Starts a saga, or finds the one with this key and input. With the option `transaction`, the saga starts if and
+   * only if that transaction commits.
    */
   start(key: SagaKey, input?: Input, options: Abortable & { transaction?: Transaction } = {}): Promise<SagaHandle> {
     const checked = () => {
       checkOptions(options, "signal", "transaction");
-      if (options.transaction && !options.transaction.state) throw new TypeError("`transaction` is none of `transact`");
       return { name: sagaName(this.kind, key), input: written("the input", input) };
     };
     const startIn = async (state?: State) => {
@@ -105,8 +105,7 @@ export class Saga<Input = unknown> {
       }
       return this.handle(key);
     };
-    const given = options.transaction?.state;
-    return given ? startIn(given) : this.client.withOuter(startIn);
+    return this.client.withOuter(options?.transaction ?? undefined, startIn);
   }
 
   /** Returns the handle of an existing saga. It sends no request. */
@@ -122,7 +121,7 @@ export class Saga<Input = unknown> {
     if (!this.steps.length) throw new Malformed(`the saga ${this.kind} has no steps: declare them first`);
     this.isSealed = true;
     const plan = JSON.stringify({ steps: this.steps, within_millis: this.within });
-    await outside(() => new Worker(this.client.cluster, this.kind, plan, this.code).run(options));
+    await outside(() => new Worker(this.client.cluster, this.client.registry, this.kind, plan, this.code).run(options));
   }
 
   private addWork<A>(kind: string, name: string, run: (attempt: A) => unknown, options: StepOptions<A>): this {

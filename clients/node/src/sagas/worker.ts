@@ -3,15 +3,20 @@
 import { attempt } from "../attempt";
 import { checkedId, finished } from "../checks";
 import type { Cluster } from "../cluster/cluster";
+import type { Databases } from "../drivers/handles";
 import { shown, Unavailable } from "../errors";
+import type { Registry } from "../holdings";
 import { State } from "../state";
 import type { Transaction } from "../transaction";
-import { Backoff, ignore } from "../waiting";
+import { Backoff, deferred, ignore } from "../waiting";
 import { keyOf, written } from "./data";
 import { isDeliberate } from "./release";
 
 // A worker that stops awaits the answer to its claim: a lost attempt would hold its saga until its timeout.
-const CLAIM_WAIT = "1000ms";
+const CLAIM_WAIT = 1000;
+// After so many more milliseconds without an answer, the worker also asks another replica.
+const OVERDUE = 1000;
+const SLOW_MAX = 1000;
 const WARN_EVERY = 30_000;
 
 /** An attempt at a call of an ordinary API. Send `key` to that API as the idempotency key. */
@@ -36,7 +41,7 @@ export interface Call<Input = unknown> {
 }
 
 /** An attempt at a step: a transaction whose commit also moves the saga. */
-export type Step<Input = unknown> = Transaction & Call<Input>;
+export type Step<Input = unknown, D = Databases> = Transaction<D> & Call<Input>;
 
 /** The options of a worker. */
 export interface WorkOptions {
@@ -64,9 +69,12 @@ export class Worker {
   private wasAccepted = false;
   private refusal?: unknown;
   private warned = -Infinity;
+  /** The keys of the steps whose PREPAREs were too slow for prompt work. */
+  private readonly slow = new Set<string>();
 
   constructor(
     private readonly cluster: Cluster,
+    private readonly registry: Registry,
     private readonly kind: string,
     private readonly plan: string,
     private readonly code: ReadonlyMap<string, Code>,
@@ -81,20 +89,41 @@ export class Worker {
   }
 
   private async serve(signal?: AbortSignal): Promise<void> {
-    const path = `/v1/claims/${this.kind}?wait=${CLAIM_WAIT}`;
+    const claims: Claim[] = [];
+    const asking = new Set<Promise<unknown>>();
     let backoff = new Backoff();
-    while (!signal?.aborted && !this.refusal) {
+    for (;;) {
+      const isStopped = signal?.aborted || this.refusal;
+      if (isStopped && !claims.length) await Promise.allSettled(asking);
+      const claim = claims.shift();
+      if (isStopped && !claim) return;
       try {
-        // It asks only one replica: between two tries, it must see that it is to stop.
-        const answer = await this.cluster.ask({ call: "claim", method: "POST", path, body: this.plan, patience: 0 });
-        this.wasAccepted = true;
+        if (claim) await this.perform(claim);
+        else await this.claim(claims, asking);
         backoff = new Backoff();
-        if (answer.id) await this.perform(answer as unknown as Claim);
       } catch (error) {
         this.note(error);
         await backoff.pause(signal).catch(ignore);
       }
     }
+  }
+
+  /** It asks only one replica, because it must see when it is to stop. An overdue answer still adds its claim. */
+  private async claim(claims: Claim[], asking: Set<Promise<unknown>>): Promise<void> {
+    const { cluster } = this;
+    const replica = cluster.replicas.current;
+    const path = `/v1/claims/${this.kind}?wait=${CLAIM_WAIT}ms`;
+    const asked = cluster
+      .ask({ call: "claim", method: "POST", path, body: this.plan, patience: 0, wait: Infinity })
+      .then((answer) => {
+        this.wasAccepted = true;
+        if (answer.id) claims.push(answer as unknown as Claim);
+      })
+      .finally(() => asking.delete(asked));
+    asking.add(asked);
+    const overdue = deferred<void>();
+    const timer = setTimeout(() => cluster.replicas.avoid(replica) && overdue.resolve(), CLAIM_WAIT + OVERDUE);
+    await Promise.race([asked, overdue.promise]).finally(() => clearTimeout(timer));
   }
 
   private note(error: unknown): void {
@@ -113,13 +142,16 @@ export class Worker {
     const state = new State(this.cluster, checkedId(claim.id));
     state.step = { millis: Number(claim.timeout_millis), isCall: code.isCall };
     state.mayBeBound = true;
+    state.isPrompt = !this.slow.has(claim.key) && !claim.failures;
     const timer = setTimeout(() => state.cancel(new Error("the attempt's time has passed")), state.step.millis);
     try {
-      await attempt(state, async (transaction) => {
+      await attempt(state, this.registry, async (transaction) => {
         const result = await finished(run, Object.assign(transaction, contextOf(claim)));
         state.result = written("the step's result", claim.undo ? null : result);
       });
     } catch (error) {
+      if (this.slow.size >= SLOW_MAX) this.slow.clear();
+      if (state.wasTooSlow) this.slow.add(claim.key);
       if (!isDeliberate(error)) this.cluster.warn(`${what} is ${state.phase}: ${Object(error).stack ?? shown(error)}`);
     } finally {
       clearTimeout(timer);

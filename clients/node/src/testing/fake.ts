@@ -1,10 +1,10 @@
 import { isDeepStrictEqual } from "node:util";
 import type { Visit } from "../block";
-import { Triumvir } from "../client";
+import type { Branch } from "../branches/branch";
+import { substitute } from "../client";
 import { newId } from "../cluster/clock";
 import { Cluster, type StandIn } from "../cluster/cluster";
 import type { Outcome } from "../cluster/exchange";
-import type { Branch } from "../drivers/branch";
 import { AlreadyDone, type Answer, Conflict, Refused, shown, Unknown } from "../errors";
 import type { State } from "../state";
 import { Transaction } from "../transaction";
@@ -13,7 +13,7 @@ import { faultOf } from "./parts";
 const MOMENTS = ["begin", "prepare", "commit", "answer"] as const;
 
 /**
- * Where `Fake.fail` makes a transaction fail: `"begin"` before the work, `"prepare"` at the end of a block, `"commit"`
+ * Where `Fake.fail` makes a transaction fail: `"begin"` before the work, `"prepare"` at a PREPARE, `"commit"`
  * before the decision, or `"answer"` after the commit.
  */
 export type Moment = (typeof MOMENTS)[number];
@@ -39,9 +39,9 @@ export class Fake {
 
   /** Installs a new fake. */
   static start(): Fake {
-    if (Triumvir.substitute) throw new Error("another fake is in use: call its `stop` first");
+    if (substitute.cluster) throw new Error("another fake is in use: call its `stop` first");
     const fake = new Fake();
-    Triumvir.substitute = fake.cluster;
+    substitute.cluster = fake.cluster;
     return fake;
   }
 
@@ -53,7 +53,7 @@ export class Fake {
 
   /** Removes the fake, and rolls back what a service has joined and nobody has committed. */
   async stop(): Promise<void> {
-    if (Triumvir.substitute === this.cluster) Triumvir.substitute = undefined;
+    if (substitute.cluster === this.cluster) substitute.cluster = undefined;
     for (const id of this.cluster.held.keys()) await this.cluster.abort(id);
   }
 }
@@ -115,6 +115,9 @@ class FakeCluster extends Cluster implements StandIn {
     for (const { visit } of held) if (visit.once) this.fake.received.set(visit.once.join(" "), id);
     for (const { name, input } of state.starts) this.fake.started.set(name, JSON.parse(input));
     this.fake.committed.push(transaction);
+    // The others get the outcome from `transact`.
+    for (const { visit, branch } of held)
+      if (visit.state.isForeign || !visit.isRegistered) await branch?.conclude(true);
     this.reach("answer", id);
   }
 

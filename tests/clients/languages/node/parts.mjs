@@ -4,9 +4,9 @@ import { createRequire } from "node:module";
 
 const load = createRequire(new URL("../../../../clients/node/package.json", import.meta.url));
 const { Pool } = load("pg");
-const { managed, Triumvir } = load("triumvir");
+const { guarded, Triumvir } = load("triumvir");
 
-const pool = managed(new Pool({ database: "orders" }));
+const pool = guarded(new Pool({ database: "orders" }));
 await new Triumvir({ patience: 3_600_000 }).transact(async (t) => {
   await t.at("orders", pool, (db) => db.query("insert into orders (txn) values ($1)", [t.id]));
   console.log(t.id);

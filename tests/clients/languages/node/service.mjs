@@ -5,17 +5,17 @@ import { createRequire } from "node:module";
 
 const load = createRequire(new URL("../../../../clients/node/package.json", import.meta.url));
 const { Pool } = load("pg");
-const { managed, Triumvir } = load("triumvir");
+const { guarded, Triumvir } = load("triumvir");
 
 const name = process.argv[2];
-const pool = managed(new Pool({ database: name }));
-const triumvir = new Triumvir();
+const pool = guarded(new Pool({ database: name }));
+const triumvir = new Triumvir({ databases: { [name]: pool } });
 
 const server = createServer(async (request, response) => {
   try {
     const number = new URL(request.url, "http://localhost").searchParams.get("number");
     const transaction = triumvir.join(request.headers["triumvir-id"]);
-    await transaction.at(name, pool, (db) => db.query("insert into shared (number) values ($1)", [number]));
+    await transaction.at(name, (db) => db.query("insert into shared (number) values ($1)", [number]));
     response.writeHead(204).end();
   } catch (error) {
     response.writeHead(500).end(String(error));

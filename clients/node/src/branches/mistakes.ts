@@ -2,8 +2,17 @@
 
 export const GUARD_TEXT = "COMMIT inside a distributed transaction";
 export const COMMITTED = `${GUARD_TEXT}. Remove it: the transaction commits at its end, in all databases`;
-export const BEGUN =
-  "BEGIN or `.transaction()` inside a distributed transaction. Remove it: the block is a transaction already";
+export const BEGUN = "a BEGIN inside the block has neither COMMIT nor ROLLBACK: an `await` may be missing";
+export const UNFOLLOWED = "BEGIN, COMMIT or ROLLBACK in a cursor or a query with events. Send it as an ordinary query";
+export const ISOLATION =
+  "a transaction inside the block asks for a higher isolation level. Give it to the first `at` as the option `isolation`";
+export const OVERLAP =
+  "a rollback to a savepoint would also undo concurrent work at this database. Run one after the other";
+export const LATE_LOCK =
+  "LOCK TABLE comes after the snapshot, so the transaction could read old rows. " +
+  "Give the statement to the first `at` as the option `lock`";
+export const TEXT_PROTOCOL =
+  "MySQL cannot run XA as a prepared statement. With Prisma, give its adapter the option `useTextProtocol: true`";
 export const ROLLED_BACK = "ROLLBACK inside a distributed transaction. To go on after an error, use a savepoint";
 export const NOT_IN_XA =
   "COMMIT, ROLLBACK, BEGIN, XA or a change of the schema inside a distributed transaction. Remove it";
@@ -20,5 +29,5 @@ export const UNFINISHED = "the block ends before one of its queries, cursors or 
 export const LATE = "the connection is used after its block has ended: an `await` may be missing";
 export const OUTLIVES = "a statement from `prepare` could outlive the block: use `execute`";
 export const STRAY =
-  "a query outside the block of its database would commit by itself. Move it into `at` and await it there, " +
-  "or use `independent`";
+  "a query outside the block of its database, or past that block's handle, would commit by itself. " +
+  "Send it through the handle that `at` gives, or use `independent`";

@@ -7,7 +7,7 @@
 import { createHash } from "node:crypto";
 import { checkedId } from "../checks";
 import { ABORT_PATIENCE } from "../cluster/cluster";
-import { AlreadyDone, Conflict, type Failure } from "../errors";
+import { AlreadyDone, Conflict, serverCode } from "../errors";
 import type { Key } from "../receiving";
 import { Backoff, ignore } from "../waiting";
 import type { Branch } from "./branch";
@@ -58,6 +58,8 @@ export async function claim(branch: Branch): Promise<void> {
   const key = once ?? insideOnce;
   const inbox = key && branch.inbox(key);
   if (!inbox) return;
+  // A rollback to one of them would take the row with it.
+  for (const savepoint of branch.gate.savepoints.open) savepoint.isShared = true;
   const { cluster } = state;
   const until = performance.now() + cluster.patience;
   const backoff = new Backoff(10, 250);
@@ -82,6 +84,7 @@ export async function claim(branch: Branch): Promise<void> {
     }
     await backoff.pause(state.signal);
   }
+  if (branch.hasLostWork) throw new Conflict(`${participant}: the earlier blocks were rolled back to take the message`);
 }
 
 /**
@@ -102,16 +105,18 @@ export class PostgresInbox implements Inbox {
     const { branch, key } = this;
     const { participant, once } = branch.visit;
     const ifLocked = `WHERE pg_try_advisory_xact_lock(${this.lock})`;
+    branch.keepClaim();
     if (!once) return Boolean(await branch.ask(`SELECT 1 ${ifLocked}`));
     if (!withTable.has(participant)) {
       if (await branch.ask("SELECT 1 WHERE to_regclass('triumvir_received') IS NULL")) await this.create();
       withTable.add(participant);
+      branch.keepClaim();
     }
     const insert =
-      `INSERT INTO triumvir_received (consumer, id) SELECT '${key[0]}', '${key[1]}' ${ifLocked} ` +
-      "ON CONFLICT (consumer, id) DO NOTHING RETURNING 1";
-    const isTaken = await branch.ask(insert).catch((error: Failure) => {
-      if (error.code !== "42P01") throw error;
+      `WITH taken AS (INSERT INTO triumvir_received (consumer, id) SELECT '${key[0]}', '${key[1]}' ${ifLocked} ` +
+      "ON CONFLICT (consumer, id) DO NOTHING RETURNING 1) SELECT 1 FROM taken";
+    const isTaken = await branch.ask(insert).catch((error) => {
+      if (serverCode(error) !== "42P01") throw error;
       withTable.delete(participant);
       throw new Conflict(`${participant}: the table triumvir_received is gone`);
     });
@@ -133,15 +138,14 @@ export class PostgresInbox implements Inbox {
   /** Commits the table at once. In a prepared transaction, it would block all other consumers. */
   private async create(): Promise<void> {
     // IF NOT EXISTS alone fails if two do it at once.
-    const alone = `SELECT pg_advisory_xact_lock(${lockOf("triumvir_received")})`;
-    await this.branch.ask(`${alone}; ${POSTGRES_TABLE}`).catch((error: Failure) => {
-      throw error.code === "42501" ? this.branch.error(MAY_NOT_CREATE + POSTGRES_TABLE, error) : error;
+    const alone = `DO 'BEGIN PERFORM pg_advisory_xact_lock(${lockOf("triumvir_received")}); END'`;
+    await this.branch.commitAlone(alone, POSTGRES_TABLE).catch((error) => {
+      throw serverCode(error) === "42501" ? this.branch.error(MAY_NOT_CREATE + POSTGRES_TABLE, error) : error;
     });
-    await this.branch.restart();
   }
 }
 
-/** The row names its holder, and a dirty read shows it. The branch has no work yet, so it can begin again. */
+/** The row names its holder, and a dirty read shows it. For that read, the branch begins again. */
 export class MysqlInbox implements Inbox {
   constructor(
     private readonly branch: Mysql,
@@ -152,15 +156,17 @@ export class MysqlInbox implements Inbox {
     const { branch, key } = this;
     const values = `'${key[0]}', '${key[1]}', '${branch.visit.state.id}', utc_timestamp()`;
     const insert = `INSERT INTO triumvir_received (consumer, id, txn, at) VALUES (${values})`;
+    await branch.setLockTimeout(1);
     const failure = await branch.attempt(insert, [DUPLICATE, NO_TABLE, LOCK_TIMEOUT, DEADLOCK]);
     if (failure === DUPLICATE) throw new AlreadyDone(...key);
+    if (failure) await branch.giveUpWork();
     if (failure === NO_TABLE) {
       await branch.stop();
       if (await branch.attempt(MYSQL_TABLE, [DENIED])) throw branch.error(MAY_NOT_CREATE + MYSQL_TABLE);
       await branch.start();
       return this.take();
     }
-    if (!failure) await branch.useUsualTimeout();
+    if (!failure) await branch.setLockTimeout();
     return !failure;
   }
 
@@ -172,7 +178,7 @@ export class MysqlInbox implements Inbox {
     if (holder) {
       // It is inserted just before XA PREPARE. Without the right to read it, every holder counts as prepared.
       const marker = `triumvir_branch WHERE participant = '${branch.visit.participant}' AND txn = '${checkedId(holder)}'`;
-      const ifDenied = (error: Failure) => (error.errno === DENIED ? holder : Promise.reject(error));
+      const ifDenied = (error: unknown) => (Number(serverCode(error)) === DENIED ? holder : Promise.reject(error));
       holder = await branch.ask(`SELECT txn FROM ${marker}`).catch(ifDenied);
     }
     await branch.stop();

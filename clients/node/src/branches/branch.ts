@@ -1,0 +1,167 @@
+// The work of one transaction at one database, on one connection: from BEGIN to PREPARE or ROLLBACK.
+
+import type { Visit } from "../block";
+import type { Database } from "../cluster/cluster";
+import { outside } from "../context";
+import type { Session } from "../drivers/driver";
+import type { Source } from "../drivers/sources";
+import { NotPrepared, serverCode, shown } from "../errors";
+import type { Key } from "../receiving";
+import { noteErrorOfBlock } from "../retries";
+import { briefly, deferred, ignore } from "../waiting";
+import { BranchGate } from "./gate";
+import type { Inbox } from "./inbox";
+import { LATE } from "./mistakes";
+import type { Statement } from "./statements";
+
+// The library gets this in place of a result, so that it rolls back.
+const NOT_COMMITTED = new Error("the distributed transaction is not known to be committed");
+
+export abstract class Branch {
+  readonly gate = new BranchGate(this);
+  session!: Session;
+  /** The isolation level that the branch is known to have, at least. */
+  isolation = "read committed";
+  /** Whether its work was rolled back, so that the transaction must be retried. */
+  hasLostWork = false;
+  /** Settles when the library has its connection back. */
+  ended: Promise<unknown> = Promise.resolve();
+  /** A statement without effect. */
+  abstract readonly nothing: string;
+  /** Whether any failed statement fails the branch. */
+  abstract readonly isStrict: boolean;
+  /** Settles the driver's `work`. */
+  private readonly held = deferred<void>();
+  private isReleased = false;
+  private abandoned?: Promise<void>;
+
+  constructor(
+    public visit: Visit,
+    readonly source: Source,
+    readonly database: Database,
+  ) {
+    this.held.promise.catch(ignore);
+  }
+
+  abstract begin(): Promise<void>;
+  /** Sends the last statements, and gives the connection back. Returns the JSON for `prepared` in the part. */
+  abstract prepare(isPrompt: boolean): Promise<string>;
+  /** The fake's end, in place of `prepare`. */
+  abstract commit(): Promise<void>;
+  abstract inbox(key: Key): Inbox | undefined;
+  abstract parse(sql?: string): Statement[];
+  /** What to send for a statement that controls no savepoint. */
+  abstract rewritten(statement: Statement): string;
+  /** Returns the error that the application gets for the failure of its statement. */
+  abstract observe(error: unknown, code?: string): unknown;
+  /** Returns whether the connection can be used again. */
+  protected abstract rollBack(): Promise<boolean>;
+  /** Makes sure that no transaction stays open on a connection that the driver cannot close. */
+  protected abstract discard(): Promise<unknown>;
+  /** The mistake for which an error is the server's word. */
+  protected abstract explain(error: unknown, code?: string): string | undefined;
+
+  /** The statements of the package that must precede these of the application. */
+  abstract before(statements: Statement[]): string[] | undefined;
+
+  /** The application has sent a statement that the gate cannot follow. */
+  noteRead(): void {}
+
+  /** Takes a connection. If the branch is abandoned meanwhile, that goes back at once. */
+  open(): Promise<void> {
+    const opened = deferred<void>();
+    const work = (session: Session) => {
+      if (!this.isReleased) this.session = session;
+      opened.resolve();
+      return this.held.promise;
+    };
+    const ended = outside(async () => this.source.driver.withSession(work, this.gate)).then(
+      () => opened.reject(new TypeError("the driver has not called `work`")),
+      (error) => {
+        noteErrorOfBlock(error);
+        opened.reject(error);
+        // The library has given up by itself.
+        if (!this.isReleased) this.gate.lose(error);
+        else if (this.session?.hasHooks && error !== NOT_COMMITTED && this.visit.state.phase === "committed") {
+          this.visit.state.cluster.warn(`${this.visit.participant}: an after-commit hook has failed: ${shown(error)}`);
+        }
+      },
+    );
+    return opened.promise.then(() => void (this.session && (this.ended = ended)));
+  }
+
+  /** Ends the application's work. Throws unless all of it has succeeded. */
+  async seal(): Promise<void> {
+    if (this.session.beforePrepare) {
+      this.gate.throwObstacle();
+      await this.gate.block(() => this.session.beforePrepare?.());
+    }
+    await this.gate.seal();
+    // The fake sends no PREPARE, which would notice a failed transaction.
+    if (this.visit.state.cluster.standIn) await this.ask("SELECT 1");
+  }
+
+  /** Rolls back, or closes the connection so that the server does. */
+  abandon(): Promise<void> {
+    this.gate.close();
+    return (this.abandoned ??= (async () => {
+      const isHopeless = this.gate.lost || (this.gate.isBusy && this.visit.state.isCancelled);
+      if (!this.session) this.isReleased = true;
+      if (!this.isReleased) {
+        const rolledBack = () => this.gate.idle().then(() => this.rollBack());
+        await this.release(!isHopeless && (await briefly(rolledBack())) === true, false);
+      }
+      // Without `close`, the connection goes back only when its statement has ended.
+      if (!isHopeless || this.session?.close) await this.conclude(false);
+    })());
+  }
+
+  /** Tells the library the outcome, and waits for its end. */
+  async conclude(isCommitted: boolean): Promise<void> {
+    if (!this.session || this.session.hasHooks) this.settle(isCommitted);
+    await briefly(this.ended);
+  }
+
+  /** Runs SQL of the package. Returns the first value of the last statement, if that has a row. */
+  async ask(...statements: string[]): Promise<string | undefined> {
+    if (this.isReleased) throw this.error(LATE);
+    try {
+      const value = await outside(() => this.session.query(statements));
+      return value === undefined ? undefined : String(value ?? "");
+    } catch (error) {
+      noteErrorOfBlock(error);
+      const mistake = this.explain(error, serverCode(error));
+      throw mistake ? this.error(mistake, error) : (this.gate.lost ?? error);
+    }
+  }
+
+  /** Before the branch begins again. If it has work, that is lost. */
+  async giveUpWork(): Promise<void> {
+    if (!this.gate.isUsed && !this.gate.blocks) return;
+    this.hasLostWork = true;
+    this.gate.close();
+    await this.gate.idle();
+  }
+
+  error(mistake: string, cause?: unknown): NotPrepared {
+    return new NotPrepared(`${this.visit.participant}: ${mistake}`, cause ? { cause } : undefined);
+  }
+
+  /** After this, the connection is never touched again. */
+  protected async release(isUsable: boolean, isDone = true): Promise<void> {
+    if (this.isReleased) return;
+    this.isReleased = true;
+    const { session } = this;
+    const giveBack = () => void ((!session.hasHooks || !isDone) && this.settle(isDone));
+    if (isUsable && !this.gate.lost) return giveBack();
+    const closed = outside(() => (session.close ? briefly(session.close()) : this.discard().catch(ignore))).then(
+      giveBack,
+    );
+    if (session.close || isDone) await briefly(closed);
+  }
+
+  private settle(isCommitted: boolean): void {
+    if (isCommitted) this.held.resolve();
+    else this.held.reject(NOT_COMMITTED);
+  }
+}

@@ -1,0 +1,270 @@
+// Every statement of the application passes the gate of its branch, which refuses, rewrites and follows it.
+
+import { setImmediate } from "node:timers/promises";
+import { finished } from "../checks";
+import { inside, scopes } from "../context";
+import type { Gate } from "../drivers/driver";
+import { serverCode } from "../errors";
+import { noteErrorOfBlock, noteRefusedLock } from "../retries";
+import { briefly, ignore } from "../waiting";
+import type { Branch } from "./branch";
+import * as mistakes from "./mistakes";
+import { type Call, type Savepoint, Savepoints, type Task } from "./savepoints";
+import { isolationIn, nameIn, rank, type Statement } from "./statements";
+
+const isRollback = ({ verb, mistake }: Statement) => verb.startsWith("rollback") || mistake === mistakes.ROLLED_BACK;
+
+export class BranchGate implements Gate {
+  readonly savepoints = new Savepoints();
+  /** How many blocks run. Without one, the handle is refused. */
+  blocks = 0;
+  /** Whether the application has sent anything. */
+  isUsed = false;
+  /** Whether there were queries whose end the gate does not see. */
+  private hasStreams = false;
+  lost?: Error;
+  private isClosed = false;
+  private clock = 0;
+  private readonly pending = new Map<Call, Promise<unknown> | undefined>();
+  private mistake?: { text: string; cause?: unknown };
+  /** The first statement that has failed. A rollback to an earlier savepoint takes it back. */
+  private failure?: { text: string; cause: unknown; at: number };
+  /** The package's own statements, for which those of the application wait. */
+  private ahead?: Promise<unknown>;
+
+  constructor(private readonly branch: Branch) {}
+
+  get isOpen(): boolean {
+    return !this.isClosed && this.blocks > 0;
+  }
+
+  get isBusy(): boolean {
+    return this.pending.size > 0;
+  }
+
+  /** Runs a block, which may use the handle. */
+  async block<R>(work: () => R): Promise<Awaited<R>> {
+    this.blocks++;
+    try {
+      return await this.task(work);
+    } finally {
+      this.blocks--;
+    }
+  }
+
+  run<R>(sql: string | undefined, send: (replacement?: string) => PromiseLike<R>, connection?: object): Promise<R> {
+    const call: Call = { at: ++this.clock, task: this.currentTask(), connection };
+    const result = this.pass(call, sql, send);
+    if (this.pending.has(call)) this.pending.set(call, result);
+    // The transaction fails even if nobody awaits this.
+    return this.branch.visit.state.reported(result);
+  }
+
+  savepoint<R>(work: () => R, isolation?: string): Promise<Awaited<R>> {
+    const control = (sql: string) => this.run(sql, (replacement = sql) => this.branch.ask(replacement));
+    return this.task(async (): Promise<Awaited<R>> => {
+      if (isolation && !this.provides(isolation)) this.note(mistakes.ISOLATION);
+      await control("BEGIN");
+      try {
+        const result = await finished(work, undefined);
+        await control("COMMIT");
+        return result;
+      } catch (error) {
+        // A library may send several statements for one call.
+        await this.idle();
+        await control("ROLLBACK").catch(ignore);
+        throw error;
+      }
+    });
+  }
+
+  check(sql?: string): void {
+    const call = { at: ++this.clock, task: this.currentTask() };
+    this.refuseLate(call);
+    this.savepoints.cover(call);
+    if (this.controls(sql)) this.note(mistakes.UNFOLLOWED);
+    this.throwObstacle();
+    this.isUsed = this.hasStreams = true;
+    this.branch.noteRead();
+  }
+
+  /** Whether `sql` begins or ends a transaction. */
+  controls(sql?: string): boolean {
+    return this.branch.parse(sql).some(({ verb, mistake }) => mistake || /^(begin|commit|rollback)$/.test(verb));
+  }
+
+  /** Notes a mistake that the application makes now, and returns its error. */
+  refusal(text: string): Error {
+    this.note(text);
+    return this.branch.error(text);
+  }
+
+  /** From now on, the branch cannot succeed. */
+  note(text: string, cause?: unknown): void {
+    this.mistake ??= { text, cause };
+  }
+
+  readonly lose = (error: Error): void => {
+    noteErrorOfBlock(error);
+    this.lost ??= error;
+  };
+
+  /** Sees the error of one of the application's statements. Returns the error that it gets. */
+  observe(error: unknown, sql?: string, at = this.clock): unknown {
+    const { branch } = this;
+    noteErrorOfBlock(error);
+    if (branch.visit.isRegistered) noteRefusedLock(error, sql);
+    const code = serverCode(error);
+    if (!code) this.failure ??= { text: mistakes.DRIVER_FAILED, cause: error, at };
+    else if (branch.isStrict) this.failure ??= { text: mistakes.FAILED, cause: error, at };
+    return branch.observe(error, code);
+  }
+
+  async idle(): Promise<void> {
+    while (this.pending.size) await Promise.allSettled(this.pending.values());
+  }
+
+  throwObstacle(): void {
+    const found = this.mistake ?? (this.lost ? undefined : this.failure);
+    if (found) throw this.branch.error(found.text, found.cause);
+    if (this.lost) throw this.lost;
+  }
+
+  /** Ends the application's work. Throws unless all of it has succeeded. */
+  async seal(): Promise<void> {
+    // A query builder needs some microtasks until a query that nobody awaits arrives here.
+    this.blocks++;
+    if (!this.isBusy) await setImmediate();
+    this.blocks--;
+    this.close();
+    if (this.isBusy) this.note(mistakes.UNFINISHED);
+    else if (this.hasStreams && !(await briefly(this.branch.ask("SELECT 1").catch(String)))) {
+      this.note(mistakes.UNFINISHED);
+    }
+    this.throwObstacle();
+    if (this.savepoints.open.some(({ isBegin }) => isBegin)) throw this.branch.error(mistakes.BEGUN);
+  }
+
+  close(): void {
+    this.isClosed = true;
+  }
+
+  private currentTask(): Task | undefined {
+    return scopes().find(({ branch }) => branch === this.branch)?.task;
+  }
+
+  private async task<R>(work: () => R): Promise<Awaited<R>> {
+    const { branch } = this;
+    const task: Task = { parent: this.currentTask(), born: ++this.clock };
+    try {
+      return await inside({ state: branch.visit.state, branch, task }, () => finished(work, undefined));
+    } catch (error) {
+      task.hasFailed = true;
+      throw error;
+    } finally {
+      task.isOver = true;
+    }
+  }
+
+  private async pass<R>(
+    call: Call,
+    sql: string | undefined,
+    send: (replacement?: string) => PromiseLike<R>,
+  ): Promise<R> {
+    this.refuseLate(call);
+    const statements = this.branch.parse(sql);
+    const due = this.mistake || this.failure ? undefined : this.branch.before(statements);
+    if (due) (this.ahead = Promise.resolve(this.ahead).then(() => this.branch.ask(...due))).catch(ignore);
+    const { replacement, target } = this.admit(call, statements);
+    this.isUsed = true;
+    this.pending.set(call, undefined);
+    try {
+      if (this.ahead) await this.ahead;
+      const result = await send(replacement);
+      if (target && this.failure && this.failure.at > target.call.at) this.failure = undefined;
+      return result;
+    } catch (error) {
+      if (target) this.note(mistakes.FAILED, this.failure?.cause ?? error);
+      throw this.observe(error, sql, call.at);
+    } finally {
+      call.answered = ++this.clock;
+      this.pending.delete(call);
+    }
+  }
+
+  private refuseLate({ task }: Call): void {
+    // What is left over from a task that was rolled back must not commit.
+    while (task && !task.hasFailed) task = task.parent;
+    if (this.isOpen && !task) return;
+    const { participant, state } = this.branch.visit;
+    const late = `${participant}: ${mistakes.LATE}`;
+    // The caller may have kept the handle from an earlier transaction.
+    scopes()[0]?.state.doom(late);
+    throw state.refuse(late);
+  }
+
+  /** Throws, or returns what to send in place of the statements, and the savepoint to which they roll back. */
+  private admit(call: Call, statements: Statement[]): { replacement?: string; target?: Savepoint } {
+    const [first] = statements;
+    // These undo nothing by themselves.
+    if (statements.some(({ verb }) => verb !== "commit" && verb !== "release")) this.savepoints.cover(call);
+    if (!isRollback(first)) this.throwObstacle();
+    let target: Savepoint | undefined;
+    const texts = statements.map((statement) => {
+      if (statement.mistake) this.note(statement.mistake);
+      if (!statement.verb.startsWith("rollback")) return this.rewritten(call, statement);
+      const savepoint = this.rollBack(call, statement);
+      target ??= savepoint;
+      return savepoint?.isBegin ? `ROLLBACK TO SAVEPOINT ${savepoint.name}` : statement.text;
+    });
+    // No error yet: the application may be about to throw its own.
+    if (this.mistake && !this.lost && statements.some(isRollback)) return { replacement: this.branch.nothing };
+    if (this.mistake || this.lost) this.throwObstacle();
+    return { replacement: texts.some((text, i) => text !== statements[i].text) ? texts.join(";") : undefined, target };
+  }
+
+  private rewritten(call: Call, statement: Statement): string {
+    const { savepoints, branch } = this;
+    const { verb, text } = statement;
+    const isolation = verb === "begin" || verb === "isolate" ? isolationIn(statement) : undefined;
+    if (isolation && !this.provides(isolation)) this.note(mistakes.ISOLATION);
+    switch (verb) {
+      case "begin": {
+        const name = `triumvir_${++this.clock}`;
+        savepoints.add(name, true, call, this.pending.keys());
+        return `SAVEPOINT ${name}`;
+      }
+      case "commit": {
+        const begun = savepoints.begun(call);
+        if (!begun) this.note(mistakes.COMMITTED);
+        return begun && savepoints.commit(begun) ? `RELEASE SAVEPOINT ${begun.name}` : branch.nothing;
+      }
+      case "savepoint":
+        savepoints.add(nameIn(statement), false, call, this.pending.keys());
+        return text;
+      case "release": {
+        const named = savepoints.named(nameIn(statement));
+        if (named) savepoints.release(named);
+        return text;
+      }
+      default:
+        return branch.rewritten(statement);
+    }
+  }
+
+  private rollBack(call: Call, statement: Statement): Savepoint | undefined {
+    const { savepoints } = this;
+    const isWhole = statement.verb === "rollback";
+    const savepoint = isWhole ? savepoints.begun(call) : savepoints.named(nameIn(statement));
+    if (!savepoint) return void (isWhole && this.note(mistakes.ROLLED_BACK));
+    // With a connection as its argument, a block is alone in its branch.
+    if ((isWhole || this.branch.visit.isRegistered) && !savepoints.isOwn(savepoint)) this.note(mistakes.OVERLAP);
+    savepoints.release(savepoint);
+    if (!isWhole) savepoints.open.push({ ...savepoint, guests: new Set() });
+    return savepoint;
+  }
+
+  private provides(isolation: string): boolean {
+    return rank(isolation) <= rank(this.branch.isolation);
+  }
+}

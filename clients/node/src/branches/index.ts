@@ -1,0 +1,33 @@
+// Makes the branch that fits a participant's server.
+
+import type { Visit } from "../block";
+import type { Database } from "../cluster/cluster";
+import { outside } from "../context";
+import type { Driver, Gate, Session } from "../drivers/driver";
+import type { Source } from "../drivers/sources";
+import type { Branch } from "./branch";
+import { Mysql } from "./mysql";
+import { Postgres } from "./postgres";
+
+export async function branchFor(visit: Visit, source: Source): Promise<Branch> {
+  const { state, participant } = visit;
+  const { cluster } = state;
+  const { driver } = source;
+  const database: Database = cluster.standIn
+    ? { kind: (source.kind ??= driver.kind ?? (await askKind(driver))) }
+    : (cluster.databases.get(participant) ?? (await cluster.check(participant, state.signal)));
+  if (driver.kind && driver.kind !== database.kind) {
+    throw new TypeError(`${participant} is of the kind ${database.kind}, but the connection is for ${driver.kind}`);
+  }
+  return new (database.kind === "postgres" ? Postgres : Mysql)(visit, source, database);
+}
+
+/** The fake does not know the participants. */
+async function askKind(driver: Driver): Promise<string> {
+  let version: unknown;
+  const ask = async (session: Session) => {
+    version = await session.query(["SELECT version()"]);
+  };
+  await outside(() => driver.withSession(ask, {} as Gate));
+  return String(version).startsWith("PostgreSQL") ? "postgres" : "mariadb";
+}

@@ -1,0 +1,143 @@
+// A branch in MariaDB or MySQL. The server itself refuses COMMIT and ROLLBACK in an XA transaction.
+
+import { causes, serverCode } from "../errors";
+import type { Key } from "../receiving";
+import { ignore } from "../waiting";
+import { Branch } from "./branch";
+import { checkIdentity, compareIdentity, dueIdentity } from "./identity";
+import { MysqlInbox } from "./inbox";
+import { ALREADY_OPEN, DEADLOCK, NOT_IN_XA, TEXT_PROTOCOL } from "./mistakes";
+import { ofMysql, type Statement } from "./statements";
+
+const XA_FORMAT = 1414943281;
+const NAME_MAX = 40;
+// The errors of XA ROLLBACK that say that nothing is left: the id is unknown, or the server has rolled back itself.
+const NOTHING_LEFT = [1397, 1402, 1613, 1614];
+const TIMEOUT = "innodb_lock_wait_timeout";
+const RESTORE = `SET ${TIMEOUT} = CAST(COALESCE(@triumvir_timeout, @@${TIMEOUT}) AS UNSIGNED)`;
+// No database sees a deadlock that spans two of them. Only a timeout ends it. This replaces the server's default.
+const shortened = (before: string) => `CAST(IF(${before} = 50, 5, ${before}) AS UNSIGNED)`;
+
+export class Mysql extends Branch {
+  readonly nothing = "DO 0";
+  readonly isStrict = this.visit.isRegistered;
+  readonly parse = ofMysql;
+  private readonly xid = `'${this.visit.state.id}','${this.visit.participant}',${XA_FORMAT}`;
+  /** Otherwise the id may be in use: a request that was sent twice must not roll back the work of the first one. */
+  private hasStarted = false;
+  private isDirty = false;
+
+  async begin(): Promise<void> {
+    if (this.visit.lock) throw new TypeError("`lock` is for PostgreSQL: an XA transaction cannot lock tables");
+    // XA START needs a session without a transaction.
+    if (this.session.isInTransaction) await this.ask("ROLLBACK");
+    const set = `SET @triumvir_timeout = @@${TIMEOUT}, ${TIMEOUT} = ${shortened(`@@${TIMEOUT}`)}`;
+    const identity = dueIdentity(this);
+    if (!identity) await this.ask(set);
+    else {
+      // To save a round trip, the SET fails in another database: its subquery then has two rows.
+      const isSame = `HEX((${identity.query})) <=> '${Buffer.from(identity.value).toString("hex").toUpperCase()}'`;
+      const check = `@triumvir_identity = (SELECT 1 UNION SELECT 2 FROM DUAL WHERE NOT (${isSame}))`;
+      await this.ask(`${set}, ${check}`).then(
+        () => compareIdentity(this, identity.value),
+        () => checkIdentity(this, identity).then(() => this.ask(set)),
+      );
+    }
+    this.isolation = this.visit.isolation ?? this.session.isolation ?? this.isolation;
+    await this.start();
+  }
+
+  async start(isolation = this.visit.isolation ?? this.session.isolation): Promise<void> {
+    // A transaction that somebody has left open in the pool would make every later block fail.
+    this.isDirty = true;
+    await this.ask(...(isolation ? [`SET TRANSACTION ISOLATION LEVEL ${isolation}`] : []), `XA START ${this.xid}`);
+    [this.hasStarted, this.isDirty] = [true, false];
+  }
+
+  async stop(): Promise<void> {
+    // It fails after a deadlock.
+    await this.ask(`XA END ${this.xid}`).catch(ignore);
+    await this.attempt(`XA ROLLBACK ${this.xid}`, NOTHING_LEFT);
+    this.hasStarted = false;
+  }
+
+  /** Without `seconds`, it is the usual one again. */
+  async setLockTimeout(seconds?: number): Promise<void> {
+    await this.ask(`SET ${TIMEOUT} = ${seconds ?? shortened("@triumvir_timeout")}`);
+  }
+
+  async prepare(isPrompt: boolean): Promise<string> {
+    const { participant, state } = this.visit;
+    // The space says that the commit request follows at once.
+    const name = isPrompt && participant.length < NAME_MAX ? `${participant} ` : participant;
+    const values = `'${name}', '${state.id}', /*M! -connection_id() + */ 0`;
+    // MariaDB lets others commit the branch only after its session has ended.
+    const mustClose = this.database.disconnect || this.mustClose();
+    await this.ask(
+      `INSERT INTO triumvir_branch (participant, txn, connection) VALUES (${values})`,
+      ...(mustClose ? [] : [RESTORE]),
+      `XA END ${this.xid}`,
+      `XA PREPARE ${this.xid}`,
+    );
+    await this.release(!mustClose);
+    return "true";
+  }
+
+  async commit(): Promise<void> {
+    await this.ask(RESTORE, `XA END ${this.xid}`, `XA COMMIT ${this.xid} ONE PHASE`);
+    await this.release(!this.mustClose());
+  }
+
+  inbox(key: Key): MysqlInbox | undefined {
+    return this.visit.once && new MysqlInbox(this, key);
+  }
+
+  /** Returns the number of an expected error. */
+  attempt(sql: string, expected: number[]): Promise<number | void> {
+    return this.ask(sql).then(ignore, (error) => {
+      const code = Number(serverCode(error));
+      return expected.includes(code) ? code : Promise.reject(error);
+    });
+  }
+
+  before(): undefined {
+    return undefined;
+  }
+
+  rewritten({ verb, text, words }: Statement): string {
+    // The next user of the connection must not get this setting.
+    if (verb === "set" && !/^set (@\w|statement |transaction )/.test(words)) this.isDirty = true;
+    return verb === "isolate" ? this.nothing : text;
+  }
+
+  observe(error: unknown, code?: string): unknown {
+    if (code === "1213") this.gate.note(DEADLOCK, error);
+    const mistake = this.explain(error, code);
+    if (!mistake) return error;
+    this.gate.note(mistake, error);
+    return this.error(mistake, error);
+  }
+
+  protected async rollBack(): Promise<boolean> {
+    if (this.hasStarted) await this.stop();
+    await this.ask(RESTORE);
+    return !this.mustClose();
+  }
+
+  /** The second statement lets the library notice the end, so that its pool drops the connection. */
+  protected async discard(): Promise<void> {
+    await this.session.query(["KILL CONNECTION_ID()"]).catch(ignore);
+    await this.session.query([this.nothing]);
+  }
+
+  protected explain(error: unknown, code?: string): string | undefined {
+    if (code === "1400" || (code === "1568" && !this.hasStarted)) return ALREADY_OPEN;
+    if (code === "1295" && !this.hasStarted) return TEXT_PROTOCOL;
+    if (code !== "1399") return undefined;
+    return causes(error).some(({ message }) => /ROLLBACK ONLY/.test(message)) ? DEADLOCK : NOT_IN_XA;
+  }
+
+  private mustClose(): boolean {
+    return this.isDirty && !this.source.lender?.isSingle;
+  }
+}

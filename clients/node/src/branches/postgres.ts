@@ -1,0 +1,218 @@
+// A branch in PostgreSQL.
+//
+// The gate sends no statement that ends the transaction. Behind it, the guard makes the server refuse COMMIT. The
+// application can reach a single client past the handle, so that also gets the *fence*: its session is read-only, except
+// for the block's own transaction.
+
+import type { NativeSession } from "../drivers/native";
+import type { Key } from "../receiving";
+import { Branch } from "./branch";
+import { checkIdentity, compareIdentity, dueIdentity, isAllowed } from "./identity";
+import { PostgresInbox } from "./inbox";
+import { ALREADY_OPEN, FAILED, GUARD_TEXT, LATE_LOCK, ROLLED_BACK } from "./mistakes";
+import { isolationIn, ofPostgres, rank, type Statement } from "./statements";
+
+const READ_ONLY = "default_transaction_read_only";
+const IDLE = "idle_in_transaction_session_timeout";
+// True only if the transaction has begun with the same message.
+const IS_NEW = "now() = statement_timestamp()";
+// No database sees a deadlock that spans two of them. Only a timeout ends it.
+const LOCK_TIMEOUT = "set_config('lock_timeout', coalesce(nullif(current_setting('lock_timeout'), '0'), '5s'), true)";
+// The table locks that keep out writers.
+const STRONG_LOCKS =
+  "SELECT count(*)::text FROM pg_locks WHERE pid = pg_backend_pid() AND locktype = 'relation' " +
+  "AND mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')";
+const WEAK_LOCK = / in (access share|row share|row exclusive|share update exclusive) mode /;
+
+export class Postgres extends Branch {
+  readonly nothing = "/* nothing */";
+  readonly isStrict = true;
+  readonly parse = ofPostgres;
+  private readonly guard = `triumvir_${this.visit.state.id.replaceAll("-", "")}`;
+  private isGuarded = false;
+  /** Who has taken the snapshot, from which on a transaction at REPEATABLE READ sees no newer rows. */
+  private snapshot?: "guard" | "once" | "application";
+  /** The statements that repeat the branch's settings without taking a snapshot. */
+  private settings: string[] = [];
+  private strongLocks = "0";
+  private unfence: string[] = [];
+  private isOurs = false;
+  private hasBegun = false;
+
+  async begin(): Promise<void> {
+    const { session } = this;
+    if (this.source.lender?.isSingle) await this.fence();
+    const identity = dueIdentity(this);
+    const isApart = identity && (session.connection || !isAllowed(this));
+    if (isApart) await checkIdentity(this, identity);
+    const opening = !session.isInTransaction ? ["BEGIN"] : isApart ? ["ROLLBACK AND CHAIN"] : [];
+    await this.start(opening, isApart ? undefined : identity?.query);
+  }
+
+  async prepare(isPrompt: boolean): Promise<string> {
+    const { participant, state } = this.visit;
+    if (this.hidesLocks() && (await this.ask(STRONG_LOCKS)) !== this.strongLocks) throw this.error(LATE_LOCK);
+    await this.end(`PREPARE TRANSACTION 'triumvir/${participant}/${state.id}${isPrompt ? "/commit-follows" : ""}'`);
+    return isPrompt ? '["commit-follows"]' : "true";
+  }
+
+  commit(): Promise<void> {
+    return this.end("COMMIT");
+  }
+
+  /** Commits statements of the package by themselves, and begins again. */
+  async commitAlone(...statements: string[]): Promise<void> {
+    await this.giveUpWork();
+    await this.ask("ROLLBACK AND CHAIN", ...this.settings, ...statements);
+    await this.start(["COMMIT AND CHAIN"]);
+  }
+
+  inbox(key: Key): PostgresInbox {
+    return new PostgresInbox(this, key);
+  }
+
+  /** The branch has a row or a lock for its message, and so cannot begin again. */
+  keepClaim(): void {
+    if (this.snapshot !== "application") this.snapshot = "once";
+  }
+
+  override noteRead(): void {
+    this.snapshot = "application";
+  }
+
+  /** The guard takes the snapshot. So a branch that begins with LOCK or SET begins again, and gets its guard later. */
+  before(statements: Statement[]): string[] | undefined {
+    const due: string[] = [];
+    const [{ verb }] = statements;
+    const isEarly = verb === "isolate" || (verb !== "other" && this.keepsSnapshot());
+    if (this.snapshot === "guard" && isEarly && !this.gate.isUsed) due.push(...this.rewound());
+    // A rollback to a savepoint would take the guard with it.
+    if (!this.isGuarded && verb === "other" && !this.gate.savepoints.open.length) due.push(this.declaration());
+    for (const statement of statements) {
+      if (statement.verb === "other") this.snapshot = "application";
+      else if (statement.verb === "isolate" && this.canSet(statement)) this.isolation = isolationIn(statement) ?? "";
+      else if (statement.verb === "lock" && this.isTooLate(statement)) this.gate.note(LATE_LOCK);
+    }
+    return due.length ? due : undefined;
+  }
+
+  /** PREPARE would keep a SET for the next user of the connection. */
+  rewritten(statement: Statement): string {
+    const { verb, text, words, start } = statement;
+    if (verb === "isolate") return this.canSet(statement) ? text : this.nothing;
+    if (verb !== "set" || /^set (local|transaction|constraints) /.test(words) || this.source.lender?.isSingle)
+      return text;
+    const scope = /^set\s+(session\s+(?!authorization\b|characteristics\b))?/i;
+    return text.slice(0, start) + text.slice(start).replace(scope, "SET LOCAL ");
+  }
+
+  observe(error: unknown, code?: string): unknown {
+    return code === "25P02" ? this.error(FAILED, error) : error;
+  }
+
+  protected async rollBack(): Promise<boolean> {
+    const statements = [...(this.isOurs && !this.session.isInTransaction ? ["ROLLBACK"] : []), ...this.unfence];
+    if (statements.length) await this.ask(...statements);
+    return true;
+  }
+
+  protected async discard(): Promise<void> {
+    if (!this.session.isInTransaction) await this.session.query(["ROLLBACK"]);
+  }
+
+  protected explain(_error: unknown, code?: string): string | undefined {
+    if (!this.hasBegun) return code === "25P02" || code === "25001" ? ALREADY_OPEN : undefined;
+    if (code !== "34000") return code === "25P02" ? FAILED : undefined;
+    // The guard is gone.
+    if (!this.unfence.length) this.visit.state.leak = `${this.visit.participant}: ${ROLLED_BACK}`;
+    return ROLLED_BACK;
+  }
+
+  private async fence(): Promise<void> {
+    // Behind a pooler, the driver knows another number, and a setting would stay behind for other clients.
+    const isDirect = `pg_backend_pid() = ${Number(Object(this.session.connection).processID) || 0}`;
+    const isDue = `${isDirect} AND current_setting('${READ_ONLY}') = 'off'`;
+    const set = await this.ask(
+      `SELECT CASE WHEN ${isDue} THEN set_config('${READ_ONLY}', 'on', false) END WHERE ${IS_NEW}`,
+    );
+    if (set === undefined) throw this.error(ALREADY_OPEN);
+    if (set) this.unfence = [`SET ${READ_ONLY} = off`];
+  }
+
+  /** `identity` is a query to check on the way. */
+  private async start(opening: string[], identity?: string): Promise<void> {
+    const { state, lock, isolation = this.session.isolation } = this.visit;
+    const modes = [isolation && `ISOLATION LEVEL ${isolation}`, this.unfence.length && "READ WRITE"].filter(Boolean);
+    const values = [
+      "current_setting('transaction_isolation')",
+      LOCK_TIMEOUT,
+      state.step ? idleTimeout(state.step.millis) : "''",
+      identity ? `(${identity})` : "''",
+    ];
+    const isOneMessage = opening[0] === "BEGIN" && (this.session as NativeSession).joinsStatements;
+    this.isOurs = true;
+    const answer = await this.ask(
+      ...opening,
+      ...(modes.length ? [`SET TRANSACTION ${modes.join(", ")}`] : []),
+      this.declaration(),
+      `SELECT concat_ws(',', ${values.join(", ")})${isOneMessage ? ` WHERE ${IS_NEW}` : ""}`,
+    );
+    if (answer === undefined) throw this.error(ALREADY_OPEN);
+    const [level, timeout, idle, ...found] = answer.split(",");
+    this.isolation = level;
+    this.settings = [`SET LOCAL lock_timeout = '${timeout}'`, ...(idle ? [`SET LOCAL ${IDLE} = '${idle}'`] : [])];
+    this.snapshot = "guard";
+    this.hasBegun = true;
+    if (identity) await compareIdentity(this, found.join(","));
+    if (!lock) return;
+    await this.ask(...this.rewound(), ...lock, this.declaration());
+    this.snapshot = "application";
+    if (this.hidesLocks()) this.strongLocks = (await this.ask(STRONG_LOCKS)) ?? "0";
+  }
+
+  private async end(last: string): Promise<void> {
+    // The library still ends its own transaction. Nothing that slips in before that may commit.
+    const next = this.session.isInTransaction ? ["BEGIN READ ONLY"] : [];
+    await this.ask(...(this.isGuarded ? [`CLOSE ${this.guard}`] : []), ...this.unfence, last, ...next);
+    await this.release(true);
+  }
+
+  private rewound(): string[] {
+    this.isGuarded = false;
+    this.snapshot = undefined;
+    return ["ROLLBACK AND CHAIN", ...this.settings];
+  }
+
+  /** COMMIT evaluates a holdable cursor, and this one fails. After any end of the transaction, CLOSE fails. */
+  private declaration(): string {
+    this.isGuarded = true;
+    return `DECLARE ${this.guard} CURSOR WITH HOLD FOR SELECT ('${GUARD_TEXT}, backend ' || pg_backend_pid())::int`;
+  }
+
+  /** Whether a SET TRANSACTION comes in time, and does not lower the level. */
+  private canSet(statement: Statement): boolean {
+    const isInTime = !this.snapshot && !this.gate.savepoints.open.length;
+    return isInTime && rank(isolationIn(statement) ?? "") >= rank(this.isolation);
+  }
+
+  private keepsSnapshot(): boolean {
+    return rank(this.isolation) >= rank("repeatable read");
+  }
+
+  private hidesLocks(): boolean {
+    return !this.session.showsStatements && this.keepsSnapshot();
+  }
+
+  /** A block that is alone in its branch knows whether it has read before. */
+  private isTooLate({ words, text }: Statement): boolean {
+    if (!this.snapshot || !this.keepsSnapshot() || WEAK_LOCK.test(words)) return false;
+    const { isRegistered, lock } = this.visit;
+    return (isRegistered || this.snapshot !== "application") && !lock?.some((one) => one.trim() === text.trim());
+  }
+}
+
+/** A worker that hangs in a step loses its locks with its attempt. */
+function idleTimeout(millis: number): string {
+  const isLonger = `current_setting('${IDLE}')::interval NOT BETWEEN '1ms' AND '${millis}ms'`;
+  return `CASE WHEN ${isLonger} THEN set_config('${IDLE}', '${millis}', true) ELSE '' END`;
+}

@@ -1,0 +1,86 @@
+// The open savepoints of a branch, and whose statements a rollback to each would undo.
+
+/** A block, or the callback of a transaction inside one. */
+export interface Task {
+  parent?: Task;
+  /** By the clock of the branch, which counts statements and tasks. */
+  born: number;
+  isOver?: boolean;
+  hasFailed?: boolean;
+}
+
+/** One call of the gate. */
+export interface Call {
+  at: number;
+  task?: Task;
+  connection?: object;
+  /** When the server has answered. */
+  answered?: number;
+}
+
+export interface Savepoint {
+  name: string;
+  /** Whether it stands for a BEGIN. */
+  isBegin: boolean;
+  call: Call;
+  /** The tasks that its own task has started inside it. */
+  guests: Set<Task>;
+  /** Whether it covers work that is not its own. */
+  isShared: boolean;
+}
+
+export class Savepoints {
+  readonly open: Savepoint[] = [];
+
+  /** `pending` are the calls that have no answer yet. One of the same caller shows that it runs concurrent work. */
+  add(name: string, isBegin: boolean, call: Call, pending: Iterable<Call>): void {
+    // Outside its transactions, a library takes any connection for each statement.
+    if (!isBegin && !this.begun(call)) call.connection = undefined;
+    const isShared = [...pending].some((other) => isSameCaller(call, other));
+    this.open.push({ name, isBegin, call, guests: new Set(), isShared });
+  }
+
+  /** Notes a statement in all open savepoints. */
+  cover(call: Call): void {
+    for (const savepoint of this.open) {
+      const { task, answered = Infinity } = savepoint.call;
+      let guest = call.task;
+      while (guest && guest.parent !== task) guest = guest.parent;
+      if (guest && guest.born > answered) savepoint.guests.add(guest);
+      else if (!isSameCaller(savepoint.call, call) || call.at < answered) savepoint.isShared = true;
+    }
+  }
+
+  /** The BEGIN that a COMMIT or ROLLBACK of this caller ends. */
+  begun(call: Call): Savepoint | undefined {
+    return this.open.findLast(({ isBegin, call: { task, connection } }) => {
+      return isBegin && connection === call.connection && (task === call.task || !call.task);
+    });
+  }
+
+  named(name: string): Savepoint | undefined {
+    return this.open.findLast((one) => one.name === name);
+  }
+
+  /** Whether a rollback to it undoes only its own work. */
+  isOwn({ isShared, guests }: Savepoint): boolean {
+    return !isShared && [...guests].every((guest) => guest.isOver);
+  }
+
+  /** Forgets it, and all later ones, as the server does. */
+  release(savepoint: Savepoint): void {
+    this.open.splice(this.open.indexOf(savepoint));
+  }
+
+  /** Forgets it. Returns whether the server may release it, which would also release all later ones. */
+  commit(savepoint: Savepoint): boolean {
+    const at = this.open.indexOf(savepoint);
+    const isLast = this.open.slice(at).every(({ call }) => isSameCaller(savepoint.call, call));
+    this.open.splice(at, isLast ? Infinity : 1);
+    return isLast;
+  }
+}
+
+function isSameCaller(own: Call, other: Call): boolean {
+  return own.task === other.task && (!own.connection || own.connection === other.connection);
+}

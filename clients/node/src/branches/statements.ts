@@ -1,0 +1,98 @@
+// Finds the statements that control a transaction or change a session. Inside a transaction, no function can end it.
+
+import { COMMITTED, NOT_IN_XA, ROLLED_BACK } from "./mistakes";
+
+export interface Statement {
+  verb:
+    "begin" | "commit" | "rollback" | "savepoint" | "rollback to" | "release" | "isolate" | "set" | "lock" | "other";
+  /** The texts of all statements, joined with semicolons, are the SQL. */
+  text: string;
+  /** Its first words, in lowercase, each followed by a space. */
+  words: string;
+  /** If it must never be sent. */
+  mistake?: string;
+  /** Where in `text` its first word is. */
+  start: number;
+}
+
+const ORDINARY = /^\s*(select|insert|update|delete|with)\b[^;]*(;\s*)?$/i;
+const VERBS: [RegExp, Statement["verb"], string?][] = [
+  [/^(begin (?!not )|start transaction )/, "begin"],
+  [/^(commit|end) (work |transaction )?$/, "commit"],
+  [/^(rollback|abort) (work |transaction )?$/, "rollback"],
+  [/^rollback (work |transaction )?to /, "rollback to"],
+  [/^(commit|end|prepare transaction) /, "other", COMMITTED],
+  [/^(rollback|abort) /, "other", ROLLED_BACK],
+  [/^xa /, "other", NOT_IN_XA],
+  [/^savepoint /, "savepoint"],
+  [/^release /, "release"],
+  [/^set transaction .*isolation level /, "isolate"],
+  [/^(set|use) /, "set"],
+  [/^lock /, "lock"],
+];
+// In PostgreSQL: a line comment, the start of a comment, the four kinds of quotes, a word, or a semicolon.
+const TOKEN =
+  /--[^\n\r]*|\/\*|e'[^'\\]*(?:(?:\\.|'')[^'\\]*)*'|'[^']*'|(\$(?!\d)[\w\x80-\uffff]*\$)|("[^"]*"|[\w\x80-\uffff][\w$\x80-\uffff]*)|;/gis;
+const MYSQL_COMMENTS = /^(?:\s|(?:--\s|#)[^\n]*|\/\*(?!M?!).*?\*\/)*/s;
+const MYSQL_WORD = /`[^`]*`|[@\w$\x80-\uffff]+/g;
+const WORDS_MAX = 12;
+const LEVELS = ["readuncommitted", "readcommitted", "repeatableread", "serializable"];
+
+const other = (text = ""): Statement[] => [{ verb: "other", text, words: "", start: 0 }];
+
+export function ofPostgres(sql?: string): Statement[] {
+  if (typeof sql !== "string" || ORDINARY.test(sql)) return other(sql);
+  const all: Statement[] = [];
+  let [from, start, words] = [0, 0, [] as string[]];
+  TOKEN.lastIndex = 0;
+  for (let match; (match = TOKEN.exec(sql));) {
+    const [token, dollars, word] = match;
+    if (token === ";") {
+      // An empty statement belongs to the next one.
+      if (!words.length) continue;
+      all.push(classified(sql.slice(from, match.index), words, start - from));
+      [from, words] = [match.index + 1, []];
+    } else if (token === "/*") TOKEN.lastIndex = endOfComment(sql, TOKEN.lastIndex);
+    else if (dollars) TOKEN.lastIndex = Math.max(sql.indexOf(dollars, TOKEN.lastIndex), match.index) + dollars.length;
+    else if (word && words.length < WORDS_MAX && words.push(word) === 1) start = match.index;
+  }
+  return words.length || !all.length ? [...all, classified(sql.slice(from), words, start - from)] : all;
+}
+
+/** In an XA transaction, the server itself refuses what is hidden among other statements. */
+export function ofMysql(sql?: string): Statement[] {
+  if (typeof sql !== "string" || ORDINARY.test(sql)) return other(sql);
+  const text = sql.replace(MYSQL_COMMENTS, "");
+  const statement = classified(sql, text.slice(0, 200).match(MYSQL_WORD)?.slice(0, WORDS_MAX) ?? [], 0);
+  return /;\s*\S/.test(text) && !statement.mistake && statement.verb !== "set" ? other(sql) : [statement];
+}
+
+/** The savepoint that a statement names. */
+export function nameIn({ words }: Statement): string {
+  return words.trimEnd().split(" ").at(-1) ?? "";
+}
+
+export function isolationIn({ words }: Statement): string | undefined {
+  return /isolation level (serializable|\w+ \w+)/.exec(words)?.[1];
+}
+
+/** Orders isolation levels, however a library spells them. */
+export function rank(isolation: string): number {
+  return LEVELS.indexOf(isolation.toLowerCase().replace(/[^a-z]/g, ""));
+}
+
+function classified(text: string, found: string[], start: number): Statement {
+  const words = `${found.join(" ").toLowerCase().replace(/["`]/g, "")} `;
+  const [, verb = "other", mistake] = VERBS.find(([pattern]) => pattern.test(words)) ?? [];
+  return { verb, text, words, mistake, start };
+}
+
+/** Comments nest. */
+function endOfComment(sql: string, from: number): number {
+  let depth = 1;
+  for (const mark of sql.slice(from).matchAll(/\/\*|\*\//g)) {
+    depth += mark[0] === "/*" ? 1 : -1;
+    if (!depth) return from + mark.index + 2;
+  }
+  return sql.length;
+}

@@ -1,0 +1,80 @@
+// Kysely. The handle is another Kysely, whose dialect sends all statements through the gate to one connection.
+
+import { refuseStray } from "../context";
+import { type Gate, inTurn, type Library, type Native } from "./driver";
+
+const IS_GUARD = Symbol.for("triumvir.guard");
+const GUARD = {
+  [IS_GUARD]: true,
+  transformQuery: ({ node }: Native) => (refuseStray(), node),
+  transformResult: async ({ result }: Native) => result,
+};
+
+/** As `CompiledQuery.raw`. */
+function raw(sql: string): object {
+  return {
+    sql,
+    parameters: [],
+    query: { kind: "RawNode", sqlFragments: [sql], parameters: [] },
+    queryId: { queryId: sql },
+  };
+}
+
+export const kysely: Library = {
+  recognises: (db) =>
+    typeof db.getExecutor === "function" && typeof db.withoutPlugins === "function" && !db.isTransaction,
+
+  driver(db) {
+    // Of the two servers, only PostgreSQL has this.
+    const isPostgres = db.getExecutor().adapter.supportsTransactionalDdl;
+    return {
+      kind: isPostgres ? "postgres" : "mariadb",
+      withSession: (work, gate) =>
+        db.getExecutor().provideConnection((connection: Native) => {
+          const rowsOf = async (sql: string) => (await connection.executeQuery(raw(sql))).rows;
+          const handle = handleOf(db, connection, gate);
+          return work({ handle, query: inTurn(rowsOf, isPostgres), connection, showsStatements: true });
+        }),
+    };
+  },
+
+  guard: (db) => db.withPlugin(GUARD),
+};
+
+function handleOf(db: Native, connection: Native, gate: Gate): unknown {
+  const executor = db.getExecutor();
+  const acquireConnection = async () => {
+    const lent = {
+      executeQuery: (query: Native): Promise<unknown> =>
+        gate.run(query.sql, (replacement) => connection.executeQuery(replacement ? raw(replacement) : query), lent),
+      streamQuery: (...args: unknown[]) => (gate.check(), connection.streamQuery(...args)),
+    };
+    return lent;
+  };
+  const send = (sql: string) => (lent: Native) => lent.executeQuery(raw(sql));
+  const named = (verb: string) => (lent: Native, name: string) => send(`${verb} ${name.replace(/\W/g, "_")}`)(lent);
+  const driver = {
+    init: async () => {},
+    destroy: async () => {},
+    acquireConnection,
+    releaseConnection: async () => {},
+    beginTransaction: (lent: Native, { isolationLevel }: Native) =>
+      send(isolationLevel ? `begin isolation level ${isolationLevel}` : "begin")(lent),
+    commitTransaction: send("commit"),
+    rollbackTransaction: send("rollback"),
+    savepoint: named("savepoint"),
+    rollbackToSavepoint: named("rollback to savepoint"),
+    releaseSavepoint: named("release savepoint"),
+  };
+  const dialect = {
+    createDriver: () => driver,
+    createAdapter: () => executor.adapter,
+    createQueryCompiler: () => executor,
+    createIntrospector: () => db.introspection,
+  };
+  // The constructor of a subclass may take other arguments.
+  return new (db.withoutPlugins().constructor)({
+    dialect,
+    plugins: executor.plugins.filter((one: Native) => !one[IS_GUARD]),
+  });
+}

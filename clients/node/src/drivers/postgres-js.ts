@@ -1,0 +1,101 @@
+// postgres.js. Its queries are lazy, and may be fragments of others. So each passes the gate when it is awaited.
+
+import { refuseStray } from "../context";
+import { ignore } from "../waiting";
+import { type Gate, inTurn, type Library, type Method, type Native } from "./driver";
+
+const IS_GUARDED = Symbol.for("triumvir.guard");
+const PROMISE = new Set<unknown>(["then", "catch", "finally"]);
+const STREAMS = new Set<unknown>(["cursor", "forEach", "readable", "writable"]);
+const QUERIES = new Set<unknown>(["unsafe", "file", "batch"]);
+
+/** What happens when a query starts. */
+interface Hooks {
+  run(query: Native, sql?: string): Promise<unknown>;
+  check(): void;
+}
+
+export const isGuarded = (sql: Native): boolean => Boolean(sql[IS_GUARDED]);
+
+export const postgresJs: Library = {
+  recognises: (sql) => typeof sql === "function" && typeof sql.unsafe === "function" && typeof sql.end === "function",
+
+  driver: (sql) => ({
+    kind: "postgres",
+    withSession: (work, gate) =>
+      sql.begin((tx: Native) => {
+        const query = inTurn((text) => tx.unsafe(text), true);
+        return work({ handle: handleOf(tx, gate), query, isInTransaction: true, showsStatements: true });
+      }),
+  }),
+
+  guard(sql) {
+    const refusing =
+      (name: string) =>
+      async (...args: unknown[]) => (refuseStray(), sql[name](...args));
+    const own = {
+      [IS_GUARDED]: true,
+      begin: refusing("begin"),
+      reserve: refusing("reserve"),
+      notify: refusing("notify"),
+    };
+    return hooked(sql, { run: async (query) => (refuseStray(), query), check: refuseStray }, own);
+  },
+};
+
+function handleOf(tx: Native, gate: Gate): unknown {
+  const run = (query: Native, sql?: string) =>
+    gate.run(sql, (replacement) => (replacement ? tx.unsafe(replacement) : query));
+  const begin = (...args: Native[]) => {
+    const isolation = /isolation level (serializable|\w+ \w+)/i.exec(args.length > 1 ? args[0] : "")?.[1];
+    const work = () => {
+      const result = args.at(-1)(handle);
+      return Array.isArray(result) ? Promise.all(result) : result;
+    };
+    return gate.savepoint(work, isolation);
+  };
+  const rollback = () => run(undefined, "ROLLBACK");
+  const prepare = () => run(undefined, "PREPARE TRANSACTION");
+  const handle = hooked(tx, { run, check: () => gate.check() }, { begin, savepoint: begin, rollback, prepare });
+  return handle;
+}
+
+function hooked(sql: Native, hooks: Hooks, own: Record<string | symbol, unknown>): Native {
+  return new Proxy(sql, {
+    apply(_, __, [strings, ...values]) {
+      const query = sql(strings, ...values);
+      return strings?.raw ? lazy(query, hooks, () => textOf(query, strings)) : query;
+    },
+    get(_, name) {
+      if (Object.hasOwn(own, name)) return own[name];
+      if (!QUERIES.has(name) || !sql[name]) return sql[name];
+      return (...args: Native[]) => lazy(sql[name](...args), hooks, () => (name === "unsafe" ? args[0] : undefined));
+    },
+  });
+}
+
+function lazy(query: Native, hooks: Hooks, text: () => string | undefined): Native {
+  let result: Native;
+  const started = () => (result ??= hooks.run(query, text()));
+  const proxy = new Proxy(query, {
+    get(_, name) {
+      const member: Method = query[name];
+      if (typeof member !== "function" || name === "constructor") return member;
+      return (...args: unknown[]) => {
+        if (PROMISE.has(name)) return started()[name](...args);
+        if (name === "execute") return (started().catch(ignore), proxy);
+        if (STREAMS.has(name)) hooks.check();
+        const returned = member.apply(query, args);
+        return returned === query ? proxy : returned;
+      };
+    },
+  });
+  return proxy;
+}
+
+/** Only version 4 can write a template's fragments. Without them, the text must not be replaced. */
+function textOf(query: Native, strings: string[]): string | undefined {
+  if (strings.length === 1) return strings[0];
+  if (/^\s*(select|insert|update|delete|with)\b/i.test(strings[0])) return strings.join("?");
+  return query.text ?? (/^\s*lock\b/i.test(strings[0]) ? strings.join("?") : undefined);
+}

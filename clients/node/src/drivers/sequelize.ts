@@ -1,0 +1,80 @@
+// Sequelize 6. A hook shows the queries of its transaction to the gate.
+
+import { refuseStray } from "../context";
+import { type Gate, inTurn, isSelect, type Library, type Native } from "./driver";
+
+const KINDS: Partial<Record<string, "postgres" | "mariadb">> = {
+  postgres: "postgres",
+  mysql: "mariadb",
+  mariadb: "mariadb",
+};
+/** An option that marks the queries of the package. */
+const OURS = Symbol("of the package");
+
+interface Loan {
+  gate: Gate;
+  /** Whether the package ends the transaction now. */
+  isEnding?: boolean;
+  closed?: Promise<unknown>;
+  close(): Promise<unknown>;
+}
+
+export const sequelize: Library = {
+  recognises: (database) => typeof database.getQueryInterface === "function" && Boolean(database.connectionManager),
+
+  driver(database) {
+    const kind = KINDS[database.getDialect()];
+    if (!kind) throw new TypeError("the dialect of a Sequelize must be postgres, mariadb or mysql");
+    const loans = new WeakMap<object, Loan>();
+    database.addHook("beforeQuery", (options: Native, query: Native) => {
+      let root = options.transaction;
+      while (root?.parent) root = root.parent;
+      const loan = root && loans.get(root);
+      if (loan && !options[OURS]) follow(query, loan, options.completesTransaction);
+    });
+    return {
+      kind,
+      async withSession(work, gate) {
+        const transaction = await database.transaction();
+        const { connection } = transaction;
+        const close = () => (loan.closed ??= database.connectionManager.destroyConnection(connection));
+        const loan: Loan = { gate, close };
+        loans.set(transaction, loan);
+        const options = {
+          transaction,
+          raw: true,
+          logging: false,
+          retry: { max: 1 },
+          supportsSearchPath: false,
+          [OURS]: true,
+        };
+        const rowsOf = (sql: string) => database.query(sql, { ...options, type: isSelect(sql) ? "SELECT" : "RAW" });
+        const query = inTurn(rowsOf, kind === "postgres");
+        const { isolationLevel: isolation } = database.options;
+        const traits = { isInTransaction: true, showsStatements: true, hasHooks: true };
+        const failure = await work({ ...traits, handle: transaction, query, isolation, connection, close }).catch(
+          Array.of,
+        );
+        loan.isEnding = true;
+        await (failure ? transaction.rollback() : transaction.commit());
+      },
+    };
+  },
+
+  guard(database) {
+    database.addHook("beforePoolAcquire", refuseStray);
+    return database;
+  },
+};
+
+/** `completes` says that the query is the COMMIT or ROLLBACK of a `Transaction`. */
+function follow(query: Native, loan: Loan, completes: boolean): void {
+  const run = query.run.bind(query);
+  query.run = async (sql: string, parameters: unknown) => {
+    const isEnd = completes && /^(COMMIT|ROLLBACK);/.test(sql);
+    if (isEnd && loan.isEnding) return loan.closed ? [] : run(sql, parameters);
+    const result = loan.gate.run(sql, (replacement = sql) => run(replacement, parameters));
+    // Sequelize is about to give the connection back, with the open branch.
+    return isEnd ? result.finally(loan.close) : result;
+  };
+}

@@ -1,0 +1,75 @@
+// Recognises pg and mysql2, also below Knex and Drizzle. By properties and not by class, so that none is imported.
+
+import type { Native } from "./driver";
+import { knexPool, lenders, mysqlPool, pgPool, type Pool, single } from "./lenders";
+import { mysql2 } from "./mysql2";
+import { IS_HANDLE, type Lender, type Wire } from "./native";
+import { pg } from "./pg";
+
+export interface Shape {
+  /** The pool or connection below all wrappers. */
+  core: Native;
+  wire: Wire;
+  pool: Pool;
+  /** Makes the block's argument from handles of the connection. */
+  wrap(lend: () => Native): unknown;
+}
+
+const KNEX_DRIVERS: Partial<Record<string, Wire>> = { pg, mysql2 };
+
+const same = (lend: () => Native) => lend();
+const promised = (lend: () => Native) => lend().promise();
+
+export function shapeOf(given: Native): Shape | undefined {
+  if (!given) return undefined;
+  if (given.withUserParams) return ofKnex(given);
+  if (given.$client) return ofDrizzle(given.$primary ?? given);
+  if (given.connect && typeof given.totalCount === "number") return { core: given, wire: pg, pool: pgPool, wrap: same };
+  if (given.connectionParameters) return { core: given, wire: pg, pool: single, wrap: same };
+  const core = [given, given.pool, given.connection].find((one) => one?.promise && one.execute && one.config);
+  return (
+    core && {
+      core,
+      wire: mysql2,
+      pool: core.getConnection ? mysqlPool : single,
+      wrap: core === given ? same : promised,
+    }
+  );
+}
+
+/** Wraps the methods of its pool or connection, unless that is done. */
+export function guardedLender({ core, wire, pool }: Shape): Lender {
+  let lender = lenders.get(core);
+  if (!lender) {
+    lenders.set(core, (lender = pool.lender(core)));
+    pool.guard(core, lender, wire);
+  }
+  return lender;
+}
+
+function ofKnex(knex: Native): Shape | undefined {
+  const wire = KNEX_DRIVERS[knex.client?.driverName];
+  if (!wire || knex.isTransaction) return undefined;
+  const wrap = (lend: () => Native) => {
+    // The copy has a client of its own.
+    const copy = knex.withUserParams(knex.userParams);
+    const own = { acquireConnection: async () => lend(), releaseConnection: async () => {}, [IS_HANDLE]: true };
+    Object.assign(copy.client, own);
+    return copy;
+  };
+  return { core: knex.client, wire, pool: knexPool, wrap };
+}
+
+/** Only a block with Drizzle as its argument gets such a copy. A registered one opens its own transaction. */
+function ofDrizzle(db: Native): Shape | undefined {
+  const below = shapeOf(db.session?.client ?? db.$client);
+  if (!below) return undefined;
+  const wrap = (lend: () => Native) => {
+    const handle = lend();
+    const client = below.wrap(() => handle);
+    const session = Object.assign(Object.create(db.session), { client });
+    const copy = new db.constructor(db.dialect, session, session.schema, db.mode);
+    return Object.assign(copy, { $client: db.$client === db.session.client ? client : handle, $cache: db.$cache });
+  };
+  return { ...below, wrap };
+}

@@ -1,0 +1,21 @@
+// What all copies of the package in one process share. Bundlers such as that of Next.js make several.
+
+/** The value that the first copy has made under this name. The number changes with the shape of any such value. */
+export function shared<T>(name: string, make: () => T): T {
+  const globals = globalThis as Record<symbol, T | undefined>;
+  return (globals[Symbol.for(`triumvir.1.${name}`)] ??= make());
+}
+
+/** Makes `instanceof` true also for the objects of another copy. */
+export function shareClasses(classes: Record<string, { prototype: object }>): void {
+  for (const [name, own] of Object.entries(classes)) {
+    const brand = Symbol.for(`triumvir.class.${name}`);
+    Object.defineProperty(own.prototype, brand, { value: true });
+    Object.defineProperty(own, Symbol.hasInstance, {
+      // The application's subclasses inherit this function.
+      value(this: unknown, value: unknown) {
+        return this === own ? brand in Object(value) : Function.prototype[Symbol.hasInstance].call(this, value);
+      },
+    });
+  }
+}

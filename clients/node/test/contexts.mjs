@@ -1,0 +1,131 @@
+// An inherited context may refuse work, but never takes it into a transaction. Copies of the package share contexts.
+
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+import { build } from "esbuild";
+import { Conflict, Refused, Unknown } from "triumvir";
+import { LocalCluster } from "triumvir/testing";
+import {
+  assertRows,
+  client,
+  cluster,
+  gate,
+  ignore,
+  insert,
+  mistake,
+  nextNumber,
+  OutOfStock,
+  raise,
+  triumvir,
+  until,
+} from "./shop.mjs";
+import { plain } from "./stacks.mjs";
+
+const { databases } = plain;
+const directory = await mkdtemp(join(tmpdir(), "triumvir-"));
+after(() => rm(directory, { recursive: true }));
+const outfile = join(directory, "bundle.mjs");
+const stdin = { contents: 'export * from "triumvir"', resolveDir: fileURLToPath(new URL(".", import.meta.url)) };
+await build({ stdin, outfile, bundle: true, minify: true, format: "esm", platform: "node" });
+const copy = await import(outfile);
+
+/** As p-limit 3: each task is started by the end of the one before it, and so inherits its context. */
+function queue() {
+  const waiting = [];
+  const next = () => waiting[0]?.().finally(() => (waiting.shift(), next()));
+  return (task) => new Promise((resolve, reject) => waiting.push(() => task().then(resolve, reject)) === 1 && next());
+}
+
+/** Runs `other` while a request that will fail holds the queue. Returns whether it has succeeded. */
+async function behindFailingRequest(at, other) {
+  const [limit, holds, isQueued, hasEnded] = [queue(), gate(), gate(), gate()];
+  const block = () =>
+    limit(() => (holds.open(), isQueued))
+      .then(() => hasEnded)
+      .then(() => raise());
+  const failing = assert.rejects(
+    plain.client.transact((t) => at(t, block)),
+    OutOfStock,
+  );
+  await holds;
+  const hasSucceeded = await other((task) => [limit(task), isQueued.open()][0]).then(
+    () => true,
+    () => false,
+  );
+  hasEnded.open();
+  await failing;
+  return hasSucceeded;
+}
+
+for (const [form, at] of Object.entries({
+  "a registered pool": (t, block) => t.at("orders", block),
+  "a guarded argument": (t, block) => t.at("orders", databases.orders, block),
+})) {
+  test(`with ${form}, a task from a shared queue is refused, or writes where it means to`, async () => {
+    const n = nextNumber();
+    const bystander = (limit) => limit(async () => databases.orders.query(insert(n)));
+    const nested = (limit) => limit(() => plain.client.transact((t) => plain.write(t, "stock", n)));
+    for (const other of [bystander, nested]) assert.equal(await behindFailingRequest(at, other), false);
+    await assertRows(n, []);
+    const withHandle = (limit) => plain.client.transact((t) => at(t, (db) => limit(() => db.query(insert(n)))));
+    const apart = (limit) => limit(() => triumvir.independent(() => databases.stock.query(insert(n))));
+    for (const other of [withHandle, apart]) assert.equal(await behindFailingRequest(at, other), true);
+    await assertRows(n, [n]);
+  });
+}
+
+test("with registered databases, a saga's start needs its transaction", async () => {
+  await assert.rejects(
+    plain.client.transact(() => plain.client.saga("implicit").start(1)),
+    mistake(/option `transaction`/),
+  );
+});
+
+test("a nested call joins through another spelling and another copy, but not through another cluster", async (test) => {
+  const n = nextNumber();
+  const inner = (t) => t.at("stock", databases.stock, (db) => db.query(insert(n)));
+  const replicas = cluster.replicas.map((one) => one.replace("127.0.0.1", "localhost"));
+  for (const other of [client({ replicas }), new copy.Triumvir({ replicas: cluster.replicas })]) {
+    await assert.rejects(
+      triumvir.transact(() => other.transact(inner).then(() => raise())),
+      OutOfStock,
+    );
+    await assertRows(n, []);
+  }
+  const second = await LocalCluster.start({ keys: "kv" });
+  test.after(second.stop);
+  const foreign = client({ replicas: second.replicas });
+  // A new cluster gets its id after a moment.
+  await until(() => triumvir.transact(async (outer) => (await foreign.transact((t) => t.id)) !== outer.id));
+});
+
+test("an ESM bundle shares pools and classes with the package", async () => {
+  const order = plain.order();
+  const bundled = new copy.Triumvir({ replicas: cluster.replicas, databases, logger: { warn: ignore } });
+  await order.commits(order.work, bundled);
+  await assert.rejects(
+    bundled.transact(() => databases.orders.query("select 1")),
+    copy.NotPrepared,
+  );
+  class Own extends Refused {}
+  const kinds = [
+    new Unknown("") instanceof copy.Unknown,
+    new copy.Conflict("") instanceof Refused,
+    new Own("") instanceof Own,
+  ];
+  const others = [new Refused("") instanceof Conflict, new Refused("") instanceof Own, null instanceof Refused];
+  assert.deepEqual([kinds.every(Boolean), others.some(Boolean)], [true, false]);
+});
+
+test("`managed` says once why not to use it", async () => {
+  const program = `const { managed } = await import(${JSON.stringify(outfile)});
+    for (const _ of [1, 2]) managed({ connectionParameters: {}, query() {} });`;
+  const { stderr } = await promisify(execFile)(process.execPath, ["--input-type=module", "--eval", program]);
+  assert.equal(stderr.match(/Use `guarded`/g).length, 1);
+});

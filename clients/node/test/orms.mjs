@@ -1,0 +1,133 @@
+// What is special to each ORM.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
+import { eq, sql } from "drizzle-orm";
+import { guarded } from "triumvir";
+import { table } from "./libraries.mjs";
+import {
+  assertRows,
+  behindGateway,
+  client,
+  ignore,
+  insert,
+  isMysql,
+  mistake,
+  nextNumber,
+  query,
+  saying,
+} from "./shop.mjs";
+import { registered } from "./stacks.mjs";
+
+const { Prisma, TypeORM, Sequelize, Drizzle, Knex } = registered;
+const atOrders = (stack, work) => stack.client.transact((t) => t.at("orders", work));
+
+test("Prisma: services with nested writes and both kinds of `$transaction` run on the handle", async () => {
+  await query("orders", "create table author (id int primary key)");
+  await query("orders", `create table book (id int primary key, ${isMysql ? "authorId" : '"authorId"'} int)`);
+  const add = (prisma, id) => prisma.author.create({ data: { id, books: { create: [{ id }] } } });
+  const books = await atOrders(Prisma, async (prisma) => {
+    await prisma.$transaction([add(prisma, 1), add(prisma, 2)]);
+    await assert.rejects(prisma.$transaction([add(prisma, 3), add(prisma, 1)]), { code: "P2002" });
+    await Promise.all([4, 5].map((id) => prisma.$transaction((tx) => add(tx, id))));
+    await assert.rejects(prisma.author.delete({ where: { id: 9 } }), { code: "P2025" });
+    await prisma.$executeRaw`update book set id = ${3} where id = ${2}`;
+    return prisma.author.findUnique({ where: { id: 1 } }).books();
+  });
+  assert.deepEqual(books, [{ id: 1, authorId: 1 }]);
+  const half = (prisma) =>
+    prisma.author.update({
+      where: { id: 1 },
+      data: { books: { create: { id: 7 }, update: { where: { id: 8 }, data: { id: 9 } } } },
+    });
+  await assert.rejects(
+    atOrders(Prisma, (prisma) => half(prisma).catch(ignore)),
+    mistake(/has failed/),
+  );
+  assert.deepEqual(
+    (await query("orders", "select id from book order by id")).map(({ id }) => id),
+    [1, 3, 4, 5],
+  );
+});
+
+test("Prisma: its own timeout does not end the transaction", async (test) => {
+  const prisma = Prisma.library.open("orders", undefined, { transactionOptions: { timeout: 1, maxWait: 1 } });
+  test.after(() => prisma.$disconnect());
+  const n = nextNumber();
+  const work = (db) => setTimeout(20).then(() => db.t.create({ data: { n } }));
+  await client({ databases: { orders: prisma } }).transact((t) => t.at("orders", work));
+  await assertRows(n, [n], []);
+  const extended = client({ databases: { orders: guarded(prisma).$extends({}) } });
+  await assert.rejects(
+    extended.transact((t) => t.at("orders", ignore)),
+    /your last `\$extends`/,
+  );
+});
+
+/** The first commit request gets a conflict. */
+async function refusingOnce(test, { databases }) {
+  let commits = 0;
+  const change = async (call, forward, { url }) => {
+    if (call !== "commit" || commits++) return forward();
+    await client().abort(url.split("/")[3], ["orders"]);
+    return forward();
+  };
+  return behindGateway(test, change, { databases });
+}
+
+test("Sequelize: `afterCommit` runs only after the commit", async (test) => {
+  const [n, seen] = [nextNumber(), []];
+  const hook = async () => seen.push((await query("orders", `select n from t where n = ${n}`)).length);
+  const work = (transaction) => (transaction.afterCommit(hook), Sequelize.library.write(transaction, n));
+  await (await refusingOnce(test, Sequelize)).transact((t) => t.at("orders", work));
+  assert.deepEqual(seen, [1]);
+});
+
+test("Sequelize: the application's `commit` and `rollback` fail the transaction", async (test) => {
+  test.mock.method(console, "warn", ignore);
+  await Sequelize.order((transaction) => transaction.commit().catch(ignore)).fails(mistake(/COMMIT/));
+  await Sequelize.order((transaction) => transaction.rollback()).fails(mistake(/ROLLBACK/));
+  await Sequelize.order().commits();
+});
+
+test("TypeORM: subscribers may write before the commit, and learn its outcome", async (test) => {
+  const [n, seen, { subscribers }] = [nextNumber(), [], TypeORM.databases.orders];
+  subscribers.push({
+    beforeTransactionCommit: ({ manager }) => manager.query(insert(n)),
+    afterTransactionCommit: () => seen.push("commit"),
+    afterTransactionRollback: () => seen.push("rollback"),
+  });
+  test.after(() => subscribers.pop());
+  await (await refusingOnce(test, TypeORM)).transact((t) => t.at("orders", ignore));
+  assert.deepEqual([seen[0], seen.indexOf("commit")], ["rollback", seen.length - 1]);
+  await assertRows(n, [n], []);
+});
+
+test("Drizzle: subqueries, prepared queries and templates", async () => {
+  const n = nextNumber();
+  const rows = await atOrders(Drizzle, async (db) => {
+    await db
+      .insert(table)
+      .values({ n: sql.placeholder("n") })
+      .prepare("add")
+      .execute({ n });
+    const mine = db.select().from(table).where(eq(table.n, n)).as("mine");
+    return db.select({ n: mine.n }).from(mine);
+  });
+  assert.deepEqual(rows, [{ n }]);
+  await Drizzle.order((db) => db.execute(sql`${sql.raw("commit")}`)).fails(mistake(/COMMIT/));
+});
+
+test("Knex: concurrent transactions in one block commit, unless one of them rolls back", async () => {
+  const both = (fails) => (db, n) =>
+    Promise.allSettled(
+      [0, 1].map((i) =>
+        db.transaction((trx) => (i ? trx("t").insert({ n: n + 1 }) : trx.raw(`select ${fails ? "no" : 1}`))),
+      ),
+    );
+  await Knex.order(both(true)).fails(saying(/concurrent work|has failed/));
+  const { work, n } = Knex.order(both(false));
+  await Knex.client.transact(work);
+  await assertRows(n, [n, n + 1], [n]);
+});

@@ -1,0 +1,86 @@
+// What a block does to the session of its connection, if that is its argument.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { guarded } from "triumvir";
+import { behindGateway, client, ignore, isMysql, mistake, newPool, triumvir } from "./shop.mjs";
+import { plain } from "./stacks.mjs";
+
+function onePool(test, name = "orders") {
+  const pool = guarded(newPool(name, undefined, 1));
+  test.after(() => pool.end());
+  return pool;
+}
+
+test("a SET does not stay in the pool", async (test) => {
+  const pool = onePool(test);
+  const [set, show] = isMysql
+    ? ["set time_zone = '+03:21'", "select @@time_zone"]
+    : ["select 1; SET search_path = other", "show search_path"];
+  const before = await plain.value(pool.query(show));
+  const inside = await triumvir.transact((t) =>
+    t.at("orders", pool, (db) => db.query(set).then(() => plain.value(db.query(show)))),
+  );
+  assert.deepEqual([inside === before, await plain.value(pool.query(show))], [false, before]);
+});
+
+test("the pool of another database is refused, unless the cluster names no identity or a stale one", async (test) => {
+  const [wrong, right] = [onePool(test, "stock"), onePool(test)];
+  await assert.rejects(
+    triumvir.transact((t) => t.at("orders", wrong, assert.fail)),
+    mistake(/another database/),
+  );
+  const denied = isMysql ? "SELECT user FROM mysql.user" : "SELECT rolname::text FROM pg_authid";
+  for (const change of [
+    () => undefined,
+    (known) => ({ ...known, value: "moved" }),
+    () => ({ query: denied, value: "x" }),
+  ]) {
+    let isChanged = false;
+    const changing = await behindGateway(test, async (call, forward) => {
+      const answer = await forward();
+      const [database] = answer[1].participants ?? [];
+      if (database && !isChanged) [database.identity, isChanged] = [change(database.identity), true];
+      return answer;
+    });
+    await changing.transact((t) => t.at("orders", right, ignore));
+  }
+});
+
+if (!isMysql) {
+  test("each block has its own isolation level, and the session's lock timeout is kept", async (test) => {
+    const pool = onePool(test);
+    const show = (name, options) =>
+      triumvir.transact((t) => t.at("orders", pool, (db) => plain.value(db.query(`show ${name}`)), options));
+    for (const isolation of ["serializable", undefined, "repeatable read"]) {
+      assert.equal(await show("transaction_isolation", { isolation }), isolation ?? "read committed");
+    }
+    await pool.query("set lock_timeout = '1min'");
+    assert.equal(await show("lock_timeout"), "1min");
+  });
+
+  test("a driver that hides its statements needs the option `lock`", async (test) => {
+    const pool = onePool(test);
+    async function withSession(work) {
+      const handle = await pool.connect();
+      const query = async (statements) =>
+        Object.values([await handle.query(statements.join(";"))].flat().at(-1).rows[0] ?? {})[0];
+      await work({ handle, query }).finally(() => handle.release());
+    }
+    const hiding = client({ databases: { orders: { withSession } } });
+    const locking = (lock) =>
+      hiding.transact((t) => t.at("orders", (db) => db.query("lock table t"), { isolation: "serializable", lock }));
+    await assert.rejects(locking(), mistake(/the option `lock`/));
+    await locking("lock table t");
+  });
+
+  test("a block may begin with SET TRANSACTION and LOCK, and keeps its lock timeout", async (test) => {
+    const work = async (db) => {
+      for (const text of ["set transaction isolation level serializable", "lock table t"]) await db.query(text);
+      return plain.value(
+        db.query("select current_setting('transaction_isolation') || current_setting('lock_timeout')"),
+      );
+    };
+    assert.equal(await triumvir.transact((t) => t.at("orders", onePool(test), work)), "serializable5s");
+  });
+}
