@@ -392,6 +392,15 @@ if not IS_MYSQL:
         assert (shop.orders(), shop.books()) == ([1], 9)
 
 
+def test_a_function_can_lend_a_connection_that_stays_open(triumvir_cluster):
+    orders = servers.connect("orders")
+    with Triumvir(databases={"orders": lambda: nullcontext(orders)}).begin() as transaction:
+        with transaction.at("orders") as handle:
+            assert isinstance(handle, type(orders))
+    # MariaDB requires the end of the session.
+    assert IS_MYSQL or not orders.closed
+
+
 def test_a_connection_cannot_be_registered():
     with pytest.raises(TypeError, match="register a pool"):
         Triumvir(databases={"orders": servers.auditor("orders")})

@@ -103,7 +103,7 @@ class Client:
 
     def _hold(self, terms: Terms) -> held.Held:
         """The branch at a registered database. The fake has its own."""
-        return held.Held(terms, self._source(terms.participant))
+        return held.Held(terms, self._source(terms.participant), sources.connect)
 
     def _source(self, participant: str) -> Any:
         if participant not in self._databases:

@@ -102,7 +102,12 @@ def configured() -> str:
 def older() -> str | None:
     """The variable `REPLICAS`, unless the application has its own of this name."""
     text = os.environ.get("REPLICAS")
-    return text if text and all(map(ADDRESS.fullmatch, split(text))) else None
+    return text if text and is_list(text) else None
+
+
+@functools.lru_cache(maxsize=16)
+def is_list(text: str) -> bool:
+    return all(map(ADDRESS.fullmatch, split(text)))
 
 
 def split(text: str) -> list[str]:

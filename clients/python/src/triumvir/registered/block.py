@@ -91,6 +91,7 @@ class Block:
     def _branch(self, hold: Callable[[Terms], Held]) -> Held:
         terms, name = self._terms, self._terms.participant
         new = hold(terms)
+        new.is_async = self._is_async
         held = self._state.held.setdefault(name, new)
         if held is not new:
             if type(new.source) is not type(held.source):

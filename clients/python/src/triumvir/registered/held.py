@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 
@@ -18,7 +18,6 @@ from ..errors import NotPrepared
 from ..steps import SHIELD_SECONDS, Pause, Steps, Together, result_of
 from ..transaction import State
 from ..visit import Terms
-from . import sources
 from .driver import Driver
 from .watch import Watch
 
@@ -29,8 +28,9 @@ POLL = 0.001
 
 
 class Held:
-    def __init__(self, visit: Terms, source: Any) -> None:
-        self.visit, self.source, self.state = visit, source, visit.state
+    def __init__(self, visit: Terms, source: Any, connect: Callable[[Held], Steps[Driver]]) -> None:
+        self.visit, self.source, self.state, self.connect = visit, source, visit.state, connect
+        self.is_async = False
         visit.is_prompt = self.state.may_be_prompt
         if visit.is_prompt:
             # The cluster itself soon aborts what a dead consumer leaves.
@@ -83,7 +83,7 @@ class Held:
         visit, cluster = self.visit, self.state.cluster
         self.kind = (yield from cluster.check(visit.participant)).kind
         statements = (sql.postgres if self.kind == "postgres" else sql.mysql)(visit)
-        self.driver = driver = yield from sources.connect(self)
+        self.driver = driver = yield from self.connect(self)
         if self.kind == "postgres" and is_idle(driver.connection) is False:
             self.watch.refuse(ALREADY_OPEN)
         if (yield from identity.verify(visit, driver.connection, self.ask)):

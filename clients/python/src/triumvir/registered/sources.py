@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 from ..context import check_stray
 from ..errors import Conflict
 from ..steps import Steps, result_of
+from .bare import Bare, driver_for
 from .driver import Driver
 
 if TYPE_CHECKING:
@@ -117,9 +118,6 @@ def is_exhausted(error: Exception) -> bool:
 
 
 def take(held: Held, timeout: float) -> Steps[Driver]:
-    # These import the blocks, which import this module.
-    from .bare import Bare, driver_for
-
     source = held.source
     give_back: Callable[[], Any]
     if is_alchemy(source):
@@ -134,7 +132,7 @@ def take(held: Held, timeout: float) -> Steps[Driver]:
         found = yield source.acquire(timeout=timeout)
         give_back = functools.partial(source.release, found)
     else:
-        found, give_back = yield from call(source, lambda made: isinstance(made, Driver) or bool(driver_for(made)))
+        found, give_back = yield from call(source, is_async=held.is_async)
     if isinstance(found, Driver):
         return found
     kind: type[Bare] | None = driver_for(found)
@@ -144,13 +142,14 @@ def take(held: Held, timeout: float) -> Steps[Driver]:
     return kind(found, give_back)
 
 
-def call(function: Callable[[], Any], is_connection: Callable[[Any], bool]) -> Steps[tuple[Any, Callable[[], Any]]]:
+def call(function: Callable[[], Any], *, is_async: bool) -> Steps[tuple[Any, Callable[[], Any]]]:
     """A function returns a connection, which is closed in the end, or a context manager that lends one."""
     made = function()
     if inspect.iscoroutine(made):
         made = yield made
-    if not is_connection(made) and hasattr(made, "__aenter__"):
+    is_connection = isinstance(made, Driver) or driver_for(made)
+    if not is_connection and hasattr(made, "__aenter__") and (is_async or not hasattr(made, "__enter__")):
         return (yield made.__aenter__()), lambda: made.__aexit__(None, None, None)
-    if not is_connection(made) and hasattr(made, "__enter__"):
+    if not is_connection and hasattr(made, "__enter__"):
         return made.__enter__(), lambda: made.__exit__(None, None, None)
     return made, getattr(made, "close", lambda: None)

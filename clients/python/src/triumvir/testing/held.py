@@ -19,19 +19,15 @@ class FakeHeld(Held):
     def __init__(
         self, visit: Terms, source: Any, claim: Callable[[Terms], None], keep: Callable[[FakeHeld], None]
     ) -> None:
-        super().__init__(visit, source)
+        super().__init__(visit, source, connect)
         visit.is_fake, visit.is_prompt = True, False
         self._claim, self._keep, self._is_kept = claim, keep, False
 
     def start(self) -> Steps[None]:
-        self.driver = Mocked(self.source) if isinstance(self.source, NonCallableMock) else (yield from self.connect())
+        self.driver = yield from self.connect(self)
         self.kind = getattr(self.driver, "kind", None)
         yield from result_of(self.driver.begin())
         self._claim(self.visit)
-
-    def connect(self) -> Steps[Driver]:
-        driver = yield from sources.connect(self)
-        return Mocked(driver.connection) if isinstance(driver.connection, NonCallableMock) else driver
 
     def prepare(self) -> Steps[None]:
         self.watch.check_whole()
@@ -55,6 +51,13 @@ class FakeHeld(Held):
             yield from result_of(driver.rollback() if error else driver.commit())
         finally:
             yield from result_of(driver.release(self.watch.has_changed_session))
+
+
+def connect(held: Held) -> Steps[Driver]:
+    if isinstance(held.source, NonCallableMock):
+        return Mocked(held.source)
+    driver = yield from sources.connect(held)
+    return Mocked(driver.connection) if isinstance(driver.connection, NonCallableMock) else driver
 
 
 class Mocked(Driver):
