@@ -212,7 +212,9 @@ withPool("careless code", (stack) => {
       await stack.order((db) => Promise.all([db, source].map((one) => one.execute("select ?", [1])))).commits();
       await stack.order((db) => db.prepare("select 1")).fails(mistake(/use `execute`/));
       for (const method of ["reset", "changeUser"]) await stack.order((db) => db[method]({})).fails(mistake(/reset/));
-      for (const method of ["commit", "rollback"]) await stack.order((db) => db[method]()).fails(mistake(/ROLLBACK/));
+      for (const method of ["commit", "rollback"]) {
+        await stack.order((db) => db[method]()).fails(mistake(new RegExp(`orders: ${method}`, "i")));
+      }
     });
 
     test("only MariaDB needs a new connection after a block", async (test) => {

@@ -29,6 +29,8 @@ const DOWN = [503, { code: "TV0057", title: "down", retry: "same-request", appli
 withEach("the contract", (stack) => {
   const { run, client: triumvir, databases, isRegistered } = stack;
   const withArguments = isRegistered ? ignore : test;
+  /** For the cases that no library has a share in. */
+  const withPlainPool = stack.isPlain ? test : ignore;
   /** How a call joins the transaction. */
   const joining = (t) => (isRegistered ? { transaction: t } : {});
   /** The arguments of a block that does nothing. */
@@ -114,7 +116,7 @@ withEach("the contract", (stack) => {
     await stack.order(check, { isolation: "serializable" }).commits();
   });
 
-  test("8: a nested call joins, also through another client", async () => {
+  withPlainPool("8: a nested call joins, also through another client", async () => {
     const order = stack.order();
     await order.commits(async (t) => {
       await client({ databases }).transact(order.work, joining(t));
@@ -126,7 +128,7 @@ withEach("the contract", (stack) => {
     await stack.order((_, n, t) => stack.write(t, "stock", n + 1)).fails(mistake(/one block/));
   });
 
-  test("8: an independent call commits", async () => {
+  withPlainPool("8: an independent call commits", async () => {
     const { work, n } = stack.order();
     const outer = () => triumvir.independent(() => triumvir.transact(work)).then(() => raise());
     await assert.rejects(triumvir.transact(outer), OutOfStock);
@@ -157,7 +159,7 @@ withEach("the contract", (stack) => {
     await stack.order(withSavepoint).commits();
   });
 
-  test("10: functions whose work would run later", async () => {
+  withPlainPool("10: functions whose work would run later", async () => {
     async function* generator() {}
     await stack.order().fails(/TypeError: a generator/, generator);
     await stack.order(generator).fails(/TypeError: a generator/);
@@ -208,7 +210,7 @@ withEach("the contract", (stack) => {
     await order.fails(OutOfStock, order.work, triumvir, { signal: controller.signal });
   });
 
-  for (const hasArrived of [false, true]) {
+  for (const hasArrived of stack.isPlain ? [false, true] : [false]) {
     test(`12: the commit is cancelled ${hasArrived ? "after" : "before"} it arrives`, async (test) => {
       const [order, controller] = [stack.order(), new AbortController()];
       const { signal } = controller;
@@ -228,7 +230,7 @@ withEach("the contract", (stack) => {
     });
   }
 
-  test("13: ids and names are checked", async () => {
+  withPlainPool("13: ids and names are checked", async () => {
     for (const text of ["x'; insert into t values (-1); --", "", undefined, randomUUID(), "../holds"]) {
       assert.throws(() => triumvir.join(text), Malformed);
       await assert.rejects(triumvir.abort(text), Malformed);
@@ -249,7 +251,7 @@ withEach("the contract", (stack) => {
     });
   });
 
-  test("14: a gateway loses the answer", async (test) => {
+  withPlainPool("14: a gateway loses the answer", async (test) => {
     const statuses = [200, 408, 504];
     const losing = await behindGateway(test, async (call, forward) => {
       const answer = await forward();
@@ -283,7 +285,7 @@ withEach("the contract", (stack) => {
     assert.equal(order.calls > 1, !isRegistered);
   });
 
-  test("17: a participant is down", async (test) => {
+  withPlainPool("17: a participant is down", async (test) => {
     const order = stack.order();
     const isDown = (call, forward) => (call === "commit" ? DOWN : forward());
     await order.fails(Unavailable, order.work, await behindGateway(test, isDown, { patience: 0 }));

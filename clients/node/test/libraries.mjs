@@ -34,6 +34,7 @@ const PrismaClient = getPrismaClient({
 export const table = isMysql
   ? core.mysqlTable("t", { n: core.int().primaryKey() })
   : core.pgTable("t", { n: core.integer().primaryKey() });
+let savepoints = 0;
 const same = (rows) => rows;
 const destroy = (db) => db.destroy();
 const builder = { transaction: (db, work) => db.transaction(work) };
@@ -41,7 +42,7 @@ const ofDrizzle = {
   ...builder,
   run: (db, text) => db.execute(text),
   write: (db, n) => db.insert(table).values({ n }),
-  close: (db) => db.$client.end(),
+  close: (db) => (db.$client.unsafe ? db.$client.end({ timeout: 0 }) : db.$client.end()),
 };
 const newPostgresJs = (database) => postgres({ database, onnotice() {} });
 
@@ -124,7 +125,16 @@ export const LIBRARIES = {
     run: (db, text) => sql.raw(text).execute(db),
     rows: rowsOf,
     write: (db, n) => db.insertInto("t").values({ n }).execute(),
-    transaction: (db, work) => db.transaction().execute(work),
+    async transaction(db, work) {
+      if (!db.isTransaction) return db.transaction().execute(work);
+      // Kysely cannot nest its transactions.
+      const name = `inner_${savepoints++}`;
+      await sql.raw(`savepoint ${name}`).execute(db);
+      await work(db).catch(async (error) => {
+        await sql.raw(`rollback to savepoint ${name}`).execute(db);
+        throw error;
+      });
+    },
     close: destroy,
   },
   Knex: {
@@ -143,7 +153,7 @@ export const LIBRARIES = {
       rows: same,
       write: (sql, n) => sql`insert into t ${sql({ n })} ${sql`returning n`}`,
       transaction: (sql, work) => sql.begin(work),
-      close: (sql) => sql.end(),
+      close: (sql) => sql.end({ timeout: 0 }),
     },
     "Drizzle on postgres.js": {
       ...ofDrizzle,

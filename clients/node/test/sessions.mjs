@@ -47,7 +47,13 @@ test("the pool of another database is refused, unless the cluster names no ident
   }
 });
 
-if (!isMysql) {
+if (isMysql) {
+  test("a session without autocommit can have its identity checked", async (test) => {
+    const pool = onePool(test);
+    await pool.query("set autocommit = 0");
+    await triumvir.transact((t) => t.at("orders", pool, ignore));
+  });
+} else {
   test("each block has its own isolation level, and the session's lock timeout is kept", async (test) => {
     const pool = onePool(test);
     const show = (name, options) =>

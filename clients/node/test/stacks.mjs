@@ -39,7 +39,7 @@ const connection = (name) => mysql.createConnection(settings(name));
 const single = { isSingle: true, close: isMysql ? destroy : promises.close };
 
 const KINDS = {
-  "a pool": {},
+  "a pool": { isPlain: true },
   "a pool with callbacks": { ...callbacks, open: callbackPool },
   "a connection": {
     ...single,
@@ -162,6 +162,7 @@ after(() =>
 
 /** That of pg or mysql2. */
 export const [plain] = Object.values(registered);
+plain.isPlain = true;
 
 export function withRegistered(title, declare) {
   for (const [name, stack] of Object.entries(registered))

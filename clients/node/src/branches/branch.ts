@@ -33,6 +33,7 @@ export abstract class Branch {
   /** Settles the driver's `work`. */
   private readonly held = deferred<void>();
   private isReleased = false;
+  private hasLibraryLeft = false;
   private abandoned?: Promise<void>;
 
   constructor(
@@ -80,7 +81,7 @@ export abstract class Branch {
       (error) => {
         noteErrorOfBlock(error);
         opened.reject(error);
-        // The library has given up by itself.
+        this.hasLibraryLeft = true;
         if (!this.isReleased) this.gate.lose(error);
         else if (this.session?.hasHooks && error !== NOT_COMMITTED && this.visit.state.phase === "committed") {
           this.visit.state.cluster.warn(`${this.visit.participant}: an after-commit hook has failed: ${shown(error)}`);
@@ -125,6 +126,7 @@ export abstract class Branch {
   /** Runs SQL of the package. Returns the first value of the last statement, if that has a row. */
   async ask(...statements: string[]): Promise<string | undefined> {
     if (this.isReleased) throw this.error(LATE);
+    if (this.gate.lost) throw this.gate.lost;
     try {
       const value = await outside(() => this.session.query(statements));
       return value === undefined ? undefined : String(value ?? "");
@@ -161,6 +163,8 @@ export abstract class Branch {
   }
 
   private settle(isCommitted: boolean): void {
+    // postgres.js 3 would still send ROLLBACK, on a connection that it has given to others since its loss.
+    if (this.hasLibraryLeft) return;
     if (isCommitted) this.held.resolve();
     else this.held.reject(NOT_COMMITTED);
   }

@@ -4,7 +4,7 @@ import { causes, serverCode } from "../errors";
 import type { Key } from "../receiving";
 import { ignore } from "../waiting";
 import { Branch } from "./branch";
-import { checkIdentity, compareIdentity, dueIdentity } from "./identity";
+import { checkIdentity, compareIdentity, dueIdentity, type Identity } from "./identity";
 import { MysqlInbox } from "./inbox";
 import { ALREADY_OPEN, DEADLOCK, NOT_IN_XA, TEXT_PROTOCOL } from "./mistakes";
 import { ofMysql, type Statement } from "./statements";
@@ -25,25 +25,23 @@ export class Mysql extends Branch {
   private readonly xid = `'${this.visit.state.id}','${this.visit.participant}',${XA_FORMAT}`;
   /** Otherwise the id may be in use: a request that was sent twice must not roll back the work of the first one. */
   private hasStarted = false;
+  private hasTimeout = false;
   private isDirty = false;
 
   async begin(): Promise<void> {
     if (this.visit.lock) throw new TypeError("`lock` is for PostgreSQL: an XA transaction cannot lock tables");
-    // XA START needs a session without a transaction.
-    if (this.session.isInTransaction) await this.ask("ROLLBACK");
-    const set = `SET @triumvir_timeout = @@${TIMEOUT}, ${TIMEOUT} = ${shortened(`@@${TIMEOUT}`)}`;
+    const { session, database } = this;
+    database.isMariadb ??= /MariaDB/.test((await this.ask("SELECT version()")) ?? "MariaDB");
     const identity = dueIdentity(this);
-    if (!identity) await this.ask(set);
-    else {
-      // To save a round trip, the SET fails in another database: its subquery then has two rows.
-      const isSame = `HEX((${identity.query})) <=> '${Buffer.from(identity.value).toString("hex").toUpperCase()}'`;
-      const check = `@triumvir_identity = (SELECT 1 UNION SELECT 2 FROM DUAL WHERE NOT (${isSame}))`;
-      await this.ask(`${set}, ${check}`).then(
-        () => compareIdentity(this, identity.value),
-        () => checkIdentity(this, identity).then(() => this.ask(set)),
-      );
-    }
-    this.isolation = this.visit.isolation ?? this.session.isolation ?? this.isolation;
+    // In MySQL without autocommit, reading the identity begins a transaction. So it gets one that the package can end.
+    const isApart = identity && !database.isMariadb && !session.isInTransaction;
+    if (isApart) await this.start();
+    await this.setUp(identity);
+    this.hasTimeout = true;
+    if (isApart) await this.stop();
+    // XA START needs a session without a transaction.
+    if (session.isInTransaction) await this.ask("ROLLBACK");
+    this.isolation = this.visit.isolation ?? session.isolation ?? this.isolation;
     await this.start();
   }
 
@@ -72,7 +70,7 @@ export class Mysql extends Branch {
     const name = isPrompt && participant.length < NAME_MAX ? `${participant} ` : participant;
     const values = `'${name}', '${state.id}', /*M! -connection_id() + */ 0`;
     // MariaDB lets others commit the branch only after its session has ended.
-    const mustClose = this.database.disconnect || this.mustClose();
+    const mustClose = this.database.isMariadb || this.mustClose();
     await this.ask(
       `INSERT INTO triumvir_branch (participant, txn, connection) VALUES (${values})`,
       ...(mustClose ? [] : [RESTORE]),
@@ -120,7 +118,7 @@ export class Mysql extends Branch {
 
   protected async rollBack(): Promise<boolean> {
     if (this.hasStarted) await this.stop();
-    await this.ask(RESTORE);
+    if (this.hasTimeout) await this.ask(RESTORE);
     return !this.mustClose();
   }
 
@@ -135,6 +133,17 @@ export class Mysql extends Branch {
     if (code === "1295" && !this.hasStarted) return TEXT_PROTOCOL;
     if (code !== "1399") return undefined;
     return causes(error).some(({ message }) => /ROLLBACK ONLY/.test(message)) ? DEADLOCK : NOT_IN_XA;
+  }
+
+  /** Sets the lock timeout. To save a round trip, that fails in another database: its subquery then has two rows. */
+  private async setUp(identity?: Identity): Promise<unknown> {
+    const set = `SET @triumvir_timeout = @@${TIMEOUT}, ${TIMEOUT} = ${shortened(`@@${TIMEOUT}`)}`;
+    if (!identity) return this.ask(set);
+    const isSame = `HEX((${identity.query})) <=> '${Buffer.from(identity.value).toString("hex").toUpperCase()}'`;
+    return this.ask(`${set}, @triumvir_identity = (SELECT 1 UNION SELECT 2 FROM DUAL WHERE NOT (${isSame}))`).then(
+      () => compareIdentity(this, identity.value),
+      () => checkIdentity(this, identity).then(() => this.ask(set)),
+    );
   }
 
   private mustClose(): boolean {

@@ -33,8 +33,8 @@ type Statements = { prepare?: string; first?: string[] };
 /** What the cluster says about a database. */
 export interface Database {
   kind: string;
-  /** Whether a session must end after its PREPARE. */
-  disconnect?: boolean;
+  /** The kind `mariadb` includes MySQL. The first branch asks the server. */
+  isMariadb?: boolean;
   identity?: Identity;
 }
 
@@ -97,11 +97,11 @@ export class Cluster {
   /** Describes a database. Refuses other participants, and those that are down. */
   async check(participant: string, signal?: AbortSignal): Promise<Database> {
     const answer = await this.begin([participant], signal);
-    const [{ kind, disconnect, identity, prepare, first }] = answer.participants as (Database & Statements)[];
+    const [{ kind, identity, prepare, first }] = answer.participants as (Database & Statements)[];
     if (!prepare && !first?.length) {
       throw new Refused(`${participant} (${kind}) cannot use your own transaction: use \`add\``, { answer: {} });
     }
-    const database = { kind, disconnect, identity: identity ?? undefined };
+    const database = { kind, identity: identity ?? undefined };
     this.databases.set(participant, database);
     return database;
   }
