@@ -1,6 +1,7 @@
 // An inherited context may refuse work, but never takes it into a transaction. Copies of the package share contexts.
 
 import assert from "node:assert/strict";
+import { AsyncResource } from "node:async_hooks";
 import { execFile } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -74,7 +75,7 @@ for (const [form, at] of Object.entries({
     for (const other of [bystander, nested]) assert.equal(await behindFailingRequest(at, other), false);
     await assertRows(n, []);
     const withHandle = (limit) => plain.client.transact((t) => at(t, (db) => limit(() => db.query(insert(n)))));
-    const apart = (limit) => limit(() => triumvir.independent(() => databases.stock.query(insert(n))));
+    const apart = (limit) => limit(AsyncResource.bind(() => databases.stock.query(insert(n))));
     for (const other of [withHandle, apart]) assert.equal(await behindFailingRequest(at, other), true);
     await assertRows(n, [n]);
   });
