@@ -1,5 +1,6 @@
 //! Runs the tests of the packages for Go and Node.js, with real database servers.
 
+mod careless;
 mod parts;
 mod together;
 
@@ -34,7 +35,7 @@ async fn node_with_mysql() -> anyhow::Result<()> {
 
 fn go() -> anyhow::Result<Command> {
     let mut tests = tests_of("go", "go")?;
-    tests.args(["test", "-race", "-count=1", "-vet=off", "./..."]);
+    tests.args(["test", "-race", "-count=1", "-vet=off", "work"]);
     Ok(tests)
 }
 

@@ -5,6 +5,7 @@ use triumvir_tests::packages::{pytest, with_mysql, with_postgres};
 
 const CONTRACT: &str = "tests/test_contract.py";
 const ONCE: &str = "tests/test_once.py";
+const REGISTERED: &str = "tests/test_registered.py";
 const CARELESS: &str = "tests/test_careless.py";
 const SAGAS: [&str; 2] = ["tests/test_sagas.py", "tests/test_saga_faults.py"];
 /// The variable with the number of random programs for each driver, and its value for a long run.
@@ -32,7 +33,7 @@ async fn the_contract_holds_with_postgres() -> anyhow::Result<()> {
 /// Proves: docs/use/contract.md holds with each driver for MariaDB and MySQL, and `once` works.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_contract_holds_with_mysql() -> anyhow::Result<()> {
-    with_mysql(pytest(&[CONTRACT, ONCE])?).await
+    with_mysql(pytest(&[CONTRACT, ONCE, REGISTERED])?).await
 }
 
 /// Proves: random careless programs, and cancellations at every `await`, commit all or nothing.

@@ -7,9 +7,10 @@ use anyhow::{Context as _, ensure};
 use crate::process::{self, root};
 
 /// The programs outside the module.
-const OTHERS: [&str; 5] = [
+const OTHERS: [&str; 6] = [
     "../../benches/go/order.go",
     "../../docs/examples/go/client/main.go",
+    "../../docs/examples/go/driver/main.go",
     "../../tests/clients/languages/go/main.go",
     "../../tests/clients/languages/go/parts/main.go",
     "../../tests/released/634e3262/order.go",
@@ -25,9 +26,9 @@ pub(crate) fn build() -> anyhow::Result<()> {
         "-deps",
         "-export",
         "-f={{\"\"}}",
-        "./...",
+        "work",
     ]);
-    process::run(&mut go).context("this needs the version of Go that clients/go/go.mod names")
+    process::run(&mut go).context("this needs the version of Go that clients/go/go.work names")
 }
 
 pub(crate) fn check() -> anyhow::Result<()> {
@@ -35,7 +36,7 @@ pub(crate) fn check() -> anyhow::Result<()> {
     let format = format.context("cannot start gofmt")?;
     let report = String::from_utf8([format.stdout, format.stderr].concat())?;
     ensure!(report.is_empty(), "gofmt: {report}");
-    let mut all = ["./..."].into_iter().chain(OTHERS);
+    let mut all = ["work"].into_iter().chain(OTHERS);
     all.try_for_each(|code| process::run(in_module("go").args(["vet", "-race", code])))
 }
 

@@ -15,9 +15,9 @@ pub(super) enum Lint {
 const JAVA: &str = "java";
 
 const PYTHON: &str = "test(/^(clients::python|brokers::receiving)::/) | test(the_snippets_of_the_readme_run) | test(programs::python_)";
-const GO: &str = "test(/^clients::languages::(go_|together::|parts::go)/) | test(programs::go_)";
-const NODE: &str =
-    "test(/^clients::languages::(node_|together::|parts::node)/) | test(programs::node_)";
+const GO: &str =
+    "test(/^clients::languages::(go_|together::|parts::go|careless::go)/) | test(programs::go_)";
+const NODE: &str = "test(/^clients::languages::(node_|together::|parts::node|careless::node)/) | test(programs::node_)";
 const README: &str = "test(the_snippets_of_the_readme_run)";
 /// The tests that run the files in `docs/examples`, or programs that import them.
 const EXAMPLES: &str = "test(/^(clients::(python|languages)|brokers::(example|receiving|shipping)|core::service|databases::(postgres::(example|frameworks)|mariadb::point)|operations::(chaos::kinds|conformance))::/)";
@@ -57,6 +57,9 @@ const ROWS: &[(&str, &[&str])] = &[
     ("docs/run/alerts.md", &["test(/^operations::deploy::/)"]),
     ("docs/use/go.md", &["test(languages::go_with_postgres)"]),
     ("docs/use/node.md", &["test(languages::node_with_postgres)"]),
+    ("docs/use/drivers-go.md", &["test(languages::go_with_postgres)"]),
+    ("docs/use/drivers-node.md", &["test(languages::node_with_postgres)"]),
+    ("docs/use/drivers-python.md", &["test(python::the_package_for_python)"]),
     ("docs/use/receiving.md", &["test(python::the_package_for_python)"]),
     ("docs/use/sagas.md", &[README]),
     ("docs/tutorial.md", &[README]),
