@@ -8,6 +8,7 @@ import { inside } from "./context";
 import { prepareAll } from "./entry";
 import { Conflict, Refused, shown, TriumvirError, Unavailable, Unknown, unwrapped } from "./errors";
 import type { Registry } from "./holdings";
+import { isFinal, isTransient } from "./retries";
 import { release } from "./sagas/release";
 import type { State } from "./state";
 import { Transaction } from "./transaction";
@@ -37,7 +38,7 @@ export async function attempt<R>(
     }
     state.phase = "committing";
   } catch (thrown) {
-    const error = unwrapped(thrown);
+    const error = failureOf(state, unwrapped(thrown));
     state.stop(error);
     // The abort must not overtake a PREPARE.
     await briefly(Promise.allSettled(state.blocks));
@@ -55,6 +56,12 @@ export async function attempt<R>(
   await Promise.all(holdings.entered().map(({ branch }) => branch?.conclude(true)));
   if (state.hooks.length) await callHooks(state);
   return result;
+}
+
+/** The application may have answered a conflict with an error of its own. */
+function failureOf({ conflict, isCancelled }: State, error: unknown): unknown {
+  if (!conflict || isCancelled || isTransient(error) || isFinal(error)) return error;
+  return new Conflict(`${conflict}. The work has failed with ${shown(error)}`, { answer: {}, cause: error });
 }
 
 async function commit(state: State, signal?: AbortSignal): Promise<void> {

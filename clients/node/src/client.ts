@@ -189,7 +189,7 @@ export class Triumvir<D = Databases> {
     let first = options.firstAttempt === undefined ? undefined : checkedId(options.firstAttempt);
     // A caller that retries by itself does not say why, and its PREPAREs may be slow.
     let isPrompt = first === undefined;
-    let reserved = [...(options.databases ?? [])].sort();
+    let reserved: readonly string[] = [...(options.databases ?? [])].sort();
     for (;;) {
       let state: State | undefined;
       try {
@@ -197,11 +197,12 @@ export class Triumvir<D = Databases> {
         first = state.firstAttempt;
         state.isPrompt = isPrompt;
         state.holdings.reserved = reserved;
+        state.holdings.isRetried = performance.now() < until;
         for (const name of options.databases ?? []) state.required.add(name);
         return await attempt(state, this.registry, work, signal);
       } catch (error) {
         if (state?.wasTooSlow) isPrompt = false;
-        if (state?.holdings.hasStarved) reserved = [...new Set([...reserved, ...state.holdings.all.keys()])].sort();
+        reserved = state?.holdings.toReserve() ?? reserved;
         if ((state && state.phase !== "aborted") || state?.leak || isFinal(error) || signal?.aborted) throw error;
         if (!isTransient(error) && this.retryOn?.(error) !== true) throw error;
         const down = awaited(error);

@@ -87,7 +87,7 @@ function run<R>(
   if (!branch) return inside({ state: visit.state, isMock: true }, () => finished(work, database));
   const { gate, session } = branch;
   const own = () => work(session.handle);
-  return savepoint ? gate.block(() => gate.savepoint(own)) : gate.block(own);
+  return savepoint ? gate.block(() => gate.savepoint(own, undefined, true)) : gate.block(own);
 }
 
 async function prepareJoined(state: State, own: Held): Promise<void> {

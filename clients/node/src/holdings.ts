@@ -7,6 +7,7 @@ import { registeredSource } from "./drivers/sources";
 import { Conflict, NotPrepared } from "./errors";
 import { shared } from "./shared";
 import type { State } from "./state";
+import { deferred } from "./waiting";
 
 /** The option `databases` of a client. */
 export type Registry = Readonly<Record<string, object>>;
@@ -26,20 +27,34 @@ export interface Held {
   running: number;
 }
 
-// After about so many milliseconds, a transaction that waits for a pool looks whether others wait for it.
-const DEADLOCK_CHECK = 500;
+// Every so many milliseconds, a transaction that waits for a pool looks whether the holders wait, too.
+const CYCLE_CHECK = 100;
+// One that is not retried gives way only after about so many.
+const CYCLE_WAIT = 500;
+// One that holds a connection waits for another as long as the client's patience, but at least so many.
+const WAIT_MIN = 5000;
 
 /** The transactions that wait for a connection, with the database that each waits for. */
-const waiting = shared("waiting for pools", () => new Set<{ holdings: Holdings; database: object }>());
+const waiting = shared(
+  "waiting for pools",
+  () => new Set<{ holdings: Holdings; database: object; isAgainstOrder(): boolean }>(),
+);
 
 export class Holdings {
   /** The databases whose connections the first block takes, in the order of their names. Then pools cannot deadlock. */
   reserved: readonly string[] = [];
-  /** Whether it has given up waiting for a pool. */
-  hasStarved = false;
+  /** Whether another attempt follows a conflict. */
+  isRetried = false;
   readonly all = new Map<string, Held>();
+  /** Whether it has given up waiting for a pool. */
+  private hasStarved = false;
 
   constructor(private readonly state: State) {}
+
+  /** `reserved` for the next attempt. */
+  toReserve(): readonly string[] {
+    return this.hasStarved ? [...new Set([...this.reserved, ...this.all.keys()])].sort() : this.reserved;
+  }
 
   isEntered(participant: string): boolean {
     return Boolean(this.all.get(participant)?.entries);
@@ -115,31 +130,46 @@ export class Holdings {
     })());
   }
 
-  /** Requests that enter two databases in opposite orders can hold all connections of both pools. One must give way. */
+  /**
+   * Requests that enter two databases in opposite orders can hold all connections of both pools. The one that goes against
+   * the order of the names gives way. A wait that is only slow, such as one for a new connection, goes on.
+   */
   private async waitFor({ database, visit }: Held, opened: Promise<void>): Promise<void> {
-    const wait = { holdings: this, database };
-    const until = performance.now() + Math.max(this.state.cluster.patience, 10 * DEADLOCK_CHECK);
-    const holds = (holdings: Holdings, wanted?: object) =>
-      [...holdings.all.values()].some((held) => held.branch?.session && (!wanted || held.database === wanted));
-    const isInCycle = () =>
-      [...waiting].some((other) => other !== wait && holds(other.holdings) && holds(this, other.database));
-    let timer: NodeJS.Timeout | undefined;
-    const starved = new Promise<void>((_, reject) => {
-      const check = () => {
-        if (!isInCycle() && !(holds(this) && performance.now() > until)) return;
-        this.hasStarved = true;
-        reject(
-          new Conflict(`${visit.participant}: its pool has no free connection, while this transaction holds another`),
-        );
-      };
-      timer = setInterval(check, DEADLOCK_CHECK * (1 + Math.random())).unref();
-    });
+    const isAgainstOrder = () => this.connected().some((held) => held.visit.participant > visit.participant);
+    const [wait, start] = [{ holdings: this, database, isAgainstOrder }, performance.now()];
+    const cycleWait = CYCLE_WAIT * (1 + Math.random());
+    const mustGiveWay = () => {
+      const waited = performance.now() - start;
+      if (!this.connected().length) return false;
+      if (waited > Math.max(this.state.cluster.patience, WAIT_MIN)) return true;
+      const holders = [...waiting].filter((other) => other !== wait && other.holdings.holds(database));
+      if (isAgainstOrder() && this.isRetried) return holders.length > 0;
+      if (waited < cycleWait) return false;
+      // Two clients can have different names for one pool.
+      return holders.some((other) => isAgainstOrder() || (!other.isAgainstOrder() && this.holds(other.database)));
+    };
+    const starved = deferred<void>();
+    const timer = setInterval(() => {
+      if (!mustGiveWay()) return;
+      this.hasStarved = true;
+      starved.reject(
+        new Conflict(`${visit.participant}: its pool has no free connection, while this transaction holds another`),
+      );
+    }, CYCLE_CHECK).unref();
     waiting.add(wait);
     try {
-      await Promise.race([opened, starved]);
+      await Promise.race([opened, starved.promise]);
     } finally {
       clearInterval(timer);
       waiting.delete(wait);
     }
+  }
+
+  private connected(): Held[] {
+    return [...this.all.values()].filter(({ branch }) => branch?.session);
+  }
+
+  private holds(database: object): boolean {
+    return this.connected().some((held) => held.database === database);
   }
 }

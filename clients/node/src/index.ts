@@ -2,7 +2,7 @@
 
 export { type Options, type TransactOptions, Triumvir } from "./client";
 export type { Logger, Outcome } from "./cluster/exchange";
-export type { Driver, Gate, Session } from "./drivers/driver";
+export type { Driver, Gate, Session, StatementDetails } from "./drivers/driver";
 export type { ConnectionOf, HandleOf } from "./drivers/handles";
 export { guarded, managed } from "./drivers/sources";
 export {

@@ -48,6 +48,8 @@ export class State {
   leak?: string;
   /** Whether a signal or a step's timeout has stopped it. Then nobody waits for running statements. */
   isCancelled = false;
+  /** A conflict in a database, after which the work is retried whatever error it ends with. */
+  conflict?: string;
   private failure?: { what: string; cause: unknown };
   private stopped?: { reason: unknown };
   private readonly waiting: ((reason: unknown) => void)[] = [];
@@ -73,6 +75,12 @@ export class State {
   /** From now on, it cannot commit. */
   doom(what: string, cause?: unknown): void {
     this.failure ??= { what, cause };
+  }
+
+  /** Dooms it, and asks for a retry. */
+  lose(conflict: string, cause: unknown): void {
+    this.conflict ??= conflict;
+    this.doom(conflict, cause);
   }
 
   /** Dooms it, and returns the error for the code that has made the mistake. */

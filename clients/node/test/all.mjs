@@ -3,6 +3,7 @@
 import "./contract.mjs";
 import "./careless.mjs";
 import "./registered.mjs";
+import "./inner.mjs";
 import "./orms.mjs";
 import "./sessions.mjs";
 import "./contexts.mjs";

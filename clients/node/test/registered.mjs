@@ -92,8 +92,9 @@ withRegistered("registered databases", (stack) => {
     const sees = async (db) =>
       assert.equal(await stack.value(run(db, `select count(*)::int from t where n = ${n}`)), "1");
     const [hasWritten, mayCommit] = [gate(), gate()];
+    // This form is not prompt, so a slow machine does not abort it.
     const writer = plain.client.transact((t) =>
-      t.at("orders", (db) =>
+      t.at("orders", plain.databases.orders, (db) =>
         db
           .query(insert(n))
           .then(hasWritten.open)
@@ -159,22 +160,21 @@ test("what is left over from a savepoint that was rolled back is refused", async
       isOver.open();
       await left.catch(ignore);
     });
-  await assert.rejects(triumvir.transact(work), mistake(/after its block/));
+  await assert.rejects(triumvir.transact(work), mistake(/after its block or inner/));
 });
 
 test("both forms share a transaction, and only registered work is prompt", async (test) => {
-  const n = nextNumber();
   let seen;
   const prepared = isMysql
     ? "select concat(participant, '|') as name from triumvir_branch where txn = "
     : "select gid as name from pg_prepared_xacts where database = current_database() and split_part(gid, '/', 3) = ";
   const look = async (name, id) => {
-    if (!isMysql) return (await query(name, `${prepared}'${id}'`))[0].name;
+    if (!isMysql) return (await query(name, `${prepared}'${id}'`))[0]?.name;
     const dirty = await auditors[name].getConnection();
     await dirty.query("set transaction isolation level read uncommitted");
     return dirty
       .query(`${prepared}'${id}'`)
-      .then(([[row]]) => row.name)
+      .then(([[row]]) => row?.name)
       .finally(() => dirty.release());
   };
   const watch = async (call, forward, { url }) => {
@@ -182,10 +182,15 @@ test("both forms share a transaction, and only registered work is prompt", async
     return forward();
   };
   const watched = await behindGateway(test, watch, { databases });
-  await watched.transact(async (t) => {
-    await plain.write(t, "orders", n);
-    await t.at("stock", databases.stock, (db) => db.query(insert(n)));
-  });
+  let n;
+  // On a slow machine, the cluster may abort the work before the gateway has looked.
+  while (!seen?.every(Boolean)) {
+    [n, seen] = [nextNumber(), undefined];
+    await watched.transact(async (t) => {
+      await plain.write(t, "orders", n);
+      await t.at("stock", databases.stock, (db) => db.query(insert(n)));
+    });
+  }
   assert.deepEqual(
     seen.map((name) => /commit-follows$| \|$/.test(name)),
     [true, false],
@@ -223,6 +228,26 @@ test("requests that enter two databases in opposite orders do not wait for each 
     ].map(request),
   );
   await assertRows(n, [n, n + 1]);
+});
+
+test("with dry pools, only a request that goes against the order of the names is retried, and only once", async (test) => {
+  const small = Object.fromEntries(["orders", "stock"].map((name) => [name, plain.library.open(name, undefined, 2)]));
+  test.after(() => Promise.all(Object.values(small).map((pool) => pool.end())));
+  const shop = client({ databases: small });
+  const request = async (_, i) => {
+    const [names, starved] = [i % 2 ? ["stock", "orders"] : ["orders", "stock"], []];
+    const enter = (t) => t.at(names[0], ignore).then(() => t.at(names[1], ignore));
+    const note = (error) => (/no free connection/.test(error.message) && starved.push(error), raise(error));
+    // The end of the work is an error, which saves the time for the commits.
+    const work = (t) => enter(t).then(() => raise(), note);
+    await assert.rejects(shop.transact(work), OutOfStock);
+    return starved.length;
+  };
+  const counts = await Promise.all(Array.from({ length: 16 }, request));
+  assert(
+    counts.every((count, i) => count <= i % 2),
+    String(counts),
+  );
 });
 
 test("a service that joins prepares at the end of its outermost block", async () => {

@@ -11,6 +11,7 @@ import { noteErrorOfBlock } from "../retries";
 import { briefly, deferred, ignore } from "../waiting";
 import { BranchGate } from "./gate";
 import type { Inbox } from "./inbox";
+import type { Locals } from "./locals";
 import { LATE } from "./mistakes";
 import type { Statement } from "./statements";
 
@@ -30,6 +31,10 @@ export abstract class Branch {
   abstract readonly nothing: string;
   /** Whether any failed statement fails the branch. */
   abstract readonly isStrict: boolean;
+  /** Matches the codes of the errors that only a new transaction can cure. */
+  abstract readonly incurable: RegExp;
+  /** Only PostgreSQL has settings that end with a transaction. */
+  readonly locals?: Locals;
   /** Settles the driver's `work`. */
   private readonly held = deferred<void>();
   private isReleased = false;

@@ -3,10 +3,10 @@
 import { setImmediate } from "node:timers/promises";
 import { finished } from "../checks";
 import { inside, scopes } from "../context";
-import type { Gate } from "../drivers/driver";
-import { serverCode } from "../errors";
+import type { Gate, StatementDetails } from "../drivers/driver";
+import { causes, serverCode, shown } from "../errors";
 import { noteErrorOfBlock, noteRefusedLock } from "../retries";
-import { briefly, ignore } from "../waiting";
+import { briefly, deferred, ignore } from "../waiting";
 import type { Branch } from "./branch";
 import * as mistakes from "./mistakes";
 import { type Call, type Savepoint, Savepoints, type Task } from "./savepoints";
@@ -46,33 +46,44 @@ export class BranchGate implements Gate {
   async block<R>(work: () => R): Promise<Awaited<R>> {
     this.blocks++;
     try {
-      return await this.task(work);
+      return await this.task(() => work());
     } finally {
       this.blocks--;
     }
   }
 
-  run<R>(sql: string | undefined, send: (replacement?: string) => PromiseLike<R>, connection?: object): Promise<R> {
+  run<R>(
+    sql: string | undefined,
+    send: (replacement?: string) => PromiseLike<R>,
+    { connection, values }: StatementDetails = {},
+  ): Promise<R> {
     const call: Call = { at: ++this.clock, task: this.currentTask(), connection };
+    if (Array.isArray(values)) call.values = values;
     const result = this.pass(call, sql, send);
     if (this.pending.has(call)) this.pending.set(call, result);
     // The transaction fails even if nobody awaits this.
     return this.branch.visit.state.reported(result);
   }
 
-  savepoint<R>(work: () => R, isolation?: string): Promise<Awaited<R>> {
+  /** With `isBlock`, it stands for no transaction. */
+  savepoint<R>(work: () => R, isolation?: string, isBlock = false): Promise<Awaited<R>> {
     const control = (sql: string) => this.run(sql, (replacement = sql) => this.branch.ask(replacement));
-    return this.task(async (): Promise<Awaited<R>> => {
+    return this.task(async (task): Promise<Awaited<R>> => {
       if (isolation && !this.provides(isolation)) this.note(mistakes.ISOLATION);
       await control("BEGIN");
+      if (isBlock) delete this.savepoints.open.find(({ call }) => call.task === task)?.former;
       try {
         const result = await finished(work, undefined);
         await control("COMMIT");
         return result;
       } catch (error) {
         // A library may send several statements for one call.
-        await this.idle();
-        await control("ROLLBACK").catch(ignore);
+        do await this.idle();
+        while (this.isBusy);
+        const rolledBack = control("ROLLBACK");
+        // A statement that follows the ROLLBACK would commit.
+        task.hasFailed = true;
+        await rolledBack.catch(ignore);
         throw error;
       }
     });
@@ -117,6 +128,13 @@ export class BranchGate implements Gate {
     const code = serverCode(error);
     if (!code) this.failure ??= { text: mistakes.DRIVER_FAILED, cause: error, at };
     else if (branch.isStrict) this.failure ??= { text: mistakes.FAILED, cause: error, at };
+    // Without BEGIN, a block with an argument decides by itself what to do about a conflict.
+    const isInner = branch.visit.isRegistered || this.savepoints.open.some(({ isBegin }) => isBegin);
+    if (isInner && branch.incurable.test(code ?? "")) {
+      // It has no cause, which would keep the application's own loop of retries going.
+      this.note(`${mistakes.INCURABLE}: ${shown(causes(error).at(-1))}`);
+      branch.visit.state.lose(`${branch.visit.participant}: ${mistakes.INCURABLE}`, error);
+    }
     return branch.observe(error, code);
   }
 
@@ -153,11 +171,11 @@ export class BranchGate implements Gate {
     return scopes().find(({ branch }) => branch === this.branch)?.task;
   }
 
-  private async task<R>(work: () => R): Promise<Awaited<R>> {
+  private async task<R>(work: (task: Task) => R): Promise<Awaited<R>> {
     const { branch } = this;
     const task: Task = { parent: this.currentTask(), born: ++this.clock };
     try {
-      return await inside({ state: branch.visit.state, branch, task }, () => finished(work, undefined));
+      return await inside({ state: branch.visit.state, branch, task }, () => finished(work, task));
     } catch (error) {
       task.hasFailed = true;
       throw error;
@@ -174,13 +192,17 @@ export class BranchGate implements Gate {
     this.refuseLate(call);
     const statements = this.branch.parse(sql);
     const due = this.mistake || this.failure ? undefined : this.branch.before(statements);
-    if (due) (this.ahead = Promise.resolve(this.ahead).then(() => this.branch.ask(...due))).catch(ignore);
+    if (due) this.sendAhead(() => this.branch.ask(...due));
     const { replacement, target } = this.admit(call, statements);
     this.isUsed = true;
     this.pending.set(call, undefined);
+    const { ahead } = this;
+    const restored = call.restore && deferred<void>();
+    if (restored) this.ahead = restored.promise;
     try {
-      if (this.ahead) await this.ahead;
+      if (ahead) await ahead;
       const result = await send(replacement);
+      if (call.restore) await call.restore();
       if (target && this.failure && this.failure.at > target.call.at) this.failure = undefined;
       return result;
     } catch (error) {
@@ -189,7 +211,12 @@ export class BranchGate implements Gate {
     } finally {
       call.answered = ++this.clock;
       this.pending.delete(call);
+      restored?.resolve();
     }
+  }
+
+  private sendAhead(send: () => Promise<unknown>): void {
+    (this.ahead = Promise.resolve(this.ahead).then(send)).catch(ignore);
   }
 
   private refuseLate({ task }: Call): void {
@@ -197,7 +224,7 @@ export class BranchGate implements Gate {
     while (task && !task.hasFailed) task = task.parent;
     if (this.isOpen && !task) return;
     const { participant, state } = this.branch.visit;
-    const late = `${participant}: ${mistakes.LATE}`;
+    const late = `${participant}: ${this.isOpen ? mistakes.LEFT_OVER : mistakes.LATE}`;
     // The caller may have kept the handle from an earlier transaction.
     scopes()[0]?.state.doom(late);
     throw state.refuse(late);
@@ -212,6 +239,7 @@ export class BranchGate implements Gate {
     let target: Savepoint | undefined;
     const texts = statements.map((statement) => {
       if (statement.mistake) this.note(statement.mistake);
+      if (call.restore) this.note(mistakes.AFTER_SETTING);
       if (!statement.verb.startsWith("rollback")) return this.rewritten(call, statement);
       const savepoint = this.rollBack(call, statement);
       target ??= savepoint;
@@ -237,6 +265,10 @@ export class BranchGate implements Gate {
       case "commit": {
         const begun = savepoints.begun(call);
         if (!begun) this.note(mistakes.COMMITTED);
+        else if (begun.former?.size) {
+          if (!savepoints.isOwn(begun)) this.note(mistakes.SHARED_SETTING);
+          call.restore = branch.locals?.ending(begun.former);
+        }
         return begun && savepoints.commit(begun) ? `RELEASE SAVEPOINT ${begun.name}` : branch.nothing;
       }
       case "savepoint":
@@ -248,6 +280,7 @@ export class BranchGate implements Gate {
         return text;
       }
       default:
+        for (const read of branch.locals?.follow(statement, call.values) ?? []) this.sendAhead(read);
         return branch.rewritten(statement);
     }
   }

@@ -105,12 +105,12 @@ export class PostgresInbox implements Inbox {
     const { branch, key } = this;
     const { participant, once } = branch.visit;
     const ifLocked = `WHERE pg_try_advisory_xact_lock(${this.lock})`;
-    branch.keepClaim();
+    branch.keepWork();
     if (!once) return Boolean(await branch.ask(`SELECT 1 ${ifLocked}`));
     if (!withTable.has(participant)) {
       if (await branch.ask("SELECT 1 WHERE to_regclass('triumvir_received') IS NULL")) await this.create();
       withTable.add(participant);
-      branch.keepClaim();
+      branch.keepWork();
     }
     const insert =
       `WITH taken AS (INSERT INTO triumvir_received (consumer, id) SELECT '${key[0]}', '${key[1]}' ${ifLocked} ` +

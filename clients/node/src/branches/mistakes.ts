@@ -8,6 +8,12 @@ export const ISOLATION =
   "a transaction inside the block asks for a higher isolation level. Give it to the first `at` as the option `isolation`";
 export const OVERLAP =
   "a rollback to a savepoint would also undo concurrent work at this database. Run one after the other";
+export const SHARED_SETTING =
+  "a local setting of a transaction inside the block has also applied to concurrent work. Run one after the other";
+export const AFTER_SETTING = "a COMMIT that ends a local setting must be the last statement of its query";
+export const LEFT_OVER =
+  "a statement comes after its block or inner transaction has failed. Wait for all of their work before they end";
+export const INCURABLE = "a conflict has ended this attempt, and only a retry of the whole transaction can succeed";
 export const LATE_LOCK =
   "LOCK TABLE comes after the snapshot, so the transaction could read old rows. " +
   "Give the statement to the first `at` as the option `lock`";

@@ -21,6 +21,7 @@ const shortened = (before: string) => `CAST(IF(${before} = 50, 5, ${before}) AS 
 export class Mysql extends Branch {
   readonly nothing = "DO 0";
   readonly isStrict = this.visit.isRegistered;
+  readonly incurable = /^(1020|1213)$/;
   readonly parse = ofMysql;
   private readonly xid = `'${this.visit.state.id}','${this.visit.participant}',${XA_FORMAT}`;
   /** Otherwise the id may be in use: a request that was sent twice must not roll back the work of the first one. */

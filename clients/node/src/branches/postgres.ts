@@ -9,6 +9,7 @@ import type { Key } from "../receiving";
 import { Branch } from "./branch";
 import { checkIdentity, compareIdentity, dueIdentity, isAllowed } from "./identity";
 import { PostgresInbox } from "./inbox";
+import { Locals } from "./locals";
 import { ALREADY_OPEN, FAILED, GUARD_TEXT, LATE_LOCK, ROLLED_BACK } from "./mistakes";
 import { isolationIn, ofPostgres, rank, type Statement } from "./statements";
 
@@ -27,11 +28,13 @@ const WEAK_LOCK = / in (access share|row share|row exclusive|share update exclus
 export class Postgres extends Branch {
   readonly nothing = "/* nothing */";
   readonly isStrict = true;
+  readonly incurable = /^40001$/;
+  override readonly locals: Locals = new Locals(this);
   readonly parse = ofPostgres;
   private readonly guard = `triumvir_${this.visit.state.id.replaceAll("-", "")}`;
   private isGuarded = false;
   /** Who has taken the snapshot, from which on a transaction at REPEATABLE READ sees no newer rows. */
-  private snapshot?: "guard" | "once" | "application";
+  private snapshot?: "guard" | "package" | "application";
   /** The statements that repeat the branch's settings without taking a snapshot. */
   private settings: string[] = [];
   private strongLocks = "0";
@@ -71,9 +74,13 @@ export class Postgres extends Branch {
     return new PostgresInbox(this, key);
   }
 
-  /** The branch has a row or a lock for its message, and so cannot begin again. */
-  keepClaim(): void {
-    if (this.snapshot !== "application") this.snapshot = "once";
+  /** A statement of the package takes the snapshot, and must not be rolled back for a new one. */
+  keepWork(): void {
+    if (this.snapshot !== "application") this.snapshot = "package";
+  }
+
+  keepsSnapshot(): boolean {
+    return rank(this.isolation) >= rank("repeatable read");
   }
 
   override noteRead(): void {
@@ -193,10 +200,6 @@ export class Postgres extends Branch {
   private canSet(statement: Statement): boolean {
     const isInTime = !this.snapshot && !this.gate.savepoints.open.length;
     return isInTime && rank(isolationIn(statement) ?? "") >= rank(this.isolation);
-  }
-
-  private keepsSnapshot(): boolean {
-    return rank(this.isolation) >= rank("repeatable read");
   }
 
   private hidesLocks(): boolean {

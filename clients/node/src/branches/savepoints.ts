@@ -1,5 +1,7 @@
 // The open savepoints of a branch, and whose statements a rollback to each would undo.
 
+import type { Former } from "./locals";
+
 /** A block, or the callback of a transaction inside one. */
 export interface Task {
   parent?: Task;
@@ -14,6 +16,9 @@ export interface Call {
   at: number;
   task?: Task;
   connection?: object;
+  values?: readonly unknown[];
+  /** Restores the settings of the transaction that it commits. */
+  restore?(): Promise<unknown>;
   /** When the server has answered. */
   answered?: number;
 }
@@ -27,6 +32,8 @@ export interface Savepoint {
   guests: Set<Task>;
   /** Whether it covers work that is not its own. */
   isShared: boolean;
+  /** If it stands for a transaction, whose local settings end with it. */
+  former?: Former;
 }
 
 export class Savepoints {
@@ -37,7 +44,7 @@ export class Savepoints {
     // Outside its transactions, a library takes any connection for each statement.
     if (!isBegin && !this.begun(call)) call.connection = undefined;
     const isShared = [...pending].some((other) => isSameCaller(call, other));
-    this.open.push({ name, isBegin, call, guests: new Set(), isShared });
+    this.open.push({ name, isBegin, call, guests: new Set(), isShared, former: isBegin ? new Map() : undefined });
   }
 
   /** Notes a statement in all open savepoints. */

@@ -21,8 +21,8 @@ export interface Session<Handle = unknown> {
   /** What blocks get. It sends the application's statements through the gate. */
   handle: Handle;
   /**
-   * Runs statements of the package in order, past the gate. If the last one begins with SELECT or WITH, it resolves with the first value
-   * of its first row. For PostgreSQL, it may join the statements with semicolons.
+   * Runs statements of the package in order, past the gate. If the last one begins with SELECT, WITH or SHOW, it
+   * resolves with the first value of its first row. For PostgreSQL, it may join the statements with semicolons.
    */
   query(statements: readonly string[]): Promise<unknown>;
   /** Whether the library has sent BEGIN. Otherwise the package does. */
@@ -43,14 +43,21 @@ export interface Session<Handle = unknown> {
   beforePrepare?(): Promise<unknown>;
 }
 
+/** What else a driver knows about a statement. */
+export interface StatementDetails {
+  /** If the library believes that it has several connections: an object for the one in use. */
+  connection?: object;
+  /** The array of its parameters. One of them may be the name for `set_config`. */
+  values?: unknown;
+}
+
 /** Sees the application's statements at one database of one transaction. */
 export interface Gate {
   /**
    * Runs a statement with `send`, or rejects if it must not reach the server. `sql` is its text, unless the library has
-   * built it. If `send` gets a `replacement`, it sends that instead: BEGIN becomes SAVEPOINT, for example. A library that
-   * believes that it has several connections passes an object for the one in use.
+   * built it. If `send` gets a `replacement`, it sends that instead: BEGIN becomes SAVEPOINT, for example.
    */
-  run<R>(sql: string | undefined, send: (replacement?: string) => PromiseLike<R>, connection?: object): Promise<R>;
+  run<R>(sql: string | undefined, send: (replacement?: string) => PromiseLike<R>, details?: StatementDetails): Promise<R>;
   /** Runs `work` in a savepoint, in place of the library's own transaction. Rejects if that needs a higher `isolation`. */
   savepoint<R>(work: () => R, isolation?: string): Promise<Awaited<R>>;
   /** Throws if no statement may be sent now. It is for cursors and streams, which `run` cannot follow. */
@@ -66,7 +73,7 @@ export interface Library {
 }
 
 export function isSelect(sql: string): boolean {
-  return /^\s*(select|with)\b/i.test(sql);
+  return /^\s*(select|with|show)\b/i.test(sql);
 }
 
 export function firstValue(rows: unknown): unknown {

@@ -46,7 +46,10 @@ function handleOf(db: Native, connection: Native, gate: Gate): unknown {
   const acquireConnection = async () => {
     const lent = {
       executeQuery: (query: Native): Promise<unknown> =>
-        gate.run(query.sql, (replacement) => connection.executeQuery(replacement ? raw(replacement) : query), lent),
+        gate.run(query.sql, (replacement) => connection.executeQuery(replacement ? raw(replacement) : query), {
+          connection: lent,
+          values: query.parameters,
+        }),
       streamQuery: (...args: unknown[]) => (gate.check(), connection.streamQuery(...args)),
     };
     return lent;

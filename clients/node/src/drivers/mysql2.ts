@@ -98,7 +98,7 @@ function query(loan: Loan, name: string, args: Native[]): unknown {
         command = loan.call(name, ...args.map((one) => (one === callback ? done : one)));
       }
     });
-  gate.run(sql, send, loan).then(
+  gate.run(sql, send, { connection: loan }).then(
     (results) => process.nextTick(callback ?? ignore, null, ...results),
     (error) => (callback ? process.nextTick(callback, error) : gate.note(FAILED, error)),
   );

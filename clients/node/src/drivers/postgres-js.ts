@@ -11,7 +11,7 @@ const QUERIES = new Set<unknown>(["unsafe", "file", "batch"]);
 
 /** What happens when a query starts. */
 interface Hooks {
-  run(query: Native, sql?: string): Promise<unknown>;
+  run(query: Native, sql?: string, values?: unknown): Promise<unknown>;
   check(): void;
 }
 
@@ -44,8 +44,8 @@ export const postgresJs: Library = {
 };
 
 function handleOf(tx: Native, gate: Gate): unknown {
-  const run = (query: Native, sql?: string) =>
-    gate.run(sql, (replacement) => (replacement ? tx.unsafe(replacement) : query));
+  const run = (query: Native, sql?: string, values?: unknown) =>
+    gate.run(sql, (replacement) => (replacement ? tx.unsafe(replacement) : query), { values });
   const begin = (...args: Native[]) => {
     const isolation = /isolation level (serializable|\w+ \w+)/i.exec(args.length > 1 ? args[0] : "")?.[1];
     const work = () => {
@@ -64,19 +64,20 @@ function hooked(sql: Native, hooks: Hooks, own: Record<string | symbol, unknown>
   return new Proxy(sql, {
     apply(_, __, [strings, ...values]) {
       const query = sql(strings, ...values);
-      return strings?.raw ? lazy(query, hooks, () => textOf(query, strings)) : query;
+      return strings?.raw ? lazy(query, hooks, () => textOf(query, strings), values) : query;
     },
     get(_, name) {
       if (Object.hasOwn(own, name)) return own[name];
       if (!QUERIES.has(name) || !sql[name]) return sql[name];
-      return (...args: Native[]) => lazy(sql[name](...args), hooks, () => (name === "unsafe" ? args[0] : undefined));
+      return (...args: Native[]) =>
+        lazy(sql[name](...args), hooks, () => (name === "unsafe" ? args[0] : undefined), args[1]);
     },
   });
 }
 
-function lazy(query: Native, hooks: Hooks, text: () => string | undefined): Native {
+function lazy(query: Native, hooks: Hooks, text: () => string | undefined, values: unknown): Native {
   let result: Native;
-  const started = () => (result ??= hooks.run(query, text()));
+  const started = () => (result ??= hooks.run(query, text(), values));
   const proxy = new Proxy(query, {
     get(_, name) {
       const member: Method = query[name];
@@ -97,5 +98,5 @@ function lazy(query: Native, hooks: Hooks, text: () => string | undefined): Nati
 function textOf(query: Native, strings: string[]): string | undefined {
   if (strings.length === 1) return strings[0];
   if (/^\s*(select|insert|update|delete|with)\b/i.test(strings[0])) return strings.join("?");
-  return query.text ?? (/^\s*lock\b/i.test(strings[0]) ? strings.join("?") : undefined);
+  return query.text ?? (/^\s*(lock|set\s+local)\b/i.test(strings[0]) ? strings.join("?") : undefined);
 }

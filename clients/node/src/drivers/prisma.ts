@@ -2,7 +2,7 @@
 
 import { outside, refuseStray } from "../context";
 import { shared } from "../shared";
-import { type Gate, inTurn, type Library, type Native } from "./driver";
+import { type Gate, inTurn, isSelect, type Library, type Native } from "./driver";
 
 // Prisma would end its transaction after five seconds, and wait only two for a connection.
 const UNLIMITED = { timeout: 2 ** 31 - 1, maxWait: 2 ** 31 - 1 };
@@ -24,8 +24,7 @@ export const prisma: Library = {
         const $allOperations = (call: Native) => operate(gate, plain, call);
         return client.$extends({ query: { $allOperations } }).$transaction((tx: Native) => {
           plain = tx.$parent;
-          const rowsOf = (sql: string) =>
-            plain[/^(select|with)/i.test(sql) ? "$queryRawUnsafe" : "$executeRawUnsafe"](sql);
+          const rowsOf = (sql: string) => plain[isSelect(sql) ? "$queryRawUnsafe" : "$executeRawUnsafe"](sql);
           const handle = handleOf(tx, gate);
           return work({ handle, query: inTurn(rowsOf, false), isInTransaction: true, showsStatements: true });
         }, UNLIMITED);
@@ -58,14 +57,15 @@ async function operate(gate: Gate, plain: Native, { model, operation, args, quer
   const sql = model ? undefined : Array.isArray(args) ? args[0] : (args.sql ?? args.strings?.join("?"));
   const raw = operation.startsWith("$query") ? "$queryRawUnsafe" : "$executeRawUnsafe";
   let harmless: unknown;
-  const result = await gate.run(sql, async (replacement) => {
+  const send = async (replacement?: string) => {
     if (replacement) return outside(async () => plain[raw](replacement));
     return query(args).catch((error: Native) => {
       // A missing record is an answer, unless a nested write has changed something before.
       if (error?.code !== "P2025" || hasNestedWrite(args)) throw error;
       harmless = error;
     });
-  });
+  };
+  const result = await gate.run(sql, send, { values: sql && (Array.isArray(args) ? args.slice(1) : args.values) });
   if (harmless) throw harmless;
   return result;
 }

@@ -16,7 +16,6 @@ interface Loan {
   /** Whether the package ends the transaction now. */
   isEnding?: boolean;
   closed?: Promise<unknown>;
-  close(): Promise<unknown>;
 }
 
 export const sequelize: Library = {
@@ -26,20 +25,29 @@ export const sequelize: Library = {
     const kind = KINDS[database.getDialect()];
     if (!kind) throw new TypeError("the dialect of a Sequelize must be postgres, mariadb or mysql");
     const loans = new WeakMap<object, Loan>();
+    const connections = new WeakMap<object, object>();
     database.addHook("beforeQuery", (options: Native, query: Native) => {
       let root = options.transaction;
+      // Nothing else tells to which transaction a nested one belongs.
       while (root?.parent) root = root.parent;
       const loan = root && loans.get(root);
-      if (loan && !options[OURS]) follow(query, loan, options.completesTransaction);
+      if (root && !loan) connections.set(root, query.connection);
+      if (loan && !options[OURS]) follow(query, loan, root === options.transaction);
     });
     return {
       kind,
       async withSession(work, gate) {
         const transaction = await database.transaction();
-        const { connection } = transaction;
+        const connection = connections.get(transaction);
         const close = () => (loan.closed ??= database.connectionManager.destroyConnection(connection));
-        const loan: Loan = { gate, close };
+        const loan: Loan = { gate };
         loans.set(transaction, loan);
+        // These would give the connection back, with the open branch.
+        const [commit, rollback] = ["commit", "rollback"].map((name) => {
+          const end = transaction[name].bind(transaction);
+          transaction[name] = async () => void (await database.query(name, { transaction }));
+          return end;
+        });
         const options = {
           transaction,
           raw: true,
@@ -56,7 +64,7 @@ export const sequelize: Library = {
           Array.of,
         );
         loan.isEnding = true;
-        await (failure ? transaction.rollback() : transaction.commit());
+        await (failure ? rollback() : commit());
       },
     };
   },
@@ -67,14 +75,10 @@ export const sequelize: Library = {
   },
 };
 
-/** `completes` says that the query is the COMMIT or ROLLBACK of a `Transaction`. */
-function follow(query: Native, loan: Loan, completes: boolean): void {
+function follow(query: Native, loan: Loan, isOfRoot: boolean): void {
   const run = query.run.bind(query);
   query.run = async (sql: string, parameters: unknown) => {
-    const isEnd = completes && /^(COMMIT|ROLLBACK);/.test(sql);
-    if (isEnd && loan.isEnding) return loan.closed ? [] : run(sql, parameters);
-    const result = loan.gate.run(sql, (replacement = sql) => run(replacement, parameters));
-    // Sequelize is about to give the connection back, with the open branch.
-    return isEnd ? result.finally(loan.close) : result;
+    if (loan.isEnding && isOfRoot && /^(COMMIT|ROLLBACK);/.test(sql)) return loan.closed ? [] : run(sql, parameters);
+    return loan.gate.run(sql, (replacement = sql) => run(replacement, parameters), { values: parameters });
   };
 }

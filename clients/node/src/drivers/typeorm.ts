@@ -29,7 +29,9 @@ export const typeorm: Library = {
         let own: { statement: RegExp; answer(): unknown } | undefined;
         let committed: Promise<void> | undefined;
         runner.query = async (sql: string, ...rest: unknown[]) =>
-          own?.statement.test(sql) ? own.answer() : gate.run(sql, (replacement = sql) => query(replacement, ...rest));
+          own?.statement.test(sql)
+            ? own.answer()
+            : gate.run(sql, (replacement = sql) => query(replacement, ...rest), { values: rest[0] });
         runner.stream = async (...args: unknown[]) => (gate.check(), stream(...args));
         runner.release = async () => {};
         const { manager } = runner;

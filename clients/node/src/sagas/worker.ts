@@ -71,6 +71,8 @@ export class Worker {
   private warned = -Infinity;
   /** The keys of the steps whose PREPAREs were too slow for prompt work. */
   private readonly slow = new Set<string>();
+  /** For the code of each step, the databases whose pools have run dry under it. */
+  private readonly reserved = new Map<unknown, readonly string[]>();
 
   constructor(
     private readonly cluster: Cluster,
@@ -143,6 +145,8 @@ export class Worker {
     state.step = { millis: Number(claim.timeout_millis), isCall: code.isCall };
     state.mayBeBound = true;
     state.isPrompt = !this.slow.has(claim.key) && !claim.failures;
+    state.holdings.reserved = this.reserved.get(run) ?? [];
+    state.holdings.isRetried = true;
     const timer = setTimeout(() => state.cancel(new Error("the attempt's time has passed")), state.step.millis);
     try {
       await attempt(state, this.registry, async (transaction) => {
@@ -150,6 +154,8 @@ export class Worker {
         state.result = written("the step's result", claim.undo ? null : result);
       });
     } catch (error) {
+      const reserved = state.holdings.toReserve();
+      if (reserved !== state.holdings.reserved) this.reserved.set(run, reserved);
       if (this.slow.size >= SLOW_MAX) this.slow.clear();
       if (state.wasTooSlow) this.slow.add(claim.key);
       if (!isDeliberate(error)) this.cluster.warn(`${what} is ${state.phase}: ${Object(error).stack ?? shown(error)}`);
