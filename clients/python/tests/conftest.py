@@ -12,6 +12,8 @@ import pytest
 import servers
 from gateway import post
 
+from triumvir import visit
+from triumvir.drivers import sql
 from triumvir.testing import LocalCluster
 from triumvir.testing.cluster import program
 
@@ -46,6 +48,20 @@ class Shop:
 def triumvir_participants():
     servers.create_tables()
     return {**{name: servers.url(name) for name in TABLES}, "keys": "kv"}
+
+
+@pytest.fixture(autouse=True)
+def patient_cluster(request, monkeypatch):
+    """Gives prompt work another name, which the cluster does not abort after a pause of two seconds."""
+    if "real_promise" not in request.fixturenames:
+        monkeypatch.setattr(visit, "PROMPT", "patient")
+        monkeypatch.setattr(sql, "PROMPT", "patient")
+        monkeypatch.setattr(sql, "MYSQL_PROMPT", "")
+
+
+@pytest.fixture
+def real_promise():
+    """For tests that any number of retries cannot fail."""
 
 
 @pytest.fixture

@@ -5,7 +5,6 @@ Programs are coroutines. With a driver for threads they never wait, and run in t
 
 import asyncio
 import functools
-import importlib.util
 import inspect
 from contextlib import asynccontextmanager, closing, contextmanager, nullcontext, suppress
 from unittest import mock
@@ -16,6 +15,7 @@ import project  # noqa: F401
 import psycopg
 import psycopg2
 import psycopg2.pool
+import psycopg_pool
 import pymysql
 import servers
 import sqlalchemy
@@ -187,8 +187,6 @@ class Psycopg2Pool(Stack):
 
 class PsycopgPool(Stack):
     def pool(self, database):
-        import psycopg_pool
-
         kind = psycopg_pool.AsyncConnectionPool if self.is_async else psycopg_pool.ConnectionPool
         pool = kind(f"dbname={database}", kwargs={"autocommit": True}, min_size=1, max_size=self.size, open=False)
         self.run(done(pool.open()))
@@ -385,7 +383,7 @@ else:
 REGISTERED = [stack.registered() for stack in REGISTERED]
 # The connections of these pools are those of the first two above.
 POOLS = []
-if not servers.IS_MYSQL and importlib.util.find_spec("psycopg_pool"):
+if not servers.IS_MYSQL:
     POOLS = [PsycopgPool("psycopg-pool", None, True), AsyncPsycopgPool("psycopg-pool-async", None, True)]
     POOLS = [stack.registered() for stack in POOLS]
 # Django refuses PostgreSQL 13. `cargo xtask test --servers oldest` says that it did not run.

@@ -18,7 +18,7 @@ import psycopg2
 import pytest
 import servers
 from conftest import kill_leader, leader, run
-from gateway import post
+from gateway import gateway, post
 
 from triumvir import Conflict, NotPrepared, Refused, Triumvir, Unavailable, Unknown, sending
 from triumvir.testing import LocalCluster
@@ -231,6 +231,20 @@ def test_another_spelling_of_the_addresses_joins_and_another_cluster_does_not(sh
             )
         assert spelt.transact(lambda inner: inner.id) == transaction.id
         assert Triumvir(other.replicas).transact(lambda inner: inner.id) != transaction.id
+
+
+def test_clusters_without_ids_are_told_apart_by_their_resolved_addresses(triumvir_cluster, caplog):
+    def older(path, answer):
+        return answer[0], {key: value for key, value in answer[1].items() if key != "cluster"}
+
+    replica = triumvir_cluster.replicas[0]
+    with gateway(replica, older) as (one, _), gateway(replica, older) as (other, _):
+        with Triumvir([one]).begin() as transaction:
+            spelt = Triumvir([one.replace("127.0.0.1", "localhost")])
+            assert spelt.transact(lambda inner: inner.id) == transaction.id
+            assert "commits by itself" not in caplog.text
+            assert Triumvir([other]).transact(lambda inner: inner.id) != transaction.id
+            assert "commits by itself" in caplog.text
 
 
 def test_a_second_copy_of_the_package_does_not_commit_alone():

@@ -25,7 +25,7 @@ class Replicas:
         self.answer, self.requests, self.futures = answer, [], []
         self.cluster = Cluster(["a:1", "b:2", "c:3"], patience, self)
 
-    def start(self, request):
+    def start(self, request, wait):
         self.requests.append(request)
         self.futures.append(future := Future())
         result = self.answer(request)

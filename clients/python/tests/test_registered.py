@@ -8,11 +8,13 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import nullcontext, suppress
+from contextlib import asynccontextmanager, contextmanager, nullcontext, suppress
 from copy import copy
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
+import psycopg
 import pytest
 import servers
 import stacks
@@ -21,8 +23,9 @@ from servers import IS_MYSQL, numbers
 from test_contract import Order, OutOfStock, every, having, is_session, registered, with_blocks
 
 from triumvir import NotPrepared, Triumvir
+from triumvir.drivers.branch import warned
 from triumvir.exchange import Cluster
-from triumvir.registered import sources
+from triumvir.registered import held, sources
 from triumvir.registered.statements import classify
 
 one = having(stacks.REGISTERED[:1])
@@ -64,7 +67,7 @@ def test_a_database_is_entered_many_times_and_prepared_at_the_end(stack):
 
 
 @having([*stacks.REGISTERED[:1], *DJANGO])
-def test_a_late_commit_request_is_retried_with_ordinary_work(stack, monkeypatch):
+def test_a_late_commit_request_is_retried_with_ordinary_work(stack, monkeypatch, real_promise):
     def be_late(work):
         parts.append(work.parts["orders"])
         if len(parts) == 1:
@@ -295,6 +298,29 @@ def test_a_setting_does_not_survive_in_the_pool(stack):
     assert stack.run(zone()) not in ("+03:00", "Asia/Tokyo")
 
 
+@having(stacks.REGISTERED[:2])
+def test_a_lender_ends_in_the_thread_or_task_that_has_entered_it(stack):
+    @contextmanager
+    def lent(database):
+        token = lending.set(database)
+        with stack.source(database) as connection:
+            yield connection
+        lending.reset(token)
+        returned.append(database)
+
+    @asynccontextmanager
+    async def async_lent(database):
+        token = lending.set(database)
+        async with stack.source(database) as connection:
+            yield connection
+        lending.reset(token)
+        returned.append(database)
+
+    lending, returned, lend = contextvars.ContextVar("lending"), [], async_lent if stack.is_async else lent
+    Order(stack).place(client=stack.new_client(databases={one: partial(lend, one) for one in servers.DATABASES}))
+    assert returned == list(servers.DATABASES)
+
+
 @one
 def test_a_step_of_a_saga_enters_a_database_twice(stack):
     order, sagas = Order(stack), stack.client.saga(f"registered-{next(numbers)}")
@@ -356,11 +382,87 @@ if not IS_MYSQL:
                 stock.rollback()
             placed.result()
 
+    @having(stacks.REGISTERED[:2])
+    def test_a_prepare_that_ends_after_the_abort_is_rolled_back(stack, monkeypatch):
+        async def program(transaction):
+            tasks.append(stack.is_async and asyncio.current_task())
+            await order(transaction)
+            async with stack.at(transaction, "stock") as stock:
+                await stack.execute(stock, "set local lock_timeout = '10min'")
+                await stack.execute(stock, f"insert into late values ({order.number})")
+
+        def expire(*_):
+            raise KeyboardInterrupt
+
+        def interrupt():
+            waiting = "select 1 from pg_stat_activity where wait_event_type = 'Lock' and query ~ 'PREPARE TRANS'"
+            servers.until(lambda: servers.prepared() and servers.query("orders", waiting))
+            if stack.is_async:
+                stack.loop.call_soon_threadsafe(tasks[0].cancel)
+            else:
+                signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+
+        def abort(cluster, txn, *rest):
+            aborts.append((yield from usual(cluster, txn, *rest)))
+
+        async def until(probe):
+            await asyncio.to_thread(servers.until, probe) if stack.is_async else servers.until(probe)
+
+        order, tasks, aborts, usual = Order(stack), [], [], Cluster.abort
+        monkeypatch.setattr(Cluster, "abort", abort)
+        monkeypatch.setattr(held, "SHIELD_SECONDS", 0.1)
+        monkeypatch.setattr("triumvir.steps.SHIELD_SECONDS", 600)
+        monkeypatch.setattr("triumvir.base.ABORT_PATIENCE", 600)
+        signal.signal(signal.SIGUSR1, expire)
+        with servers.connect("stock") as holder, ThreadPoolExecutor(1) as threads:
+            holder.execute(f"begin; insert into late values ({order.number})")
+            threads.submit(interrupt)
+            with pytest.raises((KeyboardInterrupt, asyncio.CancelledError)):
+                order.place(program)
+            assert aborts == ["aborted"]
+            holder.rollback()
+        stack.run(until(lambda: len(aborts) == 2))
+        assert aborts == ["aborted", "aborted"]
+        assert order.is_nowhere()
+
+    @one
+    def test_autocommit_cannot_be_switched_on_before_the_first_statement(stack):
+        order = Order(stack)
+        with pytest.raises(NotPrepared, match="autocommit was"), stack.client.begin() as transaction:
+            with transaction.at("orders") as orders:
+                orders.autocommit = True
+                with orders.cursor().copy("copy t from stdin") as rows:
+                    rows.write_row([order.number])
+        assert order.is_nowhere()
+
+    @one
+    def test_a_cursor_past_the_handle_cannot_commit_after_a_stray_rollback(stack):
+        async def careless(orders):
+            orders.rollback()
+            psycopg.ClientCursor(orders).execute(f"insert into t values ({order.second})")
+
+        order = Order(stack, careless)
+        with pytest.raises(NotPrepared, match="by a rollback"):
+            order.place()
+        assert order.is_nowhere()
+
+    @pytest.mark.parametrize("autocommit", [False, True])
+    @pytest.mark.parametrize("level", [None, psycopg.IsolationLevel.SERIALIZABLE])
+    def test_psycopg_keeps_its_settings_and_begins_in_the_round_trip_of_the_guard(triumvir_cluster, autocommit, level):
+        with psycopg.connect(dbname="orders", autocommit=autocommit) as orders:
+            orders.isolation_level = level
+            with Triumvir(databases={"orders": lambda: nullcontext(orders)}).begin() as transaction:
+                with transaction.at("orders") as handle:
+                    found = handle.execute("select current_setting('transaction_isolation')").fetchone()
+                    assert found == ("serializable" if level else "read committed",)
+                    assert orders.autocommit == (level is None)
+            assert (orders.autocommit, orders.info.transaction_status.name) == (autocommit, "IDLE")
+
     LOCK = "lock table t in share mode"
 
     @with_blocks
     @pytest.mark.parametrize("how", ["first", "option", "late"])
-    def test_lock_table_never_reads_old_data(stack, how):
+    def test_lock_table_never_reads_old_data_silently(stack, how, caplog):
         async def program(transaction):
             options = {"isolation": "repeatable read", "lock": LOCK if how == "option" else ()}
             async with stack.at(transaction, "orders", **options) as orders:
@@ -373,18 +475,25 @@ if not IS_MYSQL:
                     return await stack.execute(orders, f"select count(*) from t where n = {number}")
 
         number, is_right = next(numbers), how == "option" or (how == "first" and stack.is_registered)
-        with nullcontext() if is_right else pytest.raises(NotPrepared, match="option `lock`"):
-            assert Order(stack).place(program) == (how == "first")
+        warned.clear()
+        is_refused = stack.is_registered and not is_right
+        with pytest.raises(NotPrepared, match="option `lock`") if is_refused else nullcontext():
+            seen = Order(stack).place(program)
+            assert not is_right or seen == (how == "first")
+        assert ("option `lock`" in caplog.text) == (not is_right and not is_refused)
 
     @having(DJANGO)
-    def test_django_has_the_option_lock(stack):
+    def test_django_has_the_option_lock_and_commits_without_it(stack, caplog):
         def lock(**options):
             with stacks.triumvir.django.atomic("orders", isolation="serializable", **options):
                 stacks.connections["orders"].cursor().execute(LOCK)
 
+        warned.clear()
         lock(lock={"orders": LOCK})
-        with pytest.raises(NotPrepared, match="option `lock`"):
-            lock()
+        assert "option `lock`" not in caplog.text
+        lock()
+        lock()
+        assert caplog.text.count("option `lock`") == 1
 
     def test_the_driver_of_the_manual(shop, triumvir_cluster):
         page = (Path(__file__).parents[3] / "docs/use/drivers-python.md").read_text()

@@ -7,43 +7,63 @@ and the end of the program would wait for a request to a silent replica.
 from __future__ import annotations
 
 import os
+import sys
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
-from queue import SimpleQueue
-from typing import Any, TypeVar
+from contextlib import suppress
+from functools import partial
+from typing import TypeVar
 
 T = TypeVar("T")
-Job = tuple[Callable[[], Any], "Future[Any]"]
 
-IDLE_MAX = 64
-# The queue of each thread that has no work.
-_idle: list[SimpleQueue[Job]] = []
+# For how many seconds a thread waits for more work.
+IDLE_SECONDS = 5.0
+
+
+class Worker:
+    def __init__(self, job: Callable[[], None]) -> None:
+        self.jobs = [job]
+        # gevent and eventlet replace `threading`, perhaps after this import. A `SimpleQueue` would stop their process.
+        self.wake = threading.Lock()
+        self.wake.acquire()
+
+    def serve(self) -> None:
+        while True:
+            self.jobs.pop()()
+            _idle.append(self)
+            if not self.wake.acquire(timeout=IDLE_SECONDS):
+                with suppress(ValueError):
+                    _idle.remove(self)
+                    return
+                # It was just chosen for a job.
+                self.wake.acquire()
+
+
+_idle: list[Worker] = []
 os.register_at_fork(after_in_child=_idle.clear)
 
 
 def submit(call: Callable[[], T]) -> Future[T]:
     future: Future[T] = Future()
     future.set_running_or_notify_cancel()
+    job = partial(perform, call, future)
+    if sys.is_finalizing():
+        # No other thread runs any more.
+        job()
+        return future
     try:
-        jobs = _idle.pop()
+        worker = _idle.pop()
     except IndexError:
-        jobs = SimpleQueue()
         try:
-            threading.Thread(target=serve, args=[jobs], name="triumvir", daemon=True).start()
+            threading.Thread(target=Worker(job).serve, name="triumvir", daemon=True).start()
         except RuntimeError:
-            # The interpreter is shutting down.
-            perform(call, future)
-    jobs.put((call, future))
+            # The interpreter is shutting down, or the system allows no more threads.
+            job()
+    else:
+        worker.jobs.append(job)
+        worker.wake.release()
     return future
-
-
-def serve(jobs: SimpleQueue[Job]) -> None:
-    while True:
-        perform(*jobs.get())
-        if len(_idle) >= IDLE_MAX:
-            return
-        _idle.append(jobs)
 
 
 def perform(call: Callable[[], T], future: Future[T]) -> None:

@@ -1,16 +1,17 @@
 """Sends requests to replicas with `http.client`, and keeps the connections.
 
-Each request runs in a thread of its own, so that the caller can ask a second replica meanwhile. That also serves
-asyncio, for which the standard library has no HTTP client.
+The caller itself sends a request on a kept connection, and waits a moment for the answer. Anything slower runs in
+another thread, so that the caller can ask a second replica meanwhile. That also serves asyncio, for which the standard
+library has no HTTP client.
 """
 
 from __future__ import annotations
 
 import os
 import select
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from concurrent.futures import Future
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 
@@ -20,6 +21,9 @@ from .credentials import Credentials
 # How long a replica may take to accept a connection, and to answer: it gives up after 10 seconds itself.
 CONNECT_TIMEOUT = 3.0
 ANSWER_TIMEOUT = 15.0
+# A body of this size fits into the socket's buffer, also if the replica is silent.
+SMALL_BODY = 8192
+FAILURES = (OSError, ValueError, HTTPException)
 
 
 class NoAnswer(Exception):
@@ -56,23 +60,37 @@ class Connections:
         self._process = os.getpid()
         self._idle: dict[str, list[HTTPConnection]] = {}
 
-    def start(self, request: Request) -> Future[Answer]:
-        return background.submit(lambda: self.send(request))
+    def start(self, request: Request, wait: float = 0.0) -> Future[Answer]:
+        """The caller may be blocked for `wait` seconds. That spares the hand-over to another thread."""
+        connection = self._take(request.replica) if wait and len(request.body) <= SMALL_BODY else None
+        if not connection:
+            return background.submit(lambda: self.send(request))
+        future: Future[Answer] = Future()
+        wait = min(wait, request.timeout / 2)
+        try:
+            with closed_on_error(connection):
+                write(connection, request)
+                if not is_readable(connection, wait):
+                    connection.sock.settimeout(request.timeout - wait)
+                    return background.submit(lambda: self._read(connection, request))
+            future.set_result(self._read(connection, request))
+        except NoAnswer as error:
+            future.set_exception(error)
+        return future
 
     def send(self, request: Request) -> Answer:
         """Raises `NoAnswer` if the answer does not arrive."""
-        connection = self._take(request.replica)
         try:
-            connection = connection or self._open(request.replica)
-            connection.sock.settimeout(request.timeout)
-            # Only once: after a failure, the caller must know that the replica may have received the request.
-            connection.request(request.method, request.path, request.body, request.headers)
-            response = connection.getresponse()
+            connection = self._take(request.replica) or self._open(request.replica)
+        except FAILURES as error:
+            raise NoAnswer(f"{error!r:.200}", was_sent=False) from error
+        with closed_on_error(connection):
+            write(connection, request)
+        return self._read(connection, request)
+
+    def _read(self, connection: HTTPConnection, request: Request) -> Answer:
+        with closed_on_error(connection), connection.getresponse() as response:
             answer = Answer(response.status, response.read())
-        except (OSError, ValueError, HTTPException) as error:
-            if connection:
-                connection.close()
-            raise NoAnswer(f"{error!r:.200}", was_sent=connection is not None) from error
         if connection.sock:
             self._kept(request.replica).append(connection)
         return answer
@@ -107,16 +125,33 @@ class Connections:
         idle = self._kept(replica)
         # Another thread can take the last one at any time.
         with suppress(IndexError):
-            while is_closed(connection := idle.pop()):
+            # Between two requests, the end is all that there can be to read.
+            while is_readable(connection := idle.pop(), 0):
                 connection.close()
             return connection
         return None
 
 
-def is_closed(connection: HTTPConnection) -> bool:
-    """Between two requests, the end is all that there can be to read."""
+def write(connection: HTTPConnection, request: Request) -> None:
+    """Only once: after a failure, the caller must know that the replica may have received the request."""
+    connection.sock.settimeout(request.timeout)
+    connection.request(request.method, request.path, request.body, request.headers)
+
+
+@contextmanager
+def closed_on_error(connection: HTTPConnection) -> Iterator[None]:
+    try:
+        yield
+    except BaseException as error:
+        connection.close()
+        if isinstance(error, FAILURES):
+            raise NoAnswer(f"{error!r:.200}") from error
+        raise
+
+
+def is_readable(connection: HTTPConnection, seconds: float) -> bool:
     if not hasattr(select, "poll"):
-        return bool(select.select([connection.sock], [], [], 0)[0])
+        return bool(select.select([connection.sock], [], [], seconds)[0])
     poll = select.poll()
     poll.register(connection.sock, select.POLLIN)
-    return bool(poll.poll(0))
+    return bool(poll.poll(seconds * 1000))

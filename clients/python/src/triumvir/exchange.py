@@ -8,12 +8,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal
 
+from . import background
 from .connections import Connections
 from .errors import Conflict, Error, Refused, Unavailable, Unknown
 from .ids import Clock, checked_id
 from .replicas import Replicas
 from .sending import AWAY, Exchange, Reply, Sending, explain, maybe_applied
-from .steps import Steps
+from .steps import Steps, Wait
 from .values import document
 
 if TYPE_CHECKING:
@@ -51,7 +52,7 @@ class Cluster:
     def __init__(self, replicas: Sequence[str] | None, patience: float, connections: Connections) -> None:
         self.replicas, self.patience, self.connections = Replicas(replicas), patience, connections
         self._clock: Clock | None = None
-        self._id = ""
+        self._id, self._has_warned = "", False
         # The databases that were there at the last question.
         self._databases: dict[str, Database] = {}
 
@@ -70,11 +71,22 @@ class Cluster:
         return self._id
 
     def is_same(self, other: Cluster) -> Steps[bool]:
-        """False only if it is known to be another cluster: its addresses may merely be spelt differently."""
+        """The addresses may merely be spelt differently."""
         if self.replicas.overlap(other.replicas):
             return True
         ids = (yield from self.identify()), (yield from other.identify())
-        return not all(ids) or ids[0] == ids[1]
+        if all(ids):
+            return ids[0] == ids[1]
+        shared = background.submit(lambda: self.replicas.resolved() & other.replicas.resolved())
+        yield Wait([shared], None)
+        if not (shared.result() or self._has_warned):
+            self._has_warned = True
+            log.warning(
+                "a nested call commits by itself: %s and %s share no address, and a cluster does not tell its id. If "
+                "they are one cluster, give both clients the same addresses",
+                *(",".join(one.replicas.all()) for one in (self, other)),
+            )
+        return bool(shared.result())
 
     def check(self, participant: str, *, again: bool = False) -> Steps[Database]:
         """Refuses participants that are no databases, and those that are away."""

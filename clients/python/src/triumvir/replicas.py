@@ -5,9 +5,11 @@ from __future__ import annotations
 import functools
 import os
 import re
+import socket
 import time
 from collections.abc import Sequence
 from concurrent.futures import Future
+from contextlib import suppress
 from typing import Any
 
 # The HTTP addresses of `triumvir dev`.
@@ -29,7 +31,7 @@ class Replicas:
         self._above = 0
 
     def all(self) -> tuple[str, ...]:
-        return self._given or addresses(configured(), self._above if is_shared() else 0)
+        return self._given or addresses(configured(), self._above if self._above and is_shared() else 0)
 
     def current(self) -> str:
         replicas = self.all()
@@ -38,6 +40,14 @@ class Replicas:
     def overlap(self, other: Replicas) -> bool:
         """Whether both belong to one cluster."""
         return self is other or not (self._given or other._given) or not set(self.all()).isdisjoint(other.all())
+
+    def resolved(self) -> set[object]:
+        """The IP addresses and ports. It can block."""
+        found: set[object] = set()
+        for host, _, port in (replica.rpartition(":") for replica in self.all()):
+            with suppress(OSError, UnicodeError):
+                found.update(one[4][:2] for one in socket.getaddrinfo(host.strip("[]"), int(port)))
+        return found
 
     def answered(self, replica: str, is_leader: bool | None) -> None:
         """After the answer of a follower, the next request tries another replica: the leader need not forward it."""
@@ -96,7 +106,7 @@ def is_shared() -> bool:
 
 
 def configured() -> str:
-    return os.environ["TRIUMVIR_REPLICAS"] if is_shared() else older() or DEFAULT
+    return older() or os.environ.get("TRIUMVIR_REPLICAS") or DEFAULT
 
 
 def older() -> str | None:

@@ -16,6 +16,7 @@ from typing import Any, Literal
 from urllib.parse import quote
 
 from .connections import ANSWER_TIMEOUT, Answer, Connections, NoAnswer, Request
+from .context import running_loop
 from .errors import Error, Refused, Unavailable, Unknown
 from .replicas import Replicas
 from .steps import Pause, Steps, Wait
@@ -93,14 +94,15 @@ class Sending:
 
     def run(self) -> Steps[Reply]:
         while self.open or not self.refusal:
-            if self.may_ask() and time.monotonic() >= self.due:
-                self.ask()
-            left = max(0, self.due - time.monotonic()) if self.may_ask() and self.due < math.inf else None
             try:
-                yield Wait(list(self.open), left) if self.open else Pause(left or 0)
+                if self.may_ask() and time.monotonic() >= self.due:
+                    self.ask()
+                if not any(one.done() for one in self.open):
+                    left = max(0, self.due - time.monotonic()) if self.may_ask() and self.due < math.inf else None
+                    yield Wait(list(self.open), left) if self.open else Pause(left or 0)
             except BaseException:
                 # Cancelled or interrupted. A caller with a short timeout would otherwise never leave a hung replica.
-                for replica in self.open.values():
+                for replica in filter(None, (*self.open.values(), self.last)):
                     self.replicas.failed(replica, is_silent=False, was_reached=True)
                 raise
             for future in [one for one in self.open if one.done()]:
@@ -126,8 +128,9 @@ class Sending:
         timeout = exchange.wait + CLAIM_GRACE if call == "claim" else ANSWER_TIMEOUT
         body = exchange.body.encode()
         request = Request(replica, exchange.path or path, body, self.headers, exchange.method, timeout)
-        self.open[self.connections.start(request)] = replica
         self.due = math.inf if call == "claim" else time.monotonic() + exchange.wait + HEDGE
+        wait = 0 if self.open or running_loop() else exchange.wait + HEDGE
+        self.open[self.connections.start(request, wait)] = replica
 
     def judge(self, future: Future[Answer], replica: str) -> Reply | None:
         """Returns an answer that ends the exchange."""

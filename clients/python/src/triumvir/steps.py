@@ -81,24 +81,37 @@ class Together(Step):
     """Runs steps in parallel, waits for all, and raises the first error. A cancellation does not stop them."""
 
     all: Sequence[Steps[None]]
+    is_patient: bool = False
+    """Whether a thread also waits for all after a signal, because it would use their connections next."""
 
     def block(self) -> None:
         calls = [functools.partial(contextvars.copy_context().run, run, steps) for steps in self.all[1:]]
         others = [background.submit(call) for call in calls]
         try:
-            for steps in self.all[:1]:
-                run(steps)
-        finally:
+            try:
+                for steps in self.all[:1]:
+                    run(steps)
+            except Exception:
+                concurrent.futures.wait(others)
+                raise
             errors = [other.exception() for other in others]
-        for error in filter(None, errors):
-            raise error
+        except BaseException:
+            if self.is_patient:
+                concurrent.futures.wait(others)
+            raise
+        raise_first(errors)
 
     async def wait(self) -> None:
         tasks = [asyncio.ensure_future(run_async(steps)) for steps in self.all]
         for task in tasks:
             _tasks.add(task)
             task.add_done_callback(_tasks.discard)
-        for error in filter(None, await asyncio.shield(asyncio.gather(*tasks, return_exceptions=True))):
+        raise_first(await asyncio.shield(asyncio.gather(*tasks, return_exceptions=True)))
+
+
+def raise_first(errors: Sequence[BaseException | None]) -> None:
+    for error in errors:
+        if error is not None:
             raise error
 
 

@@ -109,7 +109,7 @@ class Scope:
                 with connection.wrap_database_errors:
                     run(branch.check_constraints())
             branch.promise()
-        Together([prepared(*one) for one in self._branches]).block()
+        Together([prepared(*one) for one in self._branches], is_patient=True).block()
 
     @contextmanager
     def nested(self, savepoint: bool, durable: bool, from_testcase: bool) -> Iterator[None]:

@@ -15,7 +15,7 @@ from sqlalchemy import event
 from ..steps import Steps, run
 from ..visit import Visit
 from . import identity, mysql, objects, sql
-from .branch import COMMITTED, FAILED, Branch, first_value, override
+from .branch import COMMITTED, FAILED, Branch, first_value, level_of, override
 from .postgres import is_idle
 
 ROLLED_BACK = (
@@ -53,6 +53,9 @@ class Alchemy(Branch):
     def identify(self) -> Steps[None]:
         """`start` does it, because a session has no connection yet."""
         yield from ()
+
+    def own_isolation(self) -> object:
+        return None if self.is_autocommit() else level_of(self.pooled.dbapi_connection)
 
     def flush(self) -> Steps[None]:
         if self.session:

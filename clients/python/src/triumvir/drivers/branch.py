@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
 from typing import Any, NoReturn
@@ -12,6 +13,8 @@ from ..steps import Steps, clean_up, run, run_async
 from ..visit import Visit
 from . import identity, sql
 from .sql import GUARD_TEXT, LATE_LOCK_TEXT, Sql
+
+log = logging.getLogger("triumvir")
 
 COMMITTED = f"{GUARD_TEXT}. Remove the commit from this block: the transaction commits at its end, in all databases"
 ROLLED_BACK = (
@@ -38,6 +41,8 @@ POSTGRES_MISTAKES = {"34000": ROLLED_BACK, "25P02": FAILED}
 
 # The connections that are in a block now, by their `id`.
 owners: dict[int, Branch] = {}
+# The participants about whose late LOCK TABLE this process has warned.
+warned: set[str] = set()
 
 
 class Branch:
@@ -148,10 +153,26 @@ class Branch:
         yield from self.flush()
         self.check()
         self.is_ending = True
+        yield from self.warn_of_late_lock()
         self.visit.preparing()
         yield from self.prepare()
         self.is_open, self.is_prepared = self.visit.is_fake, True
         self.changes.close()
+
+    def warn_of_late_lock(self) -> Steps[None]:
+        """No error, because a block can lock a table for other reasons than to read it."""
+        visit, name = self.visit, self.visit.participant
+        if self.kind != "postgres" or visit.is_fake or name in warned:
+            return
+        level = visit.isolation or self.own_isolation()
+        has_snapshot = level and "COMMITTED" not in str(level).upper()
+        if has_snapshot and (yield from self.has_row(f"SELECT 1 WHERE {sql.HAS_LATE_LOCK}")):
+            warned.add(name)
+            log.warning("%s: %s", name, LATE_LOCK)
+
+    def own_isolation(self) -> object:
+        """The level that the application has chosen in its driver, if any."""
+        return level_of(self.connection)
 
     def _fail(self, error: BaseException) -> Steps[None]:
         """Rolls back. Raises `NotPrepared` if `error` is the server's word for a mistake of the application."""
@@ -210,6 +231,11 @@ def mistake_behind(error: BaseException, *, is_ending: bool) -> str | None:
         return POSTGRES_MISTAKES[state]
     number = mysql_number(error)
     return DEADLOCK if number == 1399 and "ROLLBACK ONLY" in str(error) else MYSQL_MISTAKES.get(number or 0)
+
+
+def level_of(connection: Any) -> object:
+    level = getattr(connection, "isolation_level", None)
+    return getattr(level, "name", level)
 
 
 def first_value(row: Any) -> str | None:

@@ -36,13 +36,16 @@ LOCKED = (
     "AND mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')"
 )
 NOTE_LOCKS = f"SELECT set_config('triumvir.locked', array_to_string(ARRAY({LOCKED}), ','), true)"
-# Fails if the transaction has one snapshot, and has locked a table after it.
-CHECK_LOCKS = (
-    f"SELECT ('{LATE_LOCK_TEXT}, backend ' || pg_backend_pid())::int "
-    "WHERE current_setting('transaction_isolation') IN ('repeatable read', 'serializable') "
+# Whether the transaction has one snapshot, and has locked a table after it.
+HAS_LATE_LOCK = (
+    "current_setting('transaction_isolation') IN ('repeatable read', 'serializable') "
     f"AND EXISTS ({LOCKED} AND relation::text <> ALL "
     "(string_to_array(coalesce(current_setting('triumvir.locked', true), ''), ',')))"
 )
+# Fails in that case.
+CHECK_LOCKS = f"SELECT ('{LATE_LOCK_TEXT}, backend ' || pg_backend_pid())::int WHERE {HAS_LATE_LOCK}"
+# After the name in the marker of MariaDB and MySQL, it says that the commit request follows at once.
+MYSQL_PROMPT = " "
 
 
 @dataclass(frozen=True)
@@ -59,7 +62,7 @@ def postgres(visit: Terms) -> Sql:
     locks = [POSTGRES_TIMEOUT_FOR_LOCK, *visit.lock, NOTE_LOCKS] if visit.lock else []
     name = f"triumvir/{visit.participant}/{visit.txn}" + f"/{PROMPT}" * visit.is_prompt
     first = [*isolation(visit), *locks, guard(visit), timeouts(visit)]
-    return Sql(first, [close, CHECK_LOCKS, f"PREPARE TRANSACTION '{name}'"], ["ROLLBACK"])
+    return Sql(first, [close, f"PREPARE TRANSACTION '{name}'"], ["ROLLBACK"])
 
 
 def guard_name(visit: Terms) -> str:
@@ -88,8 +91,8 @@ def mysql(visit: Terms) -> Sql:
     xid = f"'{visit.txn}','{visit.participant}',{XA_FORMAT}"
     if visit.lock:
         raise ValueError("`lock` is for PostgreSQL: MariaDB and MySQL allow no LOCK TABLES in an XA transaction")
-    # A space after the name says that the commit request follows at once. The column has 40 characters.
-    name = visit.participant + " " * (visit.is_prompt and len(visit.participant) < 40)
+    # The column has 40 characters.
+    name = visit.participant + MYSQL_PROMPT * (visit.is_prompt and len(visit.participant) < 40)
     marker = (
         "INSERT INTO triumvir_branch (participant, txn, connection) "
         f"VALUES ('{name}', '{visit.txn}', /*M! -connection_id() + */ 0)"

@@ -8,6 +8,7 @@ from typing import Any
 
 from ..attempts import MYSQL_DRIVERS
 from ..drivers.branch import first_value
+from ..drivers.postgres import is_idle
 from ..steps import Steps
 from .block import Block
 from .driver import Driver, needs_begin
@@ -78,32 +79,44 @@ class Psycopg(Bare):
 
     kind = "postgres"
     follows_server = True
-    was_autocommit = False
+
+    def __init__(self, connection: Any, give_back: Callable[[], Any]) -> None:
+        super().__init__(connection, give_back)
+        self.was_autocommit, self.is_new = connection.autocommit, True
 
     def begin(self) -> Any:
         # Then the library begins, with the connection's isolation level.
-        self.was_autocommit = self.connection.autocommit
-        return self.set_autocommit(False) if self.was_autocommit else None
+        return self.set_autocommit(False)
 
     def execute(self, statement: str) -> Steps[str | None]:
         # Past the application's `row_factory`.
         result = (yield self.connection.execute(statement, prepare=False)).pgresult
         return first_value([result.get_value(0, 0)] if result and result.ntuples and result.nfields else None)
 
-    def execute_all(self, statements: Sequence[str]) -> Any:
-        # A pipeline takes one command at a time.
-        is_pipeline = self.connection.pgconn.pipeline_status
-        return super().execute_all(statements) if is_pipeline else self.execute("; ".join(statements))
+    def execute_all(self, statements: Sequence[str]) -> Steps[None]:
+        connection, is_first, self.is_new = self.connection, self.is_new, False
+        if connection.pgconn.pipeline_status:
+            # A pipeline takes one command at a time.
+            yield from super().execute_all(statements)
+            return
+        settings = (connection.isolation_level, connection.read_only, connection.deferrable)
+        if is_first and is_idle(connection) and settings == (None, None, None):
+            # The library's BEGIN would take a round trip of its own.
+            yield self.set_autocommit(True)
+            statements = ["BEGIN", *statements]
+        yield connection.execute("; ".join(statements), prepare=False)
 
     def rollback(self) -> Steps[None]:
         yield self.connection.rollback()
-        yield self.set_autocommit(True) if self.was_autocommit else None
+        yield self.set_autocommit(self.was_autocommit)
 
     def commit(self) -> Steps[None]:
         yield self.connection.commit()
         yield from self.rollback()
 
     def set_autocommit(self, value: bool) -> Any:
+        if self.connection.autocommit == value:
+            return None
         method = getattr(self.connection, "set_autocommit", None)
         return method(value) if method else setattr(self.connection, "autocommit", value)
 

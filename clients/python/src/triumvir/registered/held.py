@@ -14,7 +14,8 @@ from ..drivers.branch import ALREADY_OPEN, mistake_behind
 from ..drivers.inbox import claim
 from ..drivers.mysql import NOTHING_LEFT
 from ..drivers.postgres import is_idle
-from ..errors import NotPrepared
+from ..errors import Error, NotPrepared
+from ..exchange import ABORT_PATIENCE
 from ..steps import SHIELD_SECONDS, Pause, Steps, Together, result_of
 from ..transaction import State
 from ..visit import Terms
@@ -47,6 +48,11 @@ class Held:
         """Whoever has it may use the connection."""
         self.was_idle, self.has_started, self.has_ended = True, False, False
         self.must_close = False
+        """Whether the session must end after the PREPARE."""
+        self.is_reset = self.is_spent = False
+        """Whether the library's transaction has ended, and whether the connection may not be used again."""
+        self.is_abandoned = self.is_forsaken = False
+        """Whether the transaction has failed, and whether it has then stopped waiting for the connection."""
 
     def take_turn(self, seconds: float = float("inf")) -> Steps[bool]:
         until = time.monotonic() + seconds
@@ -74,7 +80,7 @@ class Held:
         except Exception:
             if self.has_ended:
                 # The transaction has not waited for this connection.
-                yield from self.let_go(is_prepared=False)
+                yield from self.let_go()
             raise
         finally:
             self.turn.release()
@@ -128,9 +134,12 @@ class Held:
             raise
 
     def prepare(self) -> Steps[None]:
+        """It may run in another thread or task. Afterwards, the caller gives the connection back."""
         yield from self.take_turn()
         is_prepared = False
         try:
+            if self.is_abandoned:
+                raise NotPrepared(f"{self.visit.participant}: the transaction has failed before its PREPARE")
             self.watch.check_whole()
             self.has_ended = True
             self.visit.preparing()
@@ -139,50 +148,68 @@ class Held:
             is_prepared = True
         finally:
             try:
-                yield from self.let_go(is_prepared=is_prepared)
+                yield from self.reset(is_prepared=is_prepared)
+                if self.is_abandoned:
+                    yield from self.give_back()
             finally:
                 self.turn.release()
+        if self.is_forsaken and not self.state.is_foreign:
+            # The abort has overtaken this PREPARE, or was never sent.
+            with suppress(Error):
+                yield from self.state.cluster.abort(self.visit.txn, self.state.prepared, ABORT_PATIENCE)
 
     def last(self) -> list[str]:
         assert self.driver
         if self.kind != "postgres":
             return self.sql.last
-        may_be_late = self.watch.has_late_lock or not self.driver.shows_statements
-        last = [one for one in self.sql.last if may_be_late or one != sql.CHECK_LOCKS]
-        return [*self.watch.guard(), *last, *["BEGIN"] * (not self.driver.follows_server)]
+        checks = [sql.CHECK_LOCKS] * (self.watch.has_late_lock or not self.driver.shows_statements)
+        close, prepare = self.sql.last
+        return [*self.watch.guard(), close, *checks, prepare, *["BEGIN"] * (not self.driver.follows_server)]
 
     def abandon(self) -> Steps[None]:
         """Rolls back. If a statement of a task that was left behind does not end, it closes the connection."""
-        self.has_ended = True
+        self.has_ended = self.is_abandoned = True
         has_turn = False
         try:
             has_turn = yield from self.take_turn(SHIELD_SECONDS / 2)
         finally:
+            self.is_forsaken = not has_turn
             try:
-                yield from self.let_go(is_prepared=False, is_busy=not has_turn)
+                if has_turn:
+                    yield from self.let_go()
+                # A PREPARE that is still running gives its connection back itself.
+                elif self.visit.participant not in self.state.prepared:
+                    self.is_spent = True
+                    yield from self.give_back()
             finally:
                 if has_turn:
                     self.turn.release()
 
-    def let_go(self, *, is_prepared: bool, is_busy: bool = False) -> Steps[None]:
-        """Ends the branch on the connection, and gives that back."""
-        if not (driver := self.driver) or (is_busy and self.visit.participant in self.state.prepared):
+    def let_go(self) -> Steps[None]:
+        try:
+            yield from self.reset(is_prepared=False)
+        finally:
+            yield from self.give_back()
+
+    def reset(self, *, is_prepared: bool) -> Steps[None]:
+        """Ends the branch on the connection."""
+        if not (driver := self.driver) or self.is_reset:
             return
         # MariaDB lets others commit the branch only after its session has ended. A SET would outlast the branch.
-        close = is_busy or (self.must_close and is_prepared) or self.watch.has_changed_session
-        try:
-            if self.kind == "mariadb" and not (is_prepared or is_busy):
+        close = (self.must_close and is_prepared) or self.watch.has_changed_session
+        self.is_reset = self.is_spent = True
+        with suppress(Exception):
+            if self.kind == "mariadb" and not is_prepared:
                 yield from self.roll_back_xa()
-            if not (is_busy or (close and is_prepared)):
+            if not (close and is_prepared):
                 yield from result_of(driver.rollback())
-        except BaseException as error:
-            close = True
-            if not isinstance(error, Exception):
-                raise
-        finally:
-            self.driver = None
+            self.is_spent = close
+
+    def give_back(self) -> Steps[None]:
+        driver, self.driver = self.driver, None
+        if driver:
             with suppress(Exception):
-                yield from result_of(driver.release(close))
+                yield from result_of(driver.release(self.is_spent))
 
     def roll_back_xa(self) -> Steps[None]:
         if not self.sql.rollback:
@@ -217,6 +244,9 @@ def prepare_all(state: State) -> Steps[None]:
         for held in branches:
             yield from held.prepare()
     for held in branches:
+        # Here, because what has lent the connection may be bound to this thread or task.
+        if not held.visit.is_fake:
+            yield from held.give_back()
         held.visit.transaction.parts[held.visit.participant] = held.visit.part(held.kind)
 
 
@@ -225,7 +255,7 @@ def abandon_all(state: State) -> Steps[None]:
     # From now on, each refuses statements. An interruption must not leave the others with their connections.
     interruption = None
     for held in branches:
-        held.has_ended = True
+        held.has_ended = held.is_abandoned = True
     for held in branches:
         try:
             yield from held.abandon()

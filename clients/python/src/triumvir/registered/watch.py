@@ -28,6 +28,7 @@ OVERLAP = (
     "a rollback to a savepoint would also roll back the work of another thread or task. Let blocks at one database "
     "that use savepoints or inner transactions run one after the other"
 )
+AUTOCOMMIT = "autocommit was switched on inside the block, so this statement would commit by itself"
 ISOLATION = "an inner transaction cannot have its own isolation level: give `isolation` to the first block"
 # What a server answers to NOWAIT.
 NOT_AVAILABLE = ("55P03", 1205, 3572)
@@ -85,7 +86,8 @@ class Watch:
         if kind == "rollback":
             # No error yet: the application may be about to raise its own.
             self.note(ROLLED_BACK)
-            return text if self.held.kind == "postgres" else self.idle()
+            # In a new transaction, a statement that the package does not see cannot commit by itself.
+            return "ROLLBACK AND CHAIN" if self.held.kind == "postgres" else self.idle()
         if kind == "forbidden" or (kind == "commit" and not point):
             self.refuse(FORBIDDEN if kind == "forbidden" else COMMITTED)
         self.check_whole()
@@ -110,8 +112,7 @@ class Watch:
         self.has_changed_session |= statement.changes_session
         if held.kind != "postgres":
             return
-        if self.is_guarded and held.driver and is_idle(held.driver.connection):
-            self.refuse(ROLLED_BACK)
+        self.check_in_transaction()
         if self.has_snapshot:
             self.has_late_lock |= statement.has_lock
         elif statement.has_lock and not self.has_early_lock:
@@ -123,6 +124,15 @@ class Watch:
             self.has_snapshot = True
         elif (statement.kind == "work" or self.has_snapshot) and (guard := self.guard()):
             yield from self.own(*guard)
+
+    def check_in_transaction(self) -> None:
+        """psycopg begins only with the first statement. Until then, the application could switch on autocommit."""
+        connection = self.held.driver and self.held.driver.connection
+        if self.held.kind == "postgres" and is_idle(connection):
+            if self.is_guarded:
+                self.refuse(ROLLED_BACK)
+            if getattr(connection, "autocommit", False) is True:
+                self.refuse(AUTOCOMMIT)
 
     def guard(self) -> list[str]:
         """The statements that are still needed for it."""
@@ -136,6 +146,7 @@ class Watch:
     def touch(self) -> None:
         """Before work that the library sends later, such as COPY."""
         self.check()
+        self.check_in_transaction()
         self.savepoints.note_statement()
         self.has_snapshot = True
 
