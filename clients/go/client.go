@@ -65,6 +65,7 @@ type Client struct {
 	cluster   atomic.Pointer[string] // what all its replicas call it. Older ones do not say
 	drivers   map[string]Driver
 	databases sync.Map // those that were up at the last question
+	demands   sync.Map // see demandsAt
 	aborts    abortCounts
 	hedge     time.Duration
 }
@@ -119,14 +120,16 @@ func (c *Client) Transact(ctx context.Context, work Work) error {
 	}
 	until, first := time.Now().Add(c.config.Patience), ""
 	var pause backoff
+	var wanted map[string]Driver
 	for isPrompt := true; ; {
 		id, err := c.newID(ctx)
 		first = cmp.Or(first, id)
 		t := c.newTransaction(ctx, id, first)
-		if t.isPrompt = isPrompt; err == nil {
+		if t.isPrompt, t.isRetried = isPrompt, time.Now().Add(briefWait).Before(until); err == nil {
+			t.reserve(ctx, wanted)
 			err = t.run(ctx, work)
 		}
-		isPrompt = t.isPrompt
+		isPrompt, wanted = t.isPrompt, t.wanted(wanted)
 		if err == nil || ctx.Err() != nil || time.Now().After(until) || !t.mayRetry(err) {
 			return err
 		}

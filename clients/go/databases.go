@@ -4,20 +4,14 @@ import (
 	"cmp"
 	"context"
 	"database/sql/driver"
-	"errors"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"reflect"
 	"slices"
 	"sync"
-	"time"
 
 	"triumvir.dev/triumvir/internal/branch"
 )
-
-// A transaction with several databases waits at least this long for a connection, and at most twice as long.
-const poolTimeout = 2500 * time.Millisecond
 
 func driversOf(databases map[string]any) (map[string]Driver, error) {
 	drivers, names := map[string]Driver{}, map[Driver]string{}
@@ -129,6 +123,8 @@ func (t *Transaction) branchFor(ctx context.Context, b *block, options []BlockOp
 			return err
 		}
 		shared = branch.Share(&b.Branch, func(ctx context.Context) (branch.Session, error) { return t.acquire(ctx, b.Participant, d) })
+		shared.Conflict = func(text string) error { return conflictf("%s", text) }
+		t.want(b.Participant, d)
 		t.branches[b.Participant], isNew = shared, true
 		return nil
 	})
@@ -149,32 +145,6 @@ func (t *Transaction) branchFor(ctx context.Context, b *block, options []BlockOp
 	}()
 	err = errInterrupted
 	return shared, t.begin(ctx, &b.Branch, &shared.Plain)
-}
-
-// acquire does not wait for ever while the transaction uses another database. Transactions that enter two in opposite
-// orders can each hold what the other needs.
-func (t *Transaction) acquire(ctx context.Context, participant string, d Driver) (Conn, error) {
-	dry := refusedf("%s: the pool has no free connection, while this transaction holds one of another database. Enter "+
-		"the databases in the same order everywhere, or enlarge the pools", participant)
-	dry.isConflict = true
-	limited, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	var watch func()
-	watch = func() {
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		if len(t.branches) > 1 {
-			cancel(dry)
-		} else if limited.Err() == nil {
-			time.AfterFunc(poolTimeout, watch)
-		}
-	}
-	defer time.AfterFunc(poolTimeout+rand.N(poolTimeout), watch).Stop()
-	conn, err := d.Acquire(limited)
-	if err != nil && errors.Is(context.Cause(limited), dry) {
-		return nil, dry
-	}
-	return conn, err
 }
 
 // seal ends the work in the registered databases, and adds their parts. It needs the lock.

@@ -63,9 +63,10 @@ func (t *Transaction) nameOf(d Driver) string {
 // must not call the application. Its error fails the transaction, unless a rollback to a savepoint follows.
 //
 // Run refuses a stray COMMIT or ROLLBACK. For BEGIN, its COMMIT or ROLLBACK, and savepoints, it sends statements of its
-// own, and does not call send.
-func (h *Handle) Run(ctx context.Context, statement string, send func(context.Context, Conn) error) error {
-	return h.shared.Run(ctx, h.point, statement, func() error { return send(Independent(ctx), h.shared.Plain.Session) })
+// own, and does not call send. It reads the statement's args only to find the name of a setting in set_config. After
+// the Commit or Rollback of its handle, it returns [sql.ErrTxDone].
+func (h *Handle) Run(ctx context.Context, statement string, send func(context.Context, Conn) error, args ...any) error {
+	return h.shared.Run(ctx, h.point, statement, args, func() error { return send(Independent(ctx), h.shared.Plain.Session) })
 }
 
 // Use calls f while no statement runs, for state of the connection that is not safe for concurrent use.
@@ -74,8 +75,11 @@ func (h *Handle) Use(f func(Conn) error) error {
 }
 
 // Begin makes a savepoint for a transaction of the library, and returns the handle for its statements.
-func (h *Handle) Begin(ctx context.Context) (*Handle, error) {
-	point, err := h.shared.Begin(ctx, h.point)
+func (h *Handle) Begin(ctx context.Context) (*Handle, error) { return h.begin(ctx, nil) }
+
+// begin is Begin for a transaction that is rolled back when expiry is closed.
+func (h *Handle) begin(ctx context.Context, expiry <-chan struct{}) (*Handle, error) {
+	point, err := h.shared.Begin(ctx, h.point, expiry)
 	if err != nil {
 		return nil, err
 	}

@@ -89,6 +89,12 @@ func refusedf(format string, args ...any) *RefusedError {
 	return &RefusedError{Reason: text, message: text}
 }
 
+func conflictf(format string, args ...any) error {
+	conflict := refusedf(format, args...)
+	conflict.isConflict = true
+	return conflict
+}
+
 func mistakef(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", ErrNotPrepared, fmt.Errorf(format, args...))
 }

@@ -47,9 +47,7 @@ func (t *Transaction) claim(ctx context.Context, b *branch.Branch) error {
 			return err
 		}
 		if time.Now().After(until) {
-			conflict := refusedf("%s: another transaction still works on the message %s", b.Participant, b.Message.ID)
-			conflict.isConflict = true
-			return conflict
+			return conflictf("%s: another transaction still works on the message %s", b.Participant, b.Message.ID)
 		}
 		switch holder, err := b.Holder(ctx); {
 		case err != nil:

@@ -161,6 +161,13 @@ func (r *replicas) failed(replica string, silence *noAnswer) {
 	}
 }
 
+// isSearching reports whether the addresses may yet turn out to be the gRPC ports.
+func (r *replicas) isSearching() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return !r.hasAnswered && r.above != nil
+}
+
 // advice says what to check if no replica answers.
 func (r *replicas) advice() string {
 	r.mu.Lock()

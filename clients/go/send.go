@@ -36,7 +36,11 @@ type sending struct {
 func (c *Client) send(ctx context.Context, e *exchange) (*answer, error) {
 	s := &sending{exchange: e, client: c, idle: c.replicas.order(), open: map[int]string{}}
 	s.replies = make(chan reply, len(s.idle))
-	until, level, pause := time.Now().Add(e.patience), slog.LevelWarn, backoff{most: roundPause}
+	began := time.Now()
+	until, level, pause := began.Add(e.patience), slog.LevelWarn, backoff{most: roundPause}
+	if c.replicas.isSearching() {
+		level = slog.LevelDebug
+	}
 	due := s.askNext(ctx)
 	for failures := 0; ctx.Err() == nil; {
 		select {
@@ -73,10 +77,11 @@ func (c *Client) send(ctx context.Context, e *exchange) (*answer, error) {
 			}
 		}
 	}
-	if ctx.Err() == context.DeadlineExceeded {
-		// With short deadlines, each call would otherwise go to the same hung replica.
+	if ctx.Err() == context.DeadlineExceeded || time.Since(began) > e.wait+c.hedge/5 {
+		// With impatient callers, each call would otherwise go to the same hung replica.
 		for _, replica := range s.open {
-			c.replicas.failed(replica, &noAnswer{wasSent: true})
+			c.replicas.overtaken(replica)
+			c.replicas.failed(replica, nil)
 		}
 	}
 	s.giveUp()

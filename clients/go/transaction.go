@@ -40,6 +40,7 @@ type Transaction struct {
 	stepTimeout      time.Duration // if it is an attempt at a step of a saga
 	isCall           bool          // whether that step is a call
 	isPrompt         bool          // whether its branches tell the cluster that the commit request follows at once
+	isRetried        bool          // whether another attempt follows a conflict
 	ended            chan struct{}
 
 	// Only the goroutine that commits uses these.
@@ -53,6 +54,7 @@ type Transaction struct {
 	alreadyDone error    // what its own Once has found
 	leak        error    // why work may have been committed outside of it
 	wasLost     bool     // whether a database connection has failed
+	ranDry      bool     // whether it has stopped waiting for a pool
 	results     json.RawMessage
 	goroutines  []goroutine // of Go
 	firstError  error       // of the work or of those
@@ -66,13 +68,15 @@ type Transaction struct {
 	once      *branch.Branch            // the block with Once
 	drivers   map[string]Driver         // those of its client, and of nested calls
 	branches  map[string]*branch.Shared // in the registered databases
-	expected  []string                  // the databases that it must enter
+	demands   map[string]*demand
+	expected  []string // the databases that it must enter
 }
 
 func (c *Client) newTransaction(ctx context.Context, id, firstAttempt string) *Transaction {
 	return &Transaction{
 		client: c, id: id, firstAttempt: firstAttempt, outer: innermost(ctx),
 		ended: make(chan struct{}), parts: map[string]fields{}, drivers: c.drivers, branches: map[string]*branch.Shared{},
+		demands: map[string]*demand{},
 	}
 }
 
@@ -215,6 +219,18 @@ func (t *Transaction) end(ctx context.Context, as phase, results json.RawMessage
 			t.mu.Unlock()
 		}
 	}
+	t.dropDemands()
+}
+
+// isSpoiled reports whether a registered database has ended the attempt for a transient reason. Whatever the work has
+// returned afterwards may only be a consequence.
+func (t *Transaction) isSpoiled() bool {
+	for _, shared := range t.branches {
+		if errors.Is(shared.Mistake(), ErrConflict) || shared.IsCutOff() {
+			return true
+		}
+	}
+	return false
 }
 
 func (t *Transaction) mayRetry(err error) bool {
@@ -230,5 +246,5 @@ func (t *Transaction) mayRetry(err error) bool {
 	for _, shared := range t.branches {
 		isTransient = isTransient && !shared.IsNowait(err)
 	}
-	return errors.Is(err, ErrConflict) || down(err) != nil || isTransient || retryOn != nil && retryOn(err)
+	return errors.Is(err, ErrConflict) || t.isSpoiled() || down(err) != nil || isTransient || retryOn != nil && retryOn(err)
 }

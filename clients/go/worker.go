@@ -136,7 +136,7 @@ func (t *Transaction) release(err error) map[string]string {
 	how := "error"
 	if refused := as[*RefusedError](err); leak != nil || refused != nil && refused.Word == "not-prepared" {
 		how, err = "stuck", fmt.Errorf("work may be committed outside the transaction: %w", cmp.Or(leak, err))
-	} else if undoesSaga(err) {
+	} else if undoesSaga(err) && !t.isSpoiled() {
 		how = "refused"
 	}
 	why := strings.Join(strings.FieldsFunc(fmt.Sprintf("%.1000v", err), unicode.IsControl), " ")

@@ -68,7 +68,7 @@ func (r *router) BeginTx(ctx context.Context, options driver.TxOptions) (driver.
 		return nil, err
 	}
 	if handle != nil {
-		r.savepoint, err = handle.Begin(ctx)
+		r.savepoint, err = handle.begin(ctx, ctx.Done())
 	} else if err = r.hold(ctx); err == nil {
 		r.tx, err = r.held.BeginTx(ctx, &sql.TxOptions{Isolation: level, ReadOnly: options.ReadOnly})
 	}
@@ -107,7 +107,7 @@ type send = func(context.Context, sqlproxy.Runner) error
 
 func outside(runner sqlproxy.Runner) sqlproxy.Route {
 	return sqlproxy.Route{
-		Run:     func(ctx context.Context, _ string, send send) error { return send(ctx, runner) },
+		Run:     func(ctx context.Context, _ string, send send, _ ...any) error { return send(ctx, runner) },
 		Observe: func(err error) error { return err },
 	}
 }
@@ -115,8 +115,8 @@ func outside(runner sqlproxy.Runner) sqlproxy.Route {
 func inside(handle *Handle) sqlproxy.Route {
 	return sqlproxy.Route{
 		IsShared: true,
-		Run: func(ctx context.Context, text string, send send) error {
-			return handle.Run(ctx, text, func(ctx context.Context, conn Conn) error { return send(ctx, conn.(branch.Held).Conn) })
+		Run: func(ctx context.Context, text string, send send, args ...any) error {
+			return handle.Run(ctx, text, func(ctx context.Context, conn Conn) error { return send(ctx, conn.(branch.Held).Conn) }, args...)
 		},
 		Observe: func(err error) error {
 			if err == nil {

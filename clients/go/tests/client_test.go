@@ -1,10 +1,12 @@
 package tests
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -20,6 +22,7 @@ import (
 	"time"
 
 	"triumvir.dev/triumvir"
+	"triumvir.dev/triumvir/internal/tuning"
 )
 
 func putKey(_ Context, txn *Transaction) error {
@@ -144,7 +147,28 @@ func TestSettings(t *testing.T) {
 
 	t.Setenv("REPLICAS", "3")
 	t.Setenv("TRIUMVIR_REPLICAS", fmt.Sprint("127.0.0.1:", netip.MustParseAddrPort(cluster.Replicas[0]).Port()-100))
-	ok(t, must(triumvir.New(triumvir.Config{})).Transact(t.Context(), putKey))
+	var warnings strings.Builder
+	searching := must(triumvir.New(triumvir.Config{Logger: slog.New(slog.NewTextHandler(&warnings, nil))}))
+	ok(t, searching.Transact(t.Context(), putKey))
+	equal(t, strings.Contains(warnings.String(), "malformed"), false)
+}
+
+func TestCallersWhoGiveUpBeforeASecondReplicaIsAsked(t *testing.T) {
+	var asked atomic.Int32
+	silent := gateway(t, func(p passage) (int, string) { asked.Add(1); <-p.Context().Done(); return 0, "" })
+	t.Setenv("TRIUMVIR_REPLICAS", silent+","+gateway(t, passage.forward))
+	defer func(hedge time.Duration) { tuning.Hedge = hedge }(tuning.Hedge)
+	tuning.Hedge = time.Hour
+	impatient := must(triumvir.New(triumvir.Config{}))
+	for wait := 50 * time.Millisecond; asked.Load() == 0 && wait < time.Minute; wait *= 2 {
+		impatient = must(triumvir.New(triumvir.Config{}))
+		ctx, cancel := context.WithTimeout(t.Context(), wait)
+		fails(t, impatient.Transact(ctx, putKey), context.DeadlineExceeded, "")
+		cancel()
+	}
+	before := asked.Load()
+	ok(t, impatient.Transact(t.Context(), putKey))
+	equal(t, asked.Load(), before)
 }
 
 func run(t *testing.T, program string, args ...string) string {

@@ -232,12 +232,7 @@ func TestRegistered16Retries(t *testing.T) {
 		}
 
 		s.commits(first(func(ctx Context, _ *Transaction) error {
-			var session string
-			ok(t, s.orders.Ask(ctx, either("select pg_backend_pid()::text", "select connection_id()"), &session))
-			execute("orders", fmt.Sprintf(either("select pg_terminate_backend(%s)", "kill %s"), session))
-			until(t, "the session is gone", func() bool {
-				return !hasRow("orders", either("select from pg_stat_activity where pid = ", "select 1 from information_schema.processlist where id = ")+session)
-			})
+			s.cut(ctx, s.orders.Handle)
 			return s.orders.Write(ctx, math.MaxInt32)
 		}))
 	})

@@ -206,22 +206,42 @@ func TestTheErrorOfAnotherSocketIsNotRetried(t *testing.T) {
 }
 
 func TestPoolsThatRunDry(t *testing.T) {
-	onlyWithPostgres(t)
-	s := plainShop(t)
-	var requests errgroup.Group
-	var holding sync.WaitGroup
-	holding.Add(2)
-	for _, order := range [][]Handle{{s.orders.Handle, s.stock.Handle}, {s.stock.Handle, s.orders.Handle}} {
-		r, holds := newRow(), sync.OnceFunc(holding.Done)
-		defer r.isEverywhere(t)
-		requests.Go(func() error {
-			return s.Transact(t.Context(), func(ctx Context, _ *Transaction) error {
-				err := order[0].Write(ctx, r.n())
-				holds()
-				holding.Wait()
-				return cmp.Or(err, order[1].Write(ctx, r.n()))
+	eachDriver(t, func(t *testing.T, s *shop) {
+		var requests errgroup.Group
+		var holding sync.WaitGroup
+		holding.Add(2)
+		for _, order := range [][]Handle{{s.orders.Handle, s.stock.Handle}, {s.stock.Handle, s.orders.Handle}} {
+			r, holds := newRow(), sync.OnceFunc(holding.Done)
+			defer r.isEverywhere(t)
+			requests.Go(func() error {
+				return s.Transact(t.Context(), func(ctx Context, _ *Transaction) error {
+					err := order[0].Write(ctx, r.n())
+					holds()
+					holding.Wait()
+					if cmp.Or(err, order[1].Write(ctx, r.n())) != nil {
+						return errOutOfStock // As a handler does that turns each error into a status.
+					}
+					return nil
+				})
 			})
-		})
+		}
+		ok(t, requests.Wait())
+	})
+}
+
+func TestARetryTakesItsConnectionsFirst(t *testing.T) {
+	s, below := plainShop(t), map[string]*sql.DB{}
+	for name, db := range s.config().Databases {
+		below[name] = db.(*sql.DB).Driver().(interface{ Unwrap() *sql.DB }).Unwrap()
 	}
-	ok(t, requests.Wait())
+	held, attempts := must(below["orders"].Conn(t.Context())), 0
+	ok(t, s.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
+		if attempts++; attempts == 1 {
+			defer held.Close()
+			return s.order(newRow(), nil)(ctx, txn)
+		}
+		equal(t, below["orders"].Stats().InUse+below["stock"].Stats().InUse, 2)
+		return s.stock.Write(ctx, newRow().n())
+	}))
+	equal(t, below["orders"].Stats().InUse+below["stock"].Stats().InUse, 0)
 }

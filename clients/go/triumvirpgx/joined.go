@@ -20,24 +20,31 @@ var errBare = fmt.Errorf("%w: the connection of a registered database is shared.
 // joined is a pgx.Tx in the branch of a registered pool.
 type joined struct{ handle *triumvir.Handle }
 
-func run[T any](ctx context.Context, j *joined, sql string, send func(context.Context, *pgx.Conn) (T, error)) (result T, err error) {
+func run[T any](
+	ctx context.Context, j *joined, sql string, send func(context.Context, *pgx.Conn) (T, error), args ...any,
+) (result T, err error) {
+	if len(args) > 0 {
+		if _, isOption := args[0].(pgx.QueryExecMode); isOption {
+			args = args[1:]
+		}
+	}
 	err = j.handle.Run(ctx, sql, func(ctx context.Context, conn triumvir.Conn) (err error) {
 		result, err = send(ctx, conn.(session).conn)
 		return err
-	})
-	return result, err
+	}, args...)
+	return result, asPgx(err)
 }
 
 func (j *joined) Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error) {
 	return run(ctx, j, sql, func(ctx context.Context, conn *pgx.Conn) (pgconn.CommandTag, error) {
 		return conn.Exec(ctx, sql, args...)
-	})
+	}, args...)
 }
 
 func (j *joined) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
 	rows, err := run(ctx, j, sql, func(ctx context.Context, conn *pgx.Conn) (*storedRows, error) {
 		return j.store(conn.Query(ctx, sql, args...))
-	})
+	}, args...)
 	return cmp.Or(rows, &storedRows{err: err}), err
 }
 
@@ -107,7 +114,7 @@ func (j *joined) Prepare(ctx context.Context, name, sql string) (*pgconn.Stateme
 func (j *joined) Begin(ctx context.Context) (pgx.Tx, error) {
 	handle, err := j.handle.Begin(ctx)
 	if err != nil {
-		return nil, err
+		return nil, asPgx(err)
 	}
 	return &joined{handle}, nil
 }

@@ -118,14 +118,20 @@ func (b *Branch) interrupted(ctx context.Context, err error) error {
 	return err
 }
 
+// outlasting returns a context that ends a while after ctx. Drivers close a connection to interrupt a statement.
+func outlasting(ctx context.Context) (context.Context, context.CancelFunc) {
+	if ctx.Done() == nil {
+		return ctx, func() {}
+	}
+	later, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(CleanUp, cancel) })
+	return later, func() { stop(); cancel() }
+}
+
 // Prepare outlasts ctx for a while. Otherwise the abort could overtake it, and the rows would stay locked.
 func (b *Branch) Prepare(ctx context.Context) error {
-	if ctx.Done() != nil {
-		later, cancel := context.WithCancel(context.WithoutCancel(ctx))
-		defer cancel()
-		defer context.AfterFunc(ctx, func() { time.AfterFunc(CleanUp, cancel) })()
-		ctx = later
-	}
+	ctx, cancel := outlasting(ctx)
+	defer cancel()
 	err := b.prepare(ctx)
 	if sqlState(err) == "34000" {
 		return b.FoundEnded()

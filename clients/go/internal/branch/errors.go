@@ -38,11 +38,17 @@ const (
 	mixed    = "a rollback to a savepoint would also undo statements from outside its block or its Tx. Run them before or after it"
 	lateLock = "LOCK TABLE comes after Once or a savepoint has taken the snapshot, so this isolation level would read old " +
 		"data. Use read committed, or give Once to another database"
-	foreignStmt = "Tx.Stmt cannot take a statement that was prepared outside the block. Use Tx.Prepare, or sqlc's New(tx)"
+	// It names no code: a loop that looks for one would never end.
+	spoiled = "a conflict with another transaction has ended this attempt, and only a new one can succeed. Return this error"
+	cutOff  = "the end of a context has interrupted a statement. That has cost the connection, and all savepoints with it. " +
+		"To go on after a slow statement, let the server time it out"
+	foreignSetting = "an inner transaction has set %s, and a statement from outside its Tx would get that, too. Run it before or after"
+	foreignStmt    = "Tx.Stmt cannot take a statement that was prepared outside the block. Use Tx.Prepare, or sqlc's New(tx)"
 )
 
 // The errors of MariaDB and MySQL.
 const (
+	myChanged     = 1020
 	myDuplicate   = 1062
 	myDenied      = 1142
 	myNoTable     = 1146
@@ -57,7 +63,7 @@ var (
 	// or stops, and a lock timeout.
 	transientStates = regexp.MustCompile("^(08|40|53|57P0[123]|55P03)")
 	// The same in MariaDB and MySQL, where most errors have only the SQLSTATE HY000.
-	transientNumbers = []int{1020, 1040, 1053, myLockTimeout, myDeadlock, 1402, 1613, 1614, 1927, 3572, 4031}
+	transientNumbers = []int{myChanged, 1040, 1053, myLockTimeout, myDeadlock, 1402, 1613, 1614, 1927, 3572, 4031}
 	// A lock was not free at once.
 	lockRefusals = []int{myLockTimeout, 3572}
 	// The user lacks a privilege.
@@ -82,6 +88,12 @@ func Transient(err error, wasLost bool) bool {
 		return isNetwork || err == driver.ErrBadConn || err == sql.ErrConnDone || err == io.EOF || err == io.ErrUnexpectedEOF ||
 			err.Error() == "invalid connection" || err.Error() == "conn closed"
 	})
+}
+
+// spoils reports whether no rollback to a savepoint can cure err: the snapshot stays, or the whole transaction is gone.
+func spoils(err error) bool {
+	number := mysqlNumber(err)
+	return sqlState(err) == "40001" || number == myDeadlock || number == myChanged
 }
 
 func sqlState(err error) string {

@@ -110,11 +110,15 @@ func (m *mysql) prepare(ctx context.Context) error {
 	}
 	marker := fmt.Sprintf("INSERT INTO triumvir_branch (participant, txn, connection) "+
 		"VALUES ('%s', '%s', /*M! -connection_id() + */ 0)", name, m.Txn)
-	if err := m.exec(ctx, marker, mysqlRestore, m.xa("END"), m.xa("PREPARE")); err != nil {
+	// MariaDB lets others commit the branch only after its session has ended.
+	keep, statements := m.server == "mysql", []string{marker}
+	if keep {
+		statements = append(statements, mysqlRestore)
+	}
+	if err := m.exec(ctx, append(statements, m.xa("END"), m.xa("PREPARE"))...); err != nil {
 		return err
 	}
-	// MariaDB lets others commit the branch only after its session has ended.
-	m.release(m.server == "mysql")
+	m.release(keep)
 	return nil
 }
 

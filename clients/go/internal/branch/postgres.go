@@ -69,11 +69,16 @@ func (p postgres) begin(ctx context.Context) error {
 // askIdentity lets the server compare. For a query, some drivers prepare a statement, which fails behind a pooler.
 func (p postgres) askIdentity(ctx context.Context, query string) (string, error) {
 	value := p.Database.Identity.Value
-	isSame, err := p.hasRow(ctx, fmt.Sprintf("SELECT 1 WHERE (%s) = convert_from(decode('%x', 'hex'), 'UTF8')", query, value))
+	isSame, err := p.hasRow(ctx, fmt.Sprintf("SELECT 1 WHERE (%s) = %s", query, literal(value)))
 	if isSame || err != nil {
 		return value, err
 	}
 	return p.conn.Ask(ctx, query)
+}
+
+// literal does not depend on how the session reads quotes.
+func literal(text string) string {
+	return fmt.Sprintf("convert_from(decode('%x', 'hex'), 'UTF8')", text)
 }
 
 func (p postgres) level(ctx context.Context) (string, error) {

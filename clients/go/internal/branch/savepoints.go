@@ -22,6 +22,9 @@ func originOf(ctx context.Context, via *Point) origin {
 	return origin{strand: strandOf(ctx)}
 }
 
+// hasEnded reports whether its handle is committed or rolled back.
+func (o origin) hasEnded() bool { return o.via != nil && (o.via.isDone || o.via.hasEnded()) }
+
 func (o origin) isVia(point *Point) bool {
 	return o.via == point || o.via != nil && o.via.isVia(point)
 }
@@ -42,12 +45,24 @@ type Point struct {
 	name string // the application's
 	born int64
 
+	expiry   <-chan struct{} // if it is closed, database/sql rolls back in a goroutine, for which nobody can wait
+	settings []setting
+
 	isMixed      bool // whether others have used the branch since
 	isDone       bool // it stays in the server until all later ones are done, too
 	wasUnguarded bool
 }
 
 func (p *Point) label() string { return fmt.Sprint("triumvir_", p.born) }
+
+func (p *Point) isExpired() bool {
+	select {
+	case <-p.expiry:
+		return true
+	default:
+		return false
+	}
+}
 
 // covers reports whether the application expects that a rollback to the savepoint undoes such a statement.
 func (p *Point) covers(from origin) bool {
@@ -63,8 +78,8 @@ func (p *Point) covers(from origin) bool {
 }
 
 // Begin makes the savepoint for a library's transaction.
-func (s *Shared) Begin(ctx context.Context, via *Point) (*Point, error) {
-	point := &Point{origin: originOf(ctx, via)}
+func (s *Shared) Begin(ctx context.Context, via *Point, expiry <-chan struct{}) (*Point, error) {
+	point := &Point{origin: originOf(ctx, via), expiry: expiry}
 	return point, s.Use(ctx, func() error { return s.open(ctx, point) })
 }
 
@@ -80,14 +95,34 @@ func (p *Point) IsSpread() bool { return p.strand.isSpread.Load() }
 
 // End releases a savepoint, or rolls back to it.
 func (s *Shared) End(point *Point, keep bool) error {
-	return s.Use(context.Background(), func() error {
-		ctx, cancel := context.WithTimeout(context.Background(), savepointTimeout)
-		defer cancel()
-		return s.end(ctx, point, keep)
-	})
+	if !keep && (point.isExpired() || s.isSpoiled.Load()) {
+		return nil // The next turn rolls back, or the end of the transaction.
+	}
+	return s.Use(context.Background(), func() error { return s.endInTime(point, keep) })
+}
+
+func (s *Shared) endInTime(point *Point, keep bool) error {
+	ctx, cancel := context.WithTimeout(context.Background(), savepointTimeout)
+	defer cancel()
+	return s.end(ctx, point, keep)
+}
+
+// expire rolls back the inner transactions whose contexts have ended.
+func (s *Shared) expire() error {
+	for _, point := range slices.Backward(s.points) {
+		if !point.isDone && point.isExpired() {
+			if err := s.endInTime(point, false); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 func (s *Shared) open(ctx context.Context, point *Point) error {
+	if point.hasEnded() {
+		return sql.ErrTxDone
+	}
 	if err := s.touch(point.origin); err != nil {
 		return err
 	}
@@ -112,7 +147,9 @@ func (s *Shared) end(ctx context.Context, point *Point, keep bool) (err error) {
 	case point.isDone:
 		return sql.ErrTxDone
 	case keep:
-		err = s.failed()
+		if err = s.failed(); err == nil {
+			err = s.restore(ctx, point)
+		}
 	default:
 		err = s.rollBackTo(ctx, point)
 	}
@@ -151,9 +188,16 @@ func (s *Shared) rollBackTo(ctx context.Context, point *Point) error {
 }
 
 func (s *Shared) control(ctx context.Context, verb string, point *Point) error {
-	if err := s.exec(ctx, verb+point.label()); err != nil {
-		// After a deadlock, MariaDB has no savepoints left. That failure decides about a retry.
-		return s.Fail(cmp.Or(s.failed(), s.interrupted(ctx, err)))
+	later, cancel := outlasting(ctx)
+	defer cancel()
+	switch err := s.exec(later, verb+point.label()); {
+	case err == nil:
+		return nil
+	case s.failure == nil:
+		return s.Fail(s.interrupted(ctx, err))
+	case s.wasInterrupted.Load():
+		return s.Fail(fmt.Errorf("%w: %w", s.named(cutOff), s.failure))
 	}
-	return nil
+	// The statement's failure has taken the savepoint with it, and decides about a retry.
+	return s.Fail(fmt.Errorf("%w: %w", s.named("a statement has failed, and so has the rollback to its savepoint"), s.failure))
 }

@@ -3,6 +3,7 @@ package branch
 import (
 	"cmp"
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"slices"
@@ -16,10 +17,14 @@ import (
 type Shared struct {
 	*Branch
 	Plain Plain
+	// Conflict makes an error after which the whole work is retried.
+	Conflict func(text string) error
 
-	turn     chan struct{} // full while somebody uses the connection
-	isClosed atomic.Bool
-	nowait   atomic.Pointer[error] // the last error of a statement with NOWAIT
+	turn      chan struct{} // full while somebody uses the connection
+	isClosed  atomic.Bool
+	isSpoiled atomic.Bool
+	isCutOff  atomic.Bool
+	nowait    atomic.Pointer[error] // the last error of a statement with NOWAIT
 
 	// These need the turn.
 	points  []*Point
@@ -40,8 +45,12 @@ func (s *Shared) Yield() { <-s.turn }
 func (s *Shared) Use(ctx context.Context, f func() error) error {
 	select {
 	case s.turn <- struct{}{}:
-	case <-ctx.Done():
-		return s.Fail(ctx.Err())
+	default:
+		select {
+		case s.turn <- struct{}{}:
+		case <-ctx.Done():
+			return s.Fail(ctx.Err())
+		}
 	}
 	defer s.Yield()
 	if s.isClosed.Load() {
@@ -50,14 +59,20 @@ func (s *Shared) Use(ctx context.Context, f func() error) error {
 	if err := s.Mistake(); err != nil {
 		return err
 	}
+	if err := s.expire(); err != nil {
+		return err
+	}
 	return f()
 }
 
 // Run calls send for a statement of the application, which has come through the handle of via, if that is not nil. It
 // turns the statements that control a transaction into savepoints.
-func (s *Shared) Run(ctx context.Context, via *Point, statement string, send func() error) error {
+func (s *Shared) Run(ctx context.Context, via *Point, statement string, args []any, send func() error) error {
 	return s.Use(ctx, func() error {
 		facts, from := s.read(statement), originOf(ctx, via)
+		if from.hasEnded() && facts.Ends == sqltext.None {
+			return sql.ErrTxDone
+		}
 		switch facts.Verb {
 		case sqltext.Begin:
 			if err := s.checkLevel(ctx, facts.Name); err != nil {
@@ -81,16 +96,28 @@ func (s *Shared) Run(ctx context.Context, via *Point, statement string, send fun
 		if facts.Verb == sqltext.Several {
 			return s.Refuse(several)
 		}
-		if err := s.touch(from); err != nil {
+		if err := cmp.Or(s.touch(from), s.checkSettings(from)); err != nil {
 			return err
+		}
+		if s.failure = ctx.Err(); s.failure != nil {
+			return s.failure // The driver might close the connection for that.
 		}
 		if err := s.lead(ctx, facts, s.points); err != nil {
 			return s.Fail(s.interrupted(ctx, err))
+		}
+		if facts.MaySet {
+			if s.failure = s.remember(ctx, from, statement, args); s.failure != nil {
+				return s.failure
+			}
 		}
 		s.failure = errors.New("a panic in the driver")
 		s.failure = s.interrupted(ctx, s.explain(send()))
 		if failure := s.failure; facts.HasNowait && (sqlState(failure) == "55P03" || slices.Contains(lockRefusals, mysqlNumber(failure))) {
 			s.nowait.Store(&failure)
+		}
+		if spoils(s.failure) {
+			s.Fail(s.Conflict(s.Participant + ": " + spoiled))
+			s.isSpoiled.Store(true)
 		}
 		return s.failure
 	})
@@ -144,6 +171,9 @@ func (s *Shared) IsNowait(err error) bool {
 	return nowait != nil && errors.Is(err, *nowait)
 }
 
+// IsCutOff reports, after Close, whether the application has got the error of a lost connection.
+func (s *Shared) IsCutOff() bool { return s.isCutOff.Load() }
+
 // Seal refuses all further statements. It returns why the branch must not be prepared.
 func (s *Shared) Seal() error {
 	s.isClosed.Store(true)
@@ -153,7 +183,10 @@ func (s *Shared) Seal() error {
 		return s.named("the transaction ends before a statement: wait for all goroutines, or start them with Go")
 	}
 	defer s.Yield()
-	err := cmp.Or(s.Mistake(), s.failed())
+	if err := s.Mistake(); err != nil {
+		return err
+	}
+	err := cmp.Or(s.expire(), s.failed())
 	if err == nil && slices.ContainsFunc(s.points, func(p *Point) bool { return !p.isDone && p.kind != ofName }) {
 		return s.named("a transaction that was begun inside this one is still open. Commit it or roll it back")
 	}
@@ -174,6 +207,7 @@ func (s *Shared) Close(ctx context.Context) (wasLost bool) {
 	finish := func() bool {
 		defer s.Yield()
 		s.Branch.Close(ctx)
+		s.isCutOff.Store(s.WasLost && Transient(cmp.Or(s.Mistake(), s.failure), true))
 		return s.WasLost
 	}
 	select {

@@ -115,7 +115,7 @@ func (l lent) Route(context.Context) (sqlproxy.Route, error) {
 	return sqlproxy.Route{Run: l.run, Observe: l.branch.Observe}, nil
 }
 
-func (l lent) run(ctx context.Context, text string, send func(context.Context, sqlproxy.Runner) error) error {
+func (l lent) run(ctx context.Context, text string, send func(context.Context, sqlproxy.Runner) error, _ ...any) error {
 	if l.proxy.OpenRows > 0 {
 		// Drivers report this as a bad connection, which would be retried.
 		return l.branch.Refuse(OpenRows)

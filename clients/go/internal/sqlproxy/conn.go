@@ -21,7 +21,7 @@ type Runner interface {
 // A Route is where a statement goes.
 type Route struct {
 	// Run calls send, unless it refuses the statement or handles it by itself.
-	Run func(ctx context.Context, text string, send func(context.Context, Runner) error) error
+	Run func(ctx context.Context, text string, send func(context.Context, Runner) error, args ...any) error
 	// Observe gets and returns the errors that come after Run.
 	Observe func(error) error
 	// IsShared says that others use the connection after Run. Then no rows and no prepared statement stay open on it.
@@ -113,19 +113,20 @@ func (s *stmt) ExecContext(ctx context.Context, args []driver.NamedValue) (drive
 		return nil, err
 	}
 	var r result
+	plain := arguments(args)
 	err = route.Run(ctx, s.text, func(ctx context.Context, runner Runner) (err error) {
 		var done sql.Result
 		if runner == s.runner {
-			done, err = s.prepared.ExecContext(ctx, arguments(args)...)
+			done, err = s.prepared.ExecContext(ctx, plain...)
 		} else {
-			done, err = runner.ExecContext(ctx, s.text, arguments(args)...)
+			done, err = runner.ExecContext(ctx, s.text, plain...)
 		}
 		if err == nil {
 			r.id, r.noID = done.LastInsertId()
 			r.count, r.noCount = done.RowsAffected()
 		}
 		return err
-	})
+	}, plain...)
 	return r, err
 }
 
@@ -135,12 +136,13 @@ func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (driv
 		return nil, err
 	}
 	var rows driver.Rows = &stored{}
+	plain := arguments(args)
 	err = route.Run(ctx, s.text, func(ctx context.Context, runner Runner) (err error) {
 		var open *sql.Rows
 		if runner == s.runner {
-			open, err = s.prepared.QueryContext(ctx, arguments(args)...)
+			open, err = s.prepared.QueryContext(ctx, plain...)
 		} else {
-			open, err = runner.QueryContext(ctx, s.text, arguments(args)...)
+			open, err = runner.QueryContext(ctx, s.text, plain...)
 		}
 		if err == nil && route.IsShared {
 			rows, err = store(open)
@@ -148,7 +150,7 @@ func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (driv
 			rows, err = stream(open, s.conn, route.Observe)
 		}
 		return err
-	})
+	}, plain...)
 	return rows, err
 }
 

@@ -27,26 +27,31 @@ type Facts struct {
 	Ends        Ending
 	Name        string // of the savepoint, or the isolation level of Begin
 	SetsSession bool   // whether a setting outlasts the transaction
+	MaySet      bool   // whether it has SET or set_config
 	HasNowait   bool
 }
 
-// Read finds the facts. In MySQL it reads only one statement, as Ends does.
+// Read finds the facts. In MySQL it reads only the first statement, as Ends does, and counts the others.
 func Read(text string, dialect Dialect) Facts {
 	facts := Facts{Ends: Ends(text, dialect)}
 	var head []string
 	count, hasControl, hasSetConfig := 0, false, false
 	finish := func() {
-		if len(head) == 0 || dialect == MySQL && count > 0 {
+		if len(head) == 0 {
+			return
+		}
+		if count++; dialect == MySQL && count > 1 {
 			return
 		}
 		verb, name := verbOf(head)
-		if count++; count == 1 {
+		if count == 1 {
 			facts.Verb, facts.Name = verb, name
 		}
 		// END may be that of a function's body.
 		hasControl = hasControl || verb > Other && verb < Several && (verb != End || facts.Ends != None)
 		isLocal := len(head) > 1 && (dialect == Postgres && head[1] == "local" || head[1] == "constraints" || head[1] == "statement")
 		facts.SetsSession = facts.SetsSession || verb == Set && !isLocal
+		facts.MaySet = dialect == Postgres && (facts.MaySet || verb == Set || hasSetConfig)
 	}
 	for _, token := range Tokens(text, dialect) {
 		if token == ";" {

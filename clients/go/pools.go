@@ -1,0 +1,123 @@
+package triumvir
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync/atomic"
+	"time"
+)
+
+// Transactions that enter two databases in opposite orders can each hold the connection that the other needs. Those
+// that take them in the order of their names cannot.
+const (
+	// How long a transaction that can be retried waits for a connection against that order.
+	briefWait = 100 * time.Millisecond
+	// Any other transaction with several databases waits at least this long, and at most twice as long.
+	poolTimeout = 2500 * time.Millisecond
+)
+
+// A demand is a transaction's need of a connection.
+type demand struct {
+	driver   Driver
+	reserved Conn // until the work enters the database
+}
+
+// demandsAt counts the client's transactions that have a connection of the database, or wait for one.
+func (c *Client) demandsAt(participant string) *atomic.Int32 {
+	count, _ := c.demands.LoadOrStore(participant, new(atomic.Int32))
+	return count.(*atomic.Int32)
+}
+
+// want needs the lock, and an open transaction.
+func (t *Transaction) want(participant string, d Driver) {
+	if t.demands[participant] == nil {
+		t.demands[participant] = &demand{driver: d}
+		t.client.demandsAt(participant).Add(1)
+	}
+}
+
+// reserve takes connections before the work, in the order of their names. If one fails, the work finds out why.
+func (t *Transaction) reserve(ctx context.Context, wanted map[string]Driver) {
+	for _, name := range slices.Sorted(maps.Keys(wanted)) {
+		t.mu.Lock()
+		t.want(name, wanted[name])
+		t.mu.Unlock()
+		conn, err := t.acquire(Independent(ctx), name, wanted[name])
+		if err != nil {
+			return
+		}
+		t.demands[name].reserved = conn
+	}
+}
+
+// wanted returns what the next attempt reserves: nothing until a pool has run dry, and then all that was wanted.
+func (t *Transaction) wanted(earlier map[string]Driver) map[string]Driver {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if earlier == nil && !t.ranDry {
+		return nil
+	}
+	all := map[string]Driver{}
+	maps.Copy(all, earlier)
+	for name, demand := range t.demands {
+		all[name] = demand.driver
+	}
+	return all
+}
+
+func (t *Transaction) takeReserved(participant string) (Conn, Driver) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	demand := t.demands[participant]
+	conn := demand.reserved
+	demand.reserved = nil
+	return conn, demand.driver
+}
+
+// dropDemands follows the end of the transaction.
+func (t *Transaction) dropDemands() {
+	for name := range t.demands {
+		if conn, _ := t.takeReserved(name); conn != nil {
+			conn.Release(true)
+		}
+		t.client.demandsAt(name).Add(-1)
+	}
+}
+
+// acquire does not wait for ever while the transaction uses another database.
+func (t *Transaction) acquire(ctx context.Context, participant string, d Driver) (Conn, error) {
+	if conn, owner := t.takeReserved(participant); conn != nil && owner == d {
+		return conn, nil
+	} else if conn != nil {
+		conn.Release(true)
+	}
+	limited, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	until := time.Now().Add(poolTimeout + rand.N(poolTimeout))
+	var watch func()
+	watch = func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		holdsLater := slices.Max(slices.Collect(maps.Keys(t.demands))) > participant
+		// Without a rival, the pool is only slow to connect.
+		mayBlockRival := holdsLater && t.client.demandsAt(participant).Load() > 1
+		switch {
+		case limited.Err() != nil:
+		case t.isRetried && mayBlockRival, len(t.demands) > 1 && time.Now().After(until):
+			t.ranDry = true
+			cancel(conflictf("%s: the pool has no free connection, while this transaction holds one of another database. "+
+				"Enter the databases in the order of their names, or enlarge the pools", participant))
+		default:
+			time.AfterFunc(briefWait, watch)
+		}
+	}
+	defer time.AfterFunc(briefWait, watch).Stop()
+	conn, err := d.Acquire(limited)
+	if cause := context.Cause(limited); err != nil && ctx.Err() == nil && errors.Is(cause, ErrConflict) {
+		return nil, cause
+	}
+	return conn, err
+}
