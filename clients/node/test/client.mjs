@@ -31,10 +31,12 @@ test("wrong settings are refused at once", async () => {
 });
 
 test("TRIUMVIR_REPLICAS may have the gRPC ports", async (test) => {
-  const configured = client({ replicas: undefined });
+  const warnings = [];
+  const configured = client({ replicas: undefined, logger: { warn: (line) => warnings.push(line) } });
   process.env.TRIUMVIR_REPLICAS = cluster.replicas.map((one) => one.replace(/\d+$/, (port) => port - 100)).join();
   test.after(() => delete process.env.TRIUMVIR_REPLICAS);
   await configured.transact(put);
+  assert(!warnings[0]?.includes(`${process.env.TRIUMVIR_REPLICAS.split(",")[0]} has not answered`));
 });
 
 test("after a cancelled request, the next one goes to another replica", async (test) => {

@@ -130,6 +130,17 @@ if (isMysql) {
   });
 }
 
+withRegistered("nested inner transactions", (stack) => {
+  test("a rollback undoes all of its transaction, also what came before those inside it", async () => {
+    const failing = (n) => async (inner) => {
+      await stack.run(inner, insert(n + 1));
+      for (const work of [ignore, () => raise()]) await stack.transaction(inner, async () => work()).catch(ignore);
+      raise();
+    };
+    await stack.order((db, n) => stack.transaction(db, failing(n)).catch(ignore)).commits();
+  });
+});
+
 test("an inner transaction that gives up a statement rolls back before the work goes on", async () => {
   const { Drizzle } = registered;
   const impatient = (db, n) => db.transaction((tx) => Promise.race([tx.execute(insert(n + 1)), Promise.reject(1)]));

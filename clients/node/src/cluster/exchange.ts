@@ -64,7 +64,7 @@ export async function send(cluster: Cluster, exchange: Exchange): Promise<Final>
   const wrong = new Set<string>();
   /** A refusal that does not state the outcome. An open request may still do that. */
   let refusal: Final | undefined;
-  for (let [due, failures] = [start, 0], isDue = true; !refusal || requests.open.length;) {
+  for (let [due, failures, warnings] = [start, 0, 0], isDue = true; !refusal || requests.open.length;) {
     signal?.throwIfAborted();
     if (isDue) {
       requests.add();
@@ -75,6 +75,7 @@ export async function send(cluster: Cluster, exchange: Exchange): Promise<Final>
     if (!next) continue;
     const { replica, overtaken } = next;
     const reply = read(next.reply, call);
+    const isExpected = replicas.isGuess && "reason" in reply && reply.wasSent;
     let reason: string;
     if ("isWrong" in reply && reply.isWrong) wrong.add(replica);
     else wrong.clear();
@@ -111,9 +112,9 @@ export async function send(cluster: Cluster, exchange: Exchange): Promise<Final>
       throw givenUp(cluster, exchange, reason);
     }
     // The first one tells that something is wrong. The others come several times a second.
-    if (!failures++) cluster.warn(`asking another replica: ${reason}`);
+    if (!isExpected && !warnings++) cluster.warn(`asking another replica: ${reason}`);
     // After a round, it pauses. During an election the pauses are short, because the application's rows are locked.
-    isDue = failures % replicas.all.length !== 0;
+    isDue = ++failures % replicas.all.length !== 0;
     if (!isDue) due = performance.now() + backoffs[elapsed < ELECTION_MAX ? 0 : 1].millis();
   }
   if (call !== "commit" || !exchange.inDoubt) return refusal;

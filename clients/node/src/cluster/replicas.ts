@@ -66,6 +66,11 @@ export class Replicas {
     return !this.isAvoided(this.current);
   }
 
+  /** Whether the addresses may turn out to be the gRPC ports, which is no reason for a warning. */
+  get isGuess(): boolean {
+    return !this.hasAnswered && this.other !== undefined && !this.isAbove;
+  }
+
   unanswered(replica: string, wasReached: boolean): void {
     this.avoid(replica);
     this.moveOn(replica);

@@ -10,6 +10,8 @@ const KINDS: Partial<Record<string, "postgres" | "mariadb">> = {
 };
 /** An option that marks the queries of the package. */
 const OURS = Symbol("of the package");
+/** An option with the name for the savepoint of a nested transaction. */
+const SAVEPOINT = Symbol("savepoint");
 
 interface Loan {
   gate: Gate;
@@ -26,13 +28,14 @@ export const sequelize: Library = {
     if (!kind) throw new TypeError("the dialect of a Sequelize must be postgres, mariadb or mysql");
     const loans = new WeakMap<object, Loan>();
     const connections = new WeakMap<object, object>();
+    nameSavepoints(database);
     database.addHook("beforeQuery", (options: Native, query: Native) => {
       let root = options.transaction;
       // Nothing else tells to which transaction a nested one belongs.
       while (root?.parent) root = root.parent;
       const loan = root && loans.get(root);
       if (root && !loan) connections.set(root, query.connection);
-      if (loan && !options[OURS]) follow(query, loan, root === options.transaction);
+      if (loan && !options[OURS]) follow(query, loan, root === options.transaction, options[SAVEPOINT]);
     });
     return {
       kind,
@@ -75,9 +78,18 @@ export const sequelize: Library = {
   },
 };
 
-function follow(query: Native, loan: Loan, isOfRoot: boolean): void {
+/** Sequelize's own names repeat from the second level on, so that a rollback would undo too little. */
+function nameSavepoints(database: Native): void {
+  const begin = database.transaction.bind(database);
+  let count = 0;
+  database.transaction = (options: Native, ...rest: unknown[]) =>
+    begin(options?.transaction ? { ...options, [SAVEPOINT]: `triumvir_nested_${++count}` } : options, ...rest);
+}
+
+function follow(query: Native, loan: Loan, isOfRoot: boolean, savepoint?: string): void {
   const run = query.run.bind(query);
-  query.run = async (sql: string, parameters: unknown) => {
+  query.run = async (given: string, parameters: unknown) => {
+    const sql = savepoint ? given.replace(/(?<=^(ROLLBACK TO )?SAVEPOINT ).*/, savepoint) : given;
     if (loan.isEnding && isOfRoot && /^(COMMIT|ROLLBACK);/.test(sql)) return loan.closed ? [] : run(sql, parameters);
     return loan.gate.run(sql, (replacement = sql) => run(replacement, parameters), { values: parameters });
   };
