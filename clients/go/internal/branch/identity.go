@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 )
 
 // Keys keep closed connections in memory, so there is a limit.
@@ -19,6 +20,9 @@ type Cluster interface {
 type Database struct {
 	Kind     string
 	Identity *struct{ Query, Value string } // absent in older clusters
+
+	// Whether the last connection that was checked led to it, in MariaDB and with autocommit.
+	isUsual atomic.Bool
 
 	mu      sync.Mutex
 	checked map[any]bool // the keys of the connections that lead to it

@@ -14,8 +14,8 @@ const (
 
 	// Five seconds replace the server's default, as in PostgreSQL. The insert of Once waits only for one.
 	mysqlRemember  = "SET @triumvir_timeout = @@innodb_lock_wait_timeout, innodb_lock_wait_timeout = "
-	mysqlTimeout   = mysqlRemember + "CAST(IF(@@innodb_lock_wait_timeout = 50, 5, @@innodb_lock_wait_timeout) AS UNSIGNED)"
-	mysqlForOnce   = mysqlRemember + "1"
+	mysqlTimeout   = "CAST(IF(@@innodb_lock_wait_timeout = 50, 5, @@innodb_lock_wait_timeout) AS UNSIGNED)"
+	mysqlForOnce   = "1"
 	mysqlAfterOnce = "SET innodb_lock_wait_timeout = CAST(IF(@triumvir_timeout = 50, 5, @triumvir_timeout) AS UNSIGNED)"
 	mysqlRestore   = "SET innodb_lock_wait_timeout = CAST(COALESCE(@triumvir_timeout, @@innodb_lock_wait_timeout) AS UNSIGNED)"
 
@@ -48,7 +48,20 @@ func (m *mysql) begin(ctx context.Context) error {
 	if m.HasOnce {
 		timeout = mysqlForOnce
 	}
-	if err := m.exec(ctx, timeout); sqlState(err) != "" {
+	if m.Database.isUsual.Load() {
+		// Each branch in MariaDB has a new connection, so its check shares this round trip. The server refuses the 2.
+		const ifUsual = ", sql_warnings = IF(%s = 'mariadb' AND @@autocommit AND CAST((%s) AS BINARY) = x'%x', @@sql_warnings, 2)"
+		identity := m.Database.Identity
+		err := m.exec(ctx, mysqlRemember+timeout+fmt.Sprintf(ifUsual, mysqlServer, identity.Query, identity.Value))
+		if err == nil {
+			m.server = "mariadb"
+			return m.start(ctx, m.Isolation)
+		} else if mysqlNumber(err) == 0 && sqlState(err) == "" {
+			return err
+		}
+		m.Database.isUsual.Store(false)
+	}
+	if err := m.exec(ctx, mysqlRemember+timeout); sqlState(err) != "" {
 		return m.wrongDriver()
 	} else if err != nil {
 		return err
@@ -67,6 +80,7 @@ func (m *mysql) ask(ctx context.Context, query string) (string, error) {
 	}
 	m.server, text, _ = strings.Cut(text, "/")
 	autocommit, text, _ := strings.Cut(text, "/")
+	m.Database.isUsual.Store(m.server == "mariadb" && autocommit == "1" && text == m.Database.Identity.Value)
 	if autocommit == "0" {
 		// The query may have begun a transaction.
 		err = m.exec(ctx, "ROLLBACK")
