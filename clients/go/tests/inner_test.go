@@ -8,6 +8,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -53,6 +54,7 @@ func TestTheSettingOfABoundName(t *testing.T) {
 				ok(t, errors.Join(errorOf(tx.Exec(set, "app.tenant", "acme", true)), tx.Commit()))
 			} else {
 				ok(t, pgx.BeginFunc(ctx, s.orders.Registered.(*triumvirpgx.Pool), func(tx pgx.Tx) error {
+					fails(t, pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error { return errorOf(tx.Exec(ctx, "set local missing = 1")) }), nil, "missing")
 					// What pgx itself makes a savepoint keeps its settings.
 					ok(t, pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error { return errorOf(tx.Exec(ctx, set, "app.tenant", "acme", true)) }))
 					ok(t, tx.QueryRow(ctx, get).Scan(&tenant))
@@ -71,9 +73,22 @@ func TestTheSettingOfABoundName(t *testing.T) {
 	})
 }
 
+// MariaDB reports a deadlock like this.
+var conflict = either("do $$ begin raise serialization_failure; end $$", "signal sqlstate '40001' set mysql_errno = 1213")
+
+func TestAConflictUndoesNoSaga(t *testing.T) {
+	s := plainShop(t)
+	var hasTried atomic.Bool
+	ctx, order := workingWith(t, s.Client, triumvir.Step{Name: "place", Do: func(ctx Context, _ *triumvir.Attempt) (any, error) {
+		if !hasTried.Swap(true) && s.orders.Exec(ctx, conflict) != nil {
+			return nil, triumvir.Refuse("too much contention")
+		}
+		return nil, nil
+	}})
+	equal(t, must(must(order.Start(ctx, "1", nil)).Wait(ctx)), "done")
+}
+
 func TestAConflictThatNoSavepointCures(t *testing.T) {
-	// MariaDB reports a deadlock like this.
-	conflict := either("do $$ begin raise serialization_failure; end $$", "signal sqlstate '40001' set mysql_errno = 1213")
 	eachDriver(t, func(t *testing.T, s *shop) {
 		for _, result := range []error{nil, errOutOfStock} {
 			attempts := 0

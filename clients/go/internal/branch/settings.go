@@ -27,8 +27,8 @@ func (s *Shared) checkSettings(from origin) error {
 	return nil
 }
 
-// remember comes before a statement that may change settings.
-func (s *Shared) remember(ctx context.Context, from origin, statement string, args []any) error {
+// remember calls send for a statement that may change settings.
+func (s *Shared) remember(ctx context.Context, from origin, statement string, args []any, send func() error) error {
 	names, setsSession := sqltext.Settings(statement, args)
 	s.isChanged = s.isChanged || setsSession
 	var owner *Point
@@ -37,18 +37,26 @@ func (s *Shared) remember(ctx context.Context, from origin, statement string, ar
 			owner = point
 		}
 	}
+	if owner == nil {
+		return send()
+	}
+	settings := owner.settings
 	for _, name := range names {
-		if owner == nil || slices.ContainsFunc(owner.settings, func(known setting) bool { return known.name == name }) {
+		if slices.ContainsFunc(settings, func(known setting) bool { return known.name == name }) {
 			continue
 		}
 		// The fake does not know its server.
 		if former, err := s.show(ctx, name); err == nil {
-			owner.settings = append(owner.settings, setting{name, former})
+			settings = append(settings, setting{name, former})
 		} else if mysqlNumber(err) == 0 {
 			return err
 		}
 	}
-	return nil
+	err := send()
+	if err == nil {
+		owner.settings = settings
+	}
+	return err
 }
 
 // show returns "" for a setting that the session does not know yet. That is also its value after a transaction.

@@ -105,10 +105,8 @@ func (s *Shared) Run(ctx context.Context, via *Point, statement string, args []a
 		if err := s.lead(ctx, facts, s.points); err != nil {
 			return s.Fail(s.interrupted(ctx, err))
 		}
-		if facts.MaySet {
-			if s.failure = s.remember(ctx, from, statement, args); s.failure != nil {
-				return s.failure
-			}
+		if plain := send; facts.MaySet {
+			send = func() error { return s.remember(ctx, from, statement, args, plain) }
 		}
 		s.failure = errors.New("a panic in the driver")
 		s.failure = s.interrupted(ctx, s.explain(send()))

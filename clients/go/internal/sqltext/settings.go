@@ -47,12 +47,11 @@ func Settings(text string, args []any) (local []string, setsSession bool) {
 		}
 	}
 	return slices.DeleteFunc(local, func(name string) bool {
-		// Those of the transaction itself cannot be set back.
-		return !settingName.MatchString(name) || slices.Contains(ofTransaction, name)
+		return !settingName.MatchString(name) || slices.Contains(irreversible, name)
 	}), setsSession
 }
 
-var ofTransaction = []string{"transaction", "transaction_isolation", "transaction_read_only", "transaction_deferrable"}
+var irreversible = []string{"seed", "transaction", "transaction_isolation", "transaction_read_only", "transaction_deferrable"}
 
 // arguments splits the tokens behind the opening parenthesis of a call.
 func arguments(tokens []string) (all [][]string) {
