@@ -16,6 +16,7 @@ import {
   mistake,
   nextNumber,
   query,
+  raise,
   saying,
 } from "./shop.mjs";
 import { registered } from "./stacks.mjs";
@@ -63,6 +64,61 @@ test("Prisma: its own timeout does not end the transaction", async (test) => {
     extended.transact((t) => t.at("orders", ignore)),
     /your last `\$extends`/,
   );
+});
+
+test("Prisma: an extension that queries a client below it is refused", async (test) => {
+  const base = Prisma.library.open("orders");
+  test.after(() => base.$disconnect());
+  const middle = base.$extends({});
+  const batch = ({ args, query }) => middle.$transaction([middle.$queryRaw`select 1`, query(args)]);
+  const t = {
+    delete: ({ args }) => base.t.create({ data: args.where }),
+    update: ({ args }) => middle.t.create({ data: args.where }),
+    deleteMany: ({ args }) => base.$executeRawUnsafe(insert(args.where.n)),
+    count: batch,
+  };
+  const orders = guarded(middle.$extends({ query: { t } }));
+  for (const operation of Object.keys(t)) {
+    const n = nextNumber();
+    const work = (db) => db.t[operation]({ where: { n } }).catch(ignore);
+    await assert.rejects(atOrders({ client: client({ databases: { orders } }) }, work), mistake(/past that block's/));
+    await assertRows(n, []);
+    await work(orders);
+    await assertRows(n, operation === "count" ? [] : [n], []);
+  }
+});
+
+for (const name of ["Prisma", "Drizzle", "postgres.js"].filter((name) => registered[name])) {
+  test(`${name}: an inner transaction has a handle of its own`, async () => {
+    const stack = registered[name];
+    const failing = (db, work) => stack.transaction(db, async (inner) => (await work(inner), raise())).catch(ignore);
+    const write = (db, n) => stack.library.write(db, n + 1);
+    await stack.order((db, n) => failing(db, () => write(db, n))).fails(mistake(/handle outside it/));
+    const kept = async (db, n) => {
+      let handle;
+      await failing(db, (inner) => (handle = inner));
+      await write(handle, n).catch(ignore);
+    };
+    await stack.order(kept).fails(mistake(/inner transaction has failed/));
+    await stack.order((db, n, t) => failing(db, () => t.at("orders", (db) => write(db, n)))).commits();
+    const read = { Prisma: (db) => db.t.count(), Drizzle: (db) => db.select().from(table) }[name];
+    if (read) await stack.order((db) => failing(db, () => read(db))).commits();
+  });
+}
+
+test("Sequelize: `findOrCreate` creates a row, and finds one that is created meanwhile", async (test) => {
+  const [n, { t: model }] = [nextNumber(), Sequelize.databases.orders.models];
+  const race = ({ n: created }) => created === n + 1 && query("orders", insert(created));
+  model.addHook("beforeValidate", "race", race);
+  test.after(() => model.removeHook("beforeValidate", "race"));
+  const work = async (transaction) => {
+    for (const number of [n, n + 1]) {
+      const [row, isNew] = await model.findOrCreate({ where: { n: number }, transaction });
+      assert.deepEqual([row.n, isNew], [number, number === n]);
+    }
+  };
+  await Sequelize.client.transact((t) => t.at("orders", work, { isolation: "read committed" }));
+  await assertRows(n, [n, n + 1], []);
 });
 
 /** The first commit request gets a conflict. */

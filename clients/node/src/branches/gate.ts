@@ -46,7 +46,7 @@ export class BranchGate implements Gate {
   async block<R>(work: () => R): Promise<Awaited<R>> {
     this.blocks++;
     try {
-      return await this.task(() => work());
+      return await this.task((task) => ((task.isBlock = true), work()));
     } finally {
       this.blocks--;
     }
@@ -165,6 +165,13 @@ export class BranchGate implements Gate {
 
   close(): void {
     this.isClosed = true;
+  }
+
+  /** The innermost block around the running code. */
+  currentBlock(): Task | undefined {
+    let task = this.currentTask();
+    while (task && !task.isBlock) task = task.parent;
+    return task;
   }
 
   private currentTask(): Task | undefined {

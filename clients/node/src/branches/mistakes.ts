@@ -13,6 +13,9 @@ export const SHARED_SETTING =
 export const AFTER_SETTING = "a COMMIT that ends a local setting must be the last statement of its query";
 export const LEFT_OVER =
   "a statement comes after its block or inner transaction has failed. Wait for all of their work before they end";
+export const OUTER_HANDLE =
+  "an inner transaction has failed, and its rollback has also undone a statement of the handle outside it. " +
+  "Send that statement before or after the inner transaction, or through its handle";
 export const INCURABLE = "a conflict has ended this attempt, and only a retry of the whole transaction can succeed";
 export const LATE_LOCK =
   "LOCK TABLE comes after the snapshot, so the transaction could read old rows. " +

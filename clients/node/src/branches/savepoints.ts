@@ -7,6 +7,7 @@ export interface Task {
   parent?: Task;
   /** By the clock of the branch, which counts statements and tasks. */
   born: number;
+  isBlock?: boolean;
   isOver?: boolean;
   hasFailed?: boolean;
 }

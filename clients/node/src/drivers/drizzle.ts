@@ -1,13 +1,15 @@
 // Drizzle, on pg, mysql2 or postgres.js. The handle wraps its transaction, so that each builder runs through the gate.
 
-import { type Gate, inTurn, type Library, type Native } from "./driver";
+import { inTurn, type Library, type Native } from "./driver";
 import { single, survive } from "./lenders";
+import { Level } from "./levels";
 import { isGuarded, postgresJs } from "./postgres-js";
 import { guardedLender, shapeOf } from "./shapes";
 
 const PROMISE = new Set<unknown>(["then", "catch", "finally"]);
 // An object with one of these methods can lead to a query.
 const BUILDER = ["execute", "then", "from", "values", "set", "select", "findMany"];
+const READS = /^(select(Distinct(On)?)?|\$count)$/;
 const UNKNOWN = "\0";
 
 const clientOf = (db: Native) => (db.$primary ?? db).$client;
@@ -33,7 +35,7 @@ export const drizzle: Library = {
             return kind === "mariadb" ? result[0] : (result.rows ?? result);
           };
           const query = inTurn(rowsOf, kind === "postgres");
-          return work({ handle: handleOf(tx, gate), query, isInTransaction: true, showsStatements: true });
+          return work({ handle: handleOf(tx, new Level(gate)), query, isInTransaction: true, showsStatements: true });
         }),
     };
   },
@@ -46,37 +48,39 @@ export const drizzle: Library = {
   },
 };
 
-function handleOf(tx: Native, gate: Gate): unknown {
+function handleOf(tx: Native, level: Level): unknown {
   const own: Record<string | symbol, unknown> = {
-    transaction: (work: Native, config?: Native) => gate.savepoint(() => work(handle), config?.isolationLevel),
+    transaction: (work: Native, config?: Native) =>
+      level.transaction((inner) => work(handleOf(tx, inner)), config?.isolationLevel),
     execute(query: Native) {
       const sql = textOf(query);
       // A text with a part that only Drizzle can write cannot be replaced.
       const send = (replacement?: string) =>
         tx.execute(replacement && !replacement.includes(UNKNOWN) ? replacement : query);
-      return gate.run(sql, send);
+      return level.run(true, sql, send);
     },
   };
-  const handle = gated(tx, gate, own);
-  return handle;
+  return gated(tx, level, true, own);
 }
 
-function gated(builder: Native, gate: Gate, own: Record<string | symbol, unknown> = {}): Native {
+function gated(builder: Native, level: Level, mayWrite: boolean, own: Record<string | symbol, unknown> = {}): Native {
   const proxy = new Proxy(builder, {
     get(_, name) {
       if (Object.hasOwn(own, name)) return own[name];
       const member = builder[name];
       // The relational queries: `db.query.books.findMany()`.
       if (builder.transaction && (name === "query" || name === "_query") && member) {
-        return new Proxy(member, { get: (tables, table) => tables[table] && gated(tables[table], gate) });
+        return new Proxy(member, { get: (tables, table) => tables[table] && gated(tables[table], level, false) });
       }
       if (typeof member !== "function" || name === "constructor") return member;
       return (...args: unknown[]) => {
-        if (PROMISE.has(name)) return (gate.run(undefined, () => builder) as Native)[name](...args);
-        if (name === "execute") return gate.run(undefined, () => builder.execute(...args));
-        if (name === "iterator") gate.check();
+        if (PROMISE.has(name)) return (level.run(mayWrite, undefined, () => builder) as Native)[name](...args);
+        if (name === "execute") return level.run(mayWrite, undefined, () => builder.execute(...args));
+        if (name === "iterator") level.gate.check();
         const result = member.apply(builder, args);
-        return result === builder ? proxy : isBuilder(result) ? gated(result, gate) : result;
+        if (result === builder) return proxy;
+        const isRead = builder.transaction && READS.test(String(name));
+        return isBuilder(result) ? gated(result, level, mayWrite && !isRead) : result;
       };
     },
   });

@@ -2,7 +2,8 @@
 
 import { refuseStray } from "../context";
 import { ignore } from "../waiting";
-import { type Gate, inTurn, type Library, type Method, type Native } from "./driver";
+import { inTurn, type Library, type Method, type Native } from "./driver";
+import { Level } from "./levels";
 
 const IS_GUARDED = Symbol.for("triumvir.guard");
 const PROMISE = new Set<unknown>(["then", "catch", "finally"]);
@@ -25,7 +26,7 @@ export const postgresJs: Library = {
     withSession: (work, gate) =>
       sql.begin((tx: Native) => {
         const query = inTurn((text) => tx.unsafe(text), true);
-        return work({ handle: handleOf(tx, gate), query, isInTransaction: true, showsStatements: true });
+        return work({ handle: handleOf(tx, new Level(gate)), query, isInTransaction: true, showsStatements: true });
       }),
   }),
 
@@ -43,21 +44,21 @@ export const postgresJs: Library = {
   },
 };
 
-function handleOf(tx: Native, gate: Gate): unknown {
+function handleOf(tx: Native, level: Level): unknown {
   const run = (query: Native, sql?: string, values?: unknown) =>
-    gate.run(sql, (replacement) => (replacement ? tx.unsafe(replacement) : query), { values });
+    level.run(true, sql, (replacement) => (replacement ? tx.unsafe(replacement) : query), { values });
   const begin = (...args: Native[]) => {
     const isolation = /isolation level (serializable|\w+ \w+)/i.exec(args.length > 1 ? args[0] : "")?.[1];
-    const work = () => {
-      const result = args.at(-1)(handle);
+    const work = (inner: Level) => {
+      const result = args.at(-1)(handleOf(tx, inner));
       return Array.isArray(result) ? Promise.all(result) : result;
     };
-    return gate.savepoint(work, isolation);
+    return level.transaction(work, isolation);
   };
   const rollback = () => run(undefined, "ROLLBACK");
   const prepare = () => run(undefined, "PREPARE TRANSACTION");
-  const handle = hooked(tx, { run, check: () => gate.check() }, { begin, savepoint: begin, rollback, prepare });
-  return handle;
+  const check = () => (level.use(true), level.gate.check());
+  return hooked(tx, { run, check }, { begin, savepoint: begin, rollback, prepare });
 }
 
 function hooked(sql: Native, hooks: Hooks, own: Record<string | symbol, unknown>): Native {

@@ -1,16 +1,24 @@
 // Prisma 7, with a driver adapter. A client extension shows each operation to the gate.
 
-import { outside, refuseStray } from "../context";
+import { STRAY } from "../branches/mistakes";
+import { around, outside, refuseStray } from "../context";
 import { shared } from "../shared";
 import { type Gate, inTurn, isSelect, type Library, type Native } from "./driver";
+import { Level } from "./levels";
 
 // Prisma would end its transaction after five seconds, and wait only two for a connection.
 const UNLIMITED = { timeout: 2 ** 31 - 1, maxWait: 2 ** 31 - 1 };
 const NESTED_WRITE = /^(create|connect|disconnect|update|upsert|delete|set$)/;
+const READS = /^(find(Unique|First)(OrThrow)?|findMany|count|aggregate|groupBy)$/;
+const WRITES = /^((create|update|delete)(Many(AndReturn)?)?|upsert)$/;
+const RAW = ["$executeRaw", "$executeRawUnsafe", "$queryRaw", "$queryRawUnsafe", "$queryRawTyped"];
 const GUARD_LAST = "call `guarded` on the result of your last `$extends`, and register what it returns";
 
 /** By the result of `guarded`. */
 const originals = shared("Prisma clients", () => new WeakMap<object, object>());
+const guardedAncestors = shared("guarded Prisma clients", () => new WeakSet<object>());
+
+const isModel = (member: Native) => typeof member?.findMany === "function";
 
 export const prisma: Library = {
   recognises: (client) => typeof client.$extends === "function" && typeof client.$executeRawUnsafe === "function",
@@ -25,7 +33,7 @@ export const prisma: Library = {
         return client.$extends({ query: { $allOperations } }).$transaction((tx: Native) => {
           plain = tx.$parent;
           const rowsOf = (sql: string) => plain[isSelect(sql) ? "$queryRawUnsafe" : "$executeRawUnsafe"](sql);
-          const handle = handleOf(tx, gate);
+          const handle = handleOf(tx, new Level(gate));
           return work({ handle, query: inTurn(rowsOf, false), isInTransaction: true, showsStatements: true });
         }, UNLIMITED);
       },
@@ -34,6 +42,7 @@ export const prisma: Library = {
 
   guard(client) {
     if (originals.has(client)) return client;
+    guardAncestors(client);
     const $allOperations = async ({ args, query }: Native) => (refuseStray(), query(args));
     const copy = client.$extends({ client: { $triumvirGuard: () => true }, query: { $allOperations } });
     originals.set(copy, client);
@@ -41,16 +50,54 @@ export const prisma: Library = {
   },
 };
 
-function handleOf(tx: Native, gate: Gate): unknown {
+/** An extension often queries a client below it, which no later extension sees. So these get their methods wrapped. */
+function guardAncestors(client: Native): void {
+  if (guardedAncestors.has(client)) return;
+  guardedAncestors.add(client);
+  const refusal = () => {
+    const state = around();
+    return state?.reported(Promise.reject(state.refuse(STRAY)));
+  };
+  for (const name of Object.keys(client)) {
+    if (isModel(client[name])) client[name] = observed(client[name], refusal);
+  }
+  if (client.$parent && client.$parent !== client) return guardAncestors(client.$parent);
+  // All clients above inherit these, also those of transactions, which have no `$extends`.
+  for (const name of [...RAW, "$transaction"].filter((name) => client[name])) {
+    const method = client[name];
+    client[name] = function (this: Native, ...args: unknown[]) {
+      return (this.$extends && refusal()) || method.apply(this, args);
+    };
+  }
+}
+
+/** Calls `before` with the name of each operation. A result of that takes the operation's place. */
+function observed(model: Native, before: (operation: string) => unknown): unknown {
+  return new Proxy(model, {
+    get(_, name) {
+      if (typeof name !== "string" || !(READS.test(name) || WRITES.test(name))) return model[name];
+      return model[name] && ((...args: unknown[]) => before(name) ?? model[name](...args));
+    },
+  });
+}
+
+function handleOf(tx: Native, level: Level): unknown {
   const inOrder = async (operations: PromiseLike<unknown>[]) => {
     const results = [];
     for (const operation of operations) results.push(await operation);
     return results;
   };
   const $transaction = (work: Native, options?: { isolationLevel?: string }) =>
-    gate.savepoint(() => (Array.isArray(work) ? inOrder(work) : work(handle)), options?.isolationLevel);
-  const handle: unknown = new Proxy(tx, { get: (_, name) => (name === "$transaction" ? $transaction : tx[name]) });
-  return handle;
+    Array.isArray(work)
+      ? level.gate.savepoint(() => inOrder(work), options?.isolationLevel)
+      : level.transaction((inner) => work(handleOf(tx, inner)), options?.isolationLevel);
+  return new Proxy(tx, {
+    get(_, name) {
+      if (name === "$transaction") return $transaction;
+      if (RAW.includes(name as string)) return (...args: unknown[]) => (level.use(true), tx[name](...args));
+      return isModel(tx[name]) ? observed(tx[name], (operation) => level.use(WRITES.test(operation))) : tx[name];
+    },
+  });
 }
 
 async function operate(gate: Gate, plain: Native, { model, operation, args, query }: Native): Promise<unknown> {

@@ -12,6 +12,8 @@ const KINDS: Partial<Record<string, "postgres" | "mariadb">> = {
 const OURS = Symbol("of the package");
 /** An option with the name for the savepoint of a nested transaction. */
 const SAVEPOINT = Symbol("savepoint");
+/** An option for a query whose failure the transaction survives. */
+const MAY_FAIL = Symbol("may fail");
 
 interface Loan {
   gate: Gate;
@@ -29,13 +31,16 @@ export const sequelize: Library = {
     const loans = new WeakMap<object, Loan>();
     const connections = new WeakMap<object, object>();
     nameSavepoints(database);
+    database.addHook("beforeCreate", (_: unknown, options: Native) => {
+      // `findOrCreate` would catch a duplicate key in a temporary function, which PostgreSQL cannot prepare.
+      if (!options.exception || !loans.has(rootOf(options))) return;
+      Object.assign(options, { exception: false, [MAY_FAIL]: true });
+    });
     database.addHook("beforeQuery", (options: Native, query: Native) => {
-      let root = options.transaction;
-      // Nothing else tells to which transaction a nested one belongs.
-      while (root?.parent) root = root.parent;
-      const loan = root && loans.get(root);
+      const root = rootOf(options);
+      const loan = loans.get(root);
       if (root && !loan) connections.set(root, query.connection);
-      if (loan && !options[OURS]) follow(query, loan, root === options.transaction, options[SAVEPOINT]);
+      if (loan && !options[OURS]) follow(query, loan, options);
     });
     return {
       kind,
@@ -86,11 +91,18 @@ function nameSavepoints(database: Native): void {
     begin(options?.transaction ? { ...options, [SAVEPOINT]: `triumvir_nested_${++count}` } : options, ...rest);
 }
 
-function follow(query: Native, loan: Loan, isOfRoot: boolean, savepoint?: string): void {
+/** Only `parent` tells to which transaction a nested one belongs. */
+function rootOf({ transaction }: Native): Native {
+  return transaction?.parent ? rootOf({ transaction: transaction.parent }) : transaction;
+}
+
+function follow(query: Native, loan: Loan, options: Native): void {
+  const [savepoint, isOfRoot] = [options[SAVEPOINT], rootOf(options) === options.transaction];
   const run = query.run.bind(query);
   query.run = async (given: string, parameters: unknown) => {
     const sql = savepoint ? given.replace(/(?<=^(ROLLBACK TO )?SAVEPOINT ).*/, savepoint) : given;
     if (loan.isEnding && isOfRoot && /^(COMMIT|ROLLBACK);/.test(sql)) return loan.closed ? [] : run(sql, parameters);
-    return loan.gate.run(sql, (replacement = sql) => run(replacement, parameters), { values: parameters });
+    const send = () => loan.gate.run(sql, (replacement = sql) => run(replacement, parameters), { values: parameters });
+    return options[MAY_FAIL] ? loan.gate.savepoint(send) : send();
   };
 }
