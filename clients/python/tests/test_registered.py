@@ -446,16 +446,32 @@ if not IS_MYSQL:
             order.place()
         assert order.is_nowhere()
 
+    @having(stacks.REGISTERED[:2])
+    @pytest.mark.parametrize("texts", ["rollback, write", "rollback, write, commit", "write, commit"])
+    @pytest.mark.parametrize("is_first", [False, True])
+    def test_a_cursor_that_is_made_by_hand_commits_nothing_alone(stack, texts, is_first):
+        async def program(transaction):
+            async with stack.at(transaction, "orders") as orders:
+                is_first or await stack.write(orders, order.number)
+                cursor = (psycopg.AsyncClientCursor if stack.is_async else psycopg.ClientCursor)(orders)
+                for text in texts.replace("write", f"insert into t values ({order.second})").split(", "):
+                    await stacks.done(cursor.execute(text))
+
+        order = Order(stack)
+        with pytest.raises(Exception, match=r"by a rollback|COMMIT inside"):
+            order.place(program)
+        assert order.is_nowhere()
+
     @pytest.mark.parametrize("autocommit", [False, True])
     @pytest.mark.parametrize("level", [None, psycopg.IsolationLevel.SERIALIZABLE])
-    def test_psycopg_keeps_its_settings_and_begins_in_the_round_trip_of_the_guard(triumvir_cluster, autocommit, level):
+    def test_psycopg_keeps_its_settings_and_has_no_autocommit_in_a_block(triumvir_cluster, autocommit, level):
         with psycopg.connect(dbname="orders", autocommit=autocommit) as orders:
             orders.isolation_level = level
             with Triumvir(databases={"orders": lambda: nullcontext(orders)}).begin() as transaction:
                 with transaction.at("orders") as handle:
                     found = handle.execute("select current_setting('transaction_isolation')").fetchone()
                     assert found == ("serializable" if level else "read committed",)
-                    assert orders.autocommit == (level is None)
+                    assert not orders.autocommit
             assert (orders.autocommit, orders.info.transaction_status.name) == (autocommit, "IDLE")
 
     LOCK = "lock table t in share mode"

@@ -8,7 +8,6 @@ from typing import Any
 
 from ..attempts import MYSQL_DRIVERS
 from ..drivers.branch import first_value
-from ..drivers.postgres import is_idle
 from ..steps import Steps
 from .block import Block
 from .driver import Driver, needs_begin
@@ -82,10 +81,10 @@ class Psycopg(Bare):
 
     def __init__(self, connection: Any, give_back: Callable[[], Any]) -> None:
         super().__init__(connection, give_back)
-        self.was_autocommit, self.is_new = connection.autocommit, True
+        self.was_autocommit = connection.autocommit
 
     def begin(self) -> Any:
-        # Then the library begins, with the connection's isolation level.
+        # Then the library begins, with the connection's isolation level, and no statement can commit by itself.
         return self.set_autocommit(False)
 
     def execute(self, statement: str) -> Steps[str | None]:
@@ -93,18 +92,10 @@ class Psycopg(Bare):
         result = (yield self.connection.execute(statement, prepare=False)).pgresult
         return first_value([result.get_value(0, 0)] if result and result.ntuples and result.nfields else None)
 
-    def execute_all(self, statements: Sequence[str]) -> Steps[None]:
-        connection, is_first, self.is_new = self.connection, self.is_new, False
-        if connection.pgconn.pipeline_status:
-            # A pipeline takes one command at a time.
-            yield from super().execute_all(statements)
-            return
-        settings = (connection.isolation_level, connection.read_only, connection.deferrable)
-        if is_first and is_idle(connection) and settings == (None, None, None):
-            # The library's BEGIN would take a round trip of its own.
-            yield self.set_autocommit(True)
-            statements = ["BEGIN", *statements]
-        yield connection.execute("; ".join(statements), prepare=False)
+    def execute_all(self, statements: Sequence[str]) -> Any:
+        # A pipeline takes one command at a time.
+        is_pipeline = self.connection.pgconn.pipeline_status
+        return super().execute_all(statements) if is_pipeline else self.execute("; ".join(statements))
 
     def rollback(self) -> Steps[None]:
         yield self.connection.rollback()

@@ -48,6 +48,8 @@ class Proxy:
         value = getattr(self._target, name)
         if name == "connection":
             return self._connection
+        if name == "lock" and hasattr(self._target, "pgconn"):
+            return Lock(value, self._block)
         return self._method(name, value) if callable(value) else value
 
     def _method(self, name: str, method: Callable[..., Any]) -> Callable[..., Any]:
@@ -87,6 +89,30 @@ class Proxy:
             return self
         kind = Cursor if hasattr(result, "fetchone") else Prepared if hasattr(result, "get_query") else None
         return kind(result, self._block, self._connection) if kind else result
+
+
+class Lock:
+    """A cursor that is made by hand, as in `ClientCursor(handle)`, takes psycopg's lock before each statement."""
+
+    def __init__(self, lock: Any, block: Block) -> None:
+        self._lock, self._block = lock, block
+
+    def _check(self) -> Any:
+        return self._block._run(self._block._in_turn(self._block._watch.before_unseen()))
+
+    def __enter__(self) -> Any:
+        self._check()
+        return self._lock.__enter__()
+
+    def __exit__(self, *error: object) -> Any:
+        return self._lock.__exit__(*error)
+
+    async def __aenter__(self) -> Any:
+        await self._check()
+        return await self._lock.__aenter__()
+
+    async def __aexit__(self, *error: object) -> Any:
+        return await self._lock.__aexit__(*error)
 
 
 class Prepared(Proxy):

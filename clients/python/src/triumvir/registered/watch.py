@@ -125,6 +125,12 @@ class Watch:
         elif (statement.kind == "work" or self.has_snapshot) and (guard := self.guard()):
             yield from self.own(*guard)
 
+    def before_unseen(self) -> Steps[None]:
+        """The text is not known, so it may be a COMMIT or a LOCK TABLE."""
+        self.check_whole()
+        self.has_late_lock = True
+        yield from self.before_work(WORK)
+
     def check_in_transaction(self) -> None:
         """psycopg begins only with the first statement. Until then, the application could switch on autocommit."""
         connection = self.held.driver and self.held.driver.connection
