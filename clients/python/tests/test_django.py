@@ -61,6 +61,21 @@ def test_a_function_is_called_again_and_its_hooks_run_once(shop):
     assert sent == [(1, [1])]
 
 
+@pytest.mark.parametrize(
+    ("options", "setting", "is_prompt"),
+    [({}, {}, False), ({"retry": True}, {}, True), ({}, {"prompt": True}, True)],
+)
+def test_only_work_that_is_retried_has_the_two_seconds_by_default(shop, options, setting, is_prompt):
+    def place():
+        order(1)
+        return current()
+
+    client.cache_clear()
+    with override_settings(TRIUMVIR=setting):
+        transaction = atomic(**options)(place)()
+    assert [part["prepared"] is not True for part in transaction.parts.values()] == [is_prompt] * 2
+
+
 def test_hooks_do_not_run_without_a_commit(shop):
     sent = []
     with pytest.raises(LookupError), atomic("orders"):

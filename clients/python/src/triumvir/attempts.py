@@ -62,7 +62,9 @@ class Attempts:
         if isinstance(error, AlreadyDone):
             raise error
         state = self.last._state if self.last else State(self._cluster)
-        if time.monotonic() > self._until or not (isinstance(error, self._retry_on) or may_pass(error, state)):
+        # The attempt after a slow PREPARE is the first that can commit.
+        has_time = state.is_late or time.monotonic() <= self._until
+        if not has_time or not (isinstance(error, self._retry_on) or may_pass(error, state)):
             raise error
         log.warning("doing the work again: %s", error)
         away = [name for cause in causes(error) if isinstance(cause, Unavailable) for name in cause.participants]

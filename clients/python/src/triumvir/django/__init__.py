@@ -6,7 +6,8 @@
         Item.objects.filter(name=item).update(in_stock=F("in_stock") - 1)
 
 The setting `TRIUMVIR` may have the arguments of `triumvir.Triumvir`, such as `{"replicas": ["10.0.0.1:7501"]}`. Its key
-`databases` maps aliases in DATABASES to the names of participants. Without it, they have the same names.
+`databases` maps aliases in DATABASES to the names of participants. Without it, they have the same names. With
+`"prompt": True`, the rows of a dead process are freed after two seconds also if its block would not be retried.
 """
 
 from .atomic import atomic, current

@@ -18,7 +18,7 @@ from ..receiving import Once
 from ..transaction import Isolation
 from ..visit import Lock
 from .scope import RolledBack, Scope, in_test_case, is_forbidden, received_in_test_case
-from .settings import client, participants
+from .settings import client, is_always_prompt, participants
 
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec
@@ -95,7 +95,7 @@ class atomic:
             once = (message_of(*args, **kwargs) or ("", "")) if message_of else None
 
             def attempt(transaction: Transaction, /) -> None:
-                with self._outermost(transaction, once):
+                with self._outermost(transaction, once, is_prompt=True):
                     results.append(finished(work(*args, **kwargs)))
 
             if self._retry and not _thread.scope:
@@ -143,8 +143,10 @@ class atomic:
             with scope.nested(self._savepoint, self._durable, self._from_testcase):
                 yield scope.transaction
         else:
-            with self._around(), client().begin() as transaction, self._outermost(transaction, once):
-                yield transaction
+            with self._around(), client().begin() as transaction:
+                # Without a retry, work whose PREPARE is slow could never commit.
+                with self._outermost(transaction, once, is_prompt=is_always_prompt()):
+                    yield transaction
 
     @contextmanager
     def _around(self) -> Iterator[None]:
@@ -158,10 +160,10 @@ class atomic:
             yield
 
     @contextmanager
-    def _outermost(self, transaction: Transaction, once: Once | None) -> Iterator[None]:
+    def _outermost(self, transaction: Transaction, once: Once | None, *, is_prompt: bool) -> Iterator[None]:
         _thread.scope = scope = Scope(transaction, self._isolation, self._durable, self._from_testcase)
         try:
-            with scope.outermost(self._aliases(), once, self._lock):
+            with scope.outermost(self._aliases(), once, self._lock, is_prompt):
                 yield
         finally:
             _thread.scope = None

@@ -74,7 +74,7 @@ class Scope:
         self._is_told = False
 
     @contextmanager
-    def outermost(self, aliases: list[str], once: Once | None, lock: Mapping[str, Lock]) -> Iterator[None]:
+    def outermost(self, aliases: list[str], once: Once | None, lock: Mapping[str, Lock], is_prompt: bool) -> Iterator[None]:
         with self._stack:
             if once is None:
                 self.enlist(aliases, lock)
@@ -93,13 +93,13 @@ class Scope:
                 if not self._asked:
                     log.warning("%s is rolled back after an error at %s", self.transaction.id, broken[0])
                 raise RolledBack
-            self._prepare()
+            self._prepare(is_prompt)
 
-    def _prepare(self) -> None:
+    def _prepare(self, is_prompt: bool) -> None:
         """Prepares all databases in parallel. Otherwise, each would be prepared when its own block ends."""
         state = self.transaction._state
         # Inside another transaction, the rest of that may take long. So may the start of a saga.
-        is_prompt = state.may_be_prompt and not state.starts and "a nested transaction" not in state.running
+        is_prompt &= state.may_be_prompt and not state.starts and "a nested transaction" not in state.running
         if state.failure or (state.once and not is_prompt):
             return
         for connection, branch in self._branches if is_prompt else ():

@@ -16,7 +16,12 @@ from ..ids import NAME
 def client() -> Triumvir:
     """The client of this project."""
     options = getattr(settings, "TRIUMVIR", {})
-    return Triumvir(**{key: value for key, value in options.items() if key != "databases"})
+    return Triumvir(**{key: value for key, value in options.items() if key not in ("databases", "prompt")})
+
+
+def is_always_prompt() -> bool:
+    """Whether also a block that is not retried lets the cluster abort it two seconds after its PREPARE."""
+    return bool(getattr(settings, "TRIUMVIR", {}).get("prompt"))
 
 
 def participants() -> dict[str, str]:
