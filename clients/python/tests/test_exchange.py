@@ -11,7 +11,7 @@ from opentelemetry.sdk.trace import TracerProvider
 from triumvir import Refused, Unavailable, Unknown, sending
 from triumvir.connections import Answer, NoAnswer
 from triumvir.exchange import Cluster
-from triumvir.steps import Pause, run
+from triumvir.steps import Pause, run, run_async
 from triumvir.transaction import Branches, State
 
 COMMITTED = {"results": {}, "applying": []}
@@ -114,3 +114,18 @@ def test_a_timeout_of_the_caller_leaves_a_replica_that_hangs():
         steps.throw(asyncio.CancelledError())
     next(replicas.cluster.draw())
     assert replicas.asked() == "ab"
+
+
+def test_a_new_client_with_short_timeouts_does_not_return_to_a_replica_that_hangs(monkeypatch):
+    async def place():
+        task = asyncio.ensure_future(run_async(replicas.commit()))
+        await asyncio.sleep(0)
+        task.cancel()
+        await asyncio.wait([task])
+
+    monkeypatch.setattr(sending, "HEDGE", 600)
+    follower = answer(200, {**COMMITTED, "leader": False})
+    replicas = Replicas(lambda request: None if request.replica == "a:1" else follower)
+    for _ in range(5):
+        asyncio.run(place())
+    assert replicas.asked() == "abcbc"

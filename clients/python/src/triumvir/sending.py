@@ -104,6 +104,8 @@ class Sending:
                 # Cancelled or interrupted. A caller with a short timeout would otherwise never leave a hung replica.
                 for replica in filter(None, (*self.open.values(), self.last)):
                     self.replicas.failed(replica, is_silent=False, was_reached=True)
+                for future, replica in self.open.items():
+                    self.replicas.overtaken(future, replica)
                 raise
             for future in [one for one in self.open if one.done()]:
                 if reply := self.judge(future, self.open.pop(future)):
