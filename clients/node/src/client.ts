@@ -2,7 +2,7 @@ import { attempt } from "./attempt";
 import { checkedId, checkFunction, checkName, checkOptions, finished } from "./checks";
 import { Cluster } from "./cluster/cluster";
 import type { Logger, Outcome } from "./cluster/exchange";
-import { outside, scopes } from "./context";
+import { around, outside, scopes } from "./context";
 import type { Native } from "./drivers/driver";
 import type { Databases } from "./drivers/handles";
 import { shown } from "./errors";
@@ -91,7 +91,8 @@ export class Triumvir<D = Databases> {
 
   /** Runs `work` outside the transaction around it. Its queries and transactions commit by themselves. */
   independent<R>(work: () => R): Promise<Awaited<R>> {
-    return outside(async (): Promise<Awaited<R>> => await work());
+    const result = outside(async (): Promise<Awaited<R>> => await work());
+    return around()?.holdings.watch(result) ?? result;
   }
 
   /**
@@ -210,7 +211,7 @@ export class Triumvir<D = Databases> {
           if (performance.now() > until) throw error;
           await backoff.pause(signal);
         } while (down.length && !(await cluster.isBack(down, signal)));
-        this.own.warn(`retrying the work: ${shown(error)}`);
+        this.own.warn(`retrying the work: ${shown(error).replace(/\s+/g, " ")}`);
       }
     }
   }

@@ -33,6 +33,9 @@ const CYCLE_CHECK = 100;
 const CYCLE_WAIT = 500;
 // One that holds a connection waits for another as long as the client's patience, but at least so many.
 const WAIT_MIN = 5000;
+const INDEPENDENT =
+  "`independent` work does not end, while the transaction holds a connection. If it needs the same pool, " +
+  "that may have none left: give it a pool of its own";
 
 /** The transactions that wait for a connection, with the database that each waits for. */
 const waiting = shared(
@@ -91,6 +94,23 @@ export class Holdings {
     await this.connect(held);
     Object.assign(held.visit, visit);
     return held.branch;
+  }
+
+  /** Independent work needs connections of its own, and the transactions that wait for it may hold them all. */
+  watch<R>(independent: Promise<R>): Promise<R> {
+    const { state } = this;
+    const until = performance.now() + state.cluster.patience;
+    let hasWarned = false;
+    const timer = setInterval(() => {
+      if (state.phase !== "open") return clearInterval(timer);
+      const names = this.connected().map(({ visit }) => visit.participant);
+      if (!names.length) return;
+      const text = `${names.join(", ")}: ${INDEPENDENT}`;
+      if (performance.now() > until) state.stop(new Conflict(text));
+      else if (!hasWarned) state.cluster.warn(text);
+      hasWarned = true;
+    }, WAIT_MIN).unref();
+    return independent.finally(() => clearInterval(timer));
   }
 
   /** Forgets these, and returns them. */

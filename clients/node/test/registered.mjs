@@ -250,6 +250,24 @@ test("with dry pools, only a request that goes against the order of the names is
   );
 });
 
+test("a transaction gives up its connection if independent work waits for that", async (test) => {
+  const [orders, n] = [plain.library.open("orders", undefined, 1), nextNumber()];
+  test.after(() => orders.end());
+  const shop = client({ databases: { orders } });
+  let audit;
+  const work = async (db) => {
+    await db.query(insert(n));
+    shop.cluster.patience = 0;
+    await (audit = shop.independent(() => orders.query(insert(n + 1))));
+  };
+  await assert.rejects(
+    shop.begin((t) => t.at("orders", work)),
+    /a pool of its own/,
+  );
+  await audit;
+  await assertRows(n, [n + 1], []);
+});
+
 test("a service that joins prepares at the end of its outermost block", async () => {
   const n = nextNumber();
   await triumvir.transact(async (t) => {

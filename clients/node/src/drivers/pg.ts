@@ -62,7 +62,8 @@ function query(loan: Loan, args: Native[]): unknown {
       if (typeof error === "object") Error.captureStackTrace(error);
       throw error;
     });
-  const result = loan.gate.run(given?.text ?? given, send, { connection: loan, values: Array.isArray(values) ? values : given?.values });
+  const details = { connection: loan, values: Array.isArray(values) ? values : given?.values };
+  const result = loan.gate.run(given?.text ?? given, send, details);
   const callback = callbackOf(args);
   if (!callback) return result;
   result.then(
