@@ -25,7 +25,7 @@ from test_contract import Order, OutOfStock, every, having, is_session, register
 from triumvir import NotPrepared, Triumvir
 from triumvir.drivers.branch import warned
 from triumvir.exchange import Cluster
-from triumvir.registered import held, sources
+from triumvir.registered import held, settings, sources
 from triumvir.registered.statements import classify
 
 one = having(stacks.REGISTERED[:1])
@@ -356,7 +356,56 @@ def test_statements_are_told_apart(text, kind):
     assert classify(text, False).kind == kind
 
 
+@pytest.mark.parametrize(
+    ("text", "values", "names"),
+    [
+        ("""/* a */ SET LOCAL "app.Tenant" = 'a; set local b = 1'; set local time zone 1""", (), "app.tenant timezone"),
+        ("select set_config('a.b', concat('(', 1), true), set_config('a.c', 'x', false)", None, "a.b"),
+        ("select %s, set_config(%s, %s, %s)", [1, "a.b", "x", True], "a.b"),
+        ("select set_config(%(a)s::VARCHAR, %(b)s, %(c)s)", {"a": "a.b", "b": "x", "c": False}, ""),
+        ("select set_config($2, $1, true)", ("x", "role"), "role"),
+        ("select set_config($1, 'x', true)", ("a'b",), ""),
+    ],
+)
+def test_the_names_of_local_settings_are_found(text, values, names):
+    assert settings.changed(text, values) == names.split()
+
+
 if not IS_MYSQL:
+
+    @registered
+    def test_a_local_setting_ends_with_its_inner_transaction(stack):
+        async def switch(orders):
+            text = "select set_config({}, 'acme', true)"
+            if isinstance(stack, stacks.Alchemy):
+                await stacks.done(orders.execute(stacks.sqlalchemy.text(text.format(":a")), {"a": "app.tenant"}))
+            elif isinstance(stack, stacks.Asyncpg):
+                await orders.execute(text.format("$1"), "app.tenant")
+            else:
+                await stacks.done(orders.cursor().execute(text.format("%s"), ["app.tenant"]))
+            for setting in ("search_path = nowhere", "app.new = 1", "role narrow"):
+                await stack.execute(orders, f"set local {setting}")
+
+        def now(orders):
+            found = (f"current_setting('{name}', true)" for name in ("app.tenant", "app.new", "search_path"))
+            return stack.execute(orders, f"select concat(current_user, {', '.join(found)})")
+
+        async def program(transaction):
+            async with stack.at(transaction, "orders") as orders:
+                await stack.execute(orders, r"set local app.tenant = 'it''s 100% a\b'")
+                before = await now(orders)
+                async with stack.inner(orders):
+                    async with stack.savepoint(orders):
+                        await switch(orders)
+                    assert await now(orders) == "narrowacme1nowhere"
+                assert await now(orders) == before
+            async with stack.at(transaction, "orders") as orders:
+                is_session(stack) or await stack.execute(orders, "begin")
+                await switch(orders)
+                await stack.call(orders, "commit") if is_session(stack) else await stack.execute(orders, "commit")
+                assert await now(orders) == before
+
+        Order(stack).place(program)
 
     @having(stacks.REGISTERED[:2])
     def test_the_databases_are_prepared_in_parallel(stack):

@@ -74,7 +74,9 @@ class Scope:
         self._is_told = False
 
     @contextmanager
-    def outermost(self, aliases: list[str], once: Once | None, lock: Mapping[str, Lock], is_prompt: bool) -> Iterator[None]:
+    def outermost(
+        self, aliases: list[str], once: Once | None, lock: Mapping[str, Lock], is_prompt: bool
+    ) -> Iterator[None]:
         with self._stack:
             if once is None:
                 self.enlist(aliases, lock)

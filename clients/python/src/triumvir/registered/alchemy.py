@@ -69,7 +69,7 @@ def before(participants: set[str], connection: Any, _: Any, text: str, parameter
     if not (driver := driver_of(connection)):
         check_stray(f"the engine of {', '.join(sorted(participants))}", participants)
     elif not (context and context.execution_options.get("triumvir")):
-        text = driver.before_statement(text)
+        text = driver.before_statement(text, parameters)
     return text, parameters
 
 
@@ -158,7 +158,11 @@ class HeldSession(Session):
             getattr(begun, how)()
         elif driver.levels:
             level = driver.levels[-1]
-            getattr(level.own, how)()
+            driver.watch.is_committing = how == "commit"
+            try:
+                getattr(level.own, how)()
+            finally:
+                driver.watch.is_committing = False
             level.own, level.has_written = self.begin_nested(), False
         elif how == "commit":
             self.flush()
@@ -238,7 +242,7 @@ class Alchemy(Driver):
             statements = ["; ".join(statements)]
         return super().execute_all(statements)
 
-    def before_statement(self, text: str) -> str:
+    def before_statement(self, text: str, values: Any) -> str:
         held = self.held
         # This caller still has the turn if a listener of the application has stopped its last statement.
         if self.sender != runner() and not held.turn.acquire(blocking=False):
@@ -246,7 +250,7 @@ class Alchemy(Driver):
             self.watch.refuse(BUSY)
         self.sender, self.is_in_event = None, True
         try:
-            text = run(self.watch.before(text, held.blocks[-1] if held.blocks else self))
+            text = run(self.watch.before(text, held.blocks[-1] if held.blocks else self, values))
         except BaseException:
             held.turn.release()
             raise
@@ -294,6 +298,10 @@ class Alchemy(Driver):
     def note_begun(self, savepoint: Any) -> Any:
         if self.levels:
             self.levels[-1].begun.append(savepoint)
+            if self.session:
+                # It would send SAVEPOINT only with the first statement.
+                self.session.connection()
+            self.watch.savepoints.open[-1].transaction_in = self.levels[-1]
         return savepoint
 
     def innermost(self) -> Any:

@@ -64,9 +64,9 @@ class Block:
     def _run(self, steps: Steps[Any]) -> Any:
         return (run_async if self._is_async else run)(steps)
 
-    def _execute(self, text: str, send: Callable[[str], Any]) -> Steps[Any]:
+    def _execute(self, text: str, send: Callable[[str], Any], values: Any = None) -> Steps[Any]:
         def steps() -> Steps[Any]:
-            instead = yield from self._watch.before(text, self)
+            instead = yield from self._watch.before(text, self, values)
             try:
                 return (yield send(instead))
             except BaseException as error:
@@ -153,7 +153,7 @@ class Block:
             if terms.savepoint:
                 self._savepoint = yield from result_of(driver.savepoint())
                 if self._savepoint is None:
-                    savepoint = Savepoint(self)
+                    savepoint = Savepoint(self, is_transaction=False)
                     yield savepoint.start()
                     self._savepoint = savepoint
             for statement in terms.lock if terms is not held.visit else ():
@@ -254,7 +254,10 @@ class Block:
 class Savepoint:
     """An inner transaction, with the members of those of psycopg and asyncpg."""
 
-    def __init__(self, block: Block, isolation: str | None = None, force_rollback: bool = False) -> None:
+    def __init__(
+        self, block: Block, isolation: str | None = None, force_rollback: bool = False, *, is_transaction: bool = True
+    ) -> None:
+        self._transaction_in = block if is_transaction else None
         self._block, self._watch, self.force_rollback = block, block._watch, force_rollback
         self._isolation = isolation and isolation.replace("_", " ")
         self._point: Point | None = None
@@ -287,7 +290,7 @@ class Savepoint:
         return await run_async(self._exit(error))
 
     def _start(self) -> Steps[None]:
-        self._point = yield from self._block._in_turn(self._watch.begin(self._isolation))
+        self._point = yield from self._block._in_turn(self._watch.begin(self._isolation, self._transaction_in))
 
     def _end(self, *, keep: bool) -> Steps[None]:
         if not self._point:

@@ -62,12 +62,15 @@ class Proxy:
         if name:
             args = (kwargs.pop(name),)
         text = self._text(args[0]) if has_text and args else ""
+        # asyncpg takes each value as an argument.
+        is_listed = hasattr(self._target, "fetchval")
+        values = args[1:] if is_listed else args[1] if args[1:] else kwargs.get("params") or kwargs.get("vars")
 
         def send(instead: str) -> Any:
             return method(*args, **kwargs) if instead is text else method(instead, *args[1:], **kwargs)
 
         def steps() -> Steps[Any]:
-            return self._wrapped((yield from self._block._execute(text, send)))
+            return self._wrapped((yield from self._block._execute(text, send, values)))
 
         return self._block._run(steps())
 

@@ -33,6 +33,10 @@ class Point(Span):
     """The block whose BEGIN it stands for."""
     is_shared: bool = False
     """Whether a statement from outside has come after it."""
+    transaction_in: object = None
+    """The block, if the application means it as a transaction, and not as a savepoint."""
+    former: dict[str, str | None] = field(default_factory=dict)
+    """The values that the settings had before it, if they were changed since."""
 
 
 class Savepoints:
@@ -42,7 +46,7 @@ class Savepoints:
 
     def add(self, name: str | None = None, begun_in: object = None) -> Point:
         self.note_statement()
-        self.open.append(point := Point(name or f"triumvir_{next(self._numbers)}", begun_in))
+        self.open.append(point := Point(name or f"triumvir_{next(self._numbers)}", begun_in, transaction_in=begun_in))
         return point
 
     def note_statement(self) -> None:
@@ -55,6 +59,13 @@ class Savepoints:
     def begun_in(self, block: object) -> Point | None:
         """The innermost BEGIN of the caller in this block."""
         return next((one for one in reversed(self.open) if one.begun_in is block and one.covers_caller()), None)
+
+    def is_transaction(self, point: Point) -> bool:
+        """One inside another of the same block would be a savepoint also without the package."""
+        around = (one for one in self.open[: self.open.index(point)] if one.covers_caller())
+        return point.transaction_in is not None and all(
+            one.transaction_in is not point.transaction_in for one in around
+        )
 
     def drop_after(self, point: Point) -> list[Point]:
         """The server drops the later ones, when it releases a savepoint or rolls back to it."""

@@ -43,6 +43,7 @@ class Statement(NamedTuple):
     has_lock: bool = False
     has_nowait: bool = False
     changes_session: bool = False
+    may_set_locally: bool = False
 
 
 def classify(text: str, is_mysql: bool) -> Statement:
@@ -63,7 +64,8 @@ def read(text: str, is_mysql: bool) -> Statement:
         # After a failure, nobody could tell which of them have run.
         kind, name = "forbidden", ""
     changes_session = "set" in kinds or bool(SET_CONFIG.search(plain))
-    return Statement(kind, name, "lock" in kinds, bool(re.search(r"\bnowait\b", plain)), changes_session)
+    has_nowait, may_set_locally = bool(re.search(r"\bnowait\b", plain)), "set local" in kinds or "set_config" in plain
+    return Statement(kind, name, "lock" in kinds, has_nowait, changes_session, may_set_locally)
 
 
 cached = functools.lru_cache(maxsize=1024)(read)

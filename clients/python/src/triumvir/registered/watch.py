@@ -6,7 +6,7 @@ takes the snapshot, so that LOCK TABLE can come before that.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn
 
 from ..attempts import causes, mysql_number, sqlstate
 from ..drivers import sql
@@ -14,6 +14,7 @@ from ..drivers.branch import COMMITTED, FAILED, ROLLED_BACK
 from ..drivers.postgres import is_idle
 from ..errors import NotPrepared
 from ..steps import Steps
+from . import settings
 from .savepoints import Point, Savepoints
 from .statements import Statement, classify
 
@@ -45,6 +46,8 @@ class Watch:
         """The error of a statement, until a rollback to a savepoint."""
         self.is_guarded = self.has_snapshot = self.has_early_lock = self.has_late_lock = False
         self.has_changed_session = False
+        self.is_committing = False
+        """Whether the next releases of savepoints stand for a session's commit."""
         self._before_guard: list[Point] = []
         self._running = WORK
         self._undone: BaseException | None = None
@@ -72,7 +75,7 @@ class Watch:
             why, error = self.mistake or (FAILED, self.failure)
             raise NotPrepared(f"{self.held.visit.participant}: {why}") from error
 
-    def before(self, text: str, block: object) -> Steps[str]:
+    def before(self, text: str, block: object, values: Any = None) -> Steps[str]:
         """Returns what to send in place of `text`. The caller has the turn."""
         statement = self._running = classify(text, self.held.kind == "mariadb")
         kind, point, self._undone = statement.kind, self.savepoints.begun_in(block), None
@@ -95,16 +98,40 @@ class Watch:
             yield from self.check_isolation(statement.name)
             return f"SAVEPOINT {self.savepoints.add(begun_in=block).name}"
         if kind == "commit" and point:
+            yield from self.restore_settings(point)
             return self.release(point) or self.idle()
         if kind == "savepoint":
             self.savepoints.add(statement.name)
         elif kind == "release":
             if point := self.savepoints.named(statement.name):
+                yield from self.restore_settings(point)
                 self.savepoints.drop_after(point)
                 self.savepoints.remove(point)
         else:
             yield from self.before_work(statement)
+            if statement.may_set_locally and self.savepoints.open and self.held.kind == "postgres":
+                yield from self.note_settings(settings.changed(text, values))
         return text
+
+    def note_settings(self, names: list[str]) -> Steps[None]:
+        for name in names:
+            points = [one for one in self.savepoints.open if name not in one.former and one.covers_caller()]
+            if not points:
+                continue
+            # SHOW takes no snapshot, but fails for a custom setting that was never set.
+            if "." in name or self.has_snapshot:
+                yield from self.before_work(WORK)
+                value = yield from self.own(f"SELECT current_setting('{name}', true)")
+            else:
+                value = yield from self.own(f'SHOW "{name}"')
+            for point in points if value is not None or "." in name else ():
+                point.former[name] = value
+
+    def restore_settings(self, point: Point) -> Steps[None]:
+        """In reverse order, because a role may lack the right to change what was set before it."""
+        if point.former and point.is_open and (self.is_committing or self.savepoints.is_transaction(point)):
+            yield from self.before_work(WORK)
+            yield from self.own(*(settings.restoring(*one) for one in reversed(point.former.items())))
 
     def before_work(self, statement: Statement) -> Steps[None]:
         held = self.held
@@ -182,12 +209,13 @@ class Watch:
         if level and self.held.kind == "postgres" and level != (yield from self.own("SHOW transaction_isolation")):
             self.refuse(ISOLATION)
 
-    def begin(self, isolation: str | None) -> Steps[Point]:
-        """Begins an inner transaction."""
+    def begin(self, isolation: str | None, block: object) -> Steps[Point]:
+        """Begins an inner transaction in a block, or without one a plain savepoint."""
         self.check()
         self._undone = None
         yield from self.check_isolation(isolation)
         point = self.savepoints.add()
+        point.transaction_in = block
         yield from self.own(f"SAVEPOINT {point.name}")
         return point
 
@@ -200,6 +228,8 @@ class Watch:
             self.roll_back(point)
             yield from self.own(f"ROLLBACK TO SAVEPOINT {point.name}")
         self._undone = None
+        if keep:
+            yield from self.restore_settings(point)
         if statement := self.release(point):
             yield from self.own(statement)
 
@@ -216,6 +246,7 @@ class Watch:
         if not point:
             return
         self.savepoints.drop_after(point)
+        point.former.clear()
         if point.is_shared or not point.covers_caller():
             self.note(OVERLAP, self._undone)
         if point in self._before_guard:
