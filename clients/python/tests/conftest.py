@@ -14,6 +14,7 @@ from gateway import post
 
 from triumvir import visit
 from triumvir.drivers import sql
+from triumvir.registered import sources
 from triumvir.testing import LocalCluster
 from triumvir.testing.cluster import program
 
@@ -57,6 +58,13 @@ def patient_cluster(request, monkeypatch):
         monkeypatch.setattr(visit, "PROMPT", "patient")
         monkeypatch.setattr(sql, "PROMPT", "patient")
         monkeypatch.setattr(sql, "MYSQL_PROMPT", "")
+
+
+@pytest.fixture(autouse=True)
+def patient_pools(monkeypatch):
+    """A slow machine takes long to open a connection, and tests count the attempts."""
+    monkeypatch.setattr(sources, "POOL_TIMEOUT", 600)
+    monkeypatch.setattr(sources, "BRIEF_TIMEOUT", 600)
 
 
 @pytest.fixture

@@ -266,7 +266,7 @@ class Alchemy(Stack):
         create = create_async_engine if self.is_async else sqlalchemy.create_engine
         options = {"isolation_level": "AUTOCOMMIT"} if self.autocommit else {}
         if self.size == 1:
-            options.update(pool_size=1, max_overflow=0, pool_timeout=0.2)
+            options.update(pool_size=1, max_overflow=0, pool_timeout=600)
         if self.driver == "pymysql":
             options["connect_args"] = {"ssl_disabled": True}
         self.engines = {database: create(f"{server}/{database}", **options) for database in servers.DATABASES}

@@ -266,10 +266,13 @@ def test_both_forms_mix_at_different_databases(stack):
 
 
 @having([*stacks.REGISTERED[2:], *stacks.POOLS])
-def test_pools_that_run_dry_end_with_a_retry(stack, monkeypatch):
+def test_pools_that_run_dry_cost_one_retry(stack, monkeypatch):
     def opposite(first, second, number):
         async def program(transaction):
+            attempts.append(first)
             await write(small, first, number)(transaction)
+            if first == "stock" and number in have_one:
+                assert list(transaction._state.reserve.spare) == ["orders"]
             if number not in have_one:
                 have_one.append(number)
                 await asyncio.to_thread(both.wait) if small.is_async else both.wait()
@@ -277,14 +280,42 @@ def test_pools_that_run_dry_end_with_a_retry(stack, monkeypatch):
 
         return small.transact(program, client)
 
-    monkeypatch.setattr(sources, "POOL_TIMEOUT", 0.1)
+    monkeypatch.setattr(sources, "BRIEF_TIMEOUT", 0.1)
     small, order, both, have_one = copy(stack), Order(stack), threading.Barrier(2, timeout=90), []
-    small.size = 1
+    small.size, attempts = 1, []
     small.open()
     client = small.new_client(patience=600)
     small.run(together(small, [opposite("orders", "stock", order.number), opposite("stock", "orders", order.second)]))
     small.close()
     assert order.rows() == {database: {order.number, order.second} for database in servers.DATABASES}
+    # The pools of psycopg2 never wait.
+    assert isinstance(stack, stacks.Psycopg2Pool) or sorted(attempts) == ["orders", "stock", "stock"]
+
+
+@having(stacks.REGISTERED[-2:])
+@pytest.mark.parametrize("fails", [False, True])
+def test_a_connection_that_was_taken_in_advance_goes_back_unused(stack, monkeypatch, fails):
+    async def program(transaction):
+        attempts.append(transaction)
+        await order.take(transaction)
+        if len(attempts) == 1:
+            async with stack.alone("orders") as other:
+                with stack.client.independent():
+                    await stack.execute(other, "select 1")
+                await write(stack, "orders", order.number)(transaction)
+        if fails:
+            raise OutOfStock
+
+    monkeypatch.setattr(sources, "BRIEF_TIMEOUT", 0.01)
+    stack = copy(stack)
+    stack.size = 1
+    stack.open()
+    order, attempts = Order(stack), []
+    with pytest.raises(OutOfStock) if fails else nullcontext():
+        order.place(program, stack.new_client(patience=600))
+    assert (len(attempts), list(attempts[1].parts)) == (2, [] if fails else ["stock"])
+    assert servers.until(lambda: not stack.engines["orders"].pool.checkedout())
+    stack.close()
 
 
 @having([*stacks.REGISTERED, *stacks.POOLS])

@@ -52,6 +52,8 @@ class Attempts:
             before = self.last._state
             transaction._state.owed = before.owed | before.brought
             transaction._state.may_be_prompt = before.may_be_prompt and not before.is_late
+            transaction._state.reserve.follow(before.reserve)
+        transaction._state.is_retried = time.monotonic() < self._until
         self.last = transaction
 
     def wait_after(self, error: Exception) -> Steps[None]:

@@ -13,6 +13,7 @@ from .context import Runner, runner
 from .errors import AlreadyDone, NotPrepared
 from .ids import checked_id, checked_name
 from .receiving import Key
+from .registered.reserve import Reserve
 from .values import document
 
 if TYPE_CHECKING:
@@ -52,6 +53,9 @@ class State:
     """Where a block has got its connection from the application."""
     held: dict[str, Held] = field(default_factory=dict)
     """The registered databases that it has entered."""
+    reserve: Reserve = field(default_factory=Reserve)
+    is_retried: bool = False
+    """Whether this process does the work again after a failure that may pass."""
     expected: set[str] = field(default_factory=set)
     """The databases that it must enter."""
     may_be_prompt: bool = False

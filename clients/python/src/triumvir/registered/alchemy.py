@@ -6,20 +6,23 @@ asyncio run the same code, through `run_sync`.
 
 from __future__ import annotations
 
+import asyncio
+import contextvars
 import functools
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary
 
-from sqlalchemy import Connection, Engine, event, exc
+from sqlalchemy import Connection, Engine, QueuePool, event, exc
 from sqlalchemy.orm import Session
 
+from .. import background
 from ..context import Runner, check_stray, runner
 from ..drivers import objects
 from ..drivers.alchemy import KINDS, ROLLED_BACK
 from ..drivers.branch import CLOSED, COMMITTED, FAILED, first_value
-from ..steps import Steps, run
+from ..steps import Steps, Wait, run
 from .block import BUSY, Block
 from .driver import Driver, needs_begin
 
@@ -184,19 +187,41 @@ def refuse_stale(session: HeldSession, instance: Any) -> None:
         session.driver.watch.refuse(objects.STALE)
 
 
-def connect(held: Held) -> Steps[Driver]:
-    driver = Alchemy(held)
-    yield driver.call(driver.connect)
+def connect(participant: str, source: Any, timeout: float | None) -> Steps[Driver]:
+    """Without `timeout`, that of the pool applies."""
+    driver = Alchemy(participant, source)
+    pool: Any = driver.engine.pool
+    if timeout and driver.bridge:
+        yield asyncio.wait_for(driver.call(driver.connect), timeout)
+    # A listener of the application may depend on the thread.
+    elif timeout and not pool.dispatch.checkout and isinstance(pool, QueuePool):
+        driver.connect((yield from checked_out(driver.engine, timeout)))
+    else:
+        yield driver.call(driver.connect)
     return driver
+
+
+def checked_out(engine: Engine, timeout: float) -> Steps[Any]:
+    """The pool takes no timeout for one call, so another thread waits."""
+    taking = background.submit(functools.partial(contextvars.copy_context().run, engine.raw_connection))
+    try:
+        yield Wait([taking], timeout)
+        if not taking.done():
+            raise exc.TimeoutError(f"no connection after {timeout} seconds")
+    except BaseException:
+        taking.add_done_callback(lambda _: taking.exception() or taking.result().close())
+        raise
+    # The second try raises the error in the library's classes.
+    return None if taking.exception() else taking.result()
 
 
 class Alchemy(Driver):
     shows_statements = True
     is_concurrent = False
 
-    def __init__(self, held: Held) -> None:
-        self.held, self.watch, self.source = held, held.watch, held.source
-        self.given, self.engine = watched_engine(held.visit.participant, held.source)
+    def __init__(self, participant: str, source: Any) -> None:
+        self.source = source
+        self.given, self.engine = watched_engine(participant, source)
         self.kind = KINDS.get(self.engine.dialect.name, self.engine.dialect.name)
         self.follows_server = self.engine.dialect.driver == "psycopg"
         self.bridge: Any = None
@@ -214,8 +239,11 @@ class Alchemy(Driver):
     def call(self, function: Callable[[], Any]) -> Any:
         return self.bridge.run_sync(lambda _: function()) if self.bridge and not self.is_in_event else function()
 
-    def connect(self) -> None:
-        self.own = HeldConnection(self.engine)
+    def serve(self, held: Held) -> None:
+        self.held, self.watch = held, held.watch
+
+    def connect(self, pooled: Any = None) -> None:
+        self.own = HeldConnection(self.engine, pooled)
         self.own.driver, self.connection = self, self.own.connection.driver_connection
 
     def begin(self) -> Any:

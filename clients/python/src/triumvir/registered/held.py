@@ -235,6 +235,7 @@ def flush_all(state: State) -> Steps[None]:
 
 
 def prepare_all(state: State) -> Steps[None]:
+    yield from state.reserve.give_back()
     branches = [held for held in state.held.values() if held.visit.participant not in held.visit.transaction.parts]
     for held in branches:
         held.watch.check_whole()
@@ -256,9 +257,9 @@ def abandon_all(state: State) -> Steps[None]:
     interruption = None
     for held in branches:
         held.has_ended = held.is_abandoned = True
-    for held in branches:
+    for steps in (*(held.abandon() for held in branches), state.reserve.give_back()):
         try:
-            yield from held.abandon()
+            yield from steps
         except BaseException as error:
             interruption = interruption or error
     if interruption:

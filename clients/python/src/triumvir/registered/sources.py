@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from ..context import check_stray
 from ..errors import Conflict
-from ..steps import Steps, result_of
+from ..steps import Pause, Steps, result_of
 from .bare import Bare, driver_for
 from .driver import Driver
 
@@ -22,6 +22,8 @@ T = TypeVar("T")
 
 # For how many seconds a transaction that has a connection waits for another. Two may wait for each other's.
 POOL_TIMEOUT = 2.0
+# The same, if it is retried, and the other one's name sorts earlier.
+BRIEF_TIMEOUT = 0.1
 # The methods of a pool that take a connection.
 TAKING = ("connection", "getconn", "acquire", "execute", "fetch", "copy_")
 
@@ -93,20 +95,52 @@ def register(participant: str, source: Any) -> Any:
 
 
 def connect(held: Held) -> Steps[Driver]:
-    name, state = held.visit.participant, held.state
-    has_another = any(other.driver for other in [*state.held.values()]) or any(map(state.is_open_at, {*state.visited}))
-    timeout = POOL_TIMEOUT * random.uniform(0.5, 1) if has_another else max(state.cluster.patience, POOL_TIMEOUT)
-    try:
-        driver = yield from take(held, timeout)
-    except Exception as error:
-        if not is_exhausted(error):
-            raise
-        raise Conflict(f"{name}: the pool has no free connection") from error
+    name, reserve = held.visit.participant, held.state.reserve
+    reserve.wanted[name] = held.source
+    if reserve.has_run_dry:
+        yield from fill_reserve(held)
+    driver = reserve.spare.pop(name, None) or (yield from wait_for(held, name, held.source))
+    if is_alchemy(held.source):
+        cast(Any, driver).serve(held)
     kind = getattr(driver, "kind", None)
     if held.kind and kind not in (None, held.kind):
         yield from result_of(driver.release(False))
         raise TypeError(f"{name} is of the kind {held.kind}, but the connection is for {kind}")
     return driver
+
+
+def fill_reserve(held: Held) -> Steps[None]:
+    state, reserve = held.state, held.state.reserve
+    while not reserve.turn.acquire(blocking=False):
+        yield Pause(0.001)
+    try:
+        for name in sorted(reserve.missing):
+            reserve.spare[name] = yield from wait_for(held, name, reserve.missing[name])
+    finally:
+        reserve.missing = {}
+        reserve.turn.release()
+        if state.phase != "open":
+            # The transaction has not waited for this task.
+            yield from reserve.give_back()
+
+
+def wait_for(held: Held, name: str, source: Any) -> Steps[Driver]:
+    state = held.state
+    taken = [other for other, branch in [*state.held.items()] if branch.driver]
+    taken += [*state.reserve.spare, *filter(state.is_open_at, {*state.visited})]
+    is_brief = state.is_retried and not state.reserve.missing and any(other > name for other in taken)
+    timeout = POOL_TIMEOUT * random.uniform(0.5, 1) if taken else max(state.cluster.patience, POOL_TIMEOUT)
+    try:
+        if is_alchemy(source):
+            from . import alchemy
+
+            return (yield from alchemy.connect(name, source, BRIEF_TIMEOUT if is_brief else None))
+        return (yield from take(name, source, BRIEF_TIMEOUT if is_brief else timeout, is_async=held.is_async))
+    except Exception as error:
+        if not is_exhausted(error):
+            raise
+        state.reserve.has_run_dry = True
+        raise Conflict(f"{name}: the pool has no free connection") from error
 
 
 def is_exhausted(error: Exception) -> bool:
@@ -117,13 +151,8 @@ def is_exhausted(error: Exception) -> bool:
     return (library, kind) in of_pools or isinstance(error, asyncio.TimeoutError)
 
 
-def take(held: Held, timeout: float) -> Steps[Driver]:
-    source = held.source
+def take(name: str, source: Any, timeout: float, *, is_async: bool) -> Steps[Driver]:
     give_back: Callable[[], Any]
-    if is_alchemy(source):
-        from . import alchemy
-
-        return (yield from alchemy.connect(held))
     if hasattr(source, "getconn"):
         # The pools of psycopg2 never wait.
         found = yield source.getconn(timeout=timeout) if hasattr(source, "connection") else source.getconn()
@@ -132,13 +161,13 @@ def take(held: Held, timeout: float) -> Steps[Driver]:
         found = yield source.acquire(timeout=timeout)
         give_back = functools.partial(source.release, found)
     else:
-        found, give_back = yield from call(source, is_async=held.is_async)
+        found, give_back = yield from call(source, is_async=is_async)
     if isinstance(found, Driver):
         return found
     kind: type[Bare] | None = driver_for(found)
     if not kind:
         yield give_back()
-        raise TypeError(f"{held.visit.participant}: {type(found).__name__} is no connection of a supported driver")
+        raise TypeError(f"{name}: {type(found).__name__} is no connection of a supported driver")
     return kind(found, give_back)
 
 
