@@ -149,6 +149,25 @@ def test_an_inner_transaction_is_a_savepoint(stack, failure):
     assert order.is_placed()
 
 
+@registered
+@pytest.mark.parametrize("gives_up", [False, True])
+def test_a_conflict_in_an_inner_transaction_retries_the_whole_work(stack, gives_up):
+    async def with_own_retries(orders):
+        for _ in range(3 * (order.calls == 1)):
+            with suppress(Exception):
+                async with stack.inner(orders):
+                    tries.append(order.calls)
+                    await stack.execute(orders, conflict)
+        if gives_up and order.calls == 1:
+            raise OutOfStock
+
+    conflict = "do $$ begin raise serialization_failure; end $$"
+    conflict = "signal sqlstate '40001' set mysql_errno = 1213" if IS_MYSQL else conflict
+    order, tries = Order(stack, with_own_retries), []
+    order.place()
+    assert (tries, order.calls, order.is_placed()) == ([1], 2, True)
+
+
 @having(SESSIONS)
 def test_a_session_rolls_back_only_to_its_last_commit_and_never_another_block(stack):
     async def undecided(transaction):

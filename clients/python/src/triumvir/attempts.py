@@ -66,7 +66,7 @@ class Attempts:
         state = self.last._state if self.last else State(self._cluster)
         # The attempt after a slow PREPARE is the first that can commit.
         has_time = state.is_late or time.monotonic() <= self._until
-        if not has_time or not (isinstance(error, self._retry_on) or may_pass(error, state)):
+        if not has_time or not (isinstance(error, self._retry_on) or state.conflict or may_pass(error, state)):
             raise error
         log.warning("doing the work again: %s", error)
         away = [name for cause in causes(error) if isinstance(cause, Unavailable) for name in cause.participants]

@@ -68,6 +68,8 @@ class State:
     """The errors that are known to come from the connections of its blocks."""
     refused_locks: list[BaseException] = field(default_factory=list)
     """Those of them that answer a NOWAIT."""
+    conflict: BaseException | None = None
+    """One of them that only a new transaction can cure."""
     prepared: list[str] = field(default_factory=list)
     """Where this process has prepared work, or has tried to."""
     brought: set[str] = field(default_factory=set)

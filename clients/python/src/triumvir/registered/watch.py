@@ -33,6 +33,11 @@ AUTOCOMMIT = "autocommit was switched on inside the block, so this statement wou
 ISOLATION = "an inner transaction cannot have its own isolation level: give `isolation` to the first block"
 # What a server answers to NOWAIT.
 NOT_AVAILABLE = ("55P03", 1205, 3572)
+# A serialization failure, and in MariaDB and MySQL a deadlock. A rollback to a savepoint does not cure them.
+CONFLICTS = ("40001", 1020, 1213)
+CONFLICT = (
+    "a conflict with another transaction has failed this one. Let that error pass: the whole work must be retried"
+)
 WORK = Statement("work")
 
 
@@ -187,7 +192,10 @@ class Watch:
         """A statement has failed. If that is a rollback to a savepoint, the error before it stays."""
         self.failure = self.failure or self._undone or error
         self.state.database_errors.append(error)
-        codes = (code for cause in causes(error) for code in (sqlstate(cause), mysql_number(cause)))
+        codes = [code for cause in causes(error) for code in (sqlstate(cause), mysql_number(cause))]
+        if any(code in CONFLICTS for code in codes):
+            self.state.conflict = error
+            self.note(CONFLICT, error)
         if self._running.has_nowait and any(code in NOT_AVAILABLE for code in codes):
             self.state.refused_locks.append(error)
 

@@ -62,7 +62,7 @@ class Attempt:
         what = f"{self.claim['saga']}: {'the compensation of ' * self.claim['undo']}{self.claim['step']}"
         if self.state.phase in ("committed", "unknown"):
             log.warning("%s has the outcome %s", what, self.state.phase, exc_info=error)
-        elif refusal(error):
+        elif refusal(error) and not self.state.conflict:
             log.info("%s is refused: %s", what, error)
         elif isinstance(error, (Refused, Unavailable)):
             log.warning("%s is aborted: %s", what, error)

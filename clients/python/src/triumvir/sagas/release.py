@@ -15,7 +15,7 @@ def release(state: State, error: BaseException) -> dict[str, str]:
     """The field `step` of the abort request."""
     if state.leak or (isinstance(error, Refused) and error._is_ours and error.word == "not-prepared"):
         how, why = "stuck", f"work may be committed outside the transaction: {state.leak or error}"
-    elif refused := refusal(error):
+    elif not state.conflict and (refused := refusal(error)):
         how, why = "refused", str(refused)
     else:
         how, why = "error", "".join(traceback.format_exception_only(type(error), error))
