@@ -524,6 +524,40 @@ if not IS_MYSQL:
         assert aborts == ["aborted", "aborted"]
         assert order.is_nowhere()
 
+    @having([stack for stack in stacks.REGISTERED if stack.is_async])
+    @pytest.mark.parametrize("when", ["begin", "statement", "between"])
+    def test_an_inner_transaction_that_times_out_is_rolled_back(stack, when, monkeypatch):
+        def ask(branch, statement):
+            found = yield from usual(branch, statement)
+            if when == "begin" and statement.startswith("SAVEPOINT"):
+                yield wait()
+            return found
+
+        async def wait():
+            asyncio.current_task().cancel()
+            await asyncio.sleep(600)
+
+        def cancel(task):
+            sleeping = f"select 1 from pg_stat_activity where wait_event = 'PgSleep' and query ~ ', {order.number}$'"
+            servers.until(lambda: servers.query("orders", sleeping))
+            stack.loop.call_soon_threadsafe(task.cancel)
+
+        async def timed(orders):
+            with suppress(asyncio.CancelledError):
+                async with stack.inner(orders):
+                    await stack.write(orders, order.second)
+                    if when != "statement":
+                        await wait()
+                    threading.Thread(target=cancel, args=[asyncio.current_task()]).start()
+                    await stack.execute(orders, f"select pg_sleep(80), {order.number}")
+
+        order, usual = Order(stack, timed), held.Held.ask
+        monkeypatch.setattr(held.Held, "ask", ask)
+        is_lost = when == "statement" and isinstance(stack, stacks.Alchemy)
+        with pytest.raises(NotPrepared, match="was interrupted") if is_lost else nullcontext():
+            order.place()
+        assert order.is_nowhere() if is_lost else order.is_placed()
+
     @one
     def test_autocommit_cannot_be_switched_on_before_the_first_statement(stack):
         order = Order(stack)

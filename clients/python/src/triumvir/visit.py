@@ -82,6 +82,8 @@ class Terms:
                 state.doom(
                     f"{self.what} has failed, and its savepoint cannot take back what was added meanwhile", error
                 )
+        elif error and not isinstance(error, Exception):
+            state.doom(f"{self.what} was interrupted by {error!r}, and the program went on", error)
         elif not is_whole:
             how = f" with {error!r}" if error else ""
             state.doom(f"{self.what} has failed{how}, and the program went on. `savepoint=True` allows that", error)

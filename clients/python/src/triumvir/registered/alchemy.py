@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from .held import Held
 
 OWN = {"triumvir": True, "no_parameters": True}
+INTERRUPTED = "a statement was interrupted, for example by a timeout, and SQLAlchemy then closes its connection"
 READING = ("SELECT", "SAVEPOINT", "RELEASE", "ROLLBACK")
 
 # The participants under which each engine is registered.
@@ -83,6 +84,8 @@ def after(connection: Any, *_: Any) -> None:
 
 def failed(context: Any) -> None:
     if driver := driver_of(context.connection):
+        if not isinstance(context.original_exception, Exception):
+            driver.watch.note(INTERRUPTED, context.original_exception)
         # An error can also come while the rows are read.
         if driver.sender == runner() or isinstance(context.sqlalchemy_exception, exc.DBAPIError):
             is_own = context.execution_context and context.execution_context.execution_options.get("triumvir")

@@ -301,7 +301,8 @@ class Savepoint:
         try:
             yield from self._block._in_turn(self._watch.end(point, keep=keep))
         except BaseException as error:
-            self._watch.note("an inner transaction could not be ended", self._watch.failure or error)
+            how = "could not be ended" if isinstance(error, Exception) else "was interrupted while it ended"
+            self._watch.note(f"an inner transaction {how}", self._watch.failure or error)
             raise
 
     def _exit(self, error: BaseException | None) -> Steps[bool]:

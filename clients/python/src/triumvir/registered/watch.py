@@ -6,6 +6,7 @@ takes the snapshot, so that LOCK TABLE can come before that.
 
 from __future__ import annotations
 
+from asyncio import CancelledError
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from ..attempts import causes, mysql_number, sqlstate
@@ -224,7 +225,13 @@ class Watch:
         yield from self.check_isolation(isolation)
         point = self.savepoints.add()
         point.transaction_in = block
-        yield from self.own(f"SAVEPOINT {point.name}")
+        try:
+            yield from self.own(f"SAVEPOINT {point.name}")
+        except CancelledError:
+            # Nothing is to be undone, and a savepoint that stays in the server does no harm.
+            self.savepoints.remove(point)
+            self.failure = None
+            raise
         return point
 
     def end(self, point: Point, *, keep: bool) -> Steps[None]:
