@@ -103,7 +103,7 @@ func (t *Transaction) begin(ctx context.Context, b *branch.Branch, conn branch.C
 		return err
 	}
 	b.Kind = b.Database.Kind
-	if err := b.Begin(Independent(ctx), conn); err != nil {
+	if err := b.Begin(branch.Independent(ctx), conn); err != nil {
 		return err
 	}
 	return t.claim(ctx, b)

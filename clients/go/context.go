@@ -1,6 +1,7 @@
 package triumvir
 
 import (
+	"cmp"
 	"context"
 
 	"triumvir.dev/triumvir/internal/branch"
@@ -16,7 +17,11 @@ func innermost(ctx context.Context) *Transaction {
 // Independent returns ctx without its transaction. What uses it commits by itself, and can wait for that
 // transaction's locks.
 func Independent(ctx context.Context) context.Context {
-	return branch.Independent(ctx)
+	t := innermost(ctx)
+	if t == nil {
+		return ctx
+	}
+	return branch.Beside(branch.Independent(ctx), func(d any) error { return cmp.Or(t.blocks(d), branch.Blocker(ctx, d)) })
 }
 
 // around returns the transaction of the same cluster that a nested call must join, or nil.

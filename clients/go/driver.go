@@ -66,7 +66,7 @@ func (t *Transaction) nameOf(d Driver) string {
 // own, and does not call send. It reads the statement's args only to find the name of a setting in set_config. After
 // the Commit or Rollback of its handle, it returns [sql.ErrTxDone].
 func (h *Handle) Run(ctx context.Context, statement string, send func(context.Context, Conn) error, args ...any) error {
-	return h.shared.Run(ctx, h.point, statement, args, func() error { return send(Independent(ctx), h.shared.Plain.Session) })
+	return h.shared.Run(ctx, h.point, statement, args, func() error { return send(branch.Independent(ctx), h.shared.Plain.Session) })
 }
 
 // Use calls f while no statement runs, for state of the connection that is not safe for concurrent use.

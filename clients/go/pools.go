@@ -8,16 +8,14 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"triumvir.dev/triumvir/internal/branch"
 )
 
 // Transactions that enter two databases in opposite orders can each hold the connection that the other needs. Those
 // that take them in the order of their names cannot.
-const (
-	// How long a transaction that can be retried waits for a connection against that order.
-	briefWait = 100 * time.Millisecond
-	// Any other transaction with several databases waits at least this long, and at most twice as long.
-	poolTimeout = 2500 * time.Millisecond
-)
+// So a transaction that can be retried waits only this long against that order.
+const briefWait = 100 * time.Millisecond
 
 // A demand is a transaction's need of a connection.
 type demand struct {
@@ -45,7 +43,7 @@ func (t *Transaction) reserve(ctx context.Context, wanted map[string]Driver) {
 		t.mu.Lock()
 		t.want(name, wanted[name])
 		t.mu.Unlock()
-		conn, err := t.acquire(Independent(ctx), name, wanted[name])
+		conn, err := t.acquire(branch.Independent(ctx), name, wanted[name])
 		if err != nil {
 			return
 		}
@@ -87,6 +85,19 @@ func (t *Transaction) dropDemands() {
 	}
 }
 
+// blocks returns the error for independent work that finds no connection while the transaction has one of that driver.
+func (t *Transaction) blocks(d any) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for name, demand := range t.demands {
+		if demand.driver == d && t.phase == open {
+			return conflictf("%s: the pool has no free connection for independent work, while the transaction around it "+
+				"holds one. Give that work a pool of its own", name)
+		}
+	}
+	return nil
+}
+
 // acquire does not wait for ever while the transaction uses another database.
 func (t *Transaction) acquire(ctx context.Context, participant string, d Driver) (Conn, error) {
 	if conn, owner := t.takeReserved(participant); conn != nil && owner == d {
@@ -96,7 +107,7 @@ func (t *Transaction) acquire(ctx context.Context, participant string, d Driver)
 	}
 	limited, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	until := time.Now().Add(poolTimeout + rand.N(poolTimeout))
+	until := time.Now().Add(branch.PoolTimeout + rand.N(branch.PoolTimeout))
 	var watch func()
 	watch = func() {
 		t.mu.Lock()
@@ -115,7 +126,7 @@ func (t *Transaction) acquire(ctx context.Context, participant string, d Driver)
 		}
 	}
 	defer time.AfterFunc(briefWait, watch).Stop()
-	conn, err := d.Acquire(limited)
+	conn, err := branch.AcquireBeside(limited, d, d.Acquire)
 	if cause := context.Cause(limited); err != nil && ctx.Err() == nil && errors.Is(cause, ErrConflict) {
 		return nil, cause
 	}

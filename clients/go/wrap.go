@@ -88,7 +88,7 @@ func (r *router) end() (tx driver.Tx) {
 
 func (r *router) hold(ctx context.Context) (err error) {
 	if r.held == nil {
-		r.held, err = r.wrapper.pool.Conn(ctx)
+		r.held, err = branch.AcquireBeside(ctx, r.wrapper, r.wrapper.pool.Conn)
 	}
 	return err
 }

@@ -245,3 +245,26 @@ func TestARetryTakesItsConnectionsFirst(t *testing.T) {
 	}))
 	equal(t, below["orders"].Stats().InUse+below["stock"].Stats().InUse, 0)
 }
+
+func TestIndependentWorkAtAPoolThatIsDry(t *testing.T) {
+	for _, library := range libraries.All {
+		if library.Name != "sql" && library.Name != "pgx" {
+			continue
+		}
+		s, alone := newShop(t, library), newRow()
+		fails(t, s.Begin(t.Context(), "", s.order(newRow(), func(ctx Context, _ *Transaction) error {
+			return s.orders.Write(triumvir.Independent(ctx), alone.n())
+		})), triumvir.ErrConflict, "for independent work")
+
+		s.orders.Close()
+		s.orders = library.Open(dsn("orders"), 2)
+		s.Client = must(triumvir.New(s.config()))
+		ok(t, s.orders.Inner(t.Context(), func(Handle) error { return s.orders.Exec(t.Context(), "select 1") }))
+		s.refuses(errOutOfStock, "", func(ctx Context, _ *Transaction) error {
+			ctx = triumvir.Independent(ctx)
+			return cmp.Or(s.orders.Exec(ctx, "select 1"), s.orders.Ask(ctx, "select 'a'", new(string)),
+				s.orders.Inner(ctx, func(h Handle) error { return h.Write(ctx, alone.n()) }), s.orders.Exec(ctx, "select 1"), errOutOfStock)
+		})
+		alone.isIn(t, "orders")
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"triumvir.dev/triumvir"
+	"triumvir.dev/triumvir/internal/branch"
 )
 
 // A Pool is a pool of pgx that finds the transaction in the context of each call. Its methods are those of
@@ -42,10 +43,27 @@ type querier interface {
 
 func (p *Pool) route(ctx context.Context) (querier, error) {
 	handle, err := triumvir.Find(ctx, p, sql.LevelDefault)
-	if handle == nil {
-		return p.pool, err
+	switch {
+	case err != nil:
+		return nil, err
+	case handle == nil:
+		return p.outside(ctx)
 	}
 	return &joined{handle}, nil
+}
+
+// plain is what runs a call outside a transaction.
+type plain interface {
+	querier
+	BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, error)
+}
+
+func (p *Pool) outside(ctx context.Context) (plain, error) {
+	if branch.Blocker(ctx, p) == nil {
+		return p.pool, nil
+	}
+	conn, err := branch.AcquireBeside(ctx, p, p.pool.Acquire)
+	return borrowed{conn}, err
 }
 
 // Exec runs a statement.
@@ -100,8 +118,12 @@ func (p *Pool) BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, erro
 	if err != nil {
 		return nil, err
 	}
-	if handle == nil {
-		return p.pool.BeginTx(ctx, options)
+	if handle != nil {
+		return (&joined{handle}).Begin(ctx)
 	}
-	return (&joined{handle}).Begin(ctx)
+	to, err := p.outside(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return to.BeginTx(ctx, options)
 }
