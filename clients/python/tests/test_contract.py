@@ -1,4 +1,7 @@
-"""The cases of docs/use/contract.md, by their numbers, with each driver."""
+"""The cases of docs/use/contract.md, by their numbers, with each driver.
+
+Those that do not depend on the driver run with all only in the long run, which sets TRIUMVIR_PROGRAMS.
+"""
 
 import asyncio
 import datetime
@@ -28,11 +31,19 @@ def having(chosen):
     return pytest.mark.parametrize("stack", chosen, ids=lambda stack: stack.name, indirect=True)
 
 
+def sample(chosen):
+    """Of these, one with passed connections, and one that is registered, with asyncio if the server has such a one."""
+    usual = (stacks.DRIVERS[0], stacks.REGISTERED[1])
+    return [stack for stack in chosen if stack in usual or "TRIUMVIR_PROGRAMS" in os.environ]
+
+
 every = having(stacks.ALL)
+few = having(sample(stacks.ALL))
+# Django has its own code for nested calls, and for the end of a transaction.
+few_and_django = having([one for one in stacks.ALL if one in sample(stacks.ALL) or isinstance(one, stacks.Django)])
 # Django has no blocks for single databases. test_django.py has its forms.
 with_blocks = having([*stacks.DRIVERS, *stacks.REGISTERED])
-# For the cases that depend on the requests to the cluster, and hardly on a registered library.
-most = having([stack for stack in stacks.ALL if stack not in stacks.REGISTERED[2:]])
+few_with_blocks = having(sample([*stacks.DRIVERS, *stacks.REGISTERED]))
 with_own_connections = having(stacks.DRIVERS)
 registered = having(stacks.REGISTERED)
 ALCHEMY = [stack for stack in stacks.DRIVERS if isinstance(stack, stacks.Alchemy)]
@@ -277,7 +288,7 @@ def test_07_the_isolation_level(stack):
     assert order.place(program) == "serializable"
 
 
-@every
+@few_and_django
 def test_08_a_nested_call_joins(stack):
     async def program(transaction):
         await stack.transact(order.take)
@@ -293,7 +304,7 @@ def test_08_a_nested_call_joins(stack):
     assert order.is_placed()
 
 
-@with_own_connections
+@having(sample(stacks.DRIVERS))
 def test_08_a_second_visit_is_refused_at_once(stack):
     async def program(transaction):
         await order(transaction)
@@ -306,7 +317,7 @@ def test_08_a_second_visit_is_refused_at_once(stack):
     assert order.is_nowhere()
 
 
-@with_blocks
+@few_with_blocks
 def test_08_an_independent_call_commits_by_itself(stack):
     async def program(transaction):
         with stack.client.independent():
@@ -383,7 +394,7 @@ def test_10_methods(triumvir_cluster):
     assert shop.place(1) == asyncio.run(shop.place_soon(work=1)) == (shop, {}, 1)
 
 
-@with_blocks
+@few_with_blocks
 def test_11_the_transaction_is_used_after_its_end(stack):
     async def leave(transaction):
         return transaction
@@ -406,7 +417,7 @@ def test_11_the_transaction_is_used_after_its_end(stack):
     assert order.is_nowhere()
 
 
-@most
+@few_and_django
 def test_12_the_commit_is_interrupted(stack, triumvir_cluster, caplog):
     class Timeout(Exception):
         pass
@@ -443,7 +454,7 @@ def test_12_the_commit_is_interrupted(stack, triumvir_cluster, caplog):
     assert error.__notes__[0] in caplog.text
 
 
-@with_blocks
+@few_with_blocks
 def test_13_ids_and_names_are_checked(stack):
     async def program(transaction):
         transaction.add("stock", prepared=True)
@@ -463,7 +474,7 @@ def test_13_ids_and_names_are_checked(stack):
     assert order.is_placed()
 
 
-@most
+@few
 @pytest.mark.parametrize("status", [200, 408, 504])
 def test_14_a_gateway_loses_the_answer(stack, triumvir_cluster, status):
     def lose(path, answer):
@@ -475,7 +486,7 @@ def test_14_a_gateway_loses_the_answer(stack, triumvir_cluster, status):
     assert (order.calls, order.is_placed()) == (1, True)
 
 
-@most
+@few_and_django
 def test_15_threads_loops_and_forks_share_a_client(stack):
     def place(order):
         own = order.stack
@@ -552,7 +563,7 @@ def test_16_a_lock_timeout_is_retried(stack, nowait):
     )
 
 
-@every
+@few
 def test_16_the_lost_connection_of_another_socket_is_not_retried(stack):
     async def charge(orders):
         if order.calls == 1:
@@ -593,7 +604,7 @@ def test_17_a_participant_is_away(triumvir_cluster):
     waiting.stack.open()
     with ThreadPoolExecutor(1) as threads:
         with away(triumvir_cluster, "keys"):
-            for stack in stacks.ALL:
+            for stack in sample(stacks.ALL):
                 stack.open()
                 order = Order(stack)
                 with pytest.raises(Unavailable, match="keys has been down"):
@@ -667,7 +678,7 @@ def test_plain_http_has_the_same_guard(triumvir_cluster, careless):
     assert (status == 409 and order.is_nowhere()) if careless else (status < 300 and order.is_placed())
 
 
-@most
+@few_and_django
 def test_a_commit_needs_one_request(stack, triumvir_cluster):
     with gateway(triumvir_cluster.replicas[0]) as (address, paths):
         client = stack.new_client([address])
@@ -715,7 +726,7 @@ def test_13_a_request_that_arrives_twice_leaves_the_first_one_alone(stack):
     assert order.is_placed()
 
 
-@with_blocks
+@few_with_blocks
 def test_09_a_savepoint_does_not_keep_the_message_of_its_block(stack):
     async def program(transaction):
         with suppress(OutOfStock):

@@ -17,7 +17,7 @@ import servers
 import stacks
 from django.db.transaction import TransactionManagementError
 from servers import IS_MYSQL, numbers
-from test_contract import Order, OutOfStock, every, with_blocks
+from test_contract import Order, OutOfStock, every, few_with_blocks
 
 import triumvir.django
 from triumvir import AlreadyDone, Conflict, NotPrepared, Triumvir
@@ -118,7 +118,7 @@ def test_only_the_first_delivery_that_commits_counts(stack, request, fake):
     assert second.calls <= 1
 
 
-@with_blocks
+@few_with_blocks
 def test_a_program_that_catches_the_duplicate_commits_nothing(stack):
     async def careless(transaction):
         with suppress(Exception):

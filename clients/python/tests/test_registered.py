@@ -20,7 +20,7 @@ import servers
 import stacks
 from interpreter import together
 from servers import IS_MYSQL, numbers
-from test_contract import Order, OutOfStock, every, having, is_session, registered, with_blocks
+from test_contract import Order, OutOfStock, every, having, is_session, registered, sample
 
 from triumvir import NotPrepared, Triumvir
 from triumvir.drivers.branch import warned
@@ -82,16 +82,16 @@ def test_a_late_commit_request_is_retried_with_ordinary_work(stack, monkeypatch,
 
 KILLED = """
 import os, signal, sys
-import stacks
-from test_contract import Order
+from functools import partial
+import servers
+from triumvir import Triumvir
 from triumvir.exchange import Cluster
 
 Cluster.commit = lambda _, work: work.prepared() and os.kill(os.getpid(), signal.SIGKILL)
-stack = stacks.REGISTERED[0]
-stack.open()
-order = Order(stack)
-order.number = int(sys.argv[1])
-order.place()
+with Triumvir(databases={one: partial(servers.connect, one) for one in servers.DATABASES}).begin() as transaction:
+    for database in servers.DATABASES:
+        with transaction.at(database) as handle:
+            handle.cursor().execute(f"insert into t values ({sys.argv[1]})")
 """
 
 
@@ -609,7 +609,7 @@ if not IS_MYSQL:
 
     LOCK = "lock table t in share mode"
 
-    @with_blocks
+    @having([*sample(stacks.DRIVERS), *stacks.REGISTERED])
     @pytest.mark.parametrize("how", ["first", "option", "late"])
     def test_lock_table_never_reads_old_data_silently(stack, how, caplog):
         async def program(transaction):
