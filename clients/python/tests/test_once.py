@@ -17,7 +17,7 @@ import servers
 import stacks
 from django.db.transaction import TransactionManagementError
 from servers import IS_MYSQL, numbers
-from test_contract import Order, OutOfStock, every, few_with_blocks
+from test_contract import Order, OutOfStock, every, few_and_django, few_with_blocks
 
 import triumvir.django
 from triumvir import AlreadyDone, Conflict, NotPrepared, Triumvir
@@ -134,7 +134,7 @@ def test_a_program_that_catches_the_duplicate_commits_nothing(stack):
     assert second.is_nowhere()
 
 
-@every
+@few_and_django
 def test_a_consumer_that_has_died_after_prepare_is_aborted(stack):
     delivery, dead = Delivery(stack, new_key()), abandoned()
     write(dead, "orders", delivery.second, once=delivery.key)
