@@ -212,7 +212,7 @@ def checked_out(engine: Engine, timeout: float) -> Steps[Any]:
         if not taking.done():
             raise exc.TimeoutError(f"no connection after {timeout} seconds")
     except BaseException:
-        taking.add_done_callback(lambda _: taking.exception() or taking.result().close())
+        taking.add_done_callback(lambda _: None if taking.exception() else taking.result().close())
         raise
     # The second try raises the error in the library's classes.
     return None if taking.exception() else taking.result()
