@@ -10,7 +10,7 @@ import signal
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
 import psycopg
@@ -120,11 +120,19 @@ def test_a_lock_is_waited_for_and_the_work_done_again(shop):
 
 
 def test_orders_survive_the_death_of_the_leader(shop, triumvir_cluster):
+    def are_all_back():
+        with suppress(OSError):
+            return all(
+                post(one, "/v1/transactions", {"participants": []})[0] == 200 for one in triumvir_cluster.replicas
+            )
+
     for number in range(1, 11):
         if number == 5:
             kill_leader(triumvir_cluster)
         place_order(number)
     assert (shop.orders(), shop.books()) == (list(range(1, 11)), 0)
+    # Later tests talk to single replicas.
+    assert servers.until(are_all_back)
 
 
 def test_other_participants_do_their_part(shop):
