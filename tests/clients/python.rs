@@ -62,7 +62,9 @@ async fn a_django_project_tests_with_a_cluster() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_careless_programs() -> anyhow::Result<()> {
-    let [mut postgres, mut mysql] = [pytest(&[CARELESS])?, pytest(&[CARELESS])?];
+    // These files then run all their cases with all drivers, too.
+    let files = [CARELESS, CONTRACT, ONCE, REGISTERED];
+    let [mut postgres, mut mysql] = [pytest(&files)?, pytest(&files)?];
     postgres.envs([MANY_PROGRAMS]);
     mysql.envs([MANY_PROGRAMS]);
     tokio::try_join!(with_postgres(postgres), with_mysql(mysql)).map(drop)
