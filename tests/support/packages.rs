@@ -9,6 +9,9 @@ use triumvir_testkit::{Mariadb, Postgres};
 
 use crate::{PARTICIPANTS, binary, path, python};
 
+/// A package's tests have pools for each of many libraries.
+const CONNECTIONS_MAX: &str = "400";
+
 /// The test runner of a package in `clients/`.
 pub fn tests_of(package: &str, runner: impl AsRef<OsStr>) -> anyhow::Result<Command> {
     let program = binary();
@@ -65,7 +68,7 @@ pub fn pytest(args: &[&str]) -> anyhow::Result<Command> {
 
 /// Runs `tests` with a PostgreSQL server that has the databases of the shop.
 pub async fn with_postgres(tests: Command) -> anyhow::Result<()> {
-    let server = Postgres::start(&[]).await?;
+    let server = Postgres::start(&[("max_connections", CONNECTIONS_MAX)]).await?;
     let databases = PARTICIPANTS.map(|name| format!("create database {name} owner app"));
     let statements = [
         "create role app login createdb",
@@ -92,7 +95,7 @@ pub async fn as_app(mut tests: Command, server: &Postgres) -> anyhow::Result<()>
 
 /// Runs `tests` with a MariaDB or MySQL server that has the databases of the shop.
 pub async fn with_mysql(mut tests: Command) -> anyhow::Result<()> {
-    let server = Mariadb::start(&[]).await?;
+    let server = Mariadb::start(&[&format!("--max-connections={CONNECTIONS_MAX}")]).await?;
     let users =
         "create user app, shop, narrow; grant usage /*!80000 , xa_recover_admin */ on *.* to app";
     server.sql(users).await?;

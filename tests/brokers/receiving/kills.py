@@ -18,7 +18,7 @@ import psycopg
 from brokers import BROKERS, ORDERS, PARCELS, Broker
 
 from triumvir import AlreadyDone, Triumvir
-from triumvir.transaction import Visit
+from triumvir.visit import Visit
 
 # The last order is not from Triumvir.
 STEPS = ("received", "written-orders", "prepared-orders", "written-stock", "prepared-stock", "committed", "foreign")
