@@ -71,6 +71,7 @@ withEach("the contract", (stack) => {
     const order = stack.order(() => (isOpen.open(), request.catch(ignore).then(() => raise())));
     await order.fails(OutOfStock);
     if (stack.isSingle) await assert.rejects(request, mistake(/same connection/));
+    else await request;
     await assertRows(other, stack.isSingle ? [] : [other], []);
   });
 
