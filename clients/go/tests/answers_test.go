@@ -90,6 +90,10 @@ func (s *script) next(kind, server string) (answer string) {
 }
 
 func (s *script) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.Method == "PRI" {
+		// The preface of HTTP/2: a process of another test looks for the peer that had this port before.
+		panic(http.ErrAbortHandler)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	kind, id := s.read(r.URL.Path, string(must(io.ReadAll(r.Body))))
