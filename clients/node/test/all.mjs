@@ -1,12 +1,12 @@
 // One process runs all tests, so that they share one cluster.
 
+import "./contexts.mjs";
 import "./contract.mjs";
 import "./careless.mjs";
 import "./registered.mjs";
 import "./inner.mjs";
 import "./orms.mjs";
 import "./sessions.mjs";
-import "./contexts.mjs";
 import "./failures.mjs";
 import "./once.mjs";
 import "./sagas.mjs";

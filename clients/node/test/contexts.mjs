@@ -11,7 +11,6 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { build } from "esbuild";
 import { Conflict, Refused, Unknown } from "triumvir";
-import { LocalCluster } from "triumvir/testing";
 import {
   assertRows,
   client,
@@ -21,6 +20,7 @@ import {
   insert,
   mistake,
   nextNumber,
+  otherCluster,
   OutOfStock,
   raise,
   triumvir,
@@ -99,9 +99,8 @@ test("a nested call joins through another spelling and another copy, but not thr
     );
     await assertRows(n, []);
   }
-  const second = await LocalCluster.start({ keys: "kv" });
-  test.after(second.stop);
-  const foreign = client({ replicas: second.replicas });
+  test.after(otherCluster.stop);
+  const foreign = client({ replicas: otherCluster.replicas });
   // A new cluster gets its id after a moment.
   await until(() => triumvir.transact(async (outer) => (await foreign.transact((t) => t.id)) !== outer.id));
 });
@@ -126,7 +125,7 @@ test("an ESM bundle shares pools and classes with the package", async () => {
 
 test("`managed` says once why not to use it", async () => {
   const program = `const { managed } = await import(${JSON.stringify(outfile)});
-    for (const _ of [1, 2]) managed({ connectionParameters: {}, query() {} });`;
+    for (const _ of [1, 2]) managed({ getTypeParser() {}, query() {} });`;
   const { stderr } = await promisify(execFile)(process.execPath, ["--input-type=module", "--eval", program]);
   assert.equal(stderr.match(/Use `guarded`/g).length, 1);
 });

@@ -11,7 +11,7 @@ import { guarded } from "triumvir";
 import { DataSource, EntitySchema } from "typeorm";
 import { DATABASES, insert, isMysql, newPool, rowsOf, settings } from "./server.mjs";
 
-const { drizzle } = await import(isMysql ? "drizzle-orm/mysql2" : "drizzle-orm/node-postgres");
+export const { drizzle } = await import(isMysql ? "drizzle-orm/mysql2" : "drizzle-orm/node-postgres");
 const { drizzle: drizzleOnPostgresJs } = isMysql ? {} : await import("drizzle-orm/postgres-js");
 const core = await import(isMysql ? "drizzle-orm/mysql-core" : "drizzle-orm/pg-core");
 const adapters = await import(isMysql ? "@prisma/adapter-mariadb" : "@prisma/adapter-pg");

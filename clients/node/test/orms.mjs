@@ -1,11 +1,12 @@
 // What is special to each ORM.
 
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { eq, sql } from "drizzle-orm";
 import { guarded } from "triumvir";
-import { table } from "./libraries.mjs";
+import { drizzle, table } from "./libraries.mjs";
 import {
   assertRows,
   behindGateway,
@@ -14,10 +15,12 @@ import {
   insert,
   isMysql,
   mistake,
+  newPool,
   nextNumber,
   query,
   raise,
   saying,
+  triumvir,
 } from "./shop.mjs";
 import { registered } from "./stacks.mjs";
 
@@ -88,12 +91,15 @@ test("Prisma: an extension that queries a client below it is refused", async (te
   }
 });
 
-for (const name of ["Prisma", "Drizzle", "postgres.js"].filter((name) => registered[name])) {
+for (const name of ["Prisma", "TypeORM", "Sequelize", "Drizzle", "postgres.js"].filter((name) => registered[name])) {
   test(`${name}: an inner transaction has a handle of its own`, async () => {
     const stack = registered[name];
     const failing = (db, work) => stack.transaction(db, async (inner) => (await work(inner), raise())).catch(ignore);
     const write = (db, n) => stack.library.write(db, n + 1);
     await stack.order((db, n) => failing(db, () => write(db, n))).fails(mistake(/handle outside it/));
+    await stack.order((db, n) => failing(db, () => stack.run(db, insert(n + 1)))).fails(mistake(/handle outside it/));
+    const deeper = (db, n) => stack.transaction(db, (middle) => failing(middle, () => write(middle, n)));
+    await stack.order(deeper).fails(mistake(/handle outside it/));
     const kept = async (db, n) => {
       let handle;
       await failing(db, (inner) => (handle = inner));
@@ -101,7 +107,12 @@ for (const name of ["Prisma", "Drizzle", "postgres.js"].filter((name) => registe
     };
     await stack.order(kept).fails(mistake(/inner transaction has failed/));
     await stack.order((db, n, t) => failing(db, () => t.at("orders", (db) => write(db, n)))).commits();
-    const read = { Prisma: (db) => db.t.count(), Drizzle: (db) => db.select().from(table) }[name];
+    const read = {
+      Prisma: (db) => db.t.count(),
+      TypeORM: (db) => db.getRepository("t").findBy({ n: 0 }),
+      Sequelize: (transaction) => transaction.sequelize.models.t.count({ transaction }),
+      Drizzle: (db) => db.select().from(table),
+    }[name];
     if (read) await stack.order((db) => failing(db, () => read(db))).commits();
   });
 }
@@ -119,6 +130,66 @@ test("Sequelize: `findOrCreate` creates a row, and finds one that is created mea
   };
   await Sequelize.client.transact((t) => t.at("orders", work, { isolation: "read committed" }));
   await assertRows(n, [n, n + 1], []);
+});
+
+test("Sequelize: an unmanaged inner transaction cannot undo a write of the outer handle", async () => {
+  const { write } = Sequelize.library;
+  const undoing = (isOuter) => async (transaction, n) => {
+    const inner = await transaction.sequelize.transaction({ transaction });
+    await write(isOuter ? transaction : inner, n + 1);
+    await inner.rollback();
+  };
+  await Sequelize.order(undoing(true)).fails(mistake(/handle outside it/));
+  await Sequelize.order(undoing(false)).commits();
+});
+
+test("Sequelize: a query that gets its transaction from a CLS namespace passes the gate", async (test) => {
+  const { orders } = Sequelize.databases;
+  const storage = new AsyncLocalStorage();
+  // Sequelize cannot forget a namespace, but this one is empty afterwards.
+  orders.constructor.useCLS({ bind: ignore, run: (work) => work(), get: () => storage.getStore(), set: ignore });
+  test.after(() => storage.disable());
+  const implicit = (sql) => (transaction, n) => storage.run(transaction, () => orders.query(sql(n)).catch(ignore));
+  await Sequelize.order(implicit(() => "commit")).fails(mistake(/COMMIT/));
+  await Sequelize.order(implicit(insert)).fails(mistake(/has failed/));
+  const { work, n } = Sequelize.order(implicit((n) => insert(n + 1)));
+  await Sequelize.client.transact(work);
+  await assertRows(n, [n, n + 1], [n]);
+});
+
+test("TypeORM: the write of a subscriber belongs to the inner transaction that has caused it", async (test) => {
+  const { subscribers } = TypeORM.databases.orders;
+  const order = TypeORM.order(async (db, n) => {
+    subscribers.push({ afterInsert: ({ manager }) => manager.query(insert(-n)) });
+    test.after(() => subscribers.pop());
+    await db.transaction((inner) => TypeORM.library.write(inner, n + 1).then(() => raise())).catch(ignore);
+  });
+  await order.commits();
+  await assertRows(-order.n, []);
+});
+
+test("Kysely: a version without `getExecutor` is refused", async () => {
+  const orders = { withoutPlugins: ignore, connection: ignore };
+  await assert.rejects(atOrders({ client: client({ databases: { orders } }) }, ignore), /version of Kysely/);
+});
+
+test("Drizzle as the argument of a block: the handle works in any context, and takes no other query", async (test) => {
+  const [n, db, elsewhere] = [nextNumber(), guarded(drizzle(newPool("orders"))), AsyncLocalStorage.snapshot()];
+  test.after(() => db.$client.end());
+  const mine = (handle) => handle.select().from(table).where(eq(table.n, n));
+  const work = async (handle) => {
+    await elsewhere(async () => handle.transaction((tx) => tx.insert(table).values({ n })));
+    assert.deepEqual(await elsewhere(() => mine(handle).prepare("mine").execute()), [{ n }]);
+    assert.deepEqual(await elsewhere(async () => await mine(db)), []);
+    if (isMysql) for await (const row of mine(handle).iterator()) assert.deepEqual(row, { n });
+  };
+  await triumvir.transact((t) => t.at("orders", db, work));
+  await assertRows(n, [n], []);
+  const stray = (handle) => handle.transaction(() => db.insert(table).values({ n: n + 1 }));
+  await assert.rejects(
+    triumvir.transact((t) => t.at("orders", db, stray)),
+    saying(/past that block's/),
+  );
 });
 
 /** The first commit request gets a conflict. */

@@ -258,6 +258,9 @@ test("a transaction gives up its connection if independent work waits for that",
   const work = async (db) => {
     await db.query(insert(n));
     shop.cluster.patience = 0;
+    // The package would look only after five seconds.
+    const { setInterval } = globalThis;
+    test.mock.method(globalThis, "setInterval", (look) => setInterval(look, 10), { times: 1 });
     await (audit = shop.independent(() => orders.query(insert(n + 1))));
   };
   await assert.rejects(

@@ -22,8 +22,12 @@ for (const database of DATABASES) {
 if (!isMysql) await query("orders", "create table late (n int unique deferrable initially deferred)");
 export const isMariadb = /MariaDB/.test((await query("orders", "select version() as v"))[0].v);
 
-export const cluster = await LocalCluster.start({ orders: url("orders"), stock: url("stock"), keys: "kv" });
-after(() => Promise.all([cluster.stop(), auditors.orders.end(), auditors.stock.end()]));
+// They elect their leaders at the same time. The other one is stopped by its test.
+export const [cluster, otherCluster] = await Promise.all([
+  LocalCluster.start({ orders: url("orders"), stock: url("stock"), keys: "kv" }),
+  LocalCluster.start({ keys: "kv" }),
+]);
+after(() => Promise.all([cluster.stop(), otherCluster.stop(), auditors.orders.end(), auditors.stock.end()]));
 
 export const warnings = [];
 const logger = { warn: (message) => warnings.push(message) };

@@ -16,6 +16,8 @@ export const LEFT_OVER =
 export const OUTER_HANDLE =
   "an inner transaction has failed, and its rollback has also undone a statement of the handle outside it. " +
   "Send that statement before or after the inner transaction, or through its handle";
+export const TEMPORARY_FUNCTION =
+  "this `findOrCreate` needs a temporary function, which PostgreSQL cannot prepare. Use `findCreateFind`";
 export const INCURABLE = "a conflict has ended this attempt, and only a retry of the whole transaction can succeed";
 export const LATE_LOCK =
   "LOCK TABLE comes after the snapshot, so the transaction could read old rows. " +

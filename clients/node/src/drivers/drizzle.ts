@@ -1,19 +1,15 @@
 // Drizzle, on pg, mysql2 or postgres.js. The handle wraps its transaction, so that each builder runs through the gate.
 
+import { observed, type Runner } from "./builders";
 import { inTurn, type Library, type Native } from "./driver";
 import { single, survive } from "./lenders";
 import { Level } from "./levels";
 import { isGuarded, postgresJs } from "./postgres-js";
 import { guardedLender, shapeOf } from "./shapes";
 
-const PROMISE = new Set<unknown>(["then", "catch", "finally"]);
-// An object with one of these methods can lead to a query.
-const BUILDER = ["execute", "then", "from", "values", "set", "select", "findMany"];
-const READS = /^(select(Distinct(On)?)?|\$count)$/;
 const UNKNOWN = "\0";
 
 const clientOf = (db: Native) => (db.$primary ?? db).$client;
-const isBuilder = (value: Native) => BUILDER.some((name) => typeof value?.[name] === "function");
 
 export const drizzle: Library = {
   recognises: (db) => Boolean(db.$client) && typeof db.transaction === "function",
@@ -60,31 +56,11 @@ function handleOf(tx: Native, level: Level): unknown {
       return level.run(true, sql, send);
     },
   };
-  return gated(tx, level, true, own);
-}
-
-function gated(builder: Native, level: Level, mayWrite: boolean, own: Record<string | symbol, unknown> = {}): Native {
-  const proxy = new Proxy(builder, {
-    get(_, name) {
-      if (Object.hasOwn(own, name)) return own[name];
-      const member = builder[name];
-      // The relational queries: `db.query.books.findMany()`.
-      if (builder.transaction && (name === "query" || name === "_query") && member) {
-        return new Proxy(member, { get: (tables, table) => tables[table] && gated(tables[table], level, false) });
-      }
-      if (typeof member !== "function" || name === "constructor") return member;
-      return (...args: unknown[]) => {
-        if (PROMISE.has(name)) return (level.run(mayWrite, undefined, () => builder) as Native)[name](...args);
-        if (name === "execute") return level.run(mayWrite, undefined, () => builder.execute(...args));
-        if (name === "iterator") level.gate.check();
-        const result = member.apply(builder, args);
-        if (result === builder) return proxy;
-        const isRead = builder.transaction && READS.test(String(name));
-        return isBuilder(result) ? gated(result, level, mayWrite && !isRead) : result;
-      };
-    },
-  });
-  return proxy;
+  const runner: Runner = {
+    run: (mayWrite, send) => level.run(mayWrite, undefined, send),
+    iterate: (mayWrite, open) => (level.use(mayWrite), level.gate.check(), open()),
+  };
+  return observed(tx, runner, true, own);
 }
 
 /** The text of a string or of a `sql` template. */

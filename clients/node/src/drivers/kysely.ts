@@ -21,18 +21,22 @@ function raw(sql: string): object {
 }
 
 export const kysely: Library = {
-  recognises: (db) =>
-    typeof db.getExecutor === "function" && typeof db.withoutPlugins === "function" && !db.isTransaction,
+  recognises: (db) => typeof db.withoutPlugins === "function" && typeof db.connection === "function" && !db.isTransaction,
 
   driver(db) {
+    // A plugin sees no failure, and Kysely shows its dialect and its plugins only here.
+    const executor = db.getExecutor?.();
+    if (!executor?.provideConnection || !executor.compileQuery || !executor.adapter || !executor.plugins) {
+      throw new TypeError("this version of Kysely is not supported: the package needs its `getExecutor`");
+    }
     // Of the two servers, only PostgreSQL has this.
-    const isPostgres = db.getExecutor().adapter.supportsTransactionalDdl;
+    const isPostgres = executor.adapter.supportsTransactionalDdl;
     return {
       kind: isPostgres ? "postgres" : "mariadb",
       withSession: (work, gate) =>
-        db.getExecutor().provideConnection((connection: Native) => {
+        executor.provideConnection((connection: Native) => {
           const rowsOf = async (sql: string) => (await connection.executeQuery(raw(sql))).rows;
-          const handle = handleOf(db, connection, gate);
+          const handle = handleOf(db, executor, connection, gate);
           return work({ handle, query: inTurn(rowsOf, isPostgres), connection, showsStatements: true });
         }),
     };
@@ -41,8 +45,7 @@ export const kysely: Library = {
   guard: (db) => db.withPlugin(GUARD),
 };
 
-function handleOf(db: Native, connection: Native, gate: Gate): unknown {
-  const executor = db.getExecutor();
+function handleOf(db: Native, executor: Native, connection: Native, gate: Gate): unknown {
   const acquireConnection = async () => {
     const lent = {
       executeQuery: (query: Native): Promise<unknown> =>

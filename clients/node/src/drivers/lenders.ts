@@ -1,5 +1,6 @@
 // Takes connections from pools, and wraps their public methods, so that no query inside a transaction commits by itself.
 
+import { AsyncLocalStorage } from "node:async_hooks";
 import { promisify } from "node:util";
 import { SHARED, STRAY } from "../branches/mistakes";
 import { around, bound, outside, scopes } from "../context";
@@ -19,6 +20,28 @@ export interface Pool {
 /** The pools and connections whose methods are wrapped. */
 export const lenders = shared("lenders", () => new WeakMap<object, Lender>());
 
+/** One call of a handle, whose library asks the pool or connection `core` for what the handle has already. */
+interface Lent {
+  core: object;
+  handle?: Native;
+}
+
+const lent = shared("lent connections", () => new AsyncLocalStorage<Lent | undefined>());
+
+/** Until `work` has settled, its queries at `core` go to `handle`. Without `loan`, no query does. */
+export async function lending<R>(loan: Lent | undefined, work: () => R): Promise<Awaited<R>> {
+  try {
+    return await lent.run(loan, async () => await work());
+  } finally {
+    delete loan?.handle;
+  }
+}
+
+function lentBy(lender: Lender): Native {
+  const loan = lent.getStore();
+  return loan && lenders.get(loan.core) === lender ? loan.handle : undefined;
+}
+
 /** The caller's block on this lender, if that routes. A registered database never does. */
 function blockOn(lender: Lender): { isOpen: boolean; lend(): Native } | undefined {
   if (!lender.routes) return undefined;
@@ -28,7 +51,8 @@ function blockOn(lender: Lender): { isOpen: boolean; lend(): Native } | undefine
 
 /** Gives the caller the connection of its block, or an error, or outside a transaction whatever `usual` gives. */
 function route(lender: Lender, usual: (callback: Method) => void, callback: Method): void {
-  const state = around();
+  const [own, state] = [lentBy(lender), around()];
+  if (own) return callback(undefined, own, own.release);
   if (!state) return usual(bound(callback));
   const block = blockOn(lender);
   if (block?.isOpen) {
@@ -56,7 +80,8 @@ export const pgPool: Pool = {
     const promised = promisify(routed);
     pool.connect = (callback?: Method) => (callback ? routed(callback) : promised());
     pool.query = (...args: unknown[]) => {
-      const state = around();
+      const [own, state] = [lentBy(lender), around()];
+      if (own) return own.query(...args);
       if (!state || state.phase === "committing") return query(...args);
       const block = blockOn(lender);
       return block ? block.lend().query(...args) : pg.fail(args, state.refuse(STRAY), state);
@@ -98,8 +123,8 @@ export const single: Pool = {
     const originals = (lender.originals = Object.fromEntries(names.map((name) => [name, connection[name]])));
     for (const name of names) {
       connection[name] = (...args: Native[]) => {
-        const [block, state] = [blockOn(lender), around()];
-        if (block) return block.lend()[name](...args);
+        const [handle, state] = [lentBy(lender) ?? blockOn(lender)?.lend(), around()];
+        if (handle) return handle[name](...args);
         if (state) return wire.fail(args, state.refuse(STRAY), state);
         if (owners.has(connection)) return wire.fail(args, new NotPrepared(SHARED));
         return originals[name].call(connection, ...args.map((one) => (typeof one === "function" ? bound(one) : one)));

@@ -38,16 +38,35 @@ export class Level {
     return this.gate.run(...args);
   }
 
+  /** Runs `work` in a savepoint of the gate. */
   transaction<R>(work: (inner: Level) => R, isolation?: string): Promise<Awaited<R>> {
-    const inner = new Level(this.gate, this);
+    const inner = this.inner();
     return this.gate
-      .savepoint(() => (this.open.add(inner), work(inner)), isolation)
+      .savepoint(() => (inner.begin(), work(inner)), isolation)
       .catch((error) => {
-        inner.hasFailed = true;
-        if (inner.isShared) this.gate.note(OUTER_HANDLE);
+        inner.rollBack();
         throw error;
       })
-      .finally(() => this.open.delete(inner));
+      .finally(() => inner.end());
+  }
+
+  inner(): Level {
+    return new Level(this.gate, this);
+  }
+
+  /** From now on, its rollback undoes what any handle writes. */
+  begin(): void {
+    this.open.add(this);
+  }
+
+  rollBack(): void {
+    this.hasFailed = true;
+    if (this.isShared) this.gate.note(OUTER_HANDLE);
+    this.end();
+  }
+
+  end(): void {
+    this.open.delete(this);
   }
 
   private lineage(): Level[] {

@@ -17,9 +17,11 @@ export const pg: Wire = {
     return firstValue((Array.isArray(results) ? results.at(-1) : results).rows);
   },
   close: (client) => client.end().catch(ignore),
-  fault({ processID, connection }) {
+  fault(client) {
+    const stream = client.connection?.stream;
+    if (stream && !("processID" in client)) return "this version of pg has no `processID`: use a pool";
     // Its queries would wait for ever.
-    const isNew = processID === null && connection?.stream.pending && !connection.stream.connecting;
+    const isNew = stream?.pending && !stream.connecting && !stream.destroyed;
     return isNew ? "the client is not connected: await its `connect()`" : undefined;
   },
   replacement(name, loan) {

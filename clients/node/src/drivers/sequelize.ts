@@ -1,25 +1,42 @@
-// Sequelize 6. A hook shows the queries of its transaction to the gate.
+// Sequelize 6. Its methods `query` and `transaction` are wrapped, so that the queries of a branch pass the gate.
 
+import { TEMPORARY_FUNCTION } from "../branches/mistakes";
 import { refuseStray } from "../context";
-import { type Gate, inTurn, isSelect, type Library, type Native } from "./driver";
+import { inTurn, isSelect, type Library, type Method, type Native } from "./driver";
+import { Level } from "./levels";
 
 const KINDS: Partial<Record<string, "postgres" | "mariadb">> = {
   postgres: "postgres",
   mysql: "mariadb",
   mariadb: "mariadb",
 };
-/** An option that marks the queries of the package. */
-const OURS = Symbol("of the package");
-/** An option with the name for the savepoint of a nested transaction. */
-const SAVEPOINT = Symbol("savepoint");
+/** An option with a function that learns the connection of a new transaction, and its isolation level. */
+const OPENING = Symbol("opening");
+/** An option for a query that may use the connection of a branch. */
+const ADMITTED = Symbol("admitted");
+/** An option of the statements that begin and roll back a nested transaction: a function that returns their text. */
+const NESTED = Symbol("nested");
 /** An option for a query whose failure the transaction survives. */
 const MAY_FAIL = Symbol("may fail");
+// A retry would hide a failure from the gate.
+const ONCE = { [ADMITTED]: true, retry: { max: 1 } };
 
-interface Loan {
-  gate: Gate;
-  /** Whether the package ends the transaction now. */
+/** The transaction of a branch, or one inside it. */
+interface Handle {
+  level: Level;
+  /** Whether the package ends it now. */
   isEnding?: boolean;
   closed?: Promise<unknown>;
+}
+
+/** Stops a query that has got its transaction from a CLS namespace, so that it can go through the gate. */
+class Detour extends Error {
+  constructor(
+    readonly transaction: object,
+    readonly handle: Handle,
+  ) {
+    super("a query of a distributed transaction must be sent with `sequelize.query`");
+  }
 }
 
 export const sequelize: Library = {
@@ -28,50 +45,46 @@ export const sequelize: Library = {
   driver(database) {
     const kind = KINDS[database.getDialect()];
     if (!kind) throw new TypeError("the dialect of a Sequelize must be postgres, mariadb or mysql");
-    const loans = new WeakMap<object, Loan>();
-    const connections = new WeakMap<object, object>();
-    nameSavepoints(database);
+    /** By transaction, and by connection while a branch has that. */
+    const handles = new WeakMap<object, Handle>();
+    const send = wrapQuery(database, handles);
+    wrapTransaction(database, handles);
     database.addHook("beforeCreate", (_: unknown, options: Native) => {
-      // `findOrCreate` would catch a duplicate key in a temporary function, which PostgreSQL cannot prepare.
-      if (!options.exception || !loans.has(rootOf(options))) return;
-      Object.assign(options, { exception: false, [MAY_FAIL]: true });
+      // `findOrCreate` would catch a duplicate key in a temporary function. Only this private option prevents that.
+      if (options.exception && handles.has(options.transaction)) {
+        Object.assign(options, { exception: false, [MAY_FAIL]: true });
+      }
     });
-    database.addHook("beforeQuery", (options: Native, query: Native) => {
-      const root = rootOf(options);
-      const loan = loans.get(root);
-      if (root && !loan) connections.set(root, query.connection);
-      if (loan && !options[OURS]) follow(query, loan, options);
+    database.addHook("beforeQuery", (options: Native, { connection }: Native) => {
+      options[OPENING]?.(connection, options.isolationLevel);
+      const root = options[ADMITTED] ? undefined : handles.get(connection);
+      if (root) throw new Detour(options.transaction, handles.get(options.transaction) ?? root);
     });
     return {
       kind,
       async withSession(work, gate) {
-        const transaction = await database.transaction();
-        const connection = connections.get(transaction);
-        const close = () => (loan.closed ??= database.connectionManager.destroyConnection(connection));
-        const loan: Loan = { gate };
-        loans.set(transaction, loan);
+        let [connection, isolation]: Native[] = [];
+        const transaction = await database.transaction({
+          [OPENING]: (...found: unknown[]) => ([connection, isolation] = found),
+        });
+        const root: Handle = { level: new Level(gate) };
+        handles.set(transaction, root).set(connection, root);
+        const close = () => (root.closed ??= database.connectionManager.destroyConnection(connection));
         // These would give the connection back, with the open branch.
         const [commit, rollback] = ["commit", "rollback"].map((name) => {
           const end = transaction[name].bind(transaction);
           transaction[name] = async () => void (await database.query(name, { transaction }));
           return end;
         });
-        const options = {
-          transaction,
-          raw: true,
-          logging: false,
-          retry: { max: 1 },
-          supportsSearchPath: false,
-          [OURS]: true,
-        };
-        const rowsOf = (sql: string) => database.query(sql, { ...options, type: isSelect(sql) ? "SELECT" : "RAW" });
+        const options = { ...ONCE, transaction, raw: true, logging: false, supportsSearchPath: false };
+        const rowsOf = (sql: string) => send(sql, { ...options, type: isSelect(sql) ? "SELECT" : "RAW" });
         const query = inTurn(rowsOf, kind === "postgres");
-        const { isolationLevel: isolation } = database.options;
         const traits = { isInTransaction: true, showsStatements: true, hasHooks: true };
         const failure = await work({ ...traits, handle: transaction, query, isolation, connection, close }).catch(
           Array.of,
         );
-        loan.isEnding = true;
+        root.isEnding = true;
+        handles.delete(connection);
         await (failure ? rollback() : commit());
       },
     };
@@ -83,26 +96,51 @@ export const sequelize: Library = {
   },
 };
 
-/** Sequelize's own names repeat from the second level on, so that a rollback would undo too little. */
-function nameSavepoints(database: Native): void {
+/** Returns the method as it was. */
+function wrapQuery(database: Native, handles: WeakMap<object, Handle>): Method {
+  const send = database.query.bind(database);
+  const gated = async (given: Native, options: Native, { level, isEnding, closed }: Handle) => {
+    const text = given?.query ?? given;
+    if (isEnding && /^(COMMIT|ROLLBACK);/.test(text)) return closed ? [] : send(given, options);
+    if (/^CREATE OR REPLACE FUNCTION pg_temp\.testfunc\(/.test(text)) throw level.gate.refusal(TEMPORARY_FUNCTION);
+    const sql = options[NESTED]?.(text) ?? text;
+    const isRead = options[NESTED] || (options.type === "SELECT" && options.attributes);
+    const values = given.bind ?? given.values ?? options.bind ?? options.replacements;
+    const sendAs = (query = sql) => send(given.query ? { ...given, query } : query, { ...options, ...ONCE });
+    const run = () => level.run(!isRead, sql, sendAs, { values });
+    return options[MAY_FAIL] ? level.gate.savepoint(run) : run();
+  };
+  database.query = (sql: unknown, options: Native) => {
+    const handle = handles.get(options?.transaction);
+    if (handle) return gated(sql, options, handle);
+    return send(sql, options).catch((error: unknown) => {
+      if (!(error instanceof Detour)) throw error;
+      return gated(sql, { ...options, transaction: error.transaction }, error.handle);
+    });
+  };
+  return send;
+}
+
+/** Gives each transaction inside a block its level. */
+function wrapTransaction(database: Native, handles: WeakMap<object, Handle>): void {
   const begin = database.transaction.bind(database);
   let count = 0;
-  database.transaction = (options: Native, ...rest: unknown[]) =>
-    begin(options?.transaction ? { ...options, [SAVEPOINT]: `triumvir_nested_${++count}` } : options, ...rest);
-}
-
-/** Only `parent` tells to which transaction a nested one belongs. */
-function rootOf({ transaction }: Native): Native {
-  return transaction?.parent ? rootOf({ transaction: transaction.parent }) : transaction;
-}
-
-function follow(query: Native, loan: Loan, options: Native): void {
-  const [savepoint, isOfRoot] = [options[SAVEPOINT], rootOf(options) === options.transaction];
-  const run = query.run.bind(query);
-  query.run = async (given: string, parameters: unknown) => {
-    const sql = savepoint ? given.replace(/(?<=^(ROLLBACK TO )?SAVEPOINT ).*/, savepoint) : given;
-    if (loan.isEnding && isOfRoot && /^(COMMIT|ROLLBACK);/.test(sql)) return loan.closed ? [] : run(sql, parameters);
-    const send = () => loan.gate.run(sql, (replacement = sql) => run(replacement, parameters), { values: parameters });
-    return options[MAY_FAIL] ? loan.gate.savepoint(send) : send();
+  database.transaction = (options: Native, work?: Method) => {
+    const outer = handles.get(options?.transaction);
+    if (!outer) return begin(options, work);
+    const [level, name] = [outer.level.inner(), `triumvir_nested_${++count}`];
+    const follow = (sql: string) => {
+      if (sql.startsWith("SAVEPOINT ")) level.begin();
+      if (sql.startsWith("ROLLBACK TO ")) level.rollBack();
+      // Sequelize's own names repeat from the second level on, so that a rollback would undo too little.
+      return sql.replace(/(?<=^(ROLLBACK TO )?SAVEPOINT ).*/, name);
+    };
+    const known = (transaction: Native) => {
+      handles.set(transaction, { level });
+      transaction.afterCommit(() => level.end());
+      return transaction;
+    };
+    const own = { ...options, [NESTED]: follow };
+    return work ? begin(own, (transaction: unknown) => work(known(transaction))) : begin(own).then(known);
   };
 }

@@ -1,5 +1,6 @@
 // Recognises pg and mysql2, also below Knex and Drizzle. By properties and not by class, so that none is imported.
 
+import { onConnection } from "./builders";
 import type { Native } from "./driver";
 import { knexPool, lenders, mysqlPool, pgPool, type Pool, single } from "./lenders";
 import { mysql2 } from "./mysql2";
@@ -25,7 +26,7 @@ export function shapeOf(given: Native): Shape | undefined {
   if (given.withUserParams) return ofKnex(given);
   if (given.$client) return ofDrizzle(given.$primary ?? given);
   if (given.connect && typeof given.totalCount === "number") return { core: given, wire: pg, pool: pgPool, wrap: same };
-  if (given.connectionParameters) return { core: given, wire: pg, pool: single, wrap: same };
+  if (given.getTypeParser && given.query) return { core: given, wire: pg, pool: single, wrap: same };
   const core = [given, given.pool, given.connection].find((one) => one?.promise && one.execute && one.config);
   return (
     core && {
@@ -62,14 +63,11 @@ function ofKnex(knex: Native): Shape | undefined {
 
 /** Only a block with Drizzle as its argument gets such a copy. A registered one opens its own transaction. */
 function ofDrizzle(db: Native): Shape | undefined {
-  const below = shapeOf(db.session?.client ?? db.$client);
+  const below = shapeOf(db.$client);
   if (!below) return undefined;
   const wrap = (lend: () => Native) => {
     const handle = lend();
-    const client = below.wrap(() => handle);
-    const session = Object.assign(Object.create(db.session), { client });
-    const copy = new db.constructor(db.dialect, session, session.schema, db.mode);
-    return Object.assign(copy, { $client: db.$client === db.session.client ? client : handle, $cache: db.$cache });
+    return onConnection(db, below.core, handle, below.wrap(() => handle));
   };
   return { ...below, wrap };
 }

@@ -67,7 +67,7 @@ export function managed<D extends object>(database: D): D {
 /** For the argument of a block. */
 export function sourceOf(database: object, mayBeMock: boolean): Source | undefined {
   const shape = shapeOf(database);
-  if (!shape && mayBeMock && !("getExecutor" in database || "then" in database)) return undefined;
+  if (!shape && mayBeMock && !("withoutPlugins" in database || "then" in database)) return undefined;
   if (!shape) throw new TypeError(NO_ARGUMENT);
   if (shape.core[IS_HANDLE]) throw new NotPrepared(SHARED);
   if (!lenders.has(shape.core)) {

@@ -1,14 +1,18 @@
 // TypeORM. The branch has a query runner of its own, whose statements pass the gate.
 
+import { AsyncLocalStorage } from "node:async_hooks";
 import type { BranchGate } from "../branches/gate";
 import { refuseStray } from "../context";
 import { deferred, ignore } from "../waiting";
 import type { Library, Native } from "./driver";
+import { Level } from "./levels";
 import { mysql2 } from "./mysql2";
 import { watched, type Wire } from "./native";
 import { pg } from "./pg";
 
 const WIRES: Partial<Record<string, Wire>> = { postgres: pg, mysql: mysql2, mariadb: mysql2 };
+/** The inner transaction whose statement or event runs now. Subscribers get the branch's own manager also there. */
+const acting = new AsyncLocalStorage<Level>();
 
 export const typeorm: Library = {
   recognises: (source) => typeof source.createQueryRunner === "function" && Boolean(source.manager),
@@ -28,15 +32,21 @@ export const typeorm: Library = {
         // The runner's own transaction sends nothing. It only tells the subscribers.
         let own: { statement: RegExp; answer(): unknown } | undefined;
         let committed: Promise<void> | undefined;
-        runner.query = async (sql: string, ...rest: unknown[]) =>
-          own?.statement.test(sql)
-            ? own.answer()
-            : gate.run(sql, (replacement = sql) => query(replacement, ...rest), { values: rest[0] });
-        runner.stream = async (...args: unknown[]) => (gate.check(), stream(...args));
+        const root = new Level(gate);
+        const levelNow = () => [acting.getStore()].find((level) => level?.gate === gate) ?? root;
+        runner.query = async (sql: string, ...rest: unknown[]) => {
+          if (own?.statement.test(sql)) return own.answer();
+          // Builders ask for a structured result. A raw SELECT may call a function that writes.
+          const isRead = rest[1] === true && /^SELECT /.test(sql);
+          return levelNow().run(!isRead, sql, (replacement = sql) => query(replacement, ...rest), { values: rest[0] });
+        };
+        runner.stream = async (sql: string, ...rest: unknown[]) => {
+          levelNow().use(!/^SELECT /.test(sql));
+          gate.check();
+          return stream(sql, ...rest);
+        };
         runner.release = async () => {};
-        const { manager } = runner;
-        manager.transaction = (...args: Native[]) =>
-          gate.savepoint(() => args.at(-1)(manager), args.length > 1 ? args[0] : undefined);
+        const manager = withSavepoints(source, runner, runner.manager, levelNow);
         try {
           await work({
             ...watch.session,
@@ -75,3 +85,36 @@ export const typeorm: Library = {
     return source;
   },
 };
+
+/** Makes the manager's `transaction` a savepoint, whose work gets a manager of its own. */
+function withSavepoints(source: Native, runner: Native, manager: Native, level: () => Level): unknown {
+  manager.transaction = (...args: Native[]) => {
+    const work = (inner: Level) => {
+      const own = source.createEntityManager(runnerOf(runner, inner));
+      return args.at(-1)(withSavepoints(source, runner, own, () => inner));
+    };
+    return level().transaction(work, args.length > 1 ? args[0] : undefined);
+  };
+  return manager;
+}
+
+/** The same runner, as an inner transaction uses it. */
+function runnerOf(runner: Native, level: Level): unknown {
+  const acted =
+    (target: Native, name: string | symbol) =>
+    (...args: unknown[]) =>
+      acting.run(level, () => target[name](...args));
+  const own: Native = {
+    manager: undefined,
+    query: acted(runner, "query"),
+    stream: acted(runner, "stream"),
+    broadcaster: new Proxy(runner.broadcaster, {
+      get: (target, name) => (typeof target[name] === "function" ? acted(target, name) : target[name]),
+    }),
+  };
+  const holder = (name: string | symbol) => (Object.hasOwn(own, name) ? own : runner);
+  return new Proxy(runner, {
+    get: (_, name) => holder(name)[name],
+    set: (_, name, value) => Reflect.set(holder(name), name, value),
+  });
+}
