@@ -65,7 +65,7 @@ type Client struct {
 	cluster   atomic.Pointer[string] // what all its replicas call it. Older ones do not say
 	drivers   map[string]Driver
 	databases sync.Map // those that were up at the last question
-	demands   sync.Map // see demandsAt
+	holders   sync.Map // see holdersAt
 	aborts    abortCounts
 	hedge     time.Duration
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -14,18 +13,19 @@ import (
 
 // Transactions that enter two databases in opposite orders can each hold the connection that the other needs. Those
 // that take them in the order of their names cannot.
-// So a transaction that can be retried waits only this long against that order.
+// So a transaction that can be retried waits only this long for a dry pool against that order.
 const briefWait = 100 * time.Millisecond
 
 // A demand is a transaction's need of a connection.
 type demand struct {
 	driver   Driver
 	reserved Conn // until the work enters the database
+	isMet    bool // whether it counts in holdersAt
 }
 
-// demandsAt counts the client's transactions that have a connection of the database, or wait for one.
-func (c *Client) demandsAt(participant string) *atomic.Int32 {
-	count, _ := c.demands.LoadOrStore(participant, new(atomic.Int32))
+// holdersAt counts the client's transactions that have a connection of the database.
+func (c *Client) holdersAt(participant string) *atomic.Int32 {
+	count, _ := c.holders.LoadOrStore(participant, new(atomic.Int32))
 	return count.(*atomic.Int32)
 }
 
@@ -33,7 +33,16 @@ func (c *Client) demandsAt(participant string) *atomic.Int32 {
 func (t *Transaction) want(participant string, d Driver) {
 	if t.demands[participant] == nil {
 		t.demands[participant] = &demand{driver: d}
-		t.client.demandsAt(participant).Add(1)
+	}
+}
+
+// meet notes that the transaction has got its connection.
+func (t *Transaction) meet(participant string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if demand := t.demands[participant]; t.phase == open && !demand.isMet {
+		demand.isMet = true
+		t.client.holdersAt(participant).Add(1)
 	}
 }
 
@@ -77,11 +86,13 @@ func (t *Transaction) takeReserved(participant string) (Conn, Driver) {
 
 // dropDemands follows the end of the transaction.
 func (t *Transaction) dropDemands() {
-	for name := range t.demands {
+	for name, demand := range t.demands {
 		if conn, _ := t.takeReserved(name); conn != nil {
 			conn.Release(true)
 		}
-		t.client.demandsAt(name).Add(-1)
+		if demand.isMet {
+			t.client.holdersAt(name).Add(-1)
+		}
 	}
 }
 
@@ -107,26 +118,33 @@ func (t *Transaction) acquire(ctx context.Context, participant string, d Driver)
 	}
 	limited, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	until := time.Now().Add(branch.PoolTimeout + rand.N(branch.PoolTimeout))
+	until := time.Now().Add(branch.PoolTimeout())
+	var gauge branch.Gauge
 	var watch func()
 	watch = func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		holdsLater := slices.Max(slices.Collect(maps.Keys(t.demands))) > participant
-		// Without a rival, the pool is only slow to connect.
-		mayBlockRival := holdsLater && t.client.demandsAt(participant).Load() > 1
+		mayBlockRival := holdsLater && t.client.holdersAt(participant).Load() > 0 && gauge.MayBeDry()
 		switch {
 		case limited.Err() != nil:
-		case t.isRetried && mayBlockRival, len(t.demands) > 1 && time.Now().After(until):
+		case t.isRetried && mayBlockRival:
 			t.ranDry = true
 			cancel(conflictf("%s: the pool has no free connection, while this transaction holds one of another database. "+
 				"Enter the databases in the order of their names, or enlarge the pools", participant))
+		case len(t.demands) > 1 && time.Now().After(until):
+			t.ranDry = true
+			cancel(conflictf("%s: the pool has given no connection for seconds, while this transaction holds one of another "+
+				"database. It is too small, or the server is slow to connect", participant))
 		default:
 			time.AfterFunc(briefWait, watch)
 		}
 	}
 	defer time.AfterFunc(briefWait, watch).Stop()
-	conn, err := branch.AcquireBeside(limited, d, d.Acquire)
+	conn, err := branch.AcquireBeside(branch.WithGauge(limited, &gauge), d, d.Acquire)
+	if err == nil {
+		t.meet(participant)
+	}
 	if cause := context.Cause(limited); err != nil && ctx.Err() == nil && errors.Is(cause, ErrConflict) {
 		return nil, cause
 	}

@@ -27,12 +27,15 @@ func orderAsVictim() {
 }
 
 func TestTheWorkOfAKilledApplicationIsRolledBack(t *testing.T) {
-	application, committing := exec.Command(os.Args[0]), make(chan bool)
+	application, committing := exec.Command(os.Args[0]), make(chan bool, 1)
 	application.Env = append(os.Environ(), victim+"="+gateway(t, func(p passage) (int, string) {
 		if p.call != "commit" {
 			return p.forward()
 		}
-		committing <- true
+		select {
+		case committing <- true:
+		default:
+		}
 		<-p.Context().Done()
 		return 0, ""
 	}))

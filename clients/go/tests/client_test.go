@@ -202,6 +202,7 @@ func TestMutualTLS(t *testing.T) {
 func TestTheProgramsOfThePages(t *testing.T) {
 	onlyWithPostgres(t)
 	t.Setenv("REPLICAS", strings.Join(cluster.Replicas, ","))
+	t.Setenv("GORACE", "atexit_sleep_ms=0")
 	for page, example := range map[string]string{"go.md": "client", "drivers-go.md": "driver"} {
 		program := "../../../docs/examples/go/" + example + "/main.go"
 		equal(t, strings.Contains(string(must(os.ReadFile("../../../docs/use/"+page))), "```go\n"+string(must(os.ReadFile(program)))+"```"), true)

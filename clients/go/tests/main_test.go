@@ -20,7 +20,10 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"triumvir.dev/triumvir"
+	"triumvir.dev/triumvir/internal/tuning"
 	"triumvir.dev/triumvir/tests/internal/libraries"
 	"triumvir.dev/triumvir/triumvirtest"
 )
@@ -36,6 +39,7 @@ var (
 	auditors  = map[string]*sql.DB{}
 	cluster   *triumvirtest.LocalCluster
 	client    *triumvir.Client
+	workers   errgroup.Group // Each needs up to a second to stop, for which no test waits.
 
 	errOutOfStock = errors.New("out of stock")
 )
@@ -63,7 +67,19 @@ func TestMain(m *testing.M) {
 	for _, s := range stacks {
 		s.connect("")
 	}
+	tuning.PoolTimeout = patientPools
 	m.Run()
+	must(0, workers.Wait())
+}
+
+// No test gives up on a pool because the machine is slow.
+const patientPools = time.Minute
+
+// hastily calls f, which waits for a pool in vain.
+func hastily(f func() error) error {
+	defer func() { tuning.PoolTimeout = patientPools }()
+	tuning.PoolTimeout = time.Millisecond
+	return f()
 }
 
 func either[T any](postgres, mysql T) T { return libraries.Either(postgres, mysql) }
@@ -108,10 +124,12 @@ func fails(t *testing.T, err, kind error, pattern string) {
 
 func until(t *testing.T, what string, happened func() bool) {
 	t.Helper()
-	for end := time.Now().Add(90 * time.Second); !happened(); time.Sleep(10 * time.Millisecond) {
+	end := time.Now().Add(90 * time.Second)
+	for pause := time.Millisecond; !happened(); pause = min(2*pause, 20*time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatal("waited in vain until", what)
 		}
+		time.Sleep(pause)
 	}
 }
 

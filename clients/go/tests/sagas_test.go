@@ -10,8 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"triumvir.dev/triumvir"
 )
 
@@ -23,9 +21,8 @@ func working(t *testing.T, steps ...triumvir.AnyStep) (Context, *triumvir.Saga) 
 func workingWith(t *testing.T, client *triumvir.Client, steps ...triumvir.AnyStep) (Context, *triumvir.Saga) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	kind := client.Saga(fmt.Sprint("order-", newRow()))
-	var worker errgroup.Group
-	worker.Go(func() error { return kind.Work(ctx, triumvir.Plan{Steps: steps, Concurrency: 2}) })
-	t.Cleanup(func() { cancel(); ok(t, worker.Wait()) })
+	workers.Go(func() error { return kind.Work(ctx, triumvir.Plan{Steps: steps, Concurrency: 2}) })
+	t.Cleanup(cancel)
 	return ctx, kind
 }
 

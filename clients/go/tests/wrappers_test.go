@@ -238,7 +238,7 @@ func TestARetryTakesItsConnectionsFirst(t *testing.T) {
 	ok(t, s.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
 		if attempts++; attempts == 1 {
 			defer held.Close()
-			return s.order(newRow(), nil)(ctx, txn)
+			return hastily(func() error { return s.order(newRow(), nil)(ctx, txn) })
 		}
 		equal(t, below["orders"].Stats().InUse+below["stock"].Stats().InUse, 2)
 		return s.stock.Write(ctx, newRow().n())
@@ -253,7 +253,7 @@ func TestIndependentWorkAtAPoolThatIsDry(t *testing.T) {
 		}
 		s, alone := newShop(t, library), newRow()
 		fails(t, s.Begin(t.Context(), "", s.order(newRow(), func(ctx Context, _ *Transaction) error {
-			return s.orders.Write(triumvir.Independent(ctx), alone.n())
+			return hastily(func() error { return s.orders.Write(triumvir.Independent(ctx), alone.n()) })
 		})), triumvir.ErrConflict, "for independent work")
 
 		s.orders.Close()

@@ -26,6 +26,10 @@ var levels = map[pgx.TxIsoLevel]sql.IsolationLevel{
 
 // Acquire makes the pool a [triumvir.Driver]. Applications do not call it.
 func (p *Pool) Acquire(ctx context.Context) (triumvir.Conn, error) {
+	branch.SetGauge(ctx, func() bool {
+		stat := p.pool.Stat()
+		return stat.AcquiredConns() >= stat.MaxConns()
+	})
 	pooled, err := p.pool.Acquire(ctx)
 	if err != nil {
 		return nil, err

@@ -4,11 +4,13 @@ import (
 	"context"
 	"math/rand/v2"
 	"time"
+
+	"triumvir.dev/triumvir/internal/tuning"
 )
 
-// PoolTimeout is how long a transaction that has a connection waits for another one at least. It waits at most twice
-// as long.
-const PoolTimeout = 2500 * time.Millisecond
+// PoolTimeout returns how long a transaction that has a connection waits for another one. It varies, so that of two
+// rivals only one gives up.
+func PoolTimeout() time.Duration { return tuning.PoolTimeout + rand.N(tuning.PoolTimeout) }
 
 type besideKey struct{}
 
@@ -32,7 +34,7 @@ func AcquireBeside[C any](ctx context.Context, driver any, acquire func(context.
 	}
 	limited, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer time.AfterFunc(PoolTimeout+rand.N(PoolTimeout), func() {
+	defer time.AfterFunc(PoolTimeout(), func() {
 		if dry := Blocker(ctx, driver); dry != nil {
 			cancel(dry)
 		}

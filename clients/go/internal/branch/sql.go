@@ -18,6 +18,9 @@ func Hold(ctx context.Context, pool *sql.DB) (Held, error) {
 	if wrapper, ok := pool.Driver().(interface{ Unwrap() *sql.DB }); ok {
 		return Hold(ctx, wrapper.Unwrap())
 	}
+	// InUse includes the connections that are being opened. But only a pool at its limit makes a caller wait.
+	waits := pool.Stats().WaitCount
+	SetGauge(ctx, func() bool { return pool.Stats().WaitCount > waits })
 	conn, err := pool.Conn(ctx)
 	return Held{conn}, err
 }
@@ -44,11 +47,14 @@ func (h Held) Ask(ctx context.Context, statement string) (string, error) {
 	return text.String, errors.Join(err, rows.Err())
 }
 
-// Key is the driver's connection, which is only compared.
+// An address can only be compared: the driver's connection must not be used outside of Raw. As a pointer, it keeps a
+// later connection from getting the same address.
+type address struct{ of any }
+
 func (h Held) Key() (key any) {
 	_ = h.Raw(func(conn any) error {
 		if reflect.TypeOf(conn).Kind() == reflect.Pointer {
-			key = conn
+			key = address{conn}
 		}
 		return nil
 	})

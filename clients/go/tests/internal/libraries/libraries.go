@@ -95,15 +95,13 @@ func wrapped(driver string, handle func(*sql.DB) Handle) func(string, int) Datab
 	}
 }
 
-// sqlcDBTX is what sqlc generates for database/sql.
-type sqlcDBTX interface {
+// sqlHandle is a pool or a transaction of database/sql.
+type sqlHandle interface {
 	ExecContext(Context, string, ...any) (sql.Result, error)
-	PrepareContext(Context, string) (*sql.Stmt, error)
-	QueryContext(Context, string, ...any) (*sql.Rows, error)
 	QueryRowContext(Context, string, ...any) *sql.Row
 }
 
-func ofSQL(db sqlcDBTX) (h Handle) {
+func ofSQL(db sqlHandle) (h Handle) {
 	h.Write = func(ctx Context, n int64) error { return errorOf(db.ExecContext(ctx, insert, n)) }
 	h.Exec = func(ctx Context, text string) error { return errorOf(db.ExecContext(ctx, text)) }
 	h.Ask = func(ctx Context, text string, into *string) error { return db.QueryRowContext(ctx, text).Scan(into) }
@@ -239,17 +237,14 @@ func openPgx(dsn string, size int) Database {
 	return Database{ofPgx(db), db, pool.Close}
 }
 
-// sqlcPgxDBTX is what sqlc generates for pgx, with Begin.
-type sqlcPgxDBTX interface {
+// pgxHandle is a pool or a transaction of pgx.
+type pgxHandle interface {
 	Exec(Context, string, ...any) (pgconn.CommandTag, error)
-	Query(Context, string, ...any) (pgx.Rows, error)
 	QueryRow(Context, string, ...any) pgx.Row
-	CopyFrom(Context, pgx.Identifier, []string, pgx.CopyFromSource) (int64, error)
-	SendBatch(Context, *pgx.Batch) pgx.BatchResults
 	Begin(Context) (pgx.Tx, error)
 }
 
-func ofPgx(db sqlcPgxDBTX) Handle {
+func ofPgx(db pgxHandle) Handle {
 	return Handle{
 		Write: func(ctx Context, n int64) error { return errorOf(db.Exec(ctx, insert, n)) },
 		Exec:  func(ctx Context, text string) error { return errorOf(db.Exec(ctx, text)) },
