@@ -11,7 +11,8 @@ import "./failures.mjs";
 import "./once.mjs";
 import "./sagas.mjs";
 import "./fake.mjs";
-import "./client.mjs";
-import "./transport.mjs";
-import "./answers.mjs";
 import "./programs.mjs";
+import { isMysql } from "./server.mjs";
+
+// These use no database.
+if (!isMysql) await Promise.all([import("./client.mjs"), import("./transport.mjs"), import("./answers.mjs")]);

@@ -17,6 +17,7 @@ import {
   mistake,
   newPool,
   nextNumber,
+  OutOfStock,
   query,
   raise,
   saying,
@@ -159,13 +160,14 @@ test("Sequelize: a query that gets its transaction from a CLS namespace passes t
 
 test("TypeORM: the write of a subscriber belongs to the inner transaction that has caused it", async (test) => {
   const { subscribers } = TypeORM.databases.orders;
-  const order = TypeORM.order(async (db, n) => {
-    subscribers.push({ afterInsert: ({ manager }) => manager.query(insert(-n)) });
-    test.after(() => subscribers.pop());
-    await db.transaction((inner) => TypeORM.library.write(inner, n + 1).then(() => raise())).catch(ignore);
-  });
-  await order.commits();
-  await assertRows(-order.n, []);
+  const [logged, write] = [nextNumber(), TypeORM.library.write];
+  const afterInsert = test.mock.fn(({ manager }) => manager.query(insert(logged)));
+  subscribers.push({ afterInsert });
+  test.after(() => subscribers.pop());
+  const failing = (db, n) => db.transaction((inner) => write(inner, n + 1).then(() => raise()));
+  await TypeORM.order((db, n) => assert.rejects(failing(db, n), OutOfStock)).commits();
+  assert(afterInsert.mock.callCount());
+  await assertRows(logged, []);
 });
 
 test("Kysely: a version without `getExecutor` is refused", async () => {

@@ -199,16 +199,18 @@ test("both forms share a transaction, and only registered work is prompt", async
 });
 
 test("after the cluster has given up prompt work, the retry is patient", async (test) => {
-  const [order, ids] = [plain.order(), []];
+  const order = plain.order();
+  let first;
   const isPrepared = async () =>
     (await query("orders", isMysql ? "xa recover" : "select from pg_prepared_xacts")).length;
   const slow = async (call, forward, { url }, body) => {
-    if (call === "commit" && ids.push(url) === 1) await until(async () => !(await isPrepared()));
+    // A slow request may be sent again.
+    if (call === "commit" && url === (first ??= url)) await until(async () => !(await isPrepared()));
     else if (call === "commit") assert(!body.includes("commit-follows"));
     return forward();
   };
   await order.commits(order.work, await behindGateway(test, slow, { databases }));
-  assert.equal(order.calls, 2);
+  assert(order.calls > 1);
 });
 
 test("requests that enter two databases in opposite orders do not wait for each other's pools for ever", async (test) => {

@@ -39,6 +39,7 @@ export abstract class Branch {
   private readonly held = deferred<void>();
   private isReleased = false;
   private hasLibraryLeft = false;
+  private hasEnded = false;
   private abandoned?: Promise<void>;
 
   constructor(
@@ -82,7 +83,10 @@ export abstract class Branch {
       return this.held.promise;
     };
     const ended = outside(async () => this.source.driver.withSession(work, this.gate)).then(
-      () => opened.reject(new TypeError("the driver has not called `work`")),
+      () => {
+        this.hasEnded = true;
+        if (!this.session) opened.reject(new TypeError("the driver has not called `work`"));
+      },
       (error) => {
         noteErrorOfBlock(error);
         opened.reject(error);
@@ -125,7 +129,7 @@ export abstract class Branch {
   /** Tells the library the outcome, and waits for its end. */
   async conclude(isCommitted: boolean): Promise<void> {
     if (!this.session || this.session.hasHooks) this.settle(isCommitted);
-    await briefly(this.ended);
+    if (!this.hasEnded) await briefly(this.ended);
   }
 
   /** Runs SQL of the package. Returns the first value of the last statement, if that has a row. */

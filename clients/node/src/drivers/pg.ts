@@ -3,7 +3,7 @@
 import { CLOSED } from "../branches/mistakes";
 import { bound } from "../context";
 import { ignore } from "../waiting";
-import { firstValue, type Method, type Native } from "./driver";
+import { firstValue, isSelect, type Method, type Native } from "./driver";
 import type { Loan, Wire } from "./native";
 
 // Past the application's parsers.
@@ -13,7 +13,10 @@ export const pg: Wire = {
   kind: "postgres",
   methods: ["query"],
   async query(send, statements) {
-    const results = await send({ text: statements.join("; "), rowMode: "array", types: AS_TEXT });
+    const text = statements.join("; ");
+    // pg takes long to copy an object.
+    if (!isSelect(statements.at(-1) ?? "")) return void (await send(text));
+    const results = await send({ text, rowMode: "array", types: AS_TEXT });
     return firstValue((Array.isArray(results) ? results.at(-1) : results).rows);
   },
   close: (client) => client.end().catch(ignore),
