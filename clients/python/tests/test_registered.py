@@ -22,10 +22,10 @@ from interpreter import together
 from servers import IS_MYSQL, numbers
 from test_contract import Order, OutOfStock, every, having, is_session, registered, sample
 
-from triumvir import NotPrepared, Triumvir
+from triumvir import Conflict, NotPrepared, Triumvir
 from triumvir.drivers.branch import warned
 from triumvir.exchange import Cluster
-from triumvir.registered import held, settings, sources
+from triumvir.registered import held, independent, settings, sources
 from triumvir.registered.statements import classify
 
 one = having(stacks.REGISTERED[:1])
@@ -334,6 +334,36 @@ def test_a_connection_that_was_taken_in_advance_goes_back_unused(stack, monkeypa
         order.place(program, stack.new_client(patience=600))
     assert (len(attempts), list(attempts[1].parts)) == (2, [] if fails else ["stock"])
     assert servers.until(lambda: not stack.engines["orders"].pool.checkedout())
+    stack.close()
+
+
+@having([*stacks.REGISTERED[3:], *stacks.POOLS])
+@pytest.mark.parametrize("how", ["transaction", "query"])
+def test_independent_work_that_waits_for_the_connection_around_it_ends_with_an_error(stack, monkeypatch, caplog, how):
+    async def audit(_):
+        # Only now, because the patience also limits other waits.
+        client._cluster.patience = 0
+        with client.independent():
+            if how == "transaction":
+                return await stack.transact(write(stack, "orders", order.second), stack.new_client(patience=600))
+            async with stack.alone("orders") as orders:
+                await stack.write(orders, order.second)
+                stack.autocommit or await stack.call(orders, "commit")
+
+    async def attempt():
+        async with stacks.entered(client.begin(), stack.is_async) as transaction:
+            await order(transaction)
+
+    monkeypatch.setattr(independent, "WARN_AFTER", 0.01)
+    stack = copy(stack)
+    stack.size = 1
+    stack.open()
+    client = stack.new_client()
+    order = Order(stack, audit)
+    with pytest.raises(Conflict, match="a pool of its own"):
+        stack.run(attempt())
+    assert "a pool of its own" in caplog.text
+    assert order.rows() == {"orders": {order.second}, "stock": set()}
     stack.close()
 
 

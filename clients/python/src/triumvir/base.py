@@ -11,13 +11,14 @@ from typing import Any
 
 from .attempts import Attempts
 from .connections import Connections
-from .context import Entry, around, check_joins, inside
+from .context import Entry, around, check_joins
 from .credentials import Credentials
 from .drivers.inbox import count_abort
 from .errors import Conflict, Error, Refused, Unavailable, Unknown
 from .exchange import ABORT_PATIENCE, Cluster
 from .ids import checked_id, checked_name
 from .registered import held, sources
+from .registered.independent import independent
 from .sagas.release import release
 from .sagas.requests import Requests
 from .steps import Pause, Steps
@@ -59,8 +60,12 @@ class Client:
         self._retry_on = tuple(retry_on)
 
     def independent(self) -> AbstractContextManager[None]:
-        """A `with` block in which transactions commit by themselves, and do not join the one around it."""
-        return inside(None)
+        """A `with` block in which transactions commit by themselves, and do not join the one around it.
+
+        If that one holds a connection of a registered database, and this block lasts longer than the `patience`, that
+        one is rolled back, and this block ends with `Conflict`.
+        """
+        return independent()
 
     def close(self) -> None:
         """Closes the connections to the cluster. The next call opens new ones."""

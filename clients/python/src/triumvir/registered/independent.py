@@ -1,0 +1,84 @@
+"""Ends the deadlock in which transactions hold all connections of a pool, and wait for work that needs one.
+
+That work may wait in any pool, where the package cannot reach it. So the transaction around it gives way.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import threading
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+
+from ..context import Entry, around, inside
+from ..errors import Conflict
+from ..steps import run, run_async
+from .held import abandon_all
+
+log = logging.getLogger("triumvir")
+
+# After this many seconds, the client warns. The transaction waits as long as its client's patience, but not less.
+WARN_AFTER = 5.0
+STUCK = (
+    "work in `independent()` does not end, while the transaction around it holds a connection. If it needs the same "
+    "pool, that may have none left: give it a pool of its own, or move it to `on_commit`"
+)
+
+
+@contextmanager
+def independent() -> Iterator[None]:
+    with ExitStack() as stack:
+        holders = {one.transaction._state: one for one in around() if isinstance(one, Entry) and is_holding(one)}
+        for entry in holders.values():
+            stack.enter_context(limited(entry))
+        with inside(None):
+            yield
+
+
+def is_holding(entry: Entry) -> bool:
+    state = entry.transaction._state
+    return state.phase == "open" and any(held.driver for held in [*state.held.values()])
+
+
+@contextmanager
+def limited(entry: Entry) -> Iterator[None]:
+    state, is_over, has_expired = entry.transaction._state, threading.Event(), threading.Event()
+
+    def watch() -> None:
+        if is_over.wait(WARN_AFTER) or not is_holding(entry):
+            return
+        log.warning("%s", STUCK)
+        if is_over.wait(state.cluster.patience - WARN_AFTER) or not is_holding(entry):
+            return
+        state.doom(STUCK)
+        # In this order: a transaction that commits first changes its phase, and then looks for a failure.
+        if state.phase == "open":
+            has_expired.set()
+            give_way(entry)
+
+    watcher = threading.Thread(target=watch, name="triumvir", daemon=True)
+    # The interpreter may be shutting down.
+    with suppress(RuntimeError):
+        watcher.start()
+    try:
+        yield
+    except Conflict:
+        # That of the inner work only says that the pool has no free connection.
+        if not has_expired.is_set():
+            raise
+    finally:
+        is_over.set()
+        if has_expired.is_set():
+            watcher.join()
+    if has_expired.is_set():
+        raise Conflict(STUCK)
+
+
+def give_way(entry: Entry) -> None:
+    """Rolls back, and gives the connections back."""
+    state, task = entry.transaction._state, entry.runner[1]
+    if not any(held.is_async for held in [*state.held.values()]):
+        run(abandon_all(state))
+    elif isinstance(task, asyncio.Task):
+        asyncio.run_coroutine_threadsafe(run_async(abandon_all(state)), task.get_loop())
