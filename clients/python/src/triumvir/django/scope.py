@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import inspect
 import logging
 from collections import ChainMap
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -52,8 +53,14 @@ def received_in_test_case(aliases: Iterable[str]) -> ChainMap[tuple[str, str], s
 
 
 def is_forbidden(connection: Any) -> bool:
-    """Whether the running test lacks this database in its `databases`."""
-    return type(connection.connect).__name__ == "_DatabaseFailure"
+    """Whether the running test lacks this database in its `databases`. Django then replaces the methods that connect."""
+    if inspect.ismethod(connection.connect):
+        return False
+    try:
+        connection.cursor().close()
+    except AssertionError:
+        return True
+    return False
 
 
 class Scope:

@@ -10,7 +10,7 @@ from ..attempts import MYSQL_DRIVERS, mysql_number
 from ..steps import Steps
 from ..visit import Visit
 from . import sql
-from .branch import CLOSED, COMMITTED, ROLLED_BACK, Branch, override
+from .branch import CLOSED, ROLLED_BACK, Branch, override
 
 # The errors of XA ROLLBACK that say that nothing is left: the id is unknown, or the server has rolled back itself.
 NOTHING_LEFT = (1397, 1402, 1613, 1614)
@@ -40,8 +40,7 @@ class Mysql(Branch):
         override(
             self.changes,
             connection,
-            commit=lambda: self.refuse(COMMITTED),
-            # No error yet: the application may be about to raise its own.
+            # The server would refuse it, as it does a commit. But the application may be about to raise its own error.
             rollback=lambda: self.note(ROLLED_BACK),
             close=closed,
             # On a new connection, the rest of the block would commit by itself.

@@ -118,7 +118,9 @@ class Postgres(Branch):
         return ["BEGIN"] if self.has_begun else []
 
     def intercept(self) -> None:
-        override(self.changes, self.connection, commit=lambda: self.refuse(COMMITTED))
+        """With the fence, the server refuses all. Without it, a commit would keep what follows a rollback."""
+        if not self.is_fenced:
+            override(self.changes, self.connection, commit=lambda: self.refuse(COMMITTED))
 
     def check_cursors(self, usual: type) -> None:
         self.changes.callback(setattr, self.connection, "cursor_factory", self.connection.cursor_factory)
@@ -156,15 +158,10 @@ class Psycopg(Postgres):
         return self.connection.pgconn.backend_pid, status and status.decode()
 
     def intercept(self) -> None:
-        rollback, close = self.connection.rollback, self.connection.close
-
-        def rolled_back() -> Any:
-            # No error yet: the application may be about to raise its own.
-            self.note(ROLLED_BACK)
-            return rollback()
+        close = self.connection.close
 
         def closing_steps() -> Steps[None]:
-            # It may go back to its pool.
+            # It may go back to its pool, with the fence. No hook tells that.
             self.note(CLOSED)
             yield from self.abandon()
             yield close()
@@ -172,9 +169,8 @@ class Psycopg(Postgres):
         def closed() -> Any:
             return (run_async if inspect.iscoroutinefunction(close) else run)(closing_steps())
 
-        override(
-            self.changes, self.connection, commit=lambda: self.refuse(COMMITTED), rollback=rolled_back, close=closed
-        )
+        override(self.changes, self.connection, close=closed)
+        super().intercept()
         if not self.is_fenced:
             self.check_cursors(self.connection.cursor_factory)
 
@@ -244,7 +240,10 @@ class Asyncpg(Postgres):
         return self.connection.get_server_pid(), getattr(self.connection.get_settings(), READ_ONLY, None)
 
     def intercept(self) -> None:
-        """It has no methods that commit or roll back, and no room for replaced ones. But its class can change."""
+        """It has no methods that commit or roll back, and no room for replaced ones. But its class can change.
+
+        Its query loggers are called too late, and a proxy would not pass `isinstance(…, asyncpg.Connection)`.
+        """
         usual = type(self.connection)
         if not self.is_fenced and self.connection.__class__ is usual:
             self.changes.callback(setattr, self.connection, "__class__", usual)
