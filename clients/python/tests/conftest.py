@@ -48,7 +48,7 @@ class Shop:
 @pytest.fixture(scope="session")
 def triumvir_participants():
     servers.create_tables()
-    return {**{name: servers.url(name) for name in TABLES}, "keys": "kv"}
+    return {**{name: servers.url(name) for name in TABLES}, "keys": "kv", "spare": "kv"}
 
 
 @pytest.fixture(autouse=True)
@@ -116,12 +116,8 @@ def kill_leader(cluster: LocalCluster) -> None:
 
 
 @contextmanager
-def away(cluster: LocalCluster, participant: str):
-    """Stops the process of a participant. Begins when all replicas say that it is away, and ends when none does."""
-
-    def reasons():
-        answers = (post(one, "/v1/transactions", {"participants": [participant]})[1] for one in cluster.replicas)
-        return [answer.get("code") == "TV0057" for answer in answers]
+def stopped(cluster: LocalCluster, participant: str):
+    """Stops the process of a participant."""
 
     def is_wanted(process):
         try:
@@ -134,8 +130,22 @@ def away(cluster: LocalCluster, participant: str):
     [process] = [int(process.name) for process in Path("/proc").glob("[0-9]*") if is_wanted(process)]
     os.kill(process, signal.SIGSTOP)
     try:
-        assert servers.until(lambda: all(reasons()))
         yield
     finally:
         os.kill(process, signal.SIGCONT)
+
+
+@contextmanager
+def away(cluster: LocalCluster, participant: str):
+    """Stops a participant. Begins when all replicas say that it is away, and ends when none does."""
+
+    def reasons():
+        answers = (post(one, "/v1/transactions", {"participants": [participant]})[1] for one in cluster.replicas)
+        return [answer.get("code") == "TV0057" for answer in answers]
+
+    try:
+        with stopped(cluster, participant):
+            assert servers.until(lambda: all(reasons()))
+            yield
+    finally:
         assert servers.until(lambda: not any(reasons()))

@@ -7,6 +7,7 @@ import logging
 import os
 import random
 import signal
+import socket
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -187,10 +188,17 @@ def test_a_statement_that_failed_is_not_forgotten(shop):
                 orders.execute("select 1 / 0")
 
 
-def test_without_a_cluster_the_error_names_the_addresses():
-    nobody = Triumvir(["127.0.0.1:1"], patience=0.1)
-    with pytest.raises(Unavailable, match=r"127\.0\.0\.1:1.*refused"):
-        nobody.transact(lambda transaction: None)
+@pytest.fixture
+def nobody():
+    """An address that refuses connections. No other process can take it."""
+    with socket.socket() as bound:
+        bound.bind(("127.0.0.1", 0))
+        yield f"127.0.0.1:{bound.getsockname()[1]}"
+
+
+def test_without_a_cluster_the_error_names_the_addresses(nobody):
+    with pytest.raises(Unavailable, match=f"{nobody}.*refused"):
+        Triumvir([nobody], patience=0.1).transact(lambda transaction: None)
 
 
 def test_a_process_that_forks_gets_its_own_connections(shop):
@@ -223,10 +231,10 @@ def test_variables_of_the_application_are_not_taken(triumvir_cluster, monkeypatc
         Triumvir().transact(lambda transaction: None)
 
 
-def test_the_error_says_that_a_proxy_is_not_used(monkeypatch):
-    monkeypatch.setenv("http_proxy", "http://127.0.0.1:1")
+def test_the_error_says_that_a_proxy_is_not_used(monkeypatch, nobody):
+    monkeypatch.setenv("http_proxy", f"http://{nobody}")
     with pytest.raises(Unavailable, match=r"(?i)_proxy is not used"):
-        Triumvir(["127.0.0.1:1"], patience=0).transact(lambda transaction: None)
+        Triumvir([nobody], patience=0).transact(lambda transaction: None)
 
 
 def test_another_spelling_of_the_addresses_joins_and_another_cluster_does_not(shop, triumvir_cluster):
@@ -283,10 +291,10 @@ def test_a_stopped_replica_is_overtaken(shop, triumvir_cluster, monkeypatch):
     assert shop.orders() == [1, 2, 3, 4]
 
 
-def test_the_log_says_what_is_repeated(shop, triumvir_cluster, caplog):
+def test_the_log_says_what_is_repeated(shop, triumvir_cluster, caplog, nobody):
     caplog.set_level(logging.INFO)
-    Triumvir(["127.0.0.1:1", *triumvir_cluster.replicas]).transact(lambda transaction: None)
-    assert "asking another replica: 127.0.0.1:1 has not answered" in caplog.text
+    Triumvir([nobody, *triumvir_cluster.replicas]).transact(lambda transaction: None)
+    assert f"asking another replica: {nobody} has not answered" in caplog.text
 
 
 def test_the_variable_of_the_command_line_works_with_both_kinds_of_ports(triumvir_cluster, monkeypatch):
@@ -299,13 +307,13 @@ def test_the_variable_of_the_command_line_works_with_both_kinds_of_ports(triumvi
         Triumvir(os.environ["TRIUMVIR_REPLICAS"], patience=0.1).transact(lambda transaction: None)
 
 
-def test_hooks_run_once_after_the_commit(shop):
+def test_hooks_run_once_after_the_commit(shop, nobody):
     sent, calls = [], []
 
     def work(transaction):
         calls.append(place_order(1))
         transaction.on_commit(lambda: sent.append(shop.orders()))
-        transaction.on_commit(lambda: Triumvir(["127.0.0.1:1"], patience=0).transact(print))
+        transaction.on_commit(lambda: Triumvir([nobody], patience=0).transact(print))
         transaction.on_commit(lambda: sent.append("later"))
         if len(calls) == 1:
             raise OutOfStock

@@ -17,7 +17,7 @@ from decimal import Decimal
 import pytest
 import servers
 import stacks
-from conftest import away
+from conftest import away, stopped
 from gateway import gateway, post
 from servers import IS_MYSQL, numbers
 from stacks import done, entered
@@ -54,6 +54,13 @@ SESSIONS = [stack for stack in ALCHEMY if stack.with_session]
 
 def is_session(stack):
     return getattr(stack, "with_session", False)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def stopped_early(triumvir_cluster):
+    """The cluster takes long to call a participant away. Other tests run meanwhile."""
+    with stopped(triumvir_cluster, "spare"):
+        yield
 
 
 class OutOfStock(Exception):
@@ -596,18 +603,18 @@ def test_17_a_participant_is_away(triumvir_cluster):
     def with_key(order):
         async def program(transaction):
             await order(transaction)
-            transaction.add("keys", operations=[{"put": {"key": "away", "value": order.number}}])
+            transaction.add("spare", operations=[{"put": {"key": "away", "value": order.number}}])
 
         return program
 
     waiting = Order(copy(stacks.DRIVERS[0]))
     waiting.stack.open()
     with ThreadPoolExecutor(1) as threads:
-        with away(triumvir_cluster, "keys"):
+        with away(triumvir_cluster, "spare"):
             for stack in sample(stacks.ALL):
                 stack.open()
                 order = Order(stack)
-                with pytest.raises(Unavailable, match="keys has been down"):
+                with pytest.raises(Unavailable, match="spare has been down"):
                     order.place(with_key(order), stack.new_client(patience=0.1))
                 assert (order.calls, order.is_nowhere()) == (1, True)
                 stack.close()
