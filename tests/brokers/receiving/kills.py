@@ -18,10 +18,11 @@ import psycopg
 from brokers import BROKERS, ORDERS, PARCELS, Broker
 
 from triumvir import AlreadyDone, Triumvir
-from triumvir.visit import Visit
+from triumvir.exchange import Cluster
+from triumvir.registered.held import Held
 
 # The last order is not from Triumvir.
-STEPS = ("received", "written-orders", "prepared-orders", "written-stock", "prepared-stock", "committed", "foreign")
+STEPS = ("received", "written", "prepared-orders", "prepared-stock", "prepared", "committed", "foreign")
 END = b"\0\xff"
 # After these seconds, a process ends that hangs, or that the test has left behind.
 DEADLINE = 400
@@ -30,7 +31,7 @@ DEADLINE = 400
 def consume(broker: Broker, step: str, outcomes: Connection) -> None:
     """Dies at this step of the order that has the step as its content."""
     signal.alarm(DEADLINE)
-    current, pack, preparing, prepared = b"", packer.pack, Visit.preparing, Visit.prepared
+    current, pack, prepare, commit = b"", packer.pack, Held.prepare, Cluster.commit
 
     def reach(*steps: str) -> None:
         if step in steps and current == step.encode():
@@ -46,8 +47,17 @@ def consume(broker: Broker, step: str, outcomes: Connection) -> None:
         reach("committed", "foreign")
         outcomes.send((content.decode(), outcome))
 
-    Visit.preparing = lambda visit: (reach(f"written-{visit.participant}"), preparing(visit))
-    Visit.prepared = lambda visit: (prepared(visit), reach(f"prepared-{visit.participant}"))
+    def prepare_one(held: Held):
+        reach("written")
+        only_this = f"prepared-{held.visit.participant}"
+        # The databases are prepared in parallel, and this step is about the other one.
+        if current == step.encode() and step.startswith("prepared-") and step != only_this:
+            time.sleep(DEADLINE)
+        yield from prepare(held)
+        reach(only_this)
+
+    Held.prepare = prepare_one
+    Cluster.commit = lambda cluster, work: (reach("prepared"), commit(cluster, work))[1]
     broker.consume(ORDERS, handle)
 
 

@@ -23,12 +23,13 @@ def create_tables() -> None:
 
 def insert(transaction: Transaction, number: int, item: str) -> None:
     """Writes an order. It is visible once the transaction is committed."""
+    # This connection commits by itself, so that the note outlasts a crash.
     with connect() as database:
         database.execute(
             "insert into attempts values (%s, %s) on conflict (number) do update set txn = excluded.txn",
             [number, transaction.id],
         )
-    with transaction.at("orders", connect()) as database:
+    with transaction.at("orders") as database:
         database.execute("insert into placed_orders values (%s, %s)", [number, item])
 
 

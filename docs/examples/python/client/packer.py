@@ -17,7 +17,12 @@ from confluent_kafka import Consumer, KafkaException
 
 from triumvir import AlreadyDone, Transaction, Triumvir, message_id
 
-triumvir = Triumvir()
+triumvir = Triumvir(
+    databases={
+        "orders": lambda: psycopg.connect(dbname="orders"),
+        "stock": lambda: psycopg.connect(dbname="stock"),
+    }
+)
 
 SETTINGS = {
     "bootstrap.servers": os.environ.get("KAFKA", "127.0.0.1:9092"),
@@ -32,9 +37,9 @@ SETTINGS = {
 
 @triumvir.transaction
 def pack(transaction: Transaction, message: str, content: bytes) -> None:
-    with transaction.at("orders", psycopg.connect(dbname="orders"), once=("packer", message)) as orders:
+    with transaction.at("orders", once=("packer", message)) as orders:
         orders.execute("insert into parcels values (%s)", [content.decode()])
-    with transaction.at("stock", psycopg.connect(dbname="stock")) as stock:
+    with transaction.at("stock") as stock:
         stock.execute("update items set in_stock = in_stock - 1 where name = 'book'")
     transaction.add("events", publish=[{"to": "parcels.packed", "data": content}])
 

@@ -7,7 +7,7 @@ import stock
 
 from triumvir import Transaction, Triumvir
 
-triumvir = Triumvir()
+triumvir = Triumvir(databases={"orders": orders.connect, "stock": stock.connect})
 
 
 def place_order(number: int, item: str) -> None:

@@ -26,7 +26,7 @@ def create_tables(books: int) -> None:
 
 def take(transaction: Transaction, item: str, order_number: int) -> None:
     """Takes one item for an order. It is gone once the transaction is committed."""
-    with transaction.at("stock", connect()) as database:
+    with transaction.at("stock") as database:
         found = database.execute("update items set in_stock = in_stock - 1 where name = %s and in_stock > 0", [item])
         if found.rowcount == 0:
             raise OutOfStock(item)

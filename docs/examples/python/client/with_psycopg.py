@@ -6,14 +6,19 @@ import psycopg
 
 from triumvir import Transaction, Triumvir
 
-triumvir = Triumvir()
+triumvir = Triumvir(
+    databases={
+        "orders": lambda: psycopg.connect(dbname="orders"),
+        "stock": lambda: psycopg.connect(dbname="stock"),
+    }
+)
 
 
 @triumvir.transaction
 def place_order(transaction: Transaction, number: int, item: str) -> None:
-    with transaction.at("orders", psycopg.connect(dbname="orders")) as orders:
+    with transaction.at("orders") as orders:
         orders.execute("insert into placed_orders values (%s, %s)", [number, item])
-    with transaction.at("stock", psycopg.connect(dbname="stock")) as stock:
+    with transaction.at("stock") as stock:
         taken = stock.execute("update items set in_stock = in_stock - 1 where name = %s and in_stock > 0", [item])
         if taken.rowcount == 0:
             raise LookupError(f"{item} is out of stock")

@@ -3,13 +3,13 @@
 import sys
 
 from sqlalchemy import create_engine, update
-from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
+from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column, sessionmaker
 
 from triumvir import Transaction, Triumvir
 
-triumvir = Triumvir()
 orders_engine = create_engine("postgresql+psycopg:///orders")
 stock_engine = create_engine("postgresql+psycopg:///stock")
+triumvir = Triumvir(databases={"orders": sessionmaker(orders_engine), "stock": sessionmaker(stock_engine)})
 
 
 class Base(DeclarativeBase):
@@ -30,9 +30,9 @@ class Item(Base):
 
 @triumvir.transaction
 def place_order(transaction: Transaction, number: int, item: str) -> None:
-    with transaction.at("orders", Session(orders_engine)) as orders:
+    with transaction.at("orders") as orders:
         orders.add(Order(number=number, item=item))
-    with transaction.at("stock", Session(stock_engine)) as stock:
+    with transaction.at("stock") as stock:
         in_stock = update(Item).where(Item.name == item, Item.in_stock > 0)
         if stock.execute(in_stock.values(in_stock=Item.in_stock - 1)).rowcount == 0:
             raise LookupError(f"{item} is out of stock")
