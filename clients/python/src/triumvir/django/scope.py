@@ -53,7 +53,7 @@ def received_in_test_case(aliases: Iterable[str]) -> ChainMap[tuple[str, str], s
 
 
 def is_forbidden(connection: Any) -> bool:
-    """Whether the running test lacks this database in its `databases`. Django then replaces the methods that connect."""
+    """Whether the running test lacks this database in its `databases`. Django then refuses to connect."""
     if inspect.ismethod(connection.connect):
         return False
     try:
