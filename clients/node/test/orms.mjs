@@ -5,6 +5,8 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { eq, sql } from "drizzle-orm";
+import mysql from "mysql2";
+import pg from "pg";
 import { guarded } from "triumvir";
 import { drizzle, table } from "./libraries.mjs";
 import {
@@ -21,6 +23,7 @@ import {
   query,
   raise,
   saying,
+  settings,
   triumvir,
 } from "./shop.mjs";
 import { registered } from "./stacks.mjs";
@@ -181,6 +184,7 @@ test("Drizzle as the argument of a block: the handle works in any context, and t
   const mine = (handle) => handle.select().from(table).where(eq(table.n, n));
   const work = async (handle) => {
     await elsewhere(async () => handle.transaction((tx) => tx.insert(table).values({ n })));
+    await elsewhere(async () => await handle.execute(`update t set n = n where n = ${n}`));
     assert.deepEqual(await elsewhere(() => mine(handle).prepare("mine").execute()), [{ n }]);
     assert.deepEqual(await elsewhere(async () => await mine(db)), []);
     if (isMysql) for await (const row of mine(handle).iterator()) assert.deepEqual(row, { n });
@@ -192,6 +196,21 @@ test("Drizzle as the argument of a block: the handle works in any context, and t
     triumvir.transact((t) => t.at("orders", db, stray)),
     saying(/past that block's/),
   );
+});
+
+test("Drizzle as the argument of a block, on one connection and with a schema", async (test) => {
+  const [n, elsewhere, given] = [nextNumber(), AsyncLocalStorage.snapshot(), settings("orders")];
+  const connection = isMysql ? mysql.createConnection(given) : await new pg.Client(given).connect();
+  test.after(() => (isMysql ? connection.destroy() : connection.end()));
+  const db = drizzle(connection, { schema: { table }, mode: "planetscale" });
+  const work = async (handle) => {
+    await handle.transaction((tx) => tx.execute(insert(n)));
+    await assert.rejects(handle.transaction((tx) => tx.execute(insert(n + 1)).then(() => tx.rollback())), /Rollback/);
+    assert.equal(await handle.$count(table, eq(table.n, n)), 1);
+    return handle.query.table.findFirst({ where: eq(table.n, n) });
+  };
+  assert.deepEqual(await triumvir.transact((t) => t.at("orders", db, (handle) => elsewhere(work, handle))), { n });
+  await assertRows(n, [n], []);
 });
 
 /** The first commit request gets a conflict. */

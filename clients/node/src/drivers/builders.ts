@@ -30,8 +30,7 @@ export function observed(builder: Native, runner: Runner, mayWrite: boolean, own
       return (...args: unknown[]) => {
         const call = () => member.apply(builder, args);
         if (PROMISE.has(name)) return (runner.run(mayWrite, () => builder) as Native)[name](...args);
-        // That of the database returns a builder.
-        if (name === "execute" && !builder.transaction) return runner.run(mayWrite, call);
+        if (name === "execute") return runner.run(mayWrite, call);
         if (name === "iterator") return runner.iterate(mayWrite, call);
         const result = call();
         if (result === builder) return proxy;
@@ -63,7 +62,17 @@ export function onConnection(db: Native, core: object, connection: Native, $clie
   const wrap = (outer: Native): unknown => {
     const transaction = (work: Native, config: unknown) =>
       run(() => outer.transaction((tx: Native) => lending(undefined, () => work(wrap(tx))), config));
-    return observed(outer, runner, true, { transaction, $client });
+    // For MySQL, it runs at once. For PostgreSQL, it returns a builder.
+    const execute = (...args: unknown[]) => {
+      let builder: unknown;
+      const result = run(async () => {
+        const returned = outer.execute(...args);
+        if (returned instanceof Promise) return returned;
+        builder = returned;
+      });
+      return builder ? observed(builder, runner, true) : result;
+    };
+    return observed(outer, runner, true, { transaction, execute, $client });
   };
   return wrap(db);
 }
