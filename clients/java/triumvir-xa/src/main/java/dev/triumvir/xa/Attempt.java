@@ -1,5 +1,8 @@
 package dev.triumvir.xa;
 
+import dev.triumvir.xa.internal.cluster.Json;
+import dev.triumvir.xa.internal.cluster.Parts;
+
 /** One attempt at a step, a call or a compensation. {@link Saga} describes the types of its values. */
 public final class Attempt {
     private final Json claimed;

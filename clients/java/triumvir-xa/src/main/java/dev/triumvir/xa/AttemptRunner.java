@@ -2,7 +2,11 @@ package dev.triumvir.xa;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
-import dev.triumvir.xa.Cluster.Decision;
+import dev.triumvir.xa.internal.cluster.Cluster.Decision;
+import dev.triumvir.xa.internal.cluster.Ids;
+import dev.triumvir.xa.internal.cluster.Json;
+import dev.triumvir.xa.internal.commit.Transaction;
+import dev.triumvir.xa.internal.support.Log;
 import java.util.Collections;
 import java.util.List;
 import java.util.Map;

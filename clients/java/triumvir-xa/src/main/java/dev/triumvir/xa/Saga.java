@@ -1,5 +1,10 @@
 package dev.triumvir.xa;
 
+import dev.triumvir.xa.internal.cluster.Json;
+import dev.triumvir.xa.internal.cluster.Parts;
+import dev.triumvir.xa.internal.cluster.SagaCalls;
+import dev.triumvir.xa.internal.commit.Transaction;
+import dev.triumvir.xa.internal.support.Log;
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.Map;
@@ -132,7 +137,7 @@ public final class Saga {
         triumvir.checkEnlister();
         var runner = new AttemptRunner(triumvir, plan, Objects.requireNonNull(transactor, "transactor"));
         var workers = new SagaWorkers(triumvir.coordinator(), plan, runner);
-        triumvir.coordinator().start(workers);
+        triumvir.coordinator().start(workers, workers::start);
         return workers;
     }
 

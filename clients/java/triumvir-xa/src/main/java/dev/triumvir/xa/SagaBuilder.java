@@ -1,5 +1,8 @@
 package dev.triumvir.xa;
 
+import dev.triumvir.xa.internal.cluster.Json;
+import dev.triumvir.xa.internal.cluster.Parts;
+import dev.triumvir.xa.internal.cluster.SagaCalls;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashMap;

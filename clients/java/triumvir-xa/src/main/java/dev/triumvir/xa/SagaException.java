@@ -9,7 +9,8 @@ public final class SagaException extends RuntimeException {
     private final String code;
     private final boolean isInDoubt;
 
-    SagaException(String message, String code, boolean isInDoubt) {
+    /** For the library, and for tests of an application's error handling. The code may be null. */
+    public SagaException(String message, String code, boolean isInDoubt) {
         super(isInDoubt ? "it is not known whether the saga was changed: " + message : message);
         this.code = code;
         this.isInDoubt = isInDoubt;

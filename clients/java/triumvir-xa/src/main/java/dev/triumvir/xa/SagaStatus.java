@@ -1,5 +1,6 @@
 package dev.triumvir.xa;
 
+import dev.triumvir.xa.internal.cluster.Json;
 import java.util.Arrays;
 import java.util.LinkedHashMap;
 import java.util.Map;

@@ -1,5 +1,10 @@
 package dev.triumvir.xa;
 
+import dev.triumvir.xa.internal.cluster.Json;
+import dev.triumvir.xa.internal.cluster.SagaCalls;
+import dev.triumvir.xa.internal.commit.Coordinator;
+import dev.triumvir.xa.internal.support.Log;
+import dev.triumvir.xa.internal.support.Worker;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.Semaphore;

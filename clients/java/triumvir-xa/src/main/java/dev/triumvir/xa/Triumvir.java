@@ -1,5 +1,18 @@
 package dev.triumvir.xa;
 
+import dev.triumvir.xa.internal.cluster.Cluster;
+import dev.triumvir.xa.internal.cluster.Ids;
+import dev.triumvir.xa.internal.cluster.Parts;
+import dev.triumvir.xa.internal.cluster.Replicas;
+import dev.triumvir.xa.internal.cluster.Tls;
+import dev.triumvir.xa.internal.commit.Coordinator;
+import dev.triumvir.xa.internal.commit.Front;
+import dev.triumvir.xa.internal.commit.Transaction;
+import dev.triumvir.xa.internal.jdbc.SqlLink;
+import dev.triumvir.xa.internal.jdbc.WrappedDataSource;
+import dev.triumvir.xa.internal.support.Log;
+import dev.triumvir.xa.internal.support.Rule;
+import dev.triumvir.xa.internal.support.Settings;
 import java.net.InetAddress;
 import java.net.UnknownHostException;
 import java.nio.file.Path;

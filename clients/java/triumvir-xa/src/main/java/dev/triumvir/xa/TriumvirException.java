@@ -14,7 +14,9 @@ public final class TriumvirException extends RuntimeException {
     private final Outcome outcome;
     private final boolean isTransient;
 
-    TriumvirException(String message, String transactionId, Outcome outcome, boolean isTransient, Throwable cause) {
+    /** For the library, and for tests of an application's error handling. The id and the cause may be null. */
+    public TriumvirException(
+            String message, String transactionId, Outcome outcome, boolean isTransient, Throwable cause) {
         super(transactionId == null ? message : message + " (transaction " + transactionId + ")", cause);
         this.transactionId = transactionId;
         this.outcome = outcome;

@@ -8,6 +8,8 @@ import static org.assertj.core.api.Assertions.catchThrowable;
 
 import dev.triumvir.junit.internal.Await;
 import dev.triumvir.servers.Broker;
+import dev.triumvir.xa.internal.link.BranchId;
+import dev.triumvir.xa.internal.support.Rule;
 import jakarta.jms.Connection;
 import jakarta.jms.JMSException;
 import jakarta.jms.Message;

@@ -8,6 +8,8 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.assertj.core.api.Assertions.catchThrowable;
 
 import dev.triumvir.junit.internal.Await;
+import dev.triumvir.xa.internal.link.BranchId;
+import dev.triumvir.xa.internal.support.Rule;
 import jakarta.transaction.RollbackException;
 import java.sql.SQLException;
 import java.util.List;

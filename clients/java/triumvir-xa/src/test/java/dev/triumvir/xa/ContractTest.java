@@ -5,6 +5,8 @@ import static dev.triumvir.xa.Outcome.ROLLED_BACK;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import dev.triumvir.xa.internal.jdbc.SqlLink;
+import dev.triumvir.xa.internal.link.BranchId;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.ArrayList;

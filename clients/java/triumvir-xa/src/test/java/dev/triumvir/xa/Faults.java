@@ -1,6 +1,7 @@
 package dev.triumvir.xa;
 
 import dev.triumvir.junit.internal.Await;
+import dev.triumvir.xa.internal.support.Proxies;
 import jakarta.jms.XASession;
 import java.util.Collections;
 import java.util.List;

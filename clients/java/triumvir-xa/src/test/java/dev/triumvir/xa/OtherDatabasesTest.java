@@ -6,6 +6,7 @@ import dev.triumvir.junit.internal.Await;
 import dev.triumvir.servers.Derby;
 import dev.triumvir.servers.H2;
 import dev.triumvir.servers.MySql;
+import dev.triumvir.xa.internal.link.BranchId;
 import javax.sql.XADataSource;
 import javax.transaction.xa.XAException;
 import javax.transaction.xa.XAResource;

@@ -3,6 +3,9 @@ package dev.triumvir.xa;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import dev.triumvir.junit.internal.Await;
+import dev.triumvir.xa.internal.cluster.Json;
+import dev.triumvir.xa.internal.support.Log;
+import dev.triumvir.xa.internal.support.Rule;
 import jakarta.transaction.HeuristicMixedException;
 import jakarta.transaction.RollbackException;
 import jakarta.transaction.TransactionManager;

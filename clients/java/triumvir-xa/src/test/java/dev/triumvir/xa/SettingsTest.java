@@ -7,6 +7,8 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import com.fasterxml.jackson.core.JsonFactory;
 import dev.triumvir.junit.internal.Await;
+import dev.triumvir.xa.internal.cluster.Replicas;
+import dev.triumvir.xa.internal.support.Proxies;
 import java.net.URL;
 import java.net.URLClassLoader;
 import java.sql.SQLException;

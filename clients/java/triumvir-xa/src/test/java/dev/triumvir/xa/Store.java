@@ -1,6 +1,7 @@
 package dev.triumvir.xa;
 
 import dev.triumvir.servers.Database;
+import dev.triumvir.xa.internal.link.BranchId;
 import java.sql.SQLException;
 import java.util.List;
 import java.util.Optional;

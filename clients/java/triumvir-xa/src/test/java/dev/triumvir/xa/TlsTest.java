@@ -10,6 +10,7 @@ import static org.assertj.core.api.Assertions.assertThatIllegalArgumentException
 
 import dev.triumvir.junit.LocalCluster;
 import dev.triumvir.junit.internal.Await;
+import dev.triumvir.xa.internal.cluster.Tls;
 import java.io.IOException;
 import java.net.InetAddress;
 import java.net.Socket;

@@ -1,0 +1,232 @@
+package dev.triumvir.xa.internal.cluster;
+
+import dev.triumvir.xa.Outcome;
+import dev.triumvir.xa.internal.cluster.HttpConnection.Response;
+import dev.triumvir.xa.internal.support.Log;
+import dev.triumvir.xa.internal.support.Settings;
+import dev.triumvir.xa.internal.support.Worker;
+import java.io.IOException;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Collection;
+import java.util.HashMap;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.regex.Pattern;
+
+/** The calls to the cluster, and what their answers mean. */
+public final class Cluster {
+    /** So many ids fit into one request. */
+    public static final int IDS_MAX = 1000;
+
+    private static final long SILENCE_POLL_MILLIS = 20;
+    private static final Pattern TRACEPARENT = Pattern.compile("[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}");
+
+    /** What the cluster says about a commit request. The reason is empty after a commit. */
+    public record Decision(Outcome outcome, String reason, boolean isTransient) {
+        static final Decision COMMITTED = new Decision(Outcome.COMMITTED, "", false);
+
+        static Decision rolledBack(String reason, boolean isTransient) {
+            return new Decision(Outcome.ROLLED_BACK, reason, isTransient);
+        }
+
+        static Decision unknown(String reason) {
+            return new Decision(Outcome.UNKNOWN, reason, false);
+        }
+    }
+
+    private final Replicas replicas;
+    private final Settings settings;
+    private final AtomicReference<String> silence = new AtomicReference<>();
+    /** Whether recovery calls the leader regularly. Then an answer that needs no leader does not end a silence. */
+    private volatile boolean isWatched;
+
+    private volatile boolean isClosing;
+
+    public Cluster(Replicas replicas, Settings settings) {
+        this.replicas = replicas;
+        this.settings = settings;
+    }
+
+    /** Why the last call got no answer, unless a later one has got one. */
+    public Optional<String> silence() {
+        return Optional.ofNullable(silence.get());
+    }
+
+    /** Waits until a call of recovery is answered, at most for the commit timeout. Returns the silence if none is. */
+    public Optional<String> awaitEndOfSilence() {
+        long deadline = System.nanoTime() + settings.commitTimeout().toNanos();
+        while (silence.get() != null && System.nanoTime() - deadline < 0) {
+            Worker.sleep(SILENCE_POLL_MILLIS);
+        }
+        return silence();
+    }
+
+    /** {@code step} is null unless the id is bound to a saga. */
+    public Decision commit(
+            String id, Collection<String> outside, Collection<Map<String, Object>> parts, Map<String, Object> step) {
+        var body = new LinkedHashMap<String, Object>();
+        if (!outside.isEmpty()) {
+            body.put("outside", outside);
+        }
+        if (step != null) {
+            body.put("step", step);
+        }
+        if (!parts.isEmpty() || outside.isEmpty()) {
+            body.put("parts", parts);
+        }
+        var exchange = new Exchange(replicas, "/v1/transactions/" + id + "/commit", body, "results", traceparent());
+        Response response;
+        try {
+            response = send(exchange, false);
+        } catch (IOException e) {
+            return exchange.isInDoubt() ? Decision.unknown(e.getMessage()) : Decision.rolledBack(e.getMessage(), true);
+        }
+        if (response.status() < 300) {
+            return Decision.COMMITTED;
+        }
+        String reason = Exchange.explain(response.document());
+        boolean isDown = response.document().is("code", Exchange.PARTICIPANT_DOWN);
+        if (response.status() == 409 || !exchange.isInDoubt()) {
+            return Decision.rolledBack(reason, isDown || response.document().is("retry", "new-transaction"));
+        }
+        // An earlier attempt may still be on its way.
+        return isDown ? abort(id, reason) : Decision.unknown(reason);
+    }
+
+    /** Aborts a transaction unless it is committed. */
+    public Decision abort(String id, String reason) {
+        return sendAbort(id, Map.of(), reason);
+    }
+
+    /** The same for an attempt. {@code step} says why. */
+    public Decision abortStep(String id, Map<String, String> step) {
+        return sendAbort(id, Map.of("step", step), "");
+    }
+
+    private Decision sendAbort(String id, Object body, String reason) {
+        try {
+            Response response =
+                    send(new Exchange(replicas, "/v1/transactions/" + id + "/abort", body, "outcome", null), false);
+            return switch (response.status()) {
+                case 200 -> Decision.rolledBack(reason, true);
+                case 409 -> Decision.COMMITTED;
+                default -> Decision.unknown(Exchange.explain(response.document()));
+            };
+        } catch (IOException e) {
+            return Decision.unknown(e.getMessage());
+        }
+    }
+
+    /** The cluster's id and time. Any replica knows them, also without a leader. */
+    public Json describe() throws IOException {
+        Response response;
+        try {
+            response = new Exchange(replicas, "/v1/cluster", null, "time_millis", null)
+                    .run(settings.commitTimeout(), () -> isClosing);
+        } catch (IOException e) {
+            throw silent(e);
+        }
+        if (!isWatched) {
+            answered();
+        }
+        return success(response);
+    }
+
+    /** Says that all branches of these transactions at the resource have ended. {@code otherwise} may be null. */
+    public void confirm(String resource, List<String> ids, boolean absent, String otherwise) throws IOException {
+        for (int from = 0; from < ids.size(); from += IDS_MAX) {
+            var body = new HashMap<String, Object>();
+            body.put("ids", ids.subList(from, Math.min(ids.size(), from + IDS_MAX)));
+            body.put("absent", absent);
+            body.put("otherwise", otherwise);
+            call(resource, "confirm", body, null);
+        }
+    }
+
+    /** Asks for the verdicts, by id. The cluster aborts what has no record. */
+    public Json resolve(String resource, List<String> ids) throws IOException {
+        return call(resource, "resolve", Map.of("ids", ids, "decide", true), "verdicts")
+                .object("verdicts");
+    }
+
+    /** Tells the console about a scan. {@code error} may be null. */
+    public void report(String resource, String error, List<Map<String, String>> stuck) throws IOException {
+        isWatched = true;
+        var scan = new HashMap<String, Object>();
+        scan.put("instance", settings.instanceName());
+        scan.put("error", error);
+        scan.put("stuck", stuck);
+        call(resource, "resolve", Map.of("ids", List.of(), "decide", false, "scan", scan), "verdicts");
+    }
+
+    /** The committed transactions that the resource has not confirmed. */
+    public List<String> owed(String resource) throws IOException {
+        var ids = new ArrayList<String>();
+        Json page;
+        do {
+            String after = ids.isEmpty() ? "" : "&after=" + ids.get(ids.size() - 1);
+            page = call(resource, "owed?limit=" + IDS_MAX + after, null, "ids");
+            page.list("ids").forEach(id -> ids.add(Ids.checked(String.valueOf(id))));
+        } while (page.is("more", true) && !page.list("ids").isEmpty());
+        return ids;
+    }
+
+    /** From now on, calls in the background ask each replica only once. */
+    public void beginToClose() {
+        isClosing = true;
+    }
+
+    public void close() {
+        replicas.close();
+    }
+
+    private Json call(String resource, String call, Object body, String sign) throws IOException {
+        return success(send(new Exchange(replicas, "/v1/outside/" + resource + "/" + call, body, sign, null), true));
+    }
+
+    private Response send(Exchange exchange, boolean isBackground) throws IOException {
+        Duration timeout = settings.commitTimeout();
+        try {
+            Response response = exchange.run(timeout, () -> isBackground && isClosing);
+            answered();
+            return response;
+        } catch (IOException e) {
+            throw silent(e);
+        }
+    }
+
+    private static Json success(Response response) throws IOException {
+        if (response.status() != 200) {
+            throw new IOException("the cluster refuses: " + Exchange.explain(response.document()));
+        }
+        return response.document();
+    }
+
+    private void answered() {
+        if (silence.get() != null && silence.getAndSet(null) != null) {
+            Log.info("the cluster answers again");
+        }
+    }
+
+    private IOException silent(IOException error) {
+        if (silence.getAndSet(error.getMessage()) == null && !isClosing) {
+            Log.warn("the cluster does not answer: " + error.getMessage());
+        }
+        return error;
+    }
+
+    /** Null unless the application supplies a valid one. */
+    private String traceparent() {
+        try {
+            String value = settings.traceparent().get();
+            return value != null && TRACEPARENT.matcher(value).matches() ? value : null;
+        } catch (RuntimeException e) {
+            Log.warn("the supplier of traceparent has failed: " + Log.describe(e));
+            return null;
+        }
+    }
+}

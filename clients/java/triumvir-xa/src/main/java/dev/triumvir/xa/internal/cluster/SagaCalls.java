@@ -1,0 +1,86 @@
+package dev.triumvir.xa.internal.cluster;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import dev.triumvir.xa.SagaException;
+import dev.triumvir.xa.internal.cluster.HttpConnection.Response;
+import dev.triumvir.xa.internal.support.Log;
+import dev.triumvir.xa.internal.support.Settings;
+import java.io.IOException;
+import java.net.URLEncoder;
+import java.util.Set;
+import java.util.function.BooleanSupplier;
+import java.util.regex.Pattern;
+
+/** The calls about sagas. A healthy cluster can let them wait, so they neither begin nor end a silence. */
+public final class SagaCalls {
+    public static final String UNKNOWN_SAGA = "TV0063";
+
+    /** Short, so that a worker that stops can wait for the answer. Closing the socket might lose an attempt. */
+    public static final int POLL_MILLIS = 1000;
+
+    private static final Pattern WORD = Pattern.compile("\\w[\\w.-]{0,63}");
+    private static final int KEY_BYTES_MAX = 200;
+
+    private final Replicas replicas;
+    private final Settings settings;
+
+    public SagaCalls(Replicas replicas, Settings settings) {
+        this.replicas = replicas;
+        this.settings = settings;
+    }
+
+    /** Checks the name of a kind or a step. */
+    public static String word(String what, String name) {
+        if (name == null || !WORD.matcher(name).matches()) {
+            throw new IllegalArgumentException(Log.clean("'" + name + "'") + " is not the name of " + what
+                    + ", which has 1 to 64 letters, digits, '_', '.' and '-', and does not begin with '.' or '-'");
+        }
+        return name;
+    }
+
+    /** The path of a saga. Half of a surrogate pair is refused: it would become '?', and name another saga. */
+    public static String path(String kind, String key) {
+        if (key == null
+                || Set.of("", ".", "..").contains(key)
+                || key.getBytes(UTF_8).length > KEY_BYTES_MAX
+                || key.chars().anyMatch(Character::isISOControl)
+                || !UTF_8.newEncoder().canEncode(key)) {
+            throw new IllegalArgumentException(Log.clean("'" + key + "'") + " is not the key of a saga, which has 1 to "
+                    + KEY_BYTES_MAX + " bytes of UTF-8 without control characters, and is not '.' or '..'");
+        }
+        return "/v1/sagas/" + kind + "/" + URLEncoder.encode(key, UTF_8).replace("+", "%20");
+    }
+
+    /** A start, a signal or a cancel. Returns the saga. */
+    public Json change(String method, String path, Object body) {
+        return send(new Exchange(replicas, method, path, body, "state", null), true, () -> false);
+    }
+
+    /** Returns the saga at its end, or after so long, or after one poll. */
+    public Json describe(String path, long waitMillis, BooleanSupplier isCancelled) {
+        int millis = (int) Math.max(0, Math.min(waitMillis, POLL_MILLIS));
+        return send(new Exchange(replicas, path, null, "state", null).waiting(millis), false, isCancelled);
+    }
+
+    /** The answer has no {@code id} if nothing is due. */
+    public Json claim(String kind, Object plan, BooleanSupplier isCancelled) {
+        var exchange = new Exchange(replicas, "/v1/claims/" + kind, plan, "leader", null);
+        return send(exchange.waiting(POLL_MILLIS), false, isCancelled);
+    }
+
+    private Json send(Exchange exchange, boolean isChange, BooleanSupplier isCancelled) {
+        Response response;
+        try {
+            response = exchange.run(settings.commitTimeout(), isCancelled);
+        } catch (IOException e) {
+            throw new SagaException(e.getMessage(), null, isChange && exchange.isInDoubt());
+        }
+        Json document = response.document();
+        if (response.status() != 200) {
+            throw new SagaException(
+                    Exchange.explain(document), document.text("code"), isChange && exchange.isInDoubt());
+        }
+        return document;
+    }
+}

@@ -1,0 +1,161 @@
+package dev.triumvir.xa.internal.commit;
+
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
+
+import dev.triumvir.xa.SagaWorkers;
+import dev.triumvir.xa.Status;
+import dev.triumvir.xa.Triumvir;
+import dev.triumvir.xa.internal.cluster.Cluster;
+import dev.triumvir.xa.internal.cluster.Confirmations;
+import dev.triumvir.xa.internal.cluster.Ids;
+import dev.triumvir.xa.internal.cluster.Replicas;
+import dev.triumvir.xa.internal.cluster.SagaCalls;
+import dev.triumvir.xa.internal.link.Failures;
+import dev.triumvir.xa.internal.link.Link;
+import dev.triumvir.xa.internal.recovery.Instance;
+import dev.triumvir.xa.internal.recovery.Resource;
+import dev.triumvir.xa.internal.support.Log;
+import dev.triumvir.xa.internal.support.Settings;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.Callable;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.regex.Pattern;
+import javax.transaction.xa.XAException;
+import javax.transaction.xa.XAResource;
+import javax.transaction.xa.Xid;
+
+/** The state of one {@link Triumvir}: its resources, its transactions and its threads. */
+public final class Coordinator {
+    private static final Pattern NAME = Pattern.compile("[A-Za-z0-9][\\w.-]{0,31}");
+
+    public final Settings settings;
+    public final Cluster cluster;
+    public final Ids ids;
+    final Confirmations confirmations;
+    public final SagaCalls sagaCalls;
+    /** Those that are not closed. */
+    public final Set<SagaWorkers> sagaWorkers = ConcurrentHashMap.newKeySet();
+    /** The ids of the transactions that a thread is committing. This instance's recovery leaves them alone. */
+    public final Set<String> committing = ConcurrentHashMap.newKeySet();
+
+    /**
+     * The transactions whose completion has not begun, by the global id that the transaction manager has given them.
+     */
+    private final Map<String, Transaction> open = new ConcurrentHashMap<>();
+
+    private final List<Resource> resources = new CopyOnWriteArrayList<>();
+    private volatile boolean isClosed;
+
+    public Coordinator(Settings settings, Replicas replicas) {
+        this.settings = settings;
+        cluster = new Cluster(replicas, settings);
+        ids = new Ids(cluster, settings);
+        confirmations = new Confirmations(cluster);
+        sagaCalls = new SagaCalls(replicas, settings);
+        ids.worker().start();
+        confirmations.worker().start();
+    }
+
+    /** Starts the recovery of a resource. If the location is null, its first connection tells it. */
+    public synchronized Resource register(String name, String location, Callable<Link> connect) {
+        checkOpen();
+        if (name == null || !NAME.matcher(name).matches()) {
+            throw new IllegalArgumentException(
+                    Log.clean("'" + name + "'") + " is not the name of a resource, which has 1 to 32"
+                            + " letters, digits, '_', '.' and '-', and begins with a letter or digit");
+        }
+        if (resources.stream().anyMatch(resource -> resource.name().equals(name))) {
+            throw new IllegalArgumentException("two resources have the name " + name);
+        }
+        var instance = new Instance(settings, cluster, ids, confirmations, committing);
+        var resource = new Resource(instance, name, location, connect);
+        resources.add(resource);
+        resource.worker().start();
+        return resource;
+    }
+
+    private void checkOpen() {
+        if (isClosed) {
+            throw new IllegalStateException("Triumvir is closed");
+        }
+    }
+
+    public synchronized void start(SagaWorkers workers, Runnable start) {
+        checkOpen();
+        sagaWorkers.add(workers);
+        start.run();
+    }
+
+    /** Lets a front join the transaction with this Xid of the transaction manager. */
+    public void start(Xid outer, int flags, int timeoutSeconds, Front front) throws XAException {
+        String key = key(outer);
+        if (key.isEmpty()) {
+            // All transactions would look like one.
+            throw Failures.refusal(XAException.XAER_INVAL, "the Xid is empty: give Narayana a nodeIdentifier", false);
+        }
+        if (isClosed) {
+            throw Failures.refusal(XAException.XAER_RMFAIL, "Triumvir is closed", false);
+        }
+        Transaction transaction = open.get(key);
+        if (transaction != null) {
+            try {
+                front.join(transaction, flags);
+            } catch (XAException e) {
+                transaction.doom(e.getMessage());
+                throw e;
+            }
+        } else if (flags == XAResource.TMNOFLAGS) {
+            // If the first start fails, the transaction manager calls nothing more. So it must leave nothing behind.
+            var first = new Transaction(this, timeoutSeconds);
+            front.join(first, flags);
+            if (open.putIfAbsent(key, first) != null) {
+                first.rollback();
+                find(outer).ifPresent(other -> other.doom("two threads have begun the transaction at once"));
+                throw Failures.refusal(XAException.XAER_PROTO, "two threads have begun the transaction at once", false);
+            }
+        } else {
+            throw Failures.refusal(
+                    XAException.XA_RBTIMEOUT, "the transaction has ended, perhaps by its timeout", false);
+        }
+    }
+
+    public Optional<Transaction> find(Xid outer) {
+        return Optional.ofNullable(open.get(key(outer)));
+    }
+
+    /** Only one of a commit and a timeout gets the transaction. */
+    public Optional<Transaction> remove(Xid outer) {
+        return Optional.ofNullable(open.remove(key(outer)));
+    }
+
+    private static String key(Xid outer) {
+        byte[] global = outer == null ? null : outer.getGlobalTransactionId();
+        return global == null ? "" : new String(global, ISO_8859_1);
+    }
+
+    public Status status() {
+        return new Status(
+                ids.trouble(),
+                confirmations.count(),
+                resources.stream().map(Resource::status).toList());
+    }
+
+    public synchronized void close() {
+        sagaWorkers.forEach(SagaWorkers::stop);
+        sagaWorkers.forEach(SagaWorkers::close);
+        isClosed = true;
+        cluster.beginToClose();
+        long deadline = System.nanoTime() + settings.commitTimeout().toNanos();
+        ids.worker().stop();
+        confirmations.worker().stop();
+        resources.forEach(resource -> resource.worker().stop());
+        confirmations.worker().awaitEnd(deadline);
+        resources.forEach(resource -> resource.worker().awaitEnd(deadline));
+        ids.worker().awaitEnd(deadline);
+        cluster.close();
+    }
+}

@@ -1,0 +1,97 @@
+package dev.triumvir.xa.internal.commit;
+
+import dev.triumvir.xa.Outcome;
+import dev.triumvir.xa.TriumvirException;
+import dev.triumvir.xa.internal.link.Failures;
+import dev.triumvir.xa.internal.link.Link;
+import dev.triumvir.xa.internal.recovery.Resource;
+import dev.triumvir.xa.internal.support.Log;
+import dev.triumvir.xa.internal.support.Rule;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicReference;
+import javax.transaction.xa.XAException;
+
+/** The front of one connection. It has one branch at a time. */
+public final class Member extends Front {
+    public final Resource resource;
+    public final Link link;
+
+    private final Runnable destroy;
+    private final AtomicBoolean isDestroyed = new AtomicBoolean();
+    private final AtomicReference<Transaction> transaction = new AtomicReference<>();
+    /** What the driver was told last. Artemis asks its broker each time. */
+    private volatile int driverTimeoutSeconds;
+
+    /** {@code destroy} closes the link, and tells its pool. */
+    public Member(Coordinator coordinator, Resource resource, Link link, Runnable destroy) {
+        super(coordinator);
+        this.resource = resource;
+        this.link = link;
+        this.destroy = destroy;
+    }
+
+    /** Null if the connection has no branch. */
+    public Transaction transaction() {
+        return transaction.get();
+    }
+
+    // Narayana retries a start that fails with XAER_RMERR, so none does.
+    @Override
+    public void join(Transaction joined, int flags) throws XAException {
+        if (transaction.get() == joined) {
+            return;
+        }
+        if (link.isBroker() && coordinator.settings.keeps(Rule.NO_RECEIVE_WHILE_SILENT)) {
+            String trouble = coordinator.ids.trouble().orElse(null);
+            if (trouble != null) {
+                String reason =
+                        this + " joins no transaction while the cluster is silent, because each rollback would count"
+                                + " as a delivery: " + trouble;
+                throw Failures.refusal(XAException.XAER_RMFAIL, reason, true);
+            }
+        }
+        if (!transaction.compareAndSet(null, joined)) {
+            throw Failures.refusal(XAException.XAER_PROTO, this + " is in use by another transaction", false);
+        }
+        Branch branch = null;
+        try {
+            branch = joined.add(this);
+            if (joined.timeoutSeconds != driverTimeoutSeconds) {
+                driverTimeoutSeconds = joined.timeoutSeconds;
+                Log.quietly(() -> link.setTransactionTimeout(joined.timeoutSeconds));
+            }
+            link.driver().start(branch.id, coordinator.settings.keeps(Rule.OWN_BRANCH) ? TMNOFLAGS : flags);
+        } catch (XAException | RuntimeException e) {
+            // An application that overlooks the failure must not work outside the transaction.
+            destroy();
+            joined.remove(branch);
+            release();
+            String reason = "cannot start a branch at " + resource.name() + ": " + Log.describe(e);
+            throw Failures.of(
+                    XAException.XAER_RMFAIL,
+                    new TriumvirException(reason, null, Outcome.ROLLED_BACK, Failures.isTransient(e), e));
+        }
+    }
+
+    /** The branch has ended, or is left to recovery. */
+    public void release() {
+        transaction.set(null);
+    }
+
+    /** Nobody uses this connection again. */
+    public void destroy() {
+        if (!isDestroyed.getAndSet(true)) {
+            // Narayana interrupts a slow timeout, and some drivers would then stop closing.
+            boolean wasInterrupted = Thread.interrupted();
+            destroy.run();
+            if (wasInterrupted) {
+                Thread.currentThread().interrupt();
+            }
+        }
+    }
+
+    @Override
+    public String toString() {
+        return "the connection to " + resource.name();
+    }
+}

@@ -1,0 +1,330 @@
+package dev.triumvir.xa.internal.commit;
+
+import dev.triumvir.xa.Outcome;
+import dev.triumvir.xa.TriumvirException;
+import dev.triumvir.xa.internal.cluster.Cluster.Decision;
+import dev.triumvir.xa.internal.cluster.Ids;
+import dev.triumvir.xa.internal.cluster.Parts;
+import dev.triumvir.xa.internal.link.BranchId;
+import dev.triumvir.xa.internal.link.Failures;
+import dev.triumvir.xa.internal.support.Log;
+import dev.triumvir.xa.internal.support.Rule;
+import dev.triumvir.xa.internal.support.Settings;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+import javax.transaction.xa.XAException;
+
+/** The branches and parts of one transaction, and its commit. After {@link #seal}, only one thread touches them. */
+public final class Transaction {
+    final int timeoutSeconds;
+
+    private final Coordinator coordinator;
+    private final Settings settings;
+    private final String cluster;
+    private final List<Branch> branches = new ArrayList<>();
+    private final Parts parts = new Parts();
+    /** A step replaces it, before the first branch. */
+    private volatile String id;
+
+    private int started;
+    private boolean isSealed;
+    /** Whether the application knows the id. It may ask the cluster for the outcome, so the cluster must decide it. */
+    private boolean isIdKnown;
+
+    /** Whether it is an attempt at a step of a saga. */
+    private boolean isStep;
+    /** Whether the start of a saga was sent with the id, whatever the answer. */
+    private boolean mayStartSagas;
+    /** Whether the cluster has bound the id to a saga, which waits for the outcome. */
+    private boolean isBound;
+    /** The field {@code step} of the commit request. Null until the step's code has returned. */
+    private Map<String, Object> step;
+
+    private boolean isTwoPhase;
+    private volatile boolean isCommitted;
+    private volatile String mistake;
+
+    Transaction(Coordinator coordinator, int timeoutSeconds) {
+        this.coordinator = coordinator;
+        this.timeoutSeconds = timeoutSeconds;
+        settings = coordinator.settings;
+        cluster = coordinator.ids.clusterId();
+        id = coordinator.ids.next();
+    }
+
+    public synchronized Branch add(Member member) {
+        checkOpen();
+        if (started == BranchId.BRANCHES_MAX) {
+            throw new IllegalStateException("a transaction has at most " + started + " connections");
+        }
+        String number = Integer.toString(started++, 36);
+        var branch =
+                new Branch(member, new BranchId(id, cluster, member.resource.outsideName(), number, member.link.id()));
+        branches.add(branch);
+        return branch;
+    }
+
+    /** Takes back a branch that could not start. */
+    public synchronized void remove(Branch branch) {
+        if (!isSealed) {
+            branches.remove(branch);
+        }
+    }
+
+    public synchronized void add(String participant, Map<String, Object> part) {
+        checkOpen();
+        parts.add(participant, part);
+    }
+
+    public synchronized String revealId() {
+        checkOpen();
+        isIdKnown = true;
+        return id;
+    }
+
+    public boolean hasId(String other) {
+        return id.equals(other);
+    }
+
+    public boolean isCommitted() {
+        return isCommitted;
+    }
+
+    /** Returns the id for the request. */
+    public synchronized String beginSagaStart() {
+        checkOpen();
+        mayStartSagas = true;
+        return revealId();
+    }
+
+    public synchronized void endSagaStart(boolean isNew) {
+        checkOpen();
+        isBound |= isNew;
+    }
+
+    /** Takes the id of a claimed attempt. */
+    public synchronized void beginStep(String claimed) {
+        checkOpen();
+        if (started > 0 || isIdKnown) {
+            throw new IllegalStateException("a step needs a new transaction, in which nothing has run before it");
+        }
+        id = claimed;
+        isIdKnown = true;
+        isStep = true;
+        isBound = true;
+    }
+
+    /** Only now can the step commit. */
+    public synchronized void endStep(Map<String, Object> step) {
+        if (isSealed) {
+            throw new IllegalStateException("the step's transaction has timed out, or the step's code has ended it");
+        }
+        this.step = step;
+    }
+
+    /** From now on, the transaction can only roll back. */
+    public void doom(String reason) {
+        if (mistake == null) {
+            mistake = reason;
+        }
+    }
+
+    private void checkOpen() {
+        if (isSealed) {
+            throw new IllegalStateException("the transaction has ended, perhaps by its timeout");
+        }
+    }
+
+    private synchronized List<Branch> seal() {
+        isSealed = true;
+        return List.copyOf(branches);
+    }
+
+    public void rollback() {
+        complete(Outcome.ROLLED_BACK, () -> branches.forEach(Branch::cancel));
+    }
+
+    /** Narayana takes only XA_RB* for a rollback, and XAER_RMFAIL for an unknown outcome. */
+    public void commit() throws XAException {
+        coordinator.committing.add(id);
+        try {
+            complete(Outcome.COMMITTED, this::runProtocol);
+        } catch (TriumvirException e) {
+            int code = e.outcome() == Outcome.ROLLED_BACK ? XAException.XA_RBROLLBACK : XAException.XAER_RMFAIL;
+            throw Failures.of(
+                    settings.keeps(Rule.ONE_PHASE) || !(e.getCause() instanceof XAException xa) ? code : xa.errorCode,
+                    e);
+        } finally {
+            coordinator.committing.remove(id);
+        }
+    }
+
+    /** Runs the steps to their end, also in a thread that was interrupted: some drivers would give up at once. */
+    private void complete(Outcome intended, Runnable steps) {
+        List<Branch> all = seal();
+        long start = System.nanoTime();
+        boolean wasInterrupted = Thread.interrupted();
+        Outcome outcome = Outcome.UNKNOWN;
+        try {
+            steps.run();
+            outcome = intended;
+        } catch (TriumvirException e) {
+            outcome = e.outcome();
+            throw e;
+        } catch (RuntimeException | Error e) {
+            // Narayana would report an unchecked exception as a commit.
+            throw new TriumvirException(
+                    "the outcome is unknown: " + Log.describe(e), isTwoPhase ? id : null, outcome, false, e);
+        } finally {
+            if (outcome == Outcome.UNKNOWN) {
+                branches.forEach(Branch::abandon);
+            }
+            all.forEach(branch -> branch.member.release());
+            isCommitted = outcome == Outcome.COMMITTED;
+            // A step's worker sends the abort itself: this one could overtake a refusal.
+            if (mayStartSagas && !isCommitted && !isStep) {
+                coordinator.confirmations.addAbort(id);
+            }
+            Outcome told = outcome;
+            settings.tell(
+                    listener -> listener.completed(told, isTwoPhase, Duration.ofNanos(System.nanoTime() - start)));
+            if (wasInterrupted) {
+                Thread.currentThread().interrupt();
+            }
+        }
+    }
+
+    private void runProtocol() {
+        if (isStep && step == null) {
+            doom("the code of a step must not commit: its worker does");
+        }
+        if (mistake != null) {
+            throw rollBack(mistake, false, null);
+        }
+        branches.forEach(branch -> attempt("commit", branch, branch::checkIntact));
+        boolean needsCluster = isIdKnown || !parts.all().isEmpty();
+        for (Branch branch : List.copyOf(branches)) {
+            // All others have only read.
+            if (!needsCluster && branches.size() == 1 && branches.get(0) == branch) {
+                commitInOnePhase(branch);
+                return;
+            }
+            prepare(branch);
+        }
+        if (isBound || !branches.isEmpty() || !parts.all().isEmpty()) {
+            decide();
+        }
+    }
+
+    /** The cluster knows nothing of this transaction, so its errors have no id to ask for. */
+    private void commitInOnePhase(Branch branch) {
+        attempt("commit", branch, branch::end);
+        try {
+            branch.commitInOnePhase();
+        } catch (XAException | RuntimeException e) {
+            String reason = "the commit at " + branch.name() + " has failed";
+            if (Failures.isRollback(e)) {
+                branch.abandon();
+                throw new TriumvirException(
+                        reason + ": " + Log.describe(e), null, Outcome.ROLLED_BACK, Failures.isTransient(e), e);
+            }
+            throw new TriumvirException(
+                    reason + ", and only its data can tell the outcome: " + Log.describe(e),
+                    null,
+                    Outcome.UNKNOWN,
+                    false,
+                    e);
+        }
+    }
+
+    private void prepare(Branch branch) {
+        awaitCluster();
+        if (settings.keeps(Rule.SCAN_FIRST) && !branch.member.resource.awaitFirstScan()) {
+            String error = branch.member.resource.status().error().orElse("");
+            throw rollBack(
+                    "nothing is prepared at " + branch.name() + " until recovery has scanned it: " + error, true, null);
+        }
+        isTwoPhase = true;
+        attempt("prepare", branch, () -> {
+            if (!branch.endAndPrepare()) {
+                branches.remove(branch);
+            }
+        });
+    }
+
+    /** Before the first prepare. Branches that are prepared during an outage would keep their locks until it ends. */
+    private void awaitCluster() {
+        if (isTwoPhase) {
+            return;
+        }
+        // Recovery finds only branches with the id of the cluster.
+        if (cluster.equals(Ids.NO_CLUSTER) || !cluster.equals(coordinator.ids.clusterId())) {
+            String trouble = coordinator.ids.trouble().map(text -> ": " + text).orElse("");
+            throw rollBack("the transaction began before this instance had reached the cluster" + trouble, true, null);
+        }
+        Optional<String> silence = branches.isEmpty() ? Optional.empty() : coordinator.cluster.awaitEndOfSilence();
+        if (silence.isPresent()) {
+            throw rollBack("nothing is prepared while the cluster is silent: " + silence.get(), true, null);
+        }
+    }
+
+    /** Runs a step before the decision, and rolls back if it fails. */
+    private void attempt(String verb, Branch branch, Log.Step step) {
+        try {
+            step.run();
+        } catch (Exception e) {
+            throw rollBack(
+                    "cannot " + verb + " at " + branch.name() + ": " + Log.describe(e), Failures.isTransient(e), e);
+        }
+    }
+
+    private void decide() {
+        awaitCluster();
+        isTwoPhase = true;
+        Set<String> resources = new LinkedHashSet<>();
+        branches.forEach(branch -> resources.add(branch.id.resource()));
+        boolean onlyStartsSagas = !isStep && branches.isEmpty() && parts.all().isEmpty();
+        Decision decision = coordinator.cluster.commit(
+                id,
+                settings.keeps(Rule.KEEP_UNTIL_CONFIRMED)
+                        ? resources
+                        : Set.of(branches.get(0).id.resource()),
+                parts.all(),
+                onlyStartsSagas ? Map.of() : step);
+        if (decision.outcome() == Outcome.UNKNOWN && settings.keeps(Rule.CLUSTER_DECIDES)) {
+            String reason = "the outcome is unknown, and recovery will finish the branches: " + decision.reason();
+            throw new TriumvirException(reason, id, Outcome.UNKNOWN, false, null);
+        }
+        if (decision.outcome() != Outcome.COMMITTED) {
+            throw rollBack(decision.reason(), decision.isTransient(), null);
+        }
+        boolean isComplete = true;
+        for (Branch branch : branches) {
+            if (!branch.commit()) {
+                isComplete = false;
+                if (settings.keeps(Rule.CONFIRM_ONLY_OK)) {
+                    resources.remove(branch.id.resource());
+                }
+            }
+        }
+        resources.forEach(resource -> coordinator.confirmations.add(resource, id));
+        if (isBound) {
+            // The saga moves only when they have arrived.
+            coordinator.confirmations.worker().wake();
+        }
+        if (!isComplete && !settings.keeps(Rule.COMMITTED_IS_SUCCESS)) {
+            throw new TriumvirException("a branch has failed", id, Outcome.ROLLED_BACK, true, null);
+        }
+    }
+
+    /** Allowed only while no commit request can have been applied, or after the cluster has answered aborted. */
+    private TriumvirException rollBack(String reason, boolean isTransient, Exception cause) {
+        branches.forEach(Branch::rollback);
+        return new TriumvirException("rolled back: " + reason, id, Outcome.ROLLED_BACK, isTransient, cause);
+    }
+}

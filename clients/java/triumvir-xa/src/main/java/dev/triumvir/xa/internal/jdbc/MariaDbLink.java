@@ -1,0 +1,91 @@
+package dev.triumvir.xa.internal.jdbc;
+
+import dev.triumvir.xa.internal.link.BranchId;
+import dev.triumvir.xa.internal.support.Worker;
+import java.sql.Connection;
+import java.sql.ResultSet;
+import java.sql.SQLException;
+import java.sql.Statement;
+import javax.sql.XAConnection;
+
+/**
+ * A connection to MariaDB or MySQL.
+ *
+ * <p>MySQL detaches a branch when it is prepared. MariaDB does so only when the connection has ended. While it ends, XA
+ * COMMIT from elsewhere can answer OK, commit nothing, and hide the branch until the server restarts.
+ */
+final class MariaDbLink extends SqlLink {
+    /** Both times are those of the statement's start, so the difference is the same until the server restarts. */
+    private static final String IDENTIFY = "select connection_id(), unix_timestamp() - cast(variable_value as signed)"
+            + " from information_schema.global_status where variable_name = 'UPTIME'";
+
+    private static final int NUMBER_DIGITS = 7;
+    private static final int START_DIGITS = 5;
+    private static final int UNKNOWN_THREAD = 1094;
+    private static final int KILLS_MAX = 50;
+    private static final long PAUSE_MILLIS = 20;
+
+    private final Call cancel = driverMethod("org.mariadb.jdbc.Connection", "cancelCurrentQuery");
+    /**
+     * The connection's number, and when the server has started: after a restart, another connection has that number.
+     */
+    private final String id;
+
+    MariaDbLink(XAConnection xa, Connection handle, boolean isMariaDb) throws SQLException {
+        super(xa, handle);
+        id = isMariaDb ? identify(handle) : "";
+    }
+
+    private static String identify(Connection handle) throws SQLException {
+        try (Statement statement = handle.createStatement();
+                ResultSet row = statement.executeQuery(IDENTIFY)) {
+            if (!row.next()) {
+                throw new SQLException("MariaDB does not show its uptime");
+            }
+            return lastDigits(row.getLong(1), NUMBER_DIGITS) + lastDigits(row.getLong(2), START_DIGITS);
+        }
+    }
+
+    private static String lastDigits(long number, int count) {
+        String digits = "0".repeat(count) + Long.toUnsignedString(number, 36);
+        return digits.substring(digits.length() - count);
+    }
+
+    @Override
+    public String id() {
+        return id;
+    }
+
+    @Override
+    public void cancel() throws ReflectiveOperationException {
+        if (cancel != null) {
+            cancel.run();
+        }
+    }
+
+    /** KILL says whether the connection is in the process list, also if that does not show it to this user. */
+    @Override
+    public void evict(String other) throws SQLException {
+        if (id.isEmpty() || other.equals(id) || !other.endsWith(id.substring(NUMBER_DIGITS))) {
+            return;
+        }
+        long number = Long.parseLong(other, 0, NUMBER_DIGITS, 36);
+        for (int kills = 0; kills < KILLS_MAX; kills++) {
+            try (Statement statement = handle.createStatement()) {
+                statement.execute("kill connection " + number);
+            } catch (SQLException e) {
+                if (e.getErrorCode() == UNKNOWN_THREAD) {
+                    return;
+                }
+                throw e;
+            }
+            Worker.sleep(PAUSE_MILLIS);
+        }
+        throw new SQLException("the connection " + number + " was killed, but has not ended yet");
+    }
+
+    @Override
+    public String statement(String verb, BranchId branch) {
+        return "XA " + verb + " '" + branch.transaction() + "','" + branch.qualifier() + "'," + BranchId.FORMAT;
+    }
+}

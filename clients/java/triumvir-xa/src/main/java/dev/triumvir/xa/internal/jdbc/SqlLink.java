@@ -1,0 +1,109 @@
+package dev.triumvir.xa.internal.jdbc;
+
+import dev.triumvir.xa.internal.link.Link;
+import dev.triumvir.xa.internal.support.Log;
+import java.lang.reflect.Method;
+import java.sql.Connection;
+import java.sql.DatabaseMetaData;
+import java.sql.SQLException;
+import java.time.Duration;
+import javax.sql.XAConnection;
+import javax.sql.XADataSource;
+import javax.transaction.xa.XAResource;
+
+/** A connection to a database. */
+public class SqlLink implements Link {
+    public final XAConnection xa;
+    /** The only handle that is taken: with a second one, the drivers of PostgreSQL and H2 roll back the branch. */
+    public final Connection handle;
+
+    private final XAResource driver;
+
+    SqlLink(XAConnection xa, Connection handle) throws SQLException {
+        this.xa = xa;
+        this.handle = handle;
+        driver = xa.getXAResource();
+    }
+
+    public static SqlLink open(XADataSource source) throws SQLException {
+        XAConnection xa = source.getXAConnection();
+        try {
+            Connection handle = xa.getConnection();
+            DatabaseMetaData server = handle.getMetaData();
+            String product = server.getDatabaseProductName();
+            return switch (product) {
+                case "PostgreSQL" -> new PostgresLink(xa, handle);
+                case "MariaDB", "MySQL" ->
+                    new MariaDbLink(xa, handle, (product + server.getDatabaseProductVersion()).contains("MariaDB"));
+                case "Apache Derby" ->
+                    new SqlLink(xa, handle) {
+                        @Override
+                        public void setTransactionTimeout(int seconds) {
+                            // Derby's timer would roll back a prepared branch, too.
+                        }
+                    };
+                case "H2" ->
+                    new SqlLink(xa, handle) {
+                        /** H2's close rolls back a prepared branch, unless the session has ended before. */
+                        @Override
+                        public void destroy() {
+                            Call session = driverMethod("org.h2.jdbc.JdbcConnection", "getSession");
+                            Log.quietly(() -> ((AutoCloseable) session.run()).close());
+                            super.destroy();
+                        }
+                    };
+                default -> new SqlLink(xa, handle);
+            };
+        } catch (SQLException | RuntimeException e) {
+            Log.quietly(xa::close);
+            throw e;
+        }
+    }
+
+    @Override
+    public XAResource driver() {
+        return driver;
+    }
+
+    @Override
+    public String location() throws SQLException {
+        DatabaseMetaData server = handle.getMetaData();
+        // Parameters and passwords change while the server stays the same.
+        String url =
+                String.valueOf(server.getURL()).replaceFirst("(?s)[?;].*", "").replaceFirst(".*@", "");
+        // MySQL's driver appends the client's host.
+        String user = String.valueOf(server.getUserName()).replaceFirst("@[^@]*$", "");
+        return url + "\n" + handle.getCatalog() + "\n" + user;
+    }
+
+    @Override
+    public void destroy() {
+        Log.quietly(() -> handle.abort(Runnable::run));
+        Log.quietly(xa::close);
+    }
+
+    @Override
+    public void setNetworkTimeout(Duration timeout) throws SQLException {
+        handle.setNetworkTimeout(Runnable::run, (int) Math.min(Integer.MAX_VALUE, timeout.toMillis()));
+    }
+
+    /**
+     * A method of the connection class of a driver, which this package does not depend on. Null with another driver.
+     */
+    final Call driverMethod(String type, String name) {
+        try {
+            Class<?> found = Class.forName(type, false, handle.getClass().getClassLoader());
+            Object connection = handle.unwrap(found);
+            Method method = found.getMethod(name);
+            return () -> method.invoke(connection);
+        } catch (ReflectiveOperationException | SQLException | IllegalArgumentException e) {
+            // The last is how MySQL's driver refuses to unwrap a class.
+            return null;
+        }
+    }
+
+    /** A bound method without parameters. */
+    public interface Call {
+        Object run() throws ReflectiveOperationException;
+    }
+}

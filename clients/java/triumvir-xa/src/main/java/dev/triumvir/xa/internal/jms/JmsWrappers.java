@@ -1,0 +1,92 @@
+package dev.triumvir.xa.internal.jms;
+
+import dev.triumvir.xa.internal.commit.Coordinator;
+import dev.triumvir.xa.internal.commit.Member;
+import dev.triumvir.xa.internal.recovery.Resource;
+import dev.triumvir.xa.internal.support.Proxies;
+import jakarta.jms.ConnectionFactory;
+import jakarta.jms.QueueConnection;
+import jakarta.jms.QueueConnectionFactory;
+import jakarta.jms.QueueSession;
+import jakarta.jms.TopicConnection;
+import jakarta.jms.TopicConnectionFactory;
+import jakarta.jms.TopicSession;
+import jakarta.jms.XAConnection;
+import jakarta.jms.XAConnectionFactory;
+import jakarta.jms.XAJMSContext;
+import jakarta.jms.XAQueueConnection;
+import jakarta.jms.XAQueueConnectionFactory;
+import jakarta.jms.XAQueueSession;
+import jakarta.jms.XASession;
+import jakarta.jms.XATopicConnection;
+import jakarta.jms.XATopicConnectionFactory;
+import jakarta.jms.XATopicSession;
+import java.util.List;
+import javax.transaction.xa.XAResource;
+
+/** Makes the wrappers of one connection factory, and of its connections, sessions and contexts. */
+public final class JmsWrappers {
+    /** A wrapper has those of these interfaces that the provider's object has. */
+    private static final List<Class<?>> TYPES = List.of(
+            ConnectionFactory.class,
+            QueueConnectionFactory.class,
+            TopicConnectionFactory.class,
+            XAConnectionFactory.class,
+            XAQueueConnectionFactory.class,
+            XATopicConnectionFactory.class,
+            QueueConnection.class,
+            TopicConnection.class,
+            XAConnection.class,
+            XAQueueConnection.class,
+            XATopicConnection.class,
+            QueueSession.class,
+            TopicSession.class,
+            XASession.class,
+            XAQueueSession.class,
+            XATopicSession.class,
+            XAJMSContext.class);
+
+    private final Coordinator coordinator;
+    private final Resource resource;
+    private final String location;
+
+    public JmsWrappers(Coordinator coordinator, Resource resource, String location) {
+        this.coordinator = coordinator;
+        this.resource = resource;
+        this.location = location;
+    }
+
+    public XAConnectionFactory wrap(XAConnectionFactory factory) {
+        return (XAConnectionFactory) wrapper(factory, null);
+    }
+
+    /** Wraps a factory, a connection, a context, or a session of the connection {@code parent}. */
+    private Object wrapper(Object target, Object parent) {
+        Member member = target instanceof XASession session
+                ? member(session.getXAResource(), (AutoCloseable) parent)
+                : target instanceof XAJMSContext context ? member(context.getXAResource(), context) : null;
+        Class<?>[] types =
+                TYPES.stream().filter(type -> type.isInstance(target)).toArray(Class<?>[]::new);
+        return Proxies.of(
+                "Triumvir wrapper of " + resource.name(),
+                (self, method, arguments) -> {
+                    String name = method.getName();
+                    if (name.equals("getXAResource")) {
+                        return member;
+                    }
+                    Object result = Proxies.forward(target, method, arguments);
+                    boolean isXa = result instanceof XAConnection
+                            || result instanceof XASession
+                            || result instanceof XAJMSContext;
+                    return result == target
+                            ? self
+                            : isXa && name.startsWith("create") ? wrapper(result, target) : result;
+                },
+                types);
+    }
+
+    private Member member(XAResource driver, AutoCloseable connection) {
+        var link = new JmsLink(driver, location, connection);
+        return new Member(coordinator, resource, link, link::destroy);
+    }
+}

@@ -1,0 +1,70 @@
+package dev.triumvir.xa.internal.link;
+
+import java.sql.SQLException;
+import java.time.Duration;
+import javax.transaction.xa.XAException;
+import javax.transaction.xa.XAResource;
+
+/** A physical connection to a resource. The defaults are for a resource that does what XA says. */
+public interface Link {
+    /** The driver's own resource. */
+    XAResource driver();
+
+    /** Server, database and user, the same in all instances, and without a password. */
+    String location() throws SQLException;
+
+    /** Closes the connection for good, from any thread. It throws nothing. */
+    void destroy();
+
+    /** Stops the statement that another thread may be running. A closed socket alone leaves it its locks. */
+    default void cancel() throws Exception {}
+
+    /** Whether a rollback counts as a delivery of the messages that the branch has received. */
+    default boolean isBroker() {
+        return false;
+    }
+
+    /** What {@link #evict} needs to find this connection at the server: nothing, or 12 digits in base 36. */
+    default String id() {
+        return "";
+    }
+
+    /** Ends the connection with this {@link #id}, if the server lets nobody else finish its branch until then. */
+    default void evict(String id) throws SQLException {}
+
+    /** Whether the server is a standby, whose scans leave out branches that are prepared. */
+    default boolean isStandby() throws SQLException {
+        return false;
+    }
+
+    /** Throws if the branch has lost work, and the driver would not say so. */
+    default void checkIntact() throws SQLException {}
+
+    /** Prepares the branch. Returns false if it has only read, and is over. */
+    default boolean prepare(BranchId branch) throws XAException {
+        return driver().prepare(branch) != XAResource.XA_RDONLY;
+    }
+
+    /** Lets the server roll back the next branch by itself after so long, unless that is prepared. */
+    default void setTransactionTimeout(int seconds) throws XAException {
+        driver().setTransactionTimeout(seconds);
+    }
+
+    /** Limits the wait for the server's answers. */
+    default void setNetworkTimeout(Duration timeout) throws SQLException {}
+
+    /** Whether this SQL would end the branch behind the driver's back. */
+    default boolean endsTransaction(String sql) {
+        return false;
+    }
+
+    /** How an operator ends the branch. The verb is COMMIT or ROLLBACK. */
+    default String statement(String verb, BranchId branch) {
+        return "use the resource's own tools to %s the Xid with format %d, global id %s and qualifier %s"
+                .formatted(
+                        verb.equals("COMMIT") ? "commit" : "roll back",
+                        BranchId.FORMAT,
+                        branch.transaction(),
+                        branch.qualifier());
+    }
+}

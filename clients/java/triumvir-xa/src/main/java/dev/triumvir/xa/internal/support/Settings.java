@@ -1,0 +1,33 @@
+package dev.triumvir.xa.internal.support;
+
+import dev.triumvir.xa.Listener;
+import dev.triumvir.xa.Triumvir;
+import java.time.Duration;
+import java.util.function.Consumer;
+import java.util.function.Supplier;
+
+/** What {@link Triumvir.Builder} has checked. Only tests set {@code broken}. */
+public record Settings(
+        String applicationName,
+        String instanceName,
+        Duration commitTimeout,
+        Duration recoveryDelay,
+        Duration scanInterval,
+        Duration owedInterval,
+        Listener listener,
+        Supplier<String> traceparent,
+        Rule broken) {
+
+    public boolean keeps(Rule rule) {
+        return rule != broken;
+    }
+
+    /** A listener that fails must not change an outcome. */
+    public void tell(Consumer<Listener> event) {
+        try {
+            event.accept(listener);
+        } catch (RuntimeException e) {
+            Log.warn("the listener has failed: " + Log.describe(e));
+        }
+    }
+}
