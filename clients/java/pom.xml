@@ -50,7 +50,7 @@
             <parameters>true</parameters>
             <showWarnings>true</showWarnings>
             <compilerArgs>
-              <arg>-Xlint:all</arg>
+              <arg>-Xlint:all,-processing</arg>
               <arg>-Werror</arg>
             </compilerArgs>
           </configuration>
