@@ -11,7 +11,6 @@ import dev.triumvir.xa.internal.commit.Transaction;
 import dev.triumvir.xa.internal.jdbc.SqlLink;
 import dev.triumvir.xa.internal.jdbc.WrappedDataSource;
 import dev.triumvir.xa.internal.support.Log;
-import dev.triumvir.xa.internal.support.Rule;
 import dev.triumvir.xa.internal.support.Settings;
 import java.net.InetAddress;
 import java.net.UnknownHostException;
@@ -248,7 +247,6 @@ public final class Triumvir implements AutoCloseable {
         private Enlister enlister;
         private Listener listener = new Listener() {};
         private Supplier<String> traceparent = () -> null;
-        private Rule broken;
 
         private Builder() {}
 
@@ -328,12 +326,6 @@ public final class Triumvir implements AutoCloseable {
             return this;
         }
 
-        /** For tests. */
-        Builder breaking(Rule rule) {
-            broken = rule;
-            return this;
-        }
-
         /**
          * Checks the settings, and connects in the background.
          *
@@ -353,8 +345,7 @@ public final class Triumvir implements AutoCloseable {
                     scanInterval,
                     owedInterval,
                     listener,
-                    traceparent,
-                    broken);
+                    traceparent);
             return new Triumvir(new Coordinator(settings, addresses), enlister);
         }
 

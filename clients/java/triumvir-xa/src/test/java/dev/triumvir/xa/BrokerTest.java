@@ -9,7 +9,6 @@ import static org.assertj.core.api.Assertions.catchThrowable;
 import dev.triumvir.junit.internal.Await;
 import dev.triumvir.servers.Broker;
 import dev.triumvir.xa.internal.link.BranchId;
-import dev.triumvir.xa.internal.support.Rule;
 import jakarta.jms.Connection;
 import jakarta.jms.JMSException;
 import jakarta.jms.Message;
@@ -193,15 +192,13 @@ class BrokerTest extends Scenario {
         assertThat(broker.drain(out)).isEmpty();
     }
 
-    @KeptAndBroken
+    @KeptAndBroken(in = "Member", replace = "trouble != null", with = "false")
     void rule9NothingIsReceivedWhileTheClusterIsSilent(boolean kept) throws Exception {
         Broker broker = Shared.broker("artemis");
         broker.send(in, "a");
         Gateway gateway = gateway();
         Triumvir triumvir = start(
-                owner(gateway.address()).commitTimeout(Duration.ofSeconds(1)).scanInterval(SOON),
-                Rule.NO_RECEIVE_WHILE_SILENT,
-                kept);
+                owner(gateway.address()).commitTimeout(Duration.ofSeconds(1)).scanInterval(SOON));
         XASession session = session(wrap(triumvir, broker, new Faults()));
         awaitHealthy(triumvir);
         gateway.on("*", request -> Gateway.NO_LEADER);
@@ -220,7 +217,7 @@ class BrokerTest extends Scenario {
         awaitHealthy(triumvir);
     }
 
-    @KeptAndBroken
+    @KeptAndBroken(in = "Recovery", replace = "confirm(key.resource(), List.of(key.id()), false, how);", with = "")
     void rule16AHeuristicOutcomeIsRecordedBeforeItIsForgotten(boolean kept) throws Exception {
         List<String> heard = endByHand("rollbackPreparedTransaction", kept);
 
@@ -256,10 +253,7 @@ class BrokerTest extends Scenario {
                 heard.add(transactionId);
             }
         };
-        wrap(
-                start(survivor().listener(listener).owedInterval(SOON), Rule.RECORD_HEURISTIC, kept),
-                broker,
-                new Faults());
+        wrap(start(survivor().listener(listener).owedInterval(SOON)), broker, new Faults());
         Await.until("the branch to be forgotten", () -> Store.branches(name, broker.prepared())
                 .isEmpty());
         Await.until("the confirmation", () -> outside(triumvir, name).number("owed") == 0);

@@ -9,7 +9,6 @@ import static org.assertj.core.api.Assertions.catchThrowable;
 
 import dev.triumvir.junit.internal.Await;
 import dev.triumvir.xa.internal.link.BranchId;
-import dev.triumvir.xa.internal.support.Rule;
 import jakarta.transaction.RollbackException;
 import java.sql.SQLException;
 import java.util.List;
@@ -26,9 +25,9 @@ import org.junit.jupiter.params.provider.ValueSource;
 
 /** Rules 1 to 8. */
 class CommitRulesTest extends Scenario {
-    @KeptAndBroken
+    @KeptAndBroken(in = "Member", replace = "branch.id, TMNOFLAGS", with = "branch.id, flags")
     void rule1EachConnectionHasItsOwnBranch(boolean kept) throws Exception {
-        XADataSource source = wrap(start(owner(), Rule.OWN_BRANCH, kept), mariaDb());
+        XADataSource source = wrap(start(owner()), mariaDb());
         Session first = connect(mariaDb(), source);
         Session second = connect(mariaDb(), source);
 
@@ -59,9 +58,9 @@ class CommitRulesTest extends Scenario {
         assertThat(List.of(faults.count("start"), faults.count("end"))).containsExactly(1, 1);
     }
 
-    @KeptAndBroken
+    @KeptAndBroken(in = "Front", replace = "rollback(outer);", with = "if (true) return XA_OK;")
     void rule2AResourceThatIsNotWrappedIsRefused(boolean kept) throws Exception {
-        Session orders = connect(start(owner(), Rule.ONLY_WRAPPED, kept), orders());
+        Session orders = connect(start(owner()), orders());
         Session bare = connect(stock(), Shared.postgres().xaDataSource("stock"));
 
         Told told = put("a", orders, bare);
@@ -75,9 +74,9 @@ class CommitRulesTest extends Scenario {
         }
     }
 
-    @KeptAndBroken
+    @KeptAndBroken(in = "Branch", replace = "member.link.checkIntact();", with = "")
     void rule3ACaughtErrorOfPostgresRollsBackEverything(boolean kept) throws Exception {
-        Triumvir triumvir = start(owner(), Rule.NOT_FAILED, kept);
+        Triumvir triumvir = start(owner());
         Session orders = connect(triumvir, orders());
         Session stock = connect(triumvir, mariaDb());
 
@@ -92,14 +91,14 @@ class CommitRulesTest extends Scenario {
         assertThat(mariaDb().items()).hasSize(kept ? 0 : 1);
     }
 
-    @KeptAndBroken
+    @KeptAndBroken(in = "Transaction", replace = "XAException.XAER_RMFAIL", with = "XAException.XAER_RMERR")
     void rule4AnErrorInOnePhaseIsUnknown(boolean kept) throws Exception {
         Faults faults = new Faults().on("commit", (real, arguments) -> {
             real.call();
             throw new XAException(XAException.XAER_RMERR);
         });
 
-        Told told = put("a", connect(start(owner(), Rule.ONE_PHASE, kept), orders(), faults));
+        Told told = put("a", connect(start(owner()), orders(), faults));
 
         assertThat(orders().items()).containsExactly("a");
         assertThat(told.outcome()).isEqualTo(kept ? UNKNOWN : ROLLED_BACK);
@@ -147,11 +146,11 @@ class CommitRulesTest extends Scenario {
         assertThat(orders().prepared()).isEmpty();
     }
 
-    @KeptAndBroken
+    @KeptAndBroken(in = "Transaction", replace = "decision.outcome() == Outcome.UNKNOWN", with = "false")
     void rule5OnlyTheClusterAllowsARollback(boolean kept) throws Exception {
         Gateway gateway = gateway();
         gateway.loseFirstCommitAnswer(request -> Gateway.FORBIDDEN);
-        Triumvir triumvir = start(owner(gateway.address()), Rule.CLUSTER_DECIDES, kept);
+        Triumvir triumvir = start(owner(gateway.address()));
 
         Told told = put("a", connect(triumvir, orders()), connect(triumvir, mariaDb()));
         recover(survivor(), orders(), mariaDb());
@@ -177,9 +176,12 @@ class CommitRulesTest extends Scenario {
         assertThat(stock().prepared()).isEmpty();
     }
 
-    @KeptAndBroken
+    @KeptAndBroken(
+            in = "Transaction",
+            replace = "if (isBound) {",
+            with = "if (resources.size() < branches.size()) throw rollBack(\"\", true, null); if (isBound) {")
     void rule6ACommitIsASuccessEvenIfABranchFails(boolean kept) throws Exception {
-        Triumvir triumvir = start(owner(), Rule.COMMITTED_IS_SUCCESS, kept);
+        Triumvir triumvir = start(owner());
         Session orders = connect(triumvir, orders(), new Faults().fail("commit", XAException.XAER_RMFAIL));
 
         Told told = put("a", orders, connect(triumvir, stock()));
@@ -190,9 +192,9 @@ class CommitRulesTest extends Scenario {
         assertThat(told.outcome()).isEqualTo(kept ? COMMITTED : ROLLED_BACK);
     }
 
-    @KeptAndBroken
+    @KeptAndBroken(in = "Branch", replace = "void abandon() {", with = "void abandon() { if (true) return;")
     void rule7AFailureClosesTheConnection(boolean kept) throws Exception {
-        Triumvir triumvir = start(owner(), Rule.CLOSE_AFTER_FAILURE, kept);
+        Triumvir triumvir = start(owner());
         Session stock = connect(triumvir, mariaDb(), new Faults().fail("commit", XAException.XAER_RMFAIL));
         List<ConnectionEvent> errors = new CopyOnWriteArrayList<>();
         stock.xa().addConnectionEventListener(new ConnectionEventListener() {
@@ -215,9 +217,9 @@ class CommitRulesTest extends Scenario {
         }
     }
 
-    @KeptAndBroken
+    @KeptAndBroken(in = "Branch", replace = "Thread.currentThread().equals(owner)", with = "true")
     void rule8AfterATimeoutNoStatementCommitsByItself(boolean kept) throws Exception {
-        Session orders = connect(start(owner(), Rule.TIMEOUT_CLOSES, kept), orders());
+        Session orders = connect(start(owner()), orders());
         MANAGER.begin();
         orders.put("before");
         var late = orders.sql().prepareStatement(orders().insert("after"));

@@ -12,7 +12,6 @@ import dev.triumvir.servers.Postgres;
 import dev.triumvir.xa.internal.cluster.Ids;
 import dev.triumvir.xa.internal.cluster.Json;
 import dev.triumvir.xa.internal.link.BranchId;
-import dev.triumvir.xa.internal.support.Rule;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
@@ -35,10 +34,10 @@ class RecoveryRulesTest extends Scenario {
         return new BranchId(ids.next(), cluster == null ? own : cluster, resource, "0", "");
     }
 
-    @KeptAndBroken
+    @KeptAndBroken(in = "Recovery", replace = ".filter(this::isOurs)", with = "")
     void rule10OnlyOurOwnXidsAreTouched(boolean kept) throws Exception {
         var store = new Store("db" + number, Shared.create(Shared.postgres(), "ten" + number), "ten" + number);
-        Triumvir survivor = start(survivor(), Rule.OWN_XIDS, kept);
+        Triumvir survivor = start(survivor());
         store.plant(branch(survivor, "0badc0de", store.name() + "@aaaaaa"), "of another cluster");
         store.plant(branch(survivor, null, store.name() + "x@aaaaaa"), "of another name");
         store.plant(
@@ -86,12 +85,12 @@ class RecoveryRulesTest extends Scenario {
         assertThat(orders().prepared()).hasSize(1);
     }
 
-    @KeptAndBroken
+    @KeptAndBroken(in = "Recovery", replace = "answer.text(id)", with = "\"rollback\"")
     void rule11OnlyTheClustersAnswerCounts(boolean kept) throws Exception {
         Triumvir triumvir = start(owner());
         put("a", connect(triumvir, orders()), connect(triumvir, stock(), failingCommits()));
 
-        recover(survivor().breaking(kept ? null : Rule.RESOLVE_FIRST), stock());
+        recover(survivor(), stock());
 
         assertThat(orders().items()).containsExactly("a");
         assertThat(stock().items()).hasSize(kept ? 1 : 0);
@@ -158,9 +157,12 @@ class RecoveryRulesTest extends Scenario {
         assertThat(Duration.ofNanos(decided.get() - start - silent.get())).isGreaterThanOrEqualTo(delay);
     }
 
-    @KeptAndBroken
+    @KeptAndBroken(
+            in = "Transaction",
+            replace = "commit(id, resources,",
+            with = "commit(id, List.copyOf(resources).subList(0, 1),")
     void rule12TheClusterKeepsACommitForEachResource(boolean kept) throws Exception {
-        Triumvir triumvir = start(owner(), Rule.KEEP_UNTIL_CONFIRMED, kept);
+        Triumvir triumvir = start(owner());
         put("a", connect(triumvir, orders()), connect(triumvir, stock(), failingCommits()));
         awaitConfirmed(triumvir);
         assertThat(outside(triumvir, orders().name()).number("owed")).isZero();
@@ -172,9 +174,9 @@ class RecoveryRulesTest extends Scenario {
         assertThat(stock().items()).hasSize(kept ? 1 : 0);
     }
 
-    @KeptAndBroken
+    @KeptAndBroken(in = "Transaction", replace = "resources.remove(branch.id.resource());", with = "")
     void rule13TheOwnerConfirmsNoFailedBranch(boolean kept) throws Exception {
-        Triumvir triumvir = start(owner(), Rule.CONFIRM_ONLY_OK, kept);
+        Triumvir triumvir = start(owner());
         var faults = new Faults();
         XADataSource source = wrap(triumvir, orders(), faults.failOnce("commit", XAException.XAER_NOTA));
         Session first = connect(orders(), source);
@@ -192,12 +194,12 @@ class RecoveryRulesTest extends Scenario {
         assertThat(orders().items()).isEqualTo(kept ? List.of("a", "b") : List.of("b"));
     }
 
-    @KeptAndBroken
+    @KeptAndBroken(in = "Recovery", replace = "hasFailed = true;", with = "")
     void rule13RecoveryConfirmsNoFailedBranch(boolean kept) throws Exception {
         Triumvir triumvir = start(owner());
         put("a", connect(triumvir, orders(), failingCommits()), connect(triumvir, stock()));
 
-        Triumvir survivor = start(survivor(), Rule.CONFIRM_ONLY_OK, kept);
+        Triumvir survivor = start(survivor());
         // On a lost connection, MariaDB's driver throws the code of success.
         wrap(survivor, orders(), new Faults().failOnce("commit", 0));
 
@@ -249,8 +251,10 @@ class RecoveryRulesTest extends Scenario {
     @ValueSource(booleans = {true, false})
     void aConfirmedBranchWaitsForAnOperatorWithAStatementThatWorks(boolean isPostgres) throws Exception {
         Store store = isPostgres ? stock() : mariaDb();
-        Triumvir triumvir = start(owner().breaking(Rule.CONFIRM_ONLY_OK));
-        put("a", connect(triumvir, store, failingCommits()), connect(triumvir, orders()));
+        Triumvir triumvir = start(owner());
+        Session lying = connect(triumvir, store, new Faults().on("commit", (real, arguments) -> null));
+        put("a", lying, connect(triumvir, orders()));
+        lying.xa().close();
         awaitConfirmed(triumvir);
         triumvir.close();
 
@@ -270,13 +274,12 @@ class RecoveryRulesTest extends Scenario {
                 () -> outside(survivor, store.name()).list("stuck").isEmpty());
     }
 
-    @KeptAndBroken
+    @KeptAndBroken(in = "Recovery", replace = "owed != null && isComplete && !isStandby", with = "owed != null")
     void rule14OnlyACompleteScanShowsWhatIsAbsent(boolean kept) throws Exception {
         Triumvir triumvir = start(owner());
         put("a", connect(triumvir, orders(), failingCommits()), connect(triumvir, stock()));
 
-        Triumvir blind =
-                start(owner().scanInterval(SOON).owedInterval(Duration.ofMillis(1)), Rule.OWED_THEN_SCAN, kept);
+        Triumvir blind = start(owner().scanInterval(SOON).owedInterval(Duration.ofMillis(1)));
         Faults scans = new Faults().fail("recover", XAException.XAER_RMFAIL);
         wrap(blind, orders(), scans);
         scans.awaitScans(4);
@@ -342,7 +345,7 @@ class RecoveryRulesTest extends Scenario {
                 .contains("\"absent\":true"));
     }
 
-    @KeptAndBroken
+    @KeptAndBroken(in = "Recovery", replace = "link.evict(one.branch().connection());", with = "link.evict(\"\");")
     void rule15TheConnectionOfAFrozenOwnerIsKilled(boolean kept) throws Exception {
         Triumvir triumvir = start(owner());
         Faults frozen = new Faults().freezeBefore("commit");
@@ -351,7 +354,7 @@ class RecoveryRulesTest extends Scenario {
         var owner = Shared.background(() -> put("a", orders, stock));
         frozen.awaitFrozen();
 
-        Triumvir survivor = start(survivor(), Rule.KILL_FIRST, kept);
+        Triumvir survivor = start(survivor());
         wrap(survivor, mariaDb());
         Await.until(
                 "recovery",
@@ -411,9 +414,9 @@ class RecoveryRulesTest extends Scenario {
         assertThat(outside(triumvir, mariaDb().name()).list("ended_otherwise")).isEmpty();
     }
 
-    @KeptAndBroken
+    @KeptAndBroken(in = "Transaction", replace = "!branch.member.resource.awaitFirstScan()", with = "false")
     void rule17NothingIsPreparedWhereRecoveryCannotScan(boolean kept) throws Exception {
-        Triumvir triumvir = start(owner(), Rule.SCAN_FIRST, kept);
+        Triumvir triumvir = start(owner());
         Faults blind = new Faults().on("recover", (real, arguments) -> {
             throw new XAException("permission denied");
         });

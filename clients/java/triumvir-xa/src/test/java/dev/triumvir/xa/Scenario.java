@@ -5,7 +5,6 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import dev.triumvir.junit.internal.Await;
 import dev.triumvir.xa.internal.cluster.Json;
 import dev.triumvir.xa.internal.support.Log;
-import dev.triumvir.xa.internal.support.Rule;
 import jakarta.transaction.HeuristicMixedException;
 import jakarta.transaction.RollbackException;
 import jakarta.transaction.TransactionManager;
@@ -17,7 +16,6 @@ import java.time.Duration;
 import java.util.Deque;
 import java.util.Map;
 import java.util.concurrent.ConcurrentLinkedDeque;
-import java.util.concurrent.atomic.AtomicInteger;
 import javax.sql.XAConnection;
 import javax.sql.XADataSource;
 import javax.transaction.xa.XAResource;
@@ -28,10 +26,9 @@ abstract class Scenario {
     static final TransactionManager MANAGER = narayana();
     static final Duration NEVER = Duration.ofDays(1);
     static final Duration SOON = Duration.ofMillis(100);
-    private static final AtomicInteger NUMBER = new AtomicInteger();
 
     /** Makes names unique. */
-    final int number = NUMBER.incrementAndGet();
+    final int number = Shared.nextNumber();
 
     private final Deque<AutoCloseable> opened = new ConcurrentLinkedDeque<>();
 
@@ -129,11 +126,6 @@ abstract class Scenario {
 
     final Triumvir start(Triumvir.Builder settings) {
         return closing(settings.build());
-    }
-
-    /** Starts an instance that breaks the rule, unless it is kept. */
-    final Triumvir start(Triumvir.Builder settings, Rule rule, boolean kept) {
-        return start(settings.breaking(kept ? null : rule));
     }
 
     final XADataSource wrap(Triumvir triumvir, Store store, Faults faults) throws SQLException {

@@ -11,9 +11,14 @@ import java.sql.SQLException;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
+import java.util.concurrent.atomic.AtomicInteger;
 
-/** The servers that all tests share. Each starts at its first use, and ends with the JVM. No test stops one. */
-final class Shared {
+/**
+ * The servers that all tests share. Each starts at its first use, and ends with the JVM. No test stops one. The class
+ * is public because a {@link Mutant} uses it from another class loader.
+ */
+public final class Shared {
+    private static final AtomicInteger NUMBER = new AtomicInteger();
     private static final FutureTask<LocalCluster> CLUSTER = new FutureTask<>(
             () -> LocalCluster.builder().participant("store", "kv").build().start());
     private static final FutureTask<Database> POSTGRES =
@@ -24,24 +29,28 @@ final class Shared {
 
     private Shared() {}
 
-    static LocalCluster cluster() {
+    public static int nextNumber() {
+        return NUMBER.incrementAndGet();
+    }
+
+    public static LocalCluster cluster() {
         return get(CLUSTER);
     }
 
-    static Database postgres() {
+    public static Database postgres() {
         return get(POSTGRES);
     }
 
-    static Database mariaDb() {
+    public static Database mariaDb() {
         return get(MARIADB);
     }
 
-    static Broker broker(String kind) {
+    public static Broker broker(String kind) {
         return get(kind.equals("classic") ? CLASSIC : ARTEMIS);
     }
 
     /** Creates databases with the table {@code items}. */
-    static Database create(Database server, String... databases) throws SQLException {
+    public static Database create(Database server, String... databases) throws SQLException {
         for (String database : databases) {
             server.create(database);
             server.execute(database, "create table items (item varchar(80) primary key)");
@@ -50,7 +59,7 @@ final class Shared {
     }
 
     /** Starts the work in a new thread. */
-    static <T> FutureTask<T> background(Callable<T> work) {
+    public static <T> FutureTask<T> background(Callable<T> work) {
         var task = new FutureTask<>(work);
         var thread = new Thread(task);
         thread.setDaemon(true);

@@ -2,8 +2,6 @@ package dev.triumvir.xa.internal.commit;
 
 import dev.triumvir.xa.internal.link.BranchId;
 import dev.triumvir.xa.internal.support.Log;
-import dev.triumvir.xa.internal.support.Rule;
-import dev.triumvir.xa.internal.support.Settings;
 import java.sql.SQLException;
 import javax.transaction.xa.XAException;
 import javax.transaction.xa.XAResource;
@@ -14,7 +12,6 @@ final class Branch {
     final BranchId id;
 
     private final Thread owner = Thread.currentThread();
-    private final Settings settings;
     private final XAResource driver;
     private boolean isEnded;
     private boolean mayBePrepared;
@@ -22,7 +19,6 @@ final class Branch {
     Branch(Member member, BranchId id) {
         this.member = member;
         this.id = id;
-        settings = member.coordinator.settings;
         driver = member.link.driver();
     }
 
@@ -31,9 +27,7 @@ final class Branch {
     }
 
     void checkIntact() throws SQLException {
-        if (settings.keeps(Rule.NOT_FAILED)) {
-            member.link.checkIntact();
-        }
+        member.link.checkIntact();
     }
 
     void end() throws XAException {
@@ -96,7 +90,7 @@ final class Branch {
      * may still be working, and after a rollback its next statement would commit by itself.
      */
     void cancel() {
-        if (Thread.currentThread().equals(owner) || !settings.keeps(Rule.TIMEOUT_CLOSES)) {
+        if (Thread.currentThread().equals(owner)) {
             rollback();
             return;
         }
@@ -112,8 +106,6 @@ final class Branch {
 
     /** Closes the connection: MariaDB ties a prepared branch to it, and ActiveMQ the messages that it has received. */
     void abandon() {
-        if (settings.keeps(Rule.CLOSE_AFTER_FAILURE)) {
-            member.destroy();
-        }
+        member.destroy();
     }
 }

@@ -2,7 +2,6 @@ package dev.triumvir.xa.internal.commit;
 
 import dev.triumvir.xa.Triumvir;
 import dev.triumvir.xa.internal.link.Failures;
-import dev.triumvir.xa.internal.support.Rule;
 import javax.transaction.xa.XAException;
 import javax.transaction.xa.XAResource;
 import javax.transaction.xa.Xid;
@@ -49,9 +48,6 @@ public abstract class Front implements XAResource {
 
     @Override
     public final int prepare(Xid outer) throws XAException {
-        if (!coordinator.settings.keeps(Rule.ONLY_WRAPPED)) {
-            return XA_OK;
-        }
         rollback(outer);
         throw Failures.refusal(
                 XAException.XA_RBPROTO,

@@ -6,7 +6,6 @@ import dev.triumvir.xa.internal.link.Failures;
 import dev.triumvir.xa.internal.link.Link;
 import dev.triumvir.xa.internal.recovery.Resource;
 import dev.triumvir.xa.internal.support.Log;
-import dev.triumvir.xa.internal.support.Rule;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
 import javax.transaction.xa.XAException;
@@ -41,7 +40,7 @@ public final class Member extends Front {
         if (transaction.get() == joined) {
             return;
         }
-        if (link.isBroker() && coordinator.settings.keeps(Rule.NO_RECEIVE_WHILE_SILENT)) {
+        if (link.isBroker()) {
             String trouble = coordinator.ids.trouble().orElse(null);
             if (trouble != null) {
                 String reason =
@@ -60,7 +59,7 @@ public final class Member extends Front {
                 driverTimeoutSeconds = joined.timeoutSeconds;
                 Log.quietly(() -> link.setTransactionTimeout(joined.timeoutSeconds));
             }
-            link.driver().start(branch.id, coordinator.settings.keeps(Rule.OWN_BRANCH) ? TMNOFLAGS : flags);
+            link.driver().start(branch.id, TMNOFLAGS);
         } catch (XAException | RuntimeException e) {
             // An application that overlooks the failure must not work outside the transaction.
             destroy();

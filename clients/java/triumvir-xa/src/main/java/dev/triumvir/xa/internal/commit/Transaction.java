@@ -8,7 +8,6 @@ import dev.triumvir.xa.internal.cluster.Parts;
 import dev.triumvir.xa.internal.link.BranchId;
 import dev.triumvir.xa.internal.link.Failures;
 import dev.triumvir.xa.internal.support.Log;
-import dev.triumvir.xa.internal.support.Rule;
 import dev.triumvir.xa.internal.support.Settings;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -156,9 +155,7 @@ public final class Transaction {
             complete(Outcome.COMMITTED, this::runProtocol);
         } catch (TriumvirException e) {
             int code = e.outcome() == Outcome.ROLLED_BACK ? XAException.XA_RBROLLBACK : XAException.XAER_RMFAIL;
-            throw Failures.of(
-                    settings.keeps(Rule.ONE_PHASE) || !(e.getCause() instanceof XAException xa) ? code : xa.errorCode,
-                    e);
+            throw Failures.of(code, e);
         } finally {
             coordinator.committing.remove(id);
         }
@@ -244,7 +241,7 @@ public final class Transaction {
 
     private void prepare(Branch branch) {
         awaitCluster();
-        if (settings.keeps(Rule.SCAN_FIRST) && !branch.member.resource.awaitFirstScan()) {
+        if (!branch.member.resource.awaitFirstScan()) {
             String error = branch.member.resource.status().error().orElse("");
             throw rollBack(
                     "nothing is prepared at " + branch.name() + " until recovery has scanned it: " + error, true, null);
@@ -289,36 +286,23 @@ public final class Transaction {
         Set<String> resources = new LinkedHashSet<>();
         branches.forEach(branch -> resources.add(branch.id.resource()));
         boolean onlyStartsSagas = !isStep && branches.isEmpty() && parts.all().isEmpty();
-        Decision decision = coordinator.cluster.commit(
-                id,
-                settings.keeps(Rule.KEEP_UNTIL_CONFIRMED)
-                        ? resources
-                        : Set.of(branches.get(0).id.resource()),
-                parts.all(),
-                onlyStartsSagas ? Map.of() : step);
-        if (decision.outcome() == Outcome.UNKNOWN && settings.keeps(Rule.CLUSTER_DECIDES)) {
+        Decision decision = coordinator.cluster.commit(id, resources, parts.all(), onlyStartsSagas ? Map.of() : step);
+        if (decision.outcome() == Outcome.UNKNOWN) {
             String reason = "the outcome is unknown, and recovery will finish the branches: " + decision.reason();
             throw new TriumvirException(reason, id, Outcome.UNKNOWN, false, null);
         }
         if (decision.outcome() != Outcome.COMMITTED) {
             throw rollBack(decision.reason(), decision.isTransient(), null);
         }
-        boolean isComplete = true;
         for (Branch branch : branches) {
             if (!branch.commit()) {
-                isComplete = false;
-                if (settings.keeps(Rule.CONFIRM_ONLY_OK)) {
-                    resources.remove(branch.id.resource());
-                }
+                resources.remove(branch.id.resource());
             }
         }
         resources.forEach(resource -> coordinator.confirmations.add(resource, id));
         if (isBound) {
             // The saga moves only when they have arrived.
             coordinator.confirmations.worker().wake();
-        }
-        if (!isComplete && !settings.keeps(Rule.COMMITTED_IS_SUCCESS)) {
-            throw new TriumvirException("a branch has failed", id, Outcome.ROLLED_BACK, true, null);
         }
     }
 

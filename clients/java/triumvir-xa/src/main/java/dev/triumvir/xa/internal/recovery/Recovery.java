@@ -8,7 +8,6 @@ import dev.triumvir.xa.internal.link.BranchId;
 import dev.triumvir.xa.internal.link.Failures;
 import dev.triumvir.xa.internal.link.Link;
 import dev.triumvir.xa.internal.support.Log;
-import dev.triumvir.xa.internal.support.Rule;
 import dev.triumvir.xa.internal.support.Settings;
 import dev.triumvir.xa.internal.support.Worker;
 import java.io.IOException;
@@ -86,7 +85,7 @@ final class Recovery {
             // What was owed before a scan began, and is not in it, is committed. The other order would prove nothing.
             Set<String> owed = askForOwed();
             boolean isComplete = scan();
-            if (owed != null && ((isComplete && !isStandby) || !settings.keeps(Rule.OWED_THEN_SCAN))) {
+            if (owed != null && isComplete && !isStandby) {
                 confirmAbsent(owed);
             }
             if (isComplete) {
@@ -176,8 +175,7 @@ final class Recovery {
     }
 
     private boolean isOurs(BranchId branch) {
-        return (branch.cluster().equals(clusterId) && branch.resource().startsWith(resource.name() + "@"))
-                || !settings.keeps(Rule.OWN_XIDS);
+        return branch.cluster().equals(clusterId) && branch.resource().startsWith(resource.name() + "@");
     }
 
     /**
@@ -241,8 +239,7 @@ final class Recovery {
         for (var ids : due.entrySet()) {
             Json answer = timed(() -> cluster.resolve(ids.getKey(), ids.getValue()));
             for (String id : ids.getValue()) {
-                verdicts.put(
-                        new Key(ids.getKey(), id), settings.keeps(Rule.RESOLVE_FIRST) ? answer.text(id) : "rollback");
+                verdicts.put(new Key(ids.getKey(), id), answer.text(id));
             }
         }
         return verdicts;
@@ -256,9 +253,7 @@ final class Recovery {
     private boolean evictOwners(Key key) {
         try {
             for (Listed one : prepared.get(key)) {
-                if (settings.keeps(Rule.KILL_FIRST)) {
-                    link.evict(one.branch().connection());
-                }
+                link.evict(one.branch().connection());
             }
             return true;
         } catch (SQLException e) {
@@ -298,13 +293,11 @@ final class Recovery {
             settings.tell(listener -> listener.recovered(resource.name(), outcome));
         }
         if (hasFailed) {
-            return !settings.keeps(Rule.CONFIRM_ONLY_OK);
+            return false;
         }
         if (how != null) {
             // The branch is the only evidence, until the cluster has recorded it.
-            if (settings.keeps(Rule.RECORD_HEURISTIC)) {
-                confirm(key.resource(), List.of(key.id()), false, how);
-            }
+            confirm(key.resource(), List.of(key.id()), false, how);
             Log.error(key.id() + " is " + (commits ? "committed" : "aborted") + ", but " + key.resource() + " reports: "
                     + how);
             settings.tell(listener -> listener.heuristic(resource.name(), key.id()));

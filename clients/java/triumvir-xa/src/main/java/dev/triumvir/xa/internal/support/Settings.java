@@ -6,7 +6,7 @@ import java.time.Duration;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
 
-/** What {@link Triumvir.Builder} has checked. Only tests set {@code broken}. */
+/** What {@link Triumvir.Builder} has checked. */
 public record Settings(
         String applicationName,
         String instanceName,
@@ -15,12 +15,7 @@ public record Settings(
         Duration scanInterval,
         Duration owedInterval,
         Listener listener,
-        Supplier<String> traceparent,
-        Rule broken) {
-
-    public boolean keeps(Rule rule) {
-        return rule != broken;
-    }
+        Supplier<String> traceparent) {
 
     /** A listener that fails must not change an outcome. */
     public void tell(Consumer<Listener> event) {
