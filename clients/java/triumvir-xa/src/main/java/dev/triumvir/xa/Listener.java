@@ -17,4 +17,7 @@ public interface Listener {
 
     /** The resource with this name has ended a branch against the decision. */
     default void heuristic(String resource, String transactionId) {}
+
+    /** {@link Triumvir#remove} has taken out the resource with this name. */
+    default void removed(String resource) {}
 }

@@ -99,6 +99,20 @@ public final class Triumvir implements AutoCloseable {
     }
 
     /**
+     * Takes a wrapped data source or connection factory out. From now on, new branches there are refused. It waits for
+     * the transactions that use the resource, finishes what is prepared there, and confirms what it owes. Then it stops
+     * its recovery, and closes its JDBC connections. Each of the two waits lasts at most for the commit timeout.
+     *
+     * <p>Close the pool afterwards. The name can then be wrapped again.
+     *
+     * @return false if something is left for other instances or for adapters. The log says what. True if no resource has
+     *     this name
+     */
+    public boolean remove(String name) {
+        return coordinator.unregister(name);
+    }
+
+    /**
      * Publishes a message through the adapter of a broker, if and only if the current transaction commits.
      *
      * @param to the topic, subject, queue or exchange

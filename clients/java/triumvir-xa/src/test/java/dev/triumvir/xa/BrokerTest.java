@@ -128,6 +128,7 @@ class BrokerTest extends Scenario {
     private String place(XAConnectionFactory factory) {
         Triumvir triumvir = start(owner());
         TriumvirJms.wrap(triumvir, name, factory);
+        awaitHealthy(triumvir);
         return status(triumvir, name).outsideName().orElseThrow();
     }
 

@@ -37,7 +37,10 @@ final class Faults {
                 (self, method, arguments) -> {
                     Real real = () -> Proxies.forward(target, method, arguments);
                     if (type == XAResource.class) {
-                        calls.add(method.getName());
+                        // A scan counts once.
+                        if (!method.getName().equals("recover") || arguments[0].equals(XAResource.TMSTARTRSCAN)) {
+                            calls.add(method.getName());
+                        }
                         return hooks.getOrDefault(method.getName(), (call, unused) -> call.call())
                                 .run(real, arguments);
                     }

@@ -34,7 +34,7 @@ final class Gateway implements AutoCloseable {
             HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build();
 
     /** {@code call} is the last word of the path. */
-    record Request(String call, String path, String body, String traceparent, int port) {}
+    record Request(String method, String call, String path, String body, String traceparent, int port) {}
 
     record Answer(int status, String body) {}
 
@@ -93,14 +93,19 @@ final class Gateway implements AutoCloseable {
     }
 
     Answer forward(Request request) throws IOException, InterruptedException {
-        return send(replica, request.path(), request.body());
+        return send(replica, request.method(), request.path(), request.body());
     }
 
     /** A GET if the body is empty. */
     static Answer send(String replica, String path, String body) throws IOException, InterruptedException {
+        return send(replica, "POST", path, body);
+    }
+
+    private static Answer send(String replica, String method, String path, String body)
+            throws IOException, InterruptedException {
         HttpRequest.Builder request = HttpRequest.newBuilder(URI.create("http://" + replica + path));
         if (!body.isEmpty()) {
-            request.header("content-type", "application/json").POST(HttpRequest.BodyPublishers.ofString(body));
+            request.header("content-type", "application/json").method(method, HttpRequest.BodyPublishers.ofString(body));
         }
         HttpResponse<String> response = CLIENT.send(request.build(), HttpResponse.BodyHandlers.ofString());
         return new Answer(response.statusCode(), response.body());
@@ -110,6 +115,7 @@ final class Gateway implements AutoCloseable {
         try (exchange) {
             String path = exchange.getRequestURI().getPath();
             var request = new Request(
+                    exchange.getRequestMethod(),
                     path.substring(path.lastIndexOf('/') + 1),
                     exchange.getRequestURI().toString(),
                     new String(exchange.getRequestBody().readAllBytes(), UTF_8),

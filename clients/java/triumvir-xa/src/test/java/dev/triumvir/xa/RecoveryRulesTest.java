@@ -274,14 +274,16 @@ class RecoveryRulesTest extends Scenario {
                 () -> outside(survivor, store.name()).list("stuck").isEmpty());
     }
 
-    @KeptAndBroken(in = "Recovery", replace = "owed != null && isComplete && !isStandby", with = "owed != null")
+    @KeptAndBroken(in = "Recovery", replace = "if (isComplete && !owed.isEmpty())", with = "if (!owed.isEmpty())")
     void rule14OnlyACompleteScanShowsWhatIsAbsent(boolean kept) throws Exception {
         Triumvir triumvir = start(owner());
         put("a", connect(triumvir, orders(), failingCommits()), connect(triumvir, stock()));
 
         Triumvir blind = start(owner().scanInterval(SOON).owedInterval(Duration.ofMillis(1)));
-        Faults scans = new Faults().fail("recover", XAException.XAER_RMFAIL);
+        var scans = new Faults();
         wrap(blind, orders(), scans);
+        scans.awaitScans(1);
+        scans.fail("recover", XAException.XAER_RMFAIL);
         scans.awaitScans(4);
 
         assertThat(orders().prepared()).hasSize(1);
@@ -345,7 +347,7 @@ class RecoveryRulesTest extends Scenario {
                 .contains("\"absent\":true"));
     }
 
-    @KeptAndBroken(in = "Recovery", replace = "link.evict(one.branch().connection());", with = "link.evict(\"\");")
+    @KeptAndBroken(in = "Recovery", replace = "link.evict(one.branch().connection())", with = "link.evict(\"\")")
     void rule15TheConnectionOfAFrozenOwnerIsKilled(boolean kept) throws Exception {
         Triumvir triumvir = start(owner());
         Faults frozen = new Faults().freezeBefore("commit");

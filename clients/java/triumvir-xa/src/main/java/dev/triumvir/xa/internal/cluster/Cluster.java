@@ -163,6 +163,17 @@ public final class Cluster {
         call(resource, "resolve", Map.of("ids", List.of(), "decide", false, "scan", scan), "verdicts");
     }
 
+    /** Tells operators and adapters whose resource this is, and where. Earlier replicas refuse that, which is harmless. */
+    public void introduce(String resource, String server, Optional<String> identity) {
+        var body = new HashMap<String, Object>();
+        body.put("application", Log.clean(settings.applicationName()));
+        body.put("server", server);
+        identity.ifPresent(text -> body.put("identity", text));
+        body.put("delay_millis", settings.recoveryDelay().toMillis());
+        var exchange = new Exchange(replicas, "PUT", "/v1/outside/" + resource, body, null, null);
+        Log.quietly(() -> exchange.offer(settings.commitTimeout()));
+    }
+
     /** The committed transactions that the resource has not confirmed. */
     public List<String> owed(String resource) throws IOException {
         var ids = new ArrayList<String>();

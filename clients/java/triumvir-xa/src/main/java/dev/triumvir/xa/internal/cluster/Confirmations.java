@@ -11,7 +11,9 @@ import java.util.List;
 import java.util.Map;
 import java.util.Queue;
 import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicReference;
 
 /**
  * Sends confirmations in batches. One that is lost does no harm: recovery finds the commit owed, and its branches
@@ -24,6 +26,7 @@ public final class Confirmations {
     private final Worker worker = new Worker("confirmations", this::send, this::sendRest);
     private final AtomicInteger count = new AtomicInteger();
     private final Queue<String> aborts = new ConcurrentLinkedQueue<>();
+    private final AtomicReference<CountDownLatch> nextSent = new AtomicReference<>(new CountDownLatch(1));
     private Map<String, List<String>> waiting = new HashMap<>();
 
     public Confirmations(Cluster cluster) {
@@ -49,6 +52,13 @@ public final class Confirmations {
         worker.wake();
     }
 
+    /** Waits until those that are queued now were sent once. */
+    public void flush(long deadline) {
+        CountDownLatch sent = nextSent.get();
+        worker.wake();
+        Worker.await(sent, deadline);
+    }
+
     private synchronized Map<String, List<String>> take() {
         Map<String, List<String>> taken = waiting;
         waiting = new HashMap<>();
@@ -56,6 +66,7 @@ public final class Confirmations {
     }
 
     private Duration send() {
+        CountDownLatch sent = nextSent.getAndSet(new CountDownLatch(1));
         take().forEach((resource, ids) -> {
             try {
                 cluster.confirm(resource, ids, false, null);
@@ -69,6 +80,7 @@ public final class Confirmations {
                 count.addAndGet(-ids.size());
             }
         });
+        sent.countDown();
         // One at a time, so that confirmations do not wait behind many.
         return sendAbort() ? Duration.ZERO : INTERVAL;
     }

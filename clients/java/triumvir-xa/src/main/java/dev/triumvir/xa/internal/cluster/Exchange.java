@@ -102,6 +102,24 @@ final class Exchange {
         }
     }
 
+    /** Sends the request to one replica, once. No answer and no failure says anything about that replica. */
+    void offer(Duration timeout) throws IOException {
+        int millis = (int) Math.max(1, timeout.toMillis() / SHARES);
+        Replica replica = replicas.current();
+        HttpConnection connection = replica.borrow(millis);
+        boolean isAccepted = false;
+        try {
+            isAccepted = connection.send(method, path, body, null, millis).status() < 300;
+        } finally {
+            if (isAccepted) {
+                replica.giveBack(connection);
+            } else {
+                // The replica may close it, because it has not read the body.
+                connection.close();
+            }
+        }
+    }
+
     private Response attempt(Replica replica, int timeoutMillis) throws IOException {
         HttpConnection connection = replica.borrow(timeoutMillis);
         boolean wasInDoubt = isInDoubt;

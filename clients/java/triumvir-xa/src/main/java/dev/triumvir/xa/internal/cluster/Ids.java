@@ -46,6 +46,11 @@ public final class Ids {
         return ID.matcher(text).matches();
     }
 
+    /** When the transaction with this id began, by the cluster's clock. */
+    public static long millis(String id) {
+        return UUID.fromString(id).getMostSignificantBits() >>> 16;
+    }
+
     /** The id in the cluster's spelling. */
     public static String checked(String text) {
         String id = String.valueOf(text).strip().toLowerCase(Locale.ROOT);

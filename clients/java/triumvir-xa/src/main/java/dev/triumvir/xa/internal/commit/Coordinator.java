@@ -78,6 +78,17 @@ public final class Coordinator {
         return resource;
     }
 
+    /** Returns whether nothing is left there. */
+    public boolean unregister(String name) {
+        Optional<Resource> found =
+                resources.stream().filter(one -> one.name().equals(name)).findAny();
+        boolean isClean = found.map(Resource::remove).orElse(true);
+        if (found.isPresent() && resources.remove(found.get())) {
+            settings.tell(listener -> listener.removed(name));
+        }
+        return isClean;
+    }
+
     private void checkOpen() {
         if (isClosed) {
             throw new IllegalStateException("Triumvir is closed");

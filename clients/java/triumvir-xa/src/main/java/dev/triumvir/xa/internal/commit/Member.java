@@ -18,6 +18,7 @@ public final class Member extends Front {
     private final Runnable destroy;
     private final AtomicBoolean isDestroyed = new AtomicBoolean();
     private final AtomicReference<Transaction> transaction = new AtomicReference<>();
+    private volatile boolean isRetired;
     /** What the driver was told last. Artemis asks its broker each time. */
     private volatile int driverTimeoutSeconds;
 
@@ -52,6 +53,10 @@ public final class Member extends Front {
         if (!transaction.compareAndSet(null, joined)) {
             throw Failures.refusal(XAException.XAER_PROTO, this + " is in use by another transaction", false);
         }
+        if (!resource.enter()) {
+            transaction.set(null);
+            throw Failures.refusal(XAException.XAER_RMFAIL, resource.name() + " was removed from Triumvir", false);
+        }
         Branch branch = null;
         try {
             branch = joined.add(this);
@@ -74,7 +79,20 @@ public final class Member extends Front {
 
     /** The branch has ended, or is left to recovery. */
     public void release() {
-        transaction.set(null);
+        if (transaction.getAndSet(null) != null) {
+            resource.leave();
+        }
+        if (isRetired) {
+            destroy();
+        }
+    }
+
+    /** Closes the connection as soon as it has no branch. */
+    public void retire() {
+        isRetired = true;
+        if (transaction.get() == null) {
+            destroy();
+        }
     }
 
     /** Nobody uses this connection again. */

@@ -62,8 +62,8 @@ public final class Transaction {
             throw new IllegalStateException("a transaction has at most " + started + " connections");
         }
         String number = Integer.toString(started++, 36);
-        var branch =
-                new Branch(member, new BranchId(id, cluster, member.resource.outsideName(), number, member.link.id()));
+        String resource = member.resource.outsideName(member.link.site());
+        var branch = new Branch(member, new BranchId(id, cluster, resource, number, member.link.id()));
         branches.add(branch);
         return branch;
     }

@@ -2,7 +2,6 @@ package dev.triumvir.xa.internal.jdbc;
 
 import dev.triumvir.xa.internal.link.BranchId;
 import java.sql.Connection;
-import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.Base64;
@@ -31,14 +30,6 @@ final class PostgresLink extends SqlLink {
     public void cancel() throws ReflectiveOperationException {
         if (cancel != null) {
             cancel.run();
-        }
-    }
-
-    @Override
-    public boolean isStandby() throws SQLException {
-        try (Statement statement = handle.createStatement();
-                ResultSet row = statement.executeQuery("select pg_is_in_recovery()")) {
-            return !row.next() || row.getBoolean(1);
         }
     }
 

@@ -1,6 +1,8 @@
 package dev.triumvir.xa.internal.jdbc;
 
 import dev.triumvir.xa.internal.link.Link;
+import dev.triumvir.xa.internal.link.ServerInfo;
+import dev.triumvir.xa.internal.link.Site;
 import dev.triumvir.xa.internal.support.Log;
 import java.lang.reflect.Method;
 import java.sql.Connection;
@@ -18,11 +20,15 @@ public class SqlLink implements Link {
     public final Connection handle;
 
     private final XAResource driver;
+    private final ServerInfo info;
+    private final Site site;
 
     SqlLink(XAConnection xa, Connection handle) throws SQLException {
         this.xa = xa;
         this.handle = handle;
         driver = xa.getXAResource();
+        info = DatabaseInfo.of(handle);
+        site = info.site();
     }
 
     public static SqlLink open(XADataSource source) throws SQLException {
@@ -66,14 +72,18 @@ public class SqlLink implements Link {
     }
 
     @Override
-    public String location() throws SQLException {
-        DatabaseMetaData server = handle.getMetaData();
-        // Parameters and passwords change while the server stays the same.
-        String url =
-                String.valueOf(server.getURL()).replaceFirst("(?s)[?;].*", "").replaceFirst(".*@", "");
-        // MySQL's driver appends the client's host.
-        String user = String.valueOf(server.getUserName()).replaceFirst("@[^@]*$", "");
-        return url + "\n" + handle.getCatalog() + "\n" + user;
+    public ServerInfo server() {
+        return info;
+    }
+
+    @Override
+    public Site site() {
+        return site;
+    }
+
+    @Override
+    public void close() {
+        Log.quietly(xa::close);
     }
 
     @Override

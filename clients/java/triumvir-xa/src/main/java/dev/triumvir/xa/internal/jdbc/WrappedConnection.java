@@ -30,9 +30,12 @@ final class WrappedConnection implements XAConnection {
         this.link = link;
         member = new Member(coordinator, resource, link, () -> {
             isClosed = true;
+            resource.pooled().remove(link);
             link.destroy();
             failed(closedError());
         });
+        resource.pooled().add(link, member::retire);
+        resource.reached(link.site());
     }
 
     static WrappedConnection of(Coordinator coordinator, Resource resource, SqlLink link) {
@@ -68,6 +71,7 @@ final class WrappedConnection implements XAConnection {
             return;
         }
         isClosed = true;
+        member.resource.pooled().remove(link);
         if (member.transaction() == null) {
             link.xa.close();
         } else {

@@ -24,11 +24,13 @@ public final class WrappedDataSource implements XADataSource {
 
     @Override
     public XAConnection getXAConnection() throws SQLException {
+        if (resource.isRemoved()) {
+            throw new SQLException("the data source " + resource.name() + " was removed from Triumvir", "08004");
+        }
         SqlLink link = SqlLink.open(source);
         try {
-            resource.locate(link);
             return WrappedConnection.of(coordinator, resource, link);
-        } catch (SQLException | RuntimeException e) {
+        } catch (RuntimeException e) {
             link.destroy();
             throw e;
         }

@@ -1,6 +1,8 @@
 package dev.triumvir.xa.internal.jms;
 
 import dev.triumvir.xa.internal.link.Link;
+import dev.triumvir.xa.internal.link.ServerInfo;
+import dev.triumvir.xa.internal.link.Site;
 import dev.triumvir.xa.internal.support.Log;
 import jakarta.jms.Connection;
 import jakarta.jms.ExceptionListener;
@@ -20,6 +22,16 @@ public record JmsLink(XAResource driver, String location, AutoCloseable connecti
             Log.quietly(connection::close);
             throw e;
         }
+    }
+
+    @Override
+    public ServerInfo server() {
+        return new BrokerInfo(location, driver, connection);
+    }
+
+    @Override
+    public Site site() {
+        return new BrokerInfo(location, driver, connection).site();
     }
 
     @Override

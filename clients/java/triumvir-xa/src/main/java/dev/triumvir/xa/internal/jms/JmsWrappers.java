@@ -87,6 +87,7 @@ public final class JmsWrappers {
 
     private Member member(XAResource driver, AutoCloseable connection) {
         var link = new JmsLink(driver, location, connection);
+        resource.reached(link.site());
         return new Member(coordinator, resource, link, link::destroy);
     }
 }

@@ -10,8 +10,15 @@ public interface Link {
     /** The driver's own resource. */
     XAResource driver();
 
-    /** Server, database and user, the same in all instances, and without a password. */
-    String location() throws SQLException;
+    ServerInfo server();
+
+    /** Where the next branch of this connection will be. It does no I/O. */
+    Site site();
+
+    /** Closes an idle connection so that the server logs nothing. It throws nothing. */
+    default void close() {
+        destroy();
+    }
 
     /** Closes the connection for good, from any thread. It throws nothing. */
     void destroy();
@@ -31,11 +38,6 @@ public interface Link {
 
     /** Ends the connection with this {@link #id}, if the server lets nobody else finish its branch until then. */
     default void evict(String id) throws SQLException {}
-
-    /** Whether the server is a standby, whose scans leave out branches that are prepared. */
-    default boolean isStandby() throws SQLException {
-        return false;
-    }
 
     /** Throws if the branch has lost work, and the driver would not say so. */
     default void checkIntact() throws SQLException {}

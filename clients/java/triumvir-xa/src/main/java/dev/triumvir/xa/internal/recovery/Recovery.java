@@ -6,12 +6,10 @@ import dev.triumvir.xa.internal.cluster.Ids;
 import dev.triumvir.xa.internal.cluster.Json;
 import dev.triumvir.xa.internal.link.BranchId;
 import dev.triumvir.xa.internal.link.Failures;
-import dev.triumvir.xa.internal.link.Link;
 import dev.triumvir.xa.internal.support.Log;
 import dev.triumvir.xa.internal.support.Settings;
 import dev.triumvir.xa.internal.support.Worker;
 import java.io.IOException;
-import java.sql.SQLException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Comparator;
@@ -22,10 +20,8 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
-import java.util.concurrent.Callable;
 import java.util.stream.Collectors;
 import javax.transaction.xa.XAException;
-import javax.transaction.xa.XAResource;
 import javax.transaction.xa.Xid;
 
 /** Finishes the prepared branches that any instance has left at one resource. It has its own thread and connection. */
@@ -33,6 +29,10 @@ final class Recovery {
     private static final int STUCK_REPORTED_MAX = 100;
     /** MariaDB hands over a branch a moment after its connection has left the process list. */
     private static final long EVICTED_MILLIS = 50;
+    /** Only the leader keeps an introduction, so a new one has none. */
+    private static final Duration INTRODUCTION_INTERVAL = Duration.ofSeconds(3);
+
+    private static final Duration SETTLING_INTERVAL = Duration.ofMillis(100);
 
     /** A transaction at a {@code NAME@PLACE}. */
     private record Key(String resource, String id) {}
@@ -49,10 +49,13 @@ final class Recovery {
     private final Settings settings;
     private final Cluster cluster;
     private final Resource resource;
-    private final Callable<Link> connect;
+    private final Line line;
+    private final Coverage coverage;
 
-    private Link link;
-    private boolean isStandby;
+    /** The last one that has succeeded, or null. */
+    private Scan scan;
+
+    private boolean hasSeenPrimary;
     /** The cluster whose branches this round looks at. */
     private String clusterId;
 
@@ -62,15 +65,21 @@ final class Recovery {
 
     private final Map<Key, List<Map<String, String>>> stuck = new LinkedHashMap<>();
     private final Set<Key> failedBefore = new HashSet<>();
-    private Set<String> owedBefore = Set.of();
+    /** What the removal of the resource waits for. Null until its first scan. */
+    private Set<Key> unsettled;
+
+    private Map<String, Set<String>> owedBefore = Map.of();
     private long owedDue;
+    private List<?> introduced = List.of();
+    private long introductionDue;
     private long nanosInCalls;
     private String error;
 
-    Recovery(Instance instance, Resource resource, Callable<Link> connect) {
+    Recovery(Instance instance, Resource resource, Places places, Line line) {
         this.instance = instance;
         this.resource = resource;
-        this.connect = connect;
+        this.line = line;
+        coverage = new Coverage(places);
         settings = instance.settings();
         cluster = instance.cluster();
         owedDue = System.nanoTime() + settings.owedInterval().toNanos();
@@ -81,15 +90,22 @@ final class Recovery {
         String errorBefore = error;
         error = null;
         clusterId = instance.ids().clusterId();
+        boolean isSettling = resource.isSettling();
+        boolean wasPrimary = scan != null && scan.site().isPrimary();
         try {
             // What was owed before a scan began, and is not in it, is committed. The other order would prove nothing.
-            Set<String> owed = askForOwed();
-            boolean isComplete = scan();
-            if (owed != null && isComplete && !isStandby) {
-                confirmAbsent(owed);
+            Map<String, Set<String>> owed = askForOwed(isSettling);
+            boolean isComplete = scan(owed);
+            if (isComplete && !owed.isEmpty()) {
+                confirmAbsent(owed, isSettling);
             }
-            if (isComplete) {
+            if (isComplete && scan.site().isPrimary()) {
                 finishDue();
+            } else if (isComplete) {
+                leaveReplica(wasPrimary);
+            }
+            if (isSettling && isComplete && !owed.isEmpty()) {
+                settle();
             }
         } catch (IOException e) {
             clusterFailed(e);
@@ -108,70 +124,109 @@ final class Recovery {
                 Log.warn("the recovery of " + resource.name() + " has failed, and is retried: " + error);
             }
         }
-        return pause();
+        return isSettling ? SETTLING_INTERVAL : pause();
     }
 
-    void disconnect() {
-        if (link != null) {
-            link.destroy();
-            link = null;
+    void close() {
+        if (resource.isRemoved()) {
+            retire(resource.pooled().all());
         }
+        line.close();
     }
 
-    /** Null if it is not time for that, or the cluster does not answer: the scan takes place anyway. */
-    private Set<String> askForOwed() {
-        String name = resource.outsideName();
-        if (name == null
-                || System.nanoTime() - owedDue < 0
+    /** Empty if it is not time for that, or the cluster does not answer: the scan takes place anyway. */
+    private Map<String, Set<String>> askForOwed(boolean isUrgent) {
+        Map<String, Set<String>> owed = new HashMap<>();
+        if ((!isUrgent && System.nanoTime() - owedDue < 0)
                 || instance.ids().trouble().isPresent()) {
-            return null;
+            return owed;
         }
         try {
-            Set<String> owed = new HashSet<>(timed(() -> cluster.owed(name)));
+            for (String name : coverage.names()) {
+                owed.put(name, new HashSet<>(timed(() -> cluster.owed(name))));
+            }
             owedDue = System.nanoTime() + settings.owedInterval().toNanos();
             return owed;
         } catch (IOException e) {
             clusterFailed(e);
-            return null;
+            return Map.of();
         }
     }
 
     /** Lists the branches of this cluster and name, at any place. Returns whether it could. */
-    private boolean scan() {
-        Map<Key, List<Listed>> found = new LinkedHashMap<>();
+    private boolean scan(Map<String, Set<String>> owed) {
         try {
-            if (link == null) {
-                link = connect.call();
-                Log.quietly(
-                        () -> link.setNetworkTimeout(settings.commitTimeout().multipliedBy(2)));
-                resource.locate(link);
-                isStandby = true;
+            if (resource.takeHasMoved()) {
+                line.renew();
             }
-            // Before the list: a standby can be promoted between the two, but a primary must restart to become one.
-            isStandby = isStandby && link.isStandby();
+            line.open();
             for (BranchId branch = resource.nextUnprepared(); branch != null; branch = resource.nextUnprepared()) {
                 Xid xid = branch;
-                Log.quietly(() -> link.driver().rollback(xid));
+                Log.quietly(() -> line.run(link -> link.driver().rollback(xid)));
             }
-            Xid[] all = link.driver().recover(XAResource.TMSTARTRSCAN | XAResource.TMENDRSCAN);
-            for (Xid xid : all == null ? new Xid[0] : all) {
-                BranchId.of(xid).filter(this::isOurs).ifPresent(branch -> found.computeIfAbsent(
-                                new Key(branch.resource(), branch.transaction()), key -> new ArrayList<>())
-                        .add(new Listed(branch, xid)));
-            }
+            scan = line.scan(coverage.positions(owed));
         } catch (Exception e) {
             error = "cannot list the prepared branches: " + Log.describe(e);
             prepared = Map.of();
-            disconnect();
+            coverage.lostSight(clusterMillis());
+            line.disconnect();
             return false;
         }
+        coverage.scanned(scan, owed, clusterMillis());
+        hasSeenPrimary |= scan.site().isPrimary();
+        retire(resource.pooled().outdatedBy(scan));
+        Map<Key, List<Listed>> found = new LinkedHashMap<>();
+        scan.branches().keySet().stream().filter(this::isOurs).forEach(branch -> found.computeIfAbsent(
+                        new Key(branch.resource(), branch.transaction()), key -> new ArrayList<>())
+                .add(new Listed(branch, scan.branches().get(branch))));
         prepared = found;
         since.keySet().retainAll(found.keySet());
         stuck.keySet().retainAll(found.keySet());
         failedBefore.retainAll(found.keySet());
         found.keySet().forEach(key -> since.putIfAbsent(key, clock()));
-        resource.scanned();
+        resource.scanned(scan.site());
         return true;
+    }
+
+    private long clusterMillis() {
+        return Ids.millis(instance.ids().next());
+    }
+
+    private void retire(List<Runnable> connections) {
+        if (!connections.isEmpty()) {
+            line.inBackground(() -> connections.forEach(one -> Log.quietly(one::run)));
+        }
+    }
+
+    /** A branch that is finished at a replica stays prepared at the primary. A data source may also be meant for reads. */
+    private void leaveReplica(boolean wasPrimary) {
+        String own = resource.outsideName();
+        if (hasSeenPrimary
+                || prepared.keySet().stream().anyMatch(key -> key.resource().equals(own) && untilDue(key) <= 0)) {
+            error = scan.address() + " is a standby or read-only: its URL must lead to the primary";
+        }
+        if (wasPrimary) {
+            // A last look tells which commits its successor must have.
+            owedDue = System.nanoTime();
+            resource.worker().wake();
+        } else {
+            line.renew();
+        }
+    }
+
+    /** Other instances may go on preparing. So only the branches count that were there at the first look. */
+    private void settle() {
+        if (error != null) {
+            return;
+        }
+        if (unsettled == null) {
+            unsettled = new HashSet<>(prepared.keySet());
+        }
+        // One that its owner has finished may be owed. The next round clears that.
+        if (unsettled.isEmpty()) {
+            resource.settled();
+        }
+        unsettled.retainAll(prepared.keySet());
     }
 
     private boolean isOurs(BranchId branch) {
@@ -181,21 +236,24 @@ final class Recovery {
     /**
      * Confirms for instances that have died before they could. Living ones get until the next time to do it themselves.
      */
-    private void confirmAbsent(Set<String> owed) throws IOException {
-        String name = resource.outsideName();
-        List<String> absent = owed.stream()
-                .filter(id -> owedBefore.contains(id) && !prepared.containsKey(new Key(name, id)))
-                .toList();
+    private void confirmAbsent(Map<String, Set<String>> owed, boolean isUrgent) throws IOException {
+        Map<String, Set<String>> late = isUrgent ? owed : owedBefore;
         owedBefore = owed;
-        if (!absent.isEmpty() && isSameCluster()) {
-            confirm(name, absent, true, null);
+        for (String name : owed.keySet()) {
+            List<String> absent = owed.get(name).stream()
+                    .filter(late.getOrDefault(name, Set.of())::contains)
+                    .filter(id -> !prepared.containsKey(new Key(name, id)) && coverage.covers(name, id))
+                    .toList();
+            if (!absent.isEmpty() && isSameCluster()) {
+                confirm(name, absent, true, null);
+            }
         }
     }
 
     private void finishDue() throws IOException {
         Map<Key, String> verdicts = resolveDue();
         // The owner may have prepared more branches, or finished some, between the scan and the decision.
-        if (verdicts.isEmpty() || !isSameCluster() || !scan()) {
+        if (verdicts.isEmpty() || !isSameCluster() || !scan(Map.of()) || !scan.site().isPrimary()) {
             return;
         }
         verdicts.keySet().retainAll(prepared.keySet());
@@ -221,7 +279,8 @@ final class Recovery {
             }
         }
         for (var ids : committed.entrySet()) {
-            confirm(ids.getKey(), ids.getValue(), false, null);
+            // This server may be a copy. The cluster then remembers the commit for the branch at its origin.
+            confirm(ids.getKey(), ids.getValue(), !ids.getKey().equals(resource.outsideName()), null);
         }
     }
 
@@ -253,10 +312,10 @@ final class Recovery {
     private boolean evictOwners(Key key) {
         try {
             for (Listed one : prepared.get(key)) {
-                link.evict(one.branch().connection());
+                line.run(link -> link.evict(one.branch().connection()));
             }
             return true;
-        } catch (SQLException e) {
+        } catch (Exception e) {
             branchFailed(key, e);
             return false;
         }
@@ -271,11 +330,11 @@ final class Recovery {
         for (Listed one : prepared.get(key)) {
             try {
                 if (commits) {
-                    link.driver().commit(one.xid(), false);
+                    line.run(link -> link.driver().commit(one.xid(), false));
                 } else {
-                    link.driver().rollback(one.xid());
+                    line.run(link -> link.driver().rollback(one.xid()));
                 }
-            } catch (XAException | RuntimeException e) {
+            } catch (Exception e) {
                 String heuristic = heuristic(e);
                 if (heuristic == null) {
                     branchFailed(key, e);
@@ -287,7 +346,7 @@ final class Recovery {
                     how = heuristic;
                     continue;
                 }
-                Log.quietly(() -> link.driver().forget(one.xid()));
+                forget(one.xid());
             }
             Log.info("recovery has " + (commits ? "committed " : "rolled back ") + key.id() + " at " + key.resource());
             settings.tell(listener -> listener.recovered(resource.name(), outcome));
@@ -301,10 +360,14 @@ final class Recovery {
             Log.error(key.id() + " is " + (commits ? "committed" : "aborted") + ", but " + key.resource() + " reports: "
                     + how);
             settings.tell(listener -> listener.heuristic(resource.name(), key.id()));
-            against.forEach(xid -> Log.quietly(() -> link.driver().forget(xid)));
+            against.forEach(this::forget);
         }
         prepared.remove(key);
         return how == null;
+    }
+
+    private void forget(Xid xid) {
+        Log.quietly(() -> line.run(link -> link.driver().forget(xid)));
     }
 
     /**
@@ -320,9 +383,9 @@ final class Recovery {
         };
     }
 
-    /** Another instance may have been faster. So only a failure that repeats counts, and only at the own place. */
+    /** Another instance may have been faster. So only a failure that repeats counts, and only at own places. */
     private void branchFailed(Key key, Exception cause) {
-        if (!failedBefore.add(key) && key.resource().equals(resource.outsideName())) {
+        if (!failedBefore.add(key) && coverage.names().contains(key.resource())) {
             error = "cannot finish " + key.id() + ": " + Log.describe(cause);
         }
     }
@@ -331,8 +394,8 @@ final class Recovery {
         List<Map<String, String>> statements = prepared.get(key).stream()
                 .map(one -> Map.of(
                         "id", key.id(),
-                        "commit", link.statement("COMMIT", one.branch()),
-                        "rollback", link.statement("ROLLBACK", one.branch())))
+                        "commit", line.link().statement("COMMIT", one.branch()),
+                        "rollback", line.link().statement("ROLLBACK", one.branch())))
                 .toList();
         if (stuck.put(key, statements) == null) {
             Log.error(key.id() + " at " + key.resource() + " needs an operator, because "
@@ -367,8 +430,21 @@ final class Recovery {
                 .toList();
         timed(() -> {
             cluster.report(name, error, statements);
+            introduce(name);
             return null;
         });
+    }
+
+    private void introduce(String name) {
+        if (scan == null) {
+            return;
+        }
+        List<?> news = List.of(name, scan.identity());
+        if (!news.equals(introduced) || System.nanoTime() - introductionDue >= 0) {
+            introduced = news;
+            introductionDue = System.nanoTime() + INTRODUCTION_INTERVAL.toNanos();
+            cluster.introduce(name, Log.clean(scan.address()), scan.identity());
+        }
     }
 
     /** A silence is the cluster's error, not the resource's. After it, owners get their whole time again. */

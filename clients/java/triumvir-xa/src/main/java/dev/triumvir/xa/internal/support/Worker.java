@@ -57,6 +57,10 @@ public final class Worker {
         wake();
     }
 
+    public boolean isStopped() {
+        return isStopped;
+    }
+
     public void awaitEnd(long deadline) {
         await(ended, deadline);
     }
