@@ -201,9 +201,17 @@ public final class Triumvir implements AutoCloseable {
     }
 
     /**
-     * Sends the last confirmations, and stops recovery. Close the pools first. It waits at most for the commit timeout.
-     * Before that, it closes the {@link SagaWorkers} that still run.
+     * The first half of {@link #close}. Call it before the pools close. It closes the {@link SagaWorkers} that still
+     * run. From then on, a transaction that would have to prepare rolls back with a transient error.
+     *
+     * <p>It waits for the commits that are under way, and then finishes the branches that this instance has left
+     * prepared. Each of the two takes at most the commit timeout. The log names what is left.
      */
+    public void drain() {
+        coordinator.drain();
+    }
+
+    /** Drains, sends the last confirmations within the commit timeout, and stops recovery. Close the pools first. */
     @Override
     public void close() {
         coordinator.close();

@@ -217,7 +217,7 @@ class CommitRulesTest extends Scenario {
         }
     }
 
-    @KeptAndBroken(in = "Branch", replace = "Thread.currentThread().equals(owner)", with = "true")
+    @KeptAndBroken(in = "Branch", replace = "thread.equals(owner)", with = "true")
     void rule8AfterATimeoutNoStatementCommitsByItself(boolean kept) throws Exception {
         Session orders = connect(start(owner()), orders());
         MANAGER.begin();

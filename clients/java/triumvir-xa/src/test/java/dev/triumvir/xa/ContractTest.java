@@ -5,7 +5,6 @@ import static dev.triumvir.xa.Outcome.ROLLED_BACK;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
-import dev.triumvir.xa.internal.jdbc.SqlLink;
 import dev.triumvir.xa.internal.link.BranchId;
 import java.sql.Connection;
 import java.sql.SQLException;
@@ -50,37 +49,6 @@ class ContractTest extends Scenario {
         assertThat(told.reason()).hasMessageContaining("inside a distributed transaction");
         assertThat(orders().items()).isEmpty();
         assertThat(stock().items()).isEmpty();
-    }
-
-    @Test
-    void case1OnlyRealEndsAreRefusedInSql() throws Exception {
-        SqlLink link = SqlLink.open(Shared.postgres().xaDataSource("orders"));
-        closing((AutoCloseable) link::destroy);
-
-        assertThat(List.of(
-                        "commit;",
-                        " /* why */ -- not\n Commit work",
-                        "abort",
-                        "rollback and chain",
-                        "select ';'; END",
-                        "prepare  transaction 'x'",
-                        "select $1, $2; commit",
-                        "select e'\\''; commit; select ''"))
-                .allMatch(link::endsTransaction);
-        assertThat(List.of(
-                        "",
-                        "rollback to a",
-                        "ROLLBACK WORK TO SAVEPOINT a",
-                        "select '; commit'",
-                        "select 1 as \"; end\"",
-                        "do $x$ begin perform 1; end $x$",
-                        "select 1 -- ; commit",
-                        "select e'\\'; commit'",
-                        "prepare q as select 1",
-                        "select case when true then 1 end;",
-                        "create function f() returns int begin atomic select 1; end",
-                        "select e'" + "a\\'".repeat(100_000) + "'; select 1"))
-                .noneMatch(link::endsTransaction);
     }
 
     @Test

@@ -1,6 +1,9 @@
 package dev.triumvir.xa;
 
+import static dev.triumvir.xa.Outcome.COMMITTED;
+import static dev.triumvir.xa.Outcome.ROLLED_BACK;
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import dev.triumvir.junit.internal.Await;
 import dev.triumvir.servers.Derby;
@@ -16,7 +19,7 @@ import org.junit.jupiter.api.Test;
 
 class OtherDatabasesTest extends Scenario {
     @Test
-    void closingAConnectionToH2KeepsItsPreparedBranch() throws Exception {
+    void neitherAClosedConnectionNorSqlEndsABranchOfH2() throws Exception {
         var store = new Store("h2-" + number, Shared.create(closing(H2.start()), "stock"), "stock");
         Triumvir triumvir = start(owner());
         Faults faults = new Faults().fail("commit", XAException.XAER_RMFAIL);
@@ -29,6 +32,12 @@ class OtherDatabasesTest extends Scenario {
             return real.call();
         });
         put("closed by the pool", pooled, orders);
+        Session careless = connect(store, source);
+        Told told = transact(() -> {
+            careless.put("never committed");
+            assertThatThrownBy(() -> careless.execute("// why not\ncommit")).hasMessageContaining("distributed");
+        });
+        assertThat(told.outcome()).isEqualTo(Outcome.ROLLED_BACK);
 
         recover(survivor(), store);
 

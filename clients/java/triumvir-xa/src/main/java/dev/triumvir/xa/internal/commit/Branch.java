@@ -2,28 +2,61 @@ package dev.triumvir.xa.internal.commit;
 
 import dev.triumvir.xa.internal.link.BranchId;
 import dev.triumvir.xa.internal.support.Log;
+import dev.triumvir.xa.internal.support.Worker;
 import java.sql.SQLException;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Consumer;
 import javax.transaction.xa.XAException;
 import javax.transaction.xa.XAResource;
 
-/** The work of a transaction on one connection. */
+/** The work of a transaction on one connection. Of the threads that want to end it, the first one does. */
 final class Branch {
     final Member member;
     final BranchId id;
 
     private final Thread owner = Thread.currentThread();
+    private final Timers timers;
     private final XAResource driver;
-    private boolean isEnded;
-    private boolean mayBePrepared;
+    private final AtomicBoolean isClaimed = new AtomicBoolean();
+    private final CountDownLatch over = new CountDownLatch(1);
+    /** Whether the committing thread is in a call of the driver, before the decision. */
+    private volatile boolean isInUse;
+
+    private volatile boolean isEnded;
+    private volatile boolean mayBePrepared;
 
     Branch(Member member, BranchId id) {
         this.member = member;
         this.id = id;
+        timers = member.coordinator.timers;
         driver = member.link.driver();
     }
 
     String name() {
         return member.resource.name();
+    }
+
+    boolean belongsTo(Thread thread) {
+        return thread.equals(owner);
+    }
+
+    /** Whether a prepare was sent, and no commit or rollback has succeeded since. */
+    boolean mayBePrepared() {
+        return mayBePrepared;
+    }
+
+    /** Runs a step before the decision. Either this sees the timer's claim, or the timer sees this use. */
+    void use(Log.Step step) throws Exception {
+        isInUse = true;
+        try {
+            if (isClaimed.get()) {
+                throw new XAException(XAException.XA_RBTIMEOUT);
+            }
+            step.run();
+        } finally {
+            isInUse = false;
+        }
     }
 
     void checkIntact() throws SQLException {
@@ -42,7 +75,8 @@ final class Branch {
     boolean endAndPrepare() throws XAException {
         end();
         mayBePrepared = true;
-        return member.link.prepare(id);
+        mayBePrepared = member.link.prepare(id);
+        return mayBePrepared;
     }
 
     void commitInOnePhase() throws XAException {
@@ -56,16 +90,41 @@ final class Branch {
         }
     }
 
-    /** Returns false if the branch is left to recovery. So is one with a heuristic outcome: scans list it. */
-    boolean commit() {
+    /** Ends the branch in this way, unless another thread has begun to end it. */
+    void finish(Consumer<Branch> how) {
+        if (!isClaimed.getAndSet(true)) {
+            try {
+                how.accept(this);
+            } catch (RuntimeException | Error e) {
+                Log.warn("closing " + member + ", because its driver has failed: " + Log.describe(e));
+                member.destroy();
+            } finally {
+                over.countDown();
+            }
+        }
+    }
+
+    void awaitEnd(long deadline) {
+        Worker.await(over, deadline);
+    }
+
+    /** Leaves the branch to the server and to recovery. It does not block. */
+    void closeUnlessOver() {
+        if (over.getCount() > 0 && member.condemn()) {
+            Log.warn("closing " + member + ", because it does not answer at the end of " + id.transaction());
+            timers.spawn(member::destroy);
+        }
+    }
+
+    /** After a failure, the branch is left to recovery. So is one with a heuristic outcome: scans list it. */
+    void commit() {
         try {
             driver.commit(id, false);
-            return true;
+            mayBePrepared = false;
         } catch (XAException | RuntimeException e) {
             Log.warn(id.transaction() + " is committed, but its branch at " + name() + " is left to recovery: "
                     + Log.describe(e));
             abandon();
-            return false;
         }
     }
 
@@ -75,6 +134,7 @@ final class Branch {
         }
         try {
             driver.rollback(id);
+            mayBePrepared = false;
         } catch (XAException | RuntimeException e) {
             Log.info("closing " + member + ", because the rollback of " + id.transaction() + " has failed: "
                     + Log.describe(e));
@@ -85,18 +145,30 @@ final class Branch {
         }
     }
 
+    /** Rolls back at a timeout during the prepares. */
+    void expire() {
+        if (isInUse) {
+            cancel();
+        } else {
+            rollback();
+        }
+    }
+
     /**
-     * Rolls back a branch whose commit has not begun. Another thread than its owner comes for the timeout. The owner
-     * may still be working, and after a rollback its next statement would commit by itself.
+     * Rolls back while another thread may be working on the connection. After a plain rollback, its next statement
+     * would commit by itself.
      */
     void cancel() {
-        if (Thread.currentThread().equals(owner)) {
-            rollback();
-            return;
-        }
         Log.warn("closing " + member + ", because " + id.transaction()
                 + " has timed out, or was rolled back by another thread");
-        Log.quietly(member.link::cancel);
+        member.condemn();
+        // Drivers cancel through a new connection, which can hang while the old one works.
+        var cancelled = new CountDownLatch(1);
+        timers.spawn(() -> {
+            Log.quietly(member.link::cancel);
+            cancelled.countDown();
+        });
+        Worker.await(cancelled, System.nanoTime() + Ending.PATIENCE.toNanos());
         member.destroy();
         if (member.link.isBroker()) {
             // Artemis keeps the branch of a closed connection, and its messages, until its own timeout.

@@ -16,6 +16,8 @@ import dev.triumvir.xa.internal.recovery.Instance;
 import dev.triumvir.xa.internal.recovery.Resource;
 import dev.triumvir.xa.internal.support.Log;
 import dev.triumvir.xa.internal.support.Settings;
+import dev.triumvir.xa.internal.support.Worker;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
@@ -31,12 +33,14 @@ import javax.transaction.xa.Xid;
 /** The state of one {@link Triumvir}: its resources, its transactions and its threads. */
 public final class Coordinator {
     private static final Pattern NAME = Pattern.compile("[A-Za-z0-9][\\w.-]{0,31}");
+    private static final long DRAIN_POLL_MILLIS = 10;
 
     public final Settings settings;
     public final Cluster cluster;
     public final Ids ids;
     final Confirmations confirmations;
     public final SagaCalls sagaCalls;
+    final Timers timers = new Timers();
     /** Those that are not closed. */
     public final Set<SagaWorkers> sagaWorkers = ConcurrentHashMap.newKeySet();
     /** The ids of the transactions that a thread is committing. This instance's recovery leaves them alone. */
@@ -48,6 +52,7 @@ public final class Coordinator {
     private final Map<String, Transaction> open = new ConcurrentHashMap<>();
 
     private final List<Resource> resources = new CopyOnWriteArrayList<>();
+    private volatile boolean isDraining;
     private volatile boolean isClosed;
 
     public Coordinator(Settings settings, Replicas replicas) {
@@ -128,6 +133,7 @@ public final class Coordinator {
                 find(outer).ifPresent(other -> other.doom("two threads have begun the transaction at once"));
                 throw Failures.refusal(XAException.XAER_PROTO, "two threads have begun the transaction at once", false);
             }
+            first.startTimer();
         } else {
             throw Failures.refusal(
                     XAException.XA_RBTIMEOUT, "the transaction has ended, perhaps by its timeout", false);
@@ -155,9 +161,39 @@ public final class Coordinator {
                 resources.stream().map(Resource::status).toList());
     }
 
-    public synchronized void close() {
+    boolean isDraining() {
+        return isDraining;
+    }
+
+    /** A commit enters {@link #committing} before it asks {@link #isDraining}, so it is either refused or awaited. */
+    public synchronized void drain() {
+        if (isClosed) {
+            return;
+        }
         sagaWorkers.forEach(SagaWorkers::stop);
         sagaWorkers.forEach(SagaWorkers::close);
+        isDraining = true;
+        Set<String> underWay = new HashSet<>(committing);
+        long deadline = System.nanoTime() + settings.commitTimeout().toNanos();
+        while (!underWay.isEmpty() && System.nanoTime() - deadline < 0) {
+            Worker.sleep(DRAIN_POLL_MILLIS);
+            underWay.retainAll(committing);
+        }
+        if (!underWay.isEmpty()) {
+            Log.warn("these commits have not ended, and are left to recovery: " + underWay);
+        }
+        resources.forEach(resource -> resource.leftovers.hurry());
+        long last = System.nanoTime() + settings.commitTimeout().toNanos();
+        for (Resource resource : resources) {
+            Set<String> left = resource.leftovers.await(cluster.silence().isPresent() ? System.nanoTime() : last);
+            if (!left.isEmpty()) {
+                Log.warn("branches of these transactions may stay prepared at " + resource.name() + ": " + left);
+            }
+        }
+    }
+
+    public synchronized void close() {
+        drain();
         isClosed = true;
         cluster.beginToClose();
         long deadline = System.nanoTime() + settings.commitTimeout().toNanos();
@@ -167,6 +203,7 @@ public final class Coordinator {
         confirmations.worker().awaitEnd(deadline);
         resources.forEach(resource -> resource.worker().awaitEnd(deadline));
         ids.worker().awaitEnd(deadline);
+        timers.close();
         cluster.close();
     }
 }

@@ -59,13 +59,20 @@ public abstract class Front implements XAResource {
 
     @Override
     public final void commit(Xid outer, boolean onePhase) throws XAException {
-        coordinator
-                .remove(outer)
-                .orElseThrow(() -> new XAException(XAException.XAER_NOTA))
-                .commit();
+        try {
+            coordinator
+                    .remove(outer)
+                    .orElseThrow(() -> new XAException(XAException.XAER_NOTA))
+                    .commit();
+        } catch (XAException e) {
+            if (e.errorCode != XAException.XA_RBROLLBACK) {
+                Synchronizations.tellUnknown(outer);
+            }
+            throw e;
+        }
     }
 
-    /** Once the commit has begun, the transaction is not found, so a timeout does nothing. */
+    /** Once the commit has begun, the transaction is not found, and only its own timer can end it. */
     @Override
     public final void rollback(Xid outer) {
         coordinator.remove(outer).ifPresent(Transaction::rollback);

@@ -6,6 +6,8 @@ import dev.triumvir.xa.internal.link.Failures;
 import dev.triumvir.xa.internal.link.Link;
 import dev.triumvir.xa.internal.recovery.Resource;
 import dev.triumvir.xa.internal.support.Log;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
 import javax.transaction.xa.XAException;
@@ -19,6 +21,9 @@ public final class Member extends Front {
     private final AtomicBoolean isDestroyed = new AtomicBoolean();
     private final AtomicReference<Transaction> transaction = new AtomicReference<>();
     private volatile boolean isRetired;
+    private final AtomicBoolean isCondemned = new AtomicBoolean();
+    /** What waits for the end of the commit. */
+    private final List<Log.Step> deferred = new ArrayList<>();
     /** What the driver was told last. Artemis asks its broker each time. */
     private volatile int driverTimeoutSeconds;
 
@@ -40,6 +45,9 @@ public final class Member extends Front {
     public void join(Transaction joined, int flags) throws XAException {
         if (transaction.get() == joined) {
             return;
+        }
+        if (isCondemned()) {
+            throw Failures.refusal(XAException.XAER_RMFAIL, this + " is closed", true);
         }
         if (link.isBroker()) {
             String trouble = coordinator.ids.trouble().orElse(null);
@@ -65,6 +73,7 @@ public final class Member extends Front {
                 Log.quietly(() -> link.setTransactionTimeout(joined.timeoutSeconds));
             }
             link.driver().start(branch.id, TMNOFLAGS);
+            link.started(branch.id);
         } catch (XAException | RuntimeException e) {
             // An application that overlooks the failure must not work outside the transaction.
             destroy();
@@ -79,9 +88,18 @@ public final class Member extends Front {
 
     /** The branch has ended, or is left to recovery. */
     public void release() {
-        if (transaction.getAndSet(null) != null) {
-            resource.leave();
+        if (!isCondemned()) {
+            Log.quietly(link::released);
         }
+        List<Log.Step> due;
+        synchronized (deferred) {
+            if (transaction.getAndSet(null) != null) {
+                resource.leave();
+            }
+            due = List.copyOf(deferred);
+            deferred.clear();
+        }
+        due.forEach(Log::quietly);
         if (isRetired) {
             destroy();
         }
@@ -95,8 +113,29 @@ public final class Member extends Front {
         }
     }
 
+    /**
+     * If a commit is using the connection, it runs the step afterwards, and returns true. A pool that shuts down does
+     * not wait for commits, and would leave the branch prepared.
+     */
+    public boolean defer(Log.Step close) {
+        synchronized (deferred) {
+            Transaction current = transaction.get();
+            return current != null && current.isCommitting() && !isCondemned() && deferred.add(close);
+        }
+    }
+
+    /** From now on, the connection counts as closed. Returns false if it did before. */
+    boolean condemn() {
+        return !isCondemned.getAndSet(true);
+    }
+
+    public boolean isCondemned() {
+        return isCondemned.get();
+    }
+
     /** Nobody uses this connection again. */
     public void destroy() {
+        condemn();
         if (!isDestroyed.getAndSet(true)) {
             // Narayana interrupts a slow timeout, and some drivers would then stop closing.
             boolean wasInterrupted = Thread.interrupted();

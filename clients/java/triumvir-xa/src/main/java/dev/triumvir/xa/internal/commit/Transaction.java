@@ -10,22 +10,27 @@ import dev.triumvir.xa.internal.link.Failures;
 import dev.triumvir.xa.internal.support.Log;
 import dev.triumvir.xa.internal.support.Settings;
 import java.time.Duration;
-import java.util.ArrayList;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
+import java.util.function.Predicate;
 import javax.transaction.xa.XAException;
 
-/** The branches and parts of one transaction, and its commit. After {@link #seal}, only one thread touches them. */
+/** The branches and parts of one transaction, and its commit. After {@link #seal}, none is added. */
 public final class Transaction {
+    private static final String TIMED_OUT = "the transaction has timed out";
+
     final int timeoutSeconds;
 
     private final Coordinator coordinator;
     private final Settings settings;
     private final String cluster;
-    private final List<Branch> branches = new ArrayList<>();
+    private final List<Branch> branches = new CopyOnWriteArrayList<>();
     private final Parts parts = new Parts();
     /** A step replaces it, before the first branch. */
     private volatile String id;
@@ -44,6 +49,12 @@ public final class Transaction {
     /** The field {@code step} of the commit request. Null until the step's code has returned. */
     private Map<String, Object> step;
 
+    /** Null without a timeout, and from the moment when it is too late for one. */
+    private Future<?> timer;
+
+    private long deadline;
+    private volatile boolean isExpired;
+    private volatile boolean isCommitting;
     private boolean isTwoPhase;
     private volatile boolean isCommitted;
     private volatile String mistake;
@@ -92,6 +103,10 @@ public final class Transaction {
 
     public boolean isCommitted() {
         return isCommitted;
+    }
+
+    boolean isCommitting() {
+        return isCommitting;
     }
 
     /** Returns the id for the request. */
@@ -144,13 +159,67 @@ public final class Transaction {
         return List.copyOf(branches);
     }
 
+    /** Narayana's own timer can hang at a pool or at another transaction, and does nothing during the prepares. */
+    synchronized void startTimer() {
+        if (timeoutSeconds > 0 && !isSealed) {
+            deadline = System.nanoTime() + TimeUnit.SECONDS.toNanos(timeoutSeconds);
+            timer = coordinator.timers.at(deadline, this::expire);
+        }
+    }
+
+    /** Returns false if it has run out. */
+    private synchronized boolean stopTimer() {
+        if (timer != null) {
+            timer.cancel(false);
+            timer = null;
+        }
+        return !isExpired;
+    }
+
+    private synchronized void expire() {
+        if (timer == null) {
+            return;
+        }
+        if (System.nanoTime() - deadline < 0) {
+            timer = coordinator.timers.at(deadline, this::expire);
+            return;
+        }
+        isExpired = true;
+        new Ending(coordinator, seal(), isCommitting ? Branch::expire : Branch::cancel).begin();
+    }
+
+    /** A commit that begins just before the timeout still gets a moment. */
+    private synchronized void beginCommit() {
+        isCommitting = true;
+        long soonest = System.nanoTime() + Ending.PATIENCE.toNanos();
+        deadline = deadline - soonest < 0 ? soonest : deadline;
+    }
+
+    /** Another thread than a branch's owner comes for the timeout, while the owner may still be working. */
     public void rollback() {
-        complete(Outcome.ROLLED_BACK, () -> branches.forEach(Branch::cancel));
+        stopTimer();
+        Thread caller = Thread.currentThread();
+        complete(Outcome.ROLLED_BACK, () -> {
+            Predicate<Branch> isOwn = branch -> branch.belongsTo(caller);
+            var ending = new Ending(coordinator, branches, branch -> {
+                if (isOwn.test(branch)) {
+                    branch.rollback();
+                } else {
+                    branch.cancel();
+                }
+            });
+            if (branches.stream().allMatch(isOwn)) {
+                ending.inTurn();
+            } else {
+                ending.atOnce();
+            }
+        });
     }
 
     /** Narayana takes only XA_RB* for a rollback, and XAER_RMFAIL for an unknown outcome. */
     public void commit() throws XAException {
         coordinator.committing.add(id);
+        beginCommit();
         try {
             complete(Outcome.COMMITTED, this::runProtocol);
         } catch (TriumvirException e) {
@@ -178,9 +247,11 @@ public final class Transaction {
             throw new TriumvirException(
                     "the outcome is unknown: " + Log.describe(e), isTwoPhase ? id : null, outcome, false, e);
         } finally {
+            stopTimer();
             if (outcome == Outcome.UNKNOWN) {
-                branches.forEach(Branch::abandon);
+                new Ending(coordinator, branches, Branch::abandon).inTurn();
             }
+            all.stream().filter(Branch::mayBePrepared).forEach(branch -> branch.member.resource.leftovers.add(id));
             all.forEach(branch -> branch.member.release());
             isCommitted = outcome == Outcome.COMMITTED;
             // A step's worker sends the abort itself: this one could overtake a refusal.
@@ -220,12 +291,13 @@ public final class Transaction {
 
     /** The cluster knows nothing of this transaction, so its errors have no id to ask for. */
     private void commitInOnePhase(Branch branch) {
+        passPointOfNoReturn();
         attempt("commit", branch, branch::end);
         try {
             branch.commitInOnePhase();
         } catch (XAException | RuntimeException e) {
             String reason = "the commit at " + branch.name() + " has failed";
-            if (Failures.isRollback(e)) {
+            if (Failures.isRollback(e) || branch.member.link.provesRollback(e)) {
                 branch.abandon();
                 throw new TriumvirException(
                         reason + ": " + Log.describe(e), null, Outcome.ROLLED_BACK, Failures.isTransient(e), e);
@@ -240,11 +312,18 @@ public final class Transaction {
     }
 
     private void prepare(Branch branch) {
+        if (!isTwoPhase && coordinator.isDraining()) {
+            throw rollBack("this instance is shutting down, and prepares nothing more", true, null);
+        }
         awaitCluster();
         if (!branch.member.resource.awaitFirstScan()) {
             String error = branch.member.resource.status().error().orElse("");
             throw rollBack(
                     "nothing is prepared at " + branch.name() + " until recovery has scanned it: " + error, true, null);
+        }
+        Optional<String> unfit = branch.member.resource.fitness.refuse();
+        if (unfit.isPresent()) {
+            throw rollBack("nothing is prepared at " + branch.name() + ", because " + unfit.get(), false, null);
         }
         isTwoPhase = true;
         attempt("prepare", branch, () -> {
@@ -273,15 +352,26 @@ public final class Transaction {
     /** Runs a step before the decision, and rolls back if it fails. */
     private void attempt(String verb, Branch branch, Log.Step step) {
         try {
-            step.run();
+            branch.use(step);
         } catch (Exception e) {
+            if (isExpired) {
+                throw rollBack(TIMED_OUT + ", at " + branch.name(), true, e);
+            }
             throw rollBack(
                     "cannot " + verb + " at " + branch.name() + ": " + Log.describe(e), Failures.isTransient(e), e);
         }
     }
 
+    /** From now on, no timeout rolls back. */
+    private void passPointOfNoReturn() {
+        if (!stopTimer()) {
+            throw rollBack(TIMED_OUT, true, null);
+        }
+    }
+
     private void decide() {
         awaitCluster();
+        passPointOfNoReturn();
         isTwoPhase = true;
         Set<String> resources = new LinkedHashSet<>();
         branches.forEach(branch -> resources.add(branch.id.resource()));
@@ -294,8 +384,9 @@ public final class Transaction {
         if (decision.outcome() != Outcome.COMMITTED) {
             throw rollBack(decision.reason(), decision.isTransient(), null);
         }
+        new Ending(coordinator, branches, Branch::commit).inTurn();
         for (Branch branch : branches) {
-            if (!branch.commit()) {
+            if (branch.mayBePrepared()) {
                 resources.remove(branch.id.resource());
             }
         }
@@ -308,7 +399,8 @@ public final class Transaction {
 
     /** Allowed only while no commit request can have been applied, or after the cluster has answered aborted. */
     private TriumvirException rollBack(String reason, boolean isTransient, Exception cause) {
-        branches.forEach(Branch::rollback);
+        stopTimer();
+        new Ending(coordinator, branches, Branch::rollback).inTurn();
         return new TriumvirException("rolled back: " + reason, id, Outcome.ROLLED_BACK, isTransient, cause);
     }
 }

@@ -6,6 +6,7 @@ import java.sql.Connection;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
+import java.util.Optional;
 import javax.sql.XAConnection;
 
 /**
@@ -61,6 +62,11 @@ final class MariaDbLink extends SqlLink {
         if (cancel != null) {
             cancel.run();
         }
+    }
+
+    @Override
+    public Optional<String> inspect() throws SQLException {
+        return ServerSettings.ofMariaDb(handle);
     }
 
     /** KILL says whether the connection is in the process list, also if that does not show it to this user. */

@@ -1,25 +1,19 @@
 package dev.triumvir.xa.internal.jdbc;
 
 import dev.triumvir.xa.internal.link.BranchId;
+import dev.triumvir.xa.internal.link.Failures;
 import java.sql.Connection;
 import java.sql.SQLException;
-import java.sql.Statement;
 import java.util.Base64;
-import java.util.regex.Pattern;
+import java.util.Optional;
 import javax.sql.XAConnection;
 import javax.transaction.xa.XAException;
 
 /** A connection to PostgreSQL. */
 final class PostgresLink extends SqlLink {
     private static final String CONNECTION = "org.postgresql.core.BaseConnection";
-    private static final String COMMENT = "--[^\\n]*+|/\\*.*?\\*/";
-    private static final Pattern QUOTED = Pattern.compile("(?is)" + COMMENT
-            + "|\\be'(?:[^'\\\\]++|\\\\.|'')*+'|'[^']*+'|\"[^\"]*+\"|(\\$(?:[a-z_]\\w*+)?\\$).*?\\1"
-            + "|\\bbegin\\s++atomic\\b.*?;\\s*+end\\b");
-    private static final Pattern END = Pattern.compile("(?is)(?:\\s++|" + COMMENT + ")*+"
-            + "(?:commit|end|abort|prepare\\s++transaction|rollback(?!\\s++(?:work\\s++|transaction\\s++)?to\\b))\\b");
+    private static final int ALIVE_SECONDS = 5;
 
-    private final Call state = driverMethod(CONNECTION, "getTransactionState");
     private final Call cancel = driverMethod(CONNECTION, "cancelQuery");
 
     PostgresLink(XAConnection xa, Connection handle) throws SQLException {
@@ -33,21 +27,26 @@ final class PostgresLink extends SqlLink {
         }
     }
 
-    /** After a failed statement, PREPARE TRANSACTION and COMMIT roll back, and report no error. */
     @Override
-    public void checkIntact() throws SQLException {
-        if (state == null) {
-            try (Statement statement = handle.createStatement()) {
-                statement.execute("select 1");
-            }
-            return;
-        }
+    Guard newGuard() throws SQLException {
+        return new PostgresGuard(this);
+    }
+
+    @Override
+    public Optional<String> inspect() throws SQLException {
+        return ServerSettings.ofPostgres(handle);
+    }
+
+    /**
+     * A session survives only an error from before its commit record, such as that of a deferred trigger. A proxy may
+     * outlive the session, and reports that with a state of these classes.
+     */
+    @Override
+    public boolean provesRollback(Exception error) {
         try {
-            if (state.run().toString().equals("FAILED")) {
-                throw new SQLException("a statement has failed, and the application has caught the error", "25P02");
-            }
-        } catch (ReflectiveOperationException e) {
-            throw new SQLException("cannot read the state of the transaction", e);
+            return Failures.sqlState(error).matches("(?!08|XX|40003)\\w{5}") && handle.isValid(ALIVE_SECONDS);
+        } catch (SQLException e) {
+            return false;
         }
     }
 
@@ -56,19 +55,6 @@ final class PostgresLink extends SqlLink {
     public boolean prepare(BranchId branch) throws XAException {
         driver().prepare(branch);
         return true;
-    }
-
-    @Override
-    public boolean endsTransaction(String sql) {
-        if (sql.indexOf(';') < 0) {
-            return END.matcher(sql).lookingAt();
-        }
-        for (String statement : QUOTED.matcher(sql).replaceAll(" ").split(";", -1)) {
-            if (END.matcher(statement).lookingAt()) {
-                return true;
-            }
-        }
-        return false;
     }
 
     @Override

@@ -1,5 +1,6 @@
 package dev.triumvir.xa.internal.jdbc;
 
+import dev.triumvir.xa.internal.link.BranchId;
 import dev.triumvir.xa.internal.link.Link;
 import dev.triumvir.xa.internal.link.ServerInfo;
 import dev.triumvir.xa.internal.link.Site;
@@ -9,6 +10,7 @@ import java.sql.Connection;
 import java.sql.DatabaseMetaData;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.Optional;
 import javax.sql.XAConnection;
 import javax.sql.XADataSource;
 import javax.transaction.xa.XAResource;
@@ -18,6 +20,8 @@ public class SqlLink implements Link {
     public final XAConnection xa;
     /** The only handle that is taken: with a second one, the drivers of PostgreSQL and H2 roll back the branch. */
     public final Connection handle;
+
+    private Guard guard;
 
     private final XAResource driver;
     private final ServerInfo info;
@@ -37,7 +41,7 @@ public class SqlLink implements Link {
             Connection handle = xa.getConnection();
             DatabaseMetaData server = handle.getMetaData();
             String product = server.getDatabaseProductName();
-            return switch (product) {
+            SqlLink link = switch (product) {
                 case "PostgreSQL" -> new PostgresLink(xa, handle);
                 case "MariaDB", "MySQL" ->
                     new MariaDbLink(xa, handle, (product + server.getDatabaseProductVersion()).contains("MariaDB"));
@@ -50,6 +54,16 @@ public class SqlLink implements Link {
                     };
                 case "H2" ->
                     new SqlLink(xa, handle) {
+                        @Override
+                        Guard newGuard() {
+                            return new H2Guard();
+                        }
+
+                        @Override
+                        public Optional<String> inspect() throws SQLException {
+                            return ServerSettings.ofH2(handle);
+                        }
+
                         /** H2's close rolls back a prepared branch, unless the session has ended before. */
                         @Override
                         public void destroy() {
@@ -60,6 +74,8 @@ public class SqlLink implements Link {
                     };
                 default -> new SqlLink(xa, handle);
             };
+            link.guard = link.newGuard();
+            return link;
         } catch (SQLException | RuntimeException e) {
             Log.quietly(xa::close);
             throw e;
@@ -95,6 +111,29 @@ public class SqlLink implements Link {
     @Override
     public void setNetworkTimeout(Duration timeout) throws SQLException {
         handle.setNetworkTimeout(Runnable::run, (int) Math.min(Integer.MAX_VALUE, timeout.toMillis()));
+    }
+
+    Guard newGuard() throws SQLException {
+        return new Guard();
+    }
+
+    final Guard guard() {
+        return guard;
+    }
+
+    @Override
+    public final void started(BranchId branch) {
+        guard.started(branch);
+    }
+
+    @Override
+    public final void checkIntact() throws SQLException {
+        guard.finish();
+    }
+
+    @Override
+    public final void released() throws SQLException {
+        guard.released();
     }
 
     /**

@@ -2,15 +2,10 @@ package dev.triumvir.xa.internal.jdbc;
 
 import dev.triumvir.xa.internal.commit.Coordinator;
 import dev.triumvir.xa.internal.commit.Member;
-import dev.triumvir.xa.internal.commit.Transaction;
 import dev.triumvir.xa.internal.recovery.Resource;
 import dev.triumvir.xa.internal.support.Log;
-import dev.triumvir.xa.internal.support.Proxies;
-import java.lang.reflect.InvocationHandler;
-import java.lang.reflect.Method;
 import java.sql.Connection;
 import java.sql.SQLException;
-import java.sql.Statement;
 import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;
 import javax.sql.ConnectionEvent;
@@ -29,7 +24,6 @@ final class WrappedConnection implements XAConnection {
     private WrappedConnection(Coordinator coordinator, Resource resource, SqlLink link) {
         this.link = link;
         member = new Member(coordinator, resource, link, () -> {
-            isClosed = true;
             resource.pooled().remove(link);
             link.destroy();
             failed(closedError());
@@ -59,23 +53,22 @@ final class WrappedConnection implements XAConnection {
 
     @Override
     public Connection getConnection() throws SQLException {
-        if (isClosed) {
+        if (isClosed()) {
             throw closedError();
         }
-        return (Connection) Proxies.of(member.toString(), new Handle(), Connection.class);
+        return new Handle(this, member, link).connection;
     }
 
     @Override
     public void close() throws SQLException {
-        if (isClosed) {
+        if (isClosed()) {
             return;
         }
         isClosed = true;
         member.resource.pooled().remove(link);
         if (member.transaction() == null) {
             link.xa.close();
-        } else {
-            // A pool that shuts down does not wait for a commit, and the branch may be prepared.
+        } else if (!member.defer(link::destroy)) {
             link.destroy();
         }
     }
@@ -105,89 +98,24 @@ final class WrappedConnection implements XAConnection {
                 listener -> Log.quietly(() -> listener.connectionErrorOccurred(new ConnectionEvent(this, error))));
     }
 
-    private SQLException closedError() {
+    SQLException closedError() {
         return new SQLException(
                 member + " is closed, perhaps because its transaction has timed out or failed", "08003");
     }
 
-    /** The transaction rolls back, also if the application catches this error. */
-    private void refuseInBranch(String what) throws SQLException {
-        Transaction transaction = member.transaction();
-        if (transaction != null) {
-            String mistake =
-                    what + " on " + member + " inside a distributed transaction: only the transaction manager ends it";
-            transaction.doom(mistake);
-            throw new SQLException(mistake, "2D000");
-        }
+    boolean isClosed() {
+        return isClosed || member.isCondemned();
     }
 
-    private void checkSql(Object[] arguments) throws SQLException {
-        if (member.transaction() != null
-                && arguments != null
-                && arguments[0] instanceof String sql
-                && link.endsTransaction(sql)) {
-            refuseInBranch("COMMIT or ROLLBACK");
-        }
-    }
-
-    /** What the application works with. */
-    private final class Handle implements InvocationHandler {
-        private volatile boolean isReturned;
-
-        @Override
-        public Object invoke(Object self, Method method, Object[] arguments) throws Throwable {
-            String name = method.getName();
-            if (name.equals("close")) {
-                giveBack();
-                return null;
+    /** The application has closed a handle. */
+    void returned() throws SQLException {
+        try {
+            // The next branch must not commit local work that was left open.
+            if (member.transaction() == null && !link.handle.isClosed() && !link.handle.getAutoCommit()) {
+                link.handle.rollback();
             }
-            if (isClosed || isReturned) {
-                return switch (name) {
-                    case "isClosed" -> true;
-                    case "isValid" -> false;
-                    case "abort" -> null;
-                    default -> throw closedError();
-                };
-            }
-            if (name.equals("commit")
-                    || (name.equals("rollback") && arguments == null)
-                    || (name.equals("setAutoCommit") && (Boolean) arguments[0])) {
-                refuseInBranch(name + "()");
-            } else if (name.startsWith("prepare")) {
-                checkSql(arguments);
-            }
-            Object result = Proxies.forward(link.handle, method, arguments);
-            return name.equals("createStatement") ? guard((Statement) result, self) : result;
-        }
-
-        private Object guard(Statement statement, Object connection) {
-            return Proxies.of(
-                    "a statement of " + member,
-                    (self, method, arguments) -> {
-                        String name = method.getName();
-                        if (name.startsWith("execute") || name.equals("addBatch")) {
-                            checkSql(arguments);
-                        }
-                        return name.equals("getConnection")
-                                ? connection
-                                : Proxies.forward(statement, method, arguments);
-                    },
-                    Statement.class);
-        }
-
-        private void giveBack() throws SQLException {
-            if (isClosed || isReturned) {
-                return;
-            }
-            isReturned = true;
-            try {
-                // The next branch must not commit local work that was left open.
-                if (member.transaction() == null && !link.handle.isClosed() && !link.handle.getAutoCommit()) {
-                    link.handle.rollback();
-                }
-            } finally {
-                listeners.forEach(listener -> listener.connectionClosed(new ConnectionEvent(WrappedConnection.this)));
-            }
+        } finally {
+            listeners.forEach(listener -> listener.connectionClosed(new ConnectionEvent(this)));
         }
     }
 }

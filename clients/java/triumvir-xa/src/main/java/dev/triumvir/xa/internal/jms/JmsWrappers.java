@@ -3,6 +3,7 @@ package dev.triumvir.xa.internal.jms;
 import dev.triumvir.xa.internal.commit.Coordinator;
 import dev.triumvir.xa.internal.commit.Member;
 import dev.triumvir.xa.internal.recovery.Resource;
+import dev.triumvir.xa.internal.support.Log;
 import dev.triumvir.xa.internal.support.Proxies;
 import jakarta.jms.ConnectionFactory;
 import jakarta.jms.QueueConnection;
@@ -11,6 +12,7 @@ import jakarta.jms.QueueSession;
 import jakarta.jms.TopicConnection;
 import jakarta.jms.TopicConnectionFactory;
 import jakarta.jms.TopicSession;
+import jakarta.jms.TransactionInProgressException;
 import jakarta.jms.XAConnection;
 import jakarta.jms.XAConnectionFactory;
 import jakarta.jms.XAJMSContext;
@@ -22,6 +24,8 @@ import jakarta.jms.XATopicConnection;
 import jakarta.jms.XATopicConnectionFactory;
 import jakarta.jms.XATopicSession;
 import java.util.List;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import javax.transaction.xa.XAResource;
 
 /** Makes the wrappers of one connection factory, and of its connections, sessions and contexts. */
@@ -57,14 +61,29 @@ public final class JmsWrappers {
     }
 
     public XAConnectionFactory wrap(XAConnectionFactory factory) {
-        return (XAConnectionFactory) wrapper(factory, null);
+        return (XAConnectionFactory) wrapper(factory, null, Set.of());
     }
 
     /** Wraps a factory, a connection, a context, or a session of the connection {@code parent}. */
-    private Object wrapper(Object target, Object parent) {
+    private Object wrapper(Object target, Object parent, Set<Member> ofParent) {
         Member member = target instanceof XASession session
                 ? member(session.getXAResource(), (AutoCloseable) parent)
                 : target instanceof XAJMSContext context ? member(context.getXAResource(), context) : null;
+        // Those whose commits a close must not cut short. Sessions and contexts also count for their connection.
+        Set<Member> members = ConcurrentHashMap.newKeySet();
+        boolean hasConnection = member != null && !(parent instanceof XAConnectionFactory);
+        if (member != null) {
+            members.add(member);
+        }
+        if (hasConnection) {
+            ofParent.add(member);
+        }
+        Log.Step close = () -> {
+            if (hasConnection) {
+                ofParent.remove(member);
+            }
+            ((AutoCloseable) target).close();
+        };
         Class<?>[] types =
                 TYPES.stream().filter(type -> type.isInstance(target)).toArray(Class<?>[]::new);
         return Proxies.of(
@@ -74,15 +93,32 @@ public final class JmsWrappers {
                     if (name.equals("getXAResource")) {
                         return member;
                     }
+                    if (name.equals("close")) {
+                        closeAfterCommits(members, close);
+                        return null;
+                    }
+                    if (target instanceof XASession && (name.equals("commit") || name.equals("rollback"))) {
+                        // Spring calls commit afterwards, and ignores only this. A closed session would throw another.
+                        throw new TransactionInProgressException("only the transaction manager may " + name);
+                    }
                     Object result = Proxies.forward(target, method, arguments);
                     boolean isXa = result instanceof XAConnection
                             || result instanceof XASession
                             || result instanceof XAJMSContext;
                     return result == target
                             ? self
-                            : isXa && name.startsWith("create") ? wrapper(result, target) : result;
+                            : isXa && name.startsWith("create") ? wrapper(result, target, members) : result;
                 },
                 types);
+    }
+
+    private static void closeAfterCommits(Set<Member> members, Log.Step close) throws Exception {
+        if (members.stream().anyMatch(Member::isCondemned)) {
+            // Triumvir has closed the connection. The transaction may have committed, and must not seem to fail.
+            Log.quietly(close);
+        } else if (members.stream().noneMatch(member -> member.defer(() -> closeAfterCommits(members, close)))) {
+            close.run();
+        }
     }
 
     private Member member(XAResource driver, AutoCloseable connection) {

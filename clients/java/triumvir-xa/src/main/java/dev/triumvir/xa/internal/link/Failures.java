@@ -51,7 +51,7 @@ public final class Failures {
     }
 
     /** The innermost SQLSTATE, or nothing. */
-    private static String sqlState(Throwable error) {
+    public static String sqlState(Throwable error) {
         String state = "";
         Throwable cause = error;
         for (int depth = 0; cause != null && depth < CAUSES_MAX; depth++, cause = cause.getCause()) {

@@ -2,6 +2,7 @@ package dev.triumvir.xa.internal.link;
 
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.Optional;
 import javax.transaction.xa.XAException;
 import javax.transaction.xa.XAResource;
 
@@ -39,6 +40,22 @@ public interface Link {
     /** Ends the connection with this {@link #id}, if the server lets nobody else finish its branch until then. */
     default void evict(String id) throws SQLException {}
 
+    /** Why the server's version or settings forbid prepared branches. Recovery asks in each round. */
+    default Optional<String> inspect() throws SQLException {
+        return Optional.empty();
+    }
+
+    /** The driver has started this branch. */
+    default void started(BranchId branch) {}
+
+    /** The branch is committed or rolled back, and the connection will be used again. */
+    default void released() throws SQLException {}
+
+    /** Whether this error of a commit in one phase proves a rollback, although its XA code does not say so. */
+    default boolean provesRollback(Exception error) {
+        return false;
+    }
+
     /** Throws if the branch has lost work, and the driver would not say so. */
     default void checkIntact() throws SQLException {}
 
@@ -54,11 +71,6 @@ public interface Link {
 
     /** Limits the wait for the server's answers. */
     default void setNetworkTimeout(Duration timeout) throws SQLException {}
-
-    /** Whether this SQL would end the branch behind the driver's back. */
-    default boolean endsTransaction(String sql) {
-        return false;
-    }
 
     /** How an operator ends the branch. The verb is COMMIT or ROLLBACK. */
     default String statement(String verb, BranchId branch) {

@@ -155,6 +155,7 @@ final class Recovery {
 
     /** Lists the branches of this cluster and name, at any place. Returns whether it could. */
     private boolean scan(Map<String, Set<String>> owed) {
+        Set<String> leftovers = resource.leftovers.snapshot();
         try {
             if (resource.takeHasMoved()) {
                 line.renew();
@@ -164,6 +165,7 @@ final class Recovery {
                 Xid xid = branch;
                 Log.quietly(() -> line.run(link -> link.driver().rollback(xid)));
             }
+            line.run(resource.fitness::inspect);
             scan = line.scan(coverage.positions(owed));
         } catch (Exception e) {
             error = "cannot list the prepared branches: " + Log.describe(e);
@@ -180,6 +182,7 @@ final class Recovery {
                         new Key(branch.resource(), branch.transaction()), key -> new ArrayList<>())
                 .add(new Listed(branch, scan.branches().get(branch))));
         prepared = found;
+        resource.leftovers.scanned(leftovers, found.keySet().stream().map(Key::id));
         since.keySet().retainAll(found.keySet());
         stuck.keySet().retainAll(found.keySet());
         failedBefore.retainAll(found.keySet());
@@ -471,6 +474,9 @@ final class Recovery {
     }
 
     private long untilDue(Key key) {
+        if (resource.leftovers.isUrgent(key.id())) {
+            return 0;
+        }
         return since.getOrDefault(key, clock())
                 - clock()
                 + settings.recoveryDelay().toNanos();

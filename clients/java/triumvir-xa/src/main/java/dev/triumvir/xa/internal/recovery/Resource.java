@@ -2,6 +2,7 @@ package dev.triumvir.xa.internal.recovery;
 
 import dev.triumvir.xa.Status;
 import dev.triumvir.xa.internal.link.BranchId;
+import dev.triumvir.xa.internal.link.Fitness;
 import dev.triumvir.xa.internal.link.Link;
 import dev.triumvir.xa.internal.link.Site;
 import dev.triumvir.xa.internal.support.Log;
@@ -25,6 +26,9 @@ public final class Resource {
 
     /** The end of a round of recovery. The error may be null. */
     private record Round(long nanos, String error, int prepared, List<String> stuck) {}
+
+    public final Leftovers leftovers = new Leftovers(() -> worker().wake());
+    public final Fitness fitness;
 
     private final String name;
     private final Instance instance;
@@ -54,6 +58,7 @@ public final class Resource {
         this.name = name;
         this.instance = instance;
         this.location = location;
+        fitness = new Fitness(name);
         settings = instance.settings();
         places = new Places(settings.applicationName(), name);
         var recovery = new Recovery(instance, this, places, new Line(name, settings, connect));
@@ -195,6 +200,7 @@ public final class Resource {
     /** {@code error} is null after a success. */
     void roundEnded(String error, int prepared, List<String> stuck) {
         round = new Round(System.nanoTime(), error, prepared, stuck);
+        leftovers.roundEnded();
         nextScan.getAndSet(new CountDownLatch(1)).countDown();
     }
 
@@ -209,7 +215,7 @@ public final class Resource {
                 name,
                 Optional.ofNullable(outsideName()),
                 Optional.ofNullable(lastScan),
-                Optional.ofNullable(error),
+                Optional.ofNullable(error).or(fitness::error),
                 last.prepared(),
                 last.stuck());
     }

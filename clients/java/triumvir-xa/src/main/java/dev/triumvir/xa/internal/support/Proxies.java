@@ -3,22 +3,53 @@ package dev.triumvir.xa.internal.support;
 import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.InvocationTargetException;
 import java.lang.reflect.Method;
+import java.lang.reflect.Modifier;
 import java.lang.reflect.Proxy;
+import java.util.stream.Stream;
 
 /** Dynamic proxies around a driver's objects. */
 public final class Proxies {
+    private static final ClassValue<Class<?>[]> INTERFACES = new ClassValue<>() {
+        @Override
+        protected Class<?>[] computeValue(Class<?> type) {
+            return interfaces(type)
+                    .filter(one -> Modifier.isPublic(one.getModifiers())
+                            && !one.isSealed()
+                            && one.getModule().isExported(one.getPackageName()))
+                    .distinct()
+                    .toArray(Class<?>[]::new);
+        }
+    };
+
     private Proxies() {}
+
+    private static Stream<Class<?>> interfaces(Class<?> type) {
+        Stream<Class<?>> inherited = Stream.concat(
+                        Stream.of(type.getInterfaces()), Stream.ofNullable(type.getSuperclass()))
+                .flatMap(Proxies::interfaces);
+        return type.isInterface() ? Stream.concat(Stream.of(type), inherited) : inherited;
+    }
+
+    /** A proxy with the public interfaces and the text of the target. It equals only itself. */
+    public static Object like(Object target, InvocationHandler handler) {
+        Class<?> type = target.getClass();
+        return create(type.getClassLoader(), target, handler, INTERFACES.get(type));
+    }
 
     /** A proxy that equals only itself. Its text leaves out that of the driver, which may have a password. */
     public static Object of(String text, InvocationHandler handler, Class<?>... types) {
-        return Proxy.newProxyInstance(Proxies.class.getClassLoader(), types, (self, method, arguments) -> {
+        return create(Proxies.class.getClassLoader(), text, handler, types);
+    }
+
+    private static Object create(ClassLoader loader, Object text, InvocationHandler handler, Class<?>[] types) {
+        return Proxy.newProxyInstance(loader, types, (self, method, arguments) -> {
             if (method.getDeclaringClass() != Object.class) {
                 return handler.invoke(self, method, arguments);
             }
             return switch (method.getName()) {
                 case "equals" -> self == arguments[0];
                 case "hashCode" -> System.identityHashCode(self);
-                default -> text;
+                default -> text.toString();
             };
         });
     }

@@ -21,7 +21,7 @@ public record Settings(
     public void tell(Consumer<Listener> event) {
         try {
             event.accept(listener);
-        } catch (RuntimeException e) {
+        } catch (RuntimeException | Error e) {
             Log.warn("the listener has failed: " + Log.describe(e));
         }
     }

@@ -1,0 +1,190 @@
+package dev.triumvir.xa.internal.jdbc;
+
+import dev.triumvir.xa.internal.commit.Member;
+import dev.triumvir.xa.internal.commit.Transaction;
+import dev.triumvir.xa.internal.support.Log;
+import dev.triumvir.xa.internal.support.Proxies;
+import java.lang.reflect.InvocationHandler;
+import java.lang.reflect.Method;
+import java.sql.Array;
+import java.sql.Connection;
+import java.sql.DatabaseMetaData;
+import java.sql.ResultSet;
+import java.sql.SQLException;
+import java.sql.Statement;
+import java.util.ArrayList;
+import java.util.List;
+
+/**
+ * The connection that the application works with. Its statements, result sets and metadata are proxies, too, so that
+ * every way to the server passes the {@link Guard}.
+ */
+final class Handle {
+    final Connection connection;
+
+    private final WrappedConnection owner;
+    private final Member member;
+    private final Guard guard;
+    private volatile boolean isReturned;
+
+    Handle(WrappedConnection owner, Member member, SqlLink link) {
+        this.owner = owner;
+        this.member = member;
+        guard = link.guard();
+        var watched = new Watched(link.handle, null, null);
+        InvocationHandler handler = (self, method, arguments) -> {
+            if (method.getName().equals("close")) {
+                giveBack();
+                return null;
+            }
+            return isReturned ? whenClosed(method) : watched.invoke(self, method, arguments);
+        };
+        connection = (Connection) Proxies.of(member.toString(), handler, Connection.class);
+    }
+
+    private void giveBack() throws SQLException {
+        if (!isReturned && !owner.isClosed()) {
+            isReturned = true;
+            owner.returned();
+        }
+    }
+
+    private Object whenClosed(Method method) throws SQLException {
+        return switch (method.getName()) {
+            case "isClosed" -> true;
+            case "isValid" -> false;
+            case "abort" -> null;
+            default -> throw owner.closedError();
+        };
+    }
+
+    /** The transaction rolls back, also if the application catches this error. */
+    private SQLException refuse(Transaction transaction, String what) {
+        String mistake =
+                what + " on " + member + " inside a distributed transaction: only the transaction manager ends it";
+        transaction.doom(mistake);
+        return new SQLException(mistake, "2D000");
+    }
+
+    /** Stands before one object of the driver. */
+    private final class Watched implements InvocationHandler {
+        private final Object target;
+        /** The proxy that has returned it. */
+        private final Object parent;
+        /** The text of a prepared statement, or null. */
+        private final String prepared;
+
+        private final List<String> batch = new ArrayList<>();
+
+        Watched(Object target, Object parent, String prepared) {
+            this.target = target;
+            this.parent = parent;
+            this.prepared = prepared;
+        }
+
+        @Override
+        public Object invoke(Object self, Method method, Object[] arguments) throws Throwable {
+            String name = method.getName();
+            if (owner.isClosed()) {
+                if (target instanceof Connection && !name.equals("close")) {
+                    return whenClosed(method);
+                } else if (name.startsWith("exec")) {
+                    throw owner.closedError();
+                } else if (name.equals("close")) {
+                    // The transaction may have committed, and must not seem to fail.
+                    Log.quietly(((AutoCloseable) target)::close);
+                    return null;
+                }
+            }
+            String text = arguments != null && arguments[0] instanceof String sql ? sql : null;
+            List<String> texts = texts(name, text, arguments);
+            Transaction transaction = member.transaction();
+            Object result = transaction == null
+                    ? Proxies.forward(target, method, arguments)
+                    : inBranch(transaction, texts, method, arguments);
+            return result == null || result instanceof String || method.getReturnType().isPrimitive()
+                    ? result
+                    : present(result, self, method, arguments);
+        }
+
+        /** The SQL that this call sends. */
+        private List<String> texts(String name, String text, Object[] arguments) {
+            if (name.equals("addBatch") && text != null) {
+                batch.add(text);
+            } else if (name.endsWith("Batch") && !name.equals("addBatch") && !batch.isEmpty()) {
+                List<String> all = List.copyOf(batch);
+                batch.clear();
+                return name.startsWith("exec") ? all : List.of();
+            } else if (name.startsWith("exec") && (text != null || prepared != null)) {
+                return List.of(text == null ? prepared : text);
+            } else if (name.equals("rollback") && arguments != null) {
+                return List.of("rollback to a savepoint");
+            }
+            return List.of();
+        }
+
+        private Object inBranch(Transaction transaction, List<String> texts, Method method, Object[] arguments)
+                throws Throwable {
+            String name = method.getName();
+            if (target instanceof Connection
+                    && (name.equals("commit")
+                            || (name.equals("rollback") && arguments == null)
+                            || (name.equals("setAutoCommit") && (Boolean) arguments[0]))) {
+                throw refuse(transaction, name + "()");
+            }
+            for (String sql : texts) {
+                if (guard.endsBranch(sql)) {
+                    throw refuse(transaction, "COMMIT or ROLLBACK");
+                }
+            }
+            try {
+                if (!texts.isEmpty()) {
+                    guard.before(String.join("\n;", texts));
+                }
+                Object result = Proxies.forward(target, method, arguments);
+                if (!texts.isEmpty()) {
+                    guard.after(String.join("\n;", texts));
+                }
+                return result;
+            } catch (SQLException e) {
+                if (!texts.isEmpty() && guard.losesBranch(e)) {
+                    transaction.doom(member + " has lost its branch: " + Log.describe(e));
+                    member.destroy();
+                }
+                throw e;
+            }
+        }
+
+        /** What the application gets in place of a result. */
+        private Object present(Object result, Object self, Method method, Object[] arguments) {
+            String name = method.getName();
+            if (name.equals("getConnection")) {
+                return connection;
+            }
+            if (name.equals("getStatement") && parent instanceof Statement) {
+                return parent;
+            }
+            boolean isUnwrap = name.equals("unwrap");
+            if (isUnwrap && !guard.isNeeded()) {
+                return result;
+            }
+            Class<?> wanted = arguments != null && arguments[arguments.length - 1] instanceof Class<?> type
+                    ? type
+                    : method.getReturnType();
+            boolean leadsToServer = result instanceof Statement
+                    || result instanceof ResultSet
+                    || result instanceof DatabaseMetaData
+                    || result instanceof Connection;
+            if (leadsToServer && (wanted.isInterface() || wanted == Object.class)) {
+                String sql = name.startsWith("prepare") ? (String) arguments[0] : isUnwrap ? prepared : null;
+                return Proxies.like(result, new Watched(result, isUnwrap ? parent : self, sql));
+            }
+            if (leadsToServer
+                    || result instanceof Array
+                    || !method.getDeclaringClass().getPackageName().equals("java.sql")) {
+                guard.exposed(result, member.transaction() != null);
+            }
+            return result;
+        }
+    }
+}

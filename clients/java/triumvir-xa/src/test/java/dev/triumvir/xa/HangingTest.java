@@ -1,0 +1,153 @@
+package dev.triumvir.xa;
+
+import static dev.triumvir.xa.Outcome.COMMITTED;
+import static dev.triumvir.xa.Outcome.ROLLED_BACK;
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+import static org.assertj.core.api.Assertions.catchThrowable;
+
+import dev.triumvir.junit.internal.Await;
+import dev.triumvir.servers.Broker;
+import dev.triumvir.servers.Database;
+import dev.triumvir.servers.MariaDb;
+import dev.triumvir.xa.internal.link.BranchId;
+import jakarta.jms.JMSException;
+import jakarta.jms.XAConnectionFactory;
+import jakarta.jms.XASession;
+import java.sql.SQLException;
+import javax.transaction.xa.XAException;
+import javax.transaction.xa.XAResource;
+import javax.transaction.xa.Xid;
+import org.junit.jupiter.api.Tag;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+
+/** A resource that hangs delays nothing at a healthy one. It is always the first branch, unless a test says otherwise. */
+class HangingTest extends Scenario {
+    private static final int TIMEOUT_SECONDS = 2;
+
+    /** Waits for the row's lock. */
+    private static void awaitRolledBack(Store store, String item) throws SQLException {
+        store.server().execute(store.database(), store.insert(item));
+    }
+
+    @Test
+    void inTheCommitPhase() throws Exception {
+        Triumvir triumvir = start(owner());
+        Faults hanging = new Faults().freezeBefore("commit");
+        Session stock = connect(triumvir, mariaDb(), hanging);
+        Session orders = connect(triumvir, orders());
+        var owner = Shared.background(() -> put("a", stock, orders));
+
+        Await.until("the healthy commit", () -> !orders().items().isEmpty());
+        hanging.thaw();
+
+        assertThat(owner.get().outcome()).isEqualTo(COMMITTED);
+        assertThat(mariaDb().items()).containsExactly("a");
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void inARollback(boolean isPrepared) throws Exception {
+        Gateway gateway = gateway();
+        gateway.on("commit", request -> Gateway.FORBIDDEN);
+        Triumvir triumvir = start(owner(gateway.address()));
+        Faults hanging = new Faults().freezeBefore("rollback");
+        Session stock = connect(triumvir, mariaDb(), hanging);
+        Session orders = connect(triumvir, orders());
+        var owner = Shared.background(() -> transact(() -> {
+            stock.put("a");
+            orders.put("a");
+            if (!isPrepared) {
+                MANAGER.setRollbackOnly();
+            }
+        }));
+        hanging.awaitFrozen();
+
+        awaitRolledBack(orders(), "a");
+        hanging.thaw();
+
+        assertThat(owner.get().outcome()).isEqualTo(ROLLED_BACK);
+    }
+
+    @Test
+    void atABroker() throws Exception {
+        Broker broker = Shared.broker("artemis");
+        Triumvir triumvir = start(owner());
+        Faults hanging = new Faults().freezeBefore("commit");
+        closing((AutoCloseable) hanging::thaw);
+        XAConnectionFactory factory = hanging.around(XAConnectionFactory.class, broker.xaConnectionFactory());
+        var connection = closing(
+                TriumvirJms.wrap(triumvir, "mq" + number, broker.url(), factory).createXAConnection());
+        XASession session = connection.createXASession();
+        Session orders = connect(triumvir, orders());
+        var owner = Shared.background(() -> transact(() -> {
+            enlist(session.getXAResource());
+            session.createProducer(session.createQueue("out" + number)).send(session.createTextMessage("a"));
+            orders.put("a");
+        }));
+
+        Await.until("the healthy commit", () -> !orders().items().isEmpty());
+        // As a pool does when it shuts down.
+        session.close();
+        connection.close();
+        hanging.thaw();
+
+        assertThat(owner.get().outcome()).isEqualTo(COMMITTED);
+        assertThat(broker.drain("out" + number)).containsExactly("a");
+        assertThatThrownBy(connection::createXASession).isInstanceOf(JMSException.class);
+    }
+
+    /** Here the last branch hangs, because the first one is prepared then. */
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void theOwnTimerEndsWhatNarayanasDoesNot(boolean isPreparing) throws Exception {
+        Triumvir triumvir = start(owner());
+        Faults hanging = new Faults().freezeBefore("prepare");
+        Session orders = connect(triumvir, orders());
+        Session stock = connect(triumvir, stock(), hanging);
+        awaitHealthy(triumvir);
+        XAResource front = orders.xa().getXAResource();
+        Xid outer = new BranchId("the manager's id", "", "", "", "");
+        front.setTransactionTimeout(TIMEOUT_SECONDS);
+        front.start(outer, XAResource.TMNOFLAGS);
+        // On a slow machine, the timeout can come even before this.
+        var unused = catchThrowable(() -> {
+            orders.execute(orders().insert("a"));
+            stock.xa().getXAResource().start(outer, XAResource.TMJOIN);
+        });
+        if (!isPreparing) {
+            Await.until("the timeout", () -> orders.sql().isClosed());
+        }
+        var commit = Shared.background(() -> catchThrowable(() -> front.commit(outer, true)));
+
+        awaitRolledBack(orders(), "a");
+        Await.until("the timeout", () -> commit.isDone() || stock.sql().isClosed());
+        hanging.thaw();
+
+        assertThat(commit.get()).hasFieldOrPropertyWithValue("errorCode", XAException.XA_RBROLLBACK);
+        triumvir.drain();
+        assertThat(stock().prepared()).isEmpty();
+    }
+
+    @Test
+    @Tag("long")
+    void atATimeoutWhileTheServerIsFrozen() throws Exception {
+        Database server = Shared.create(closing(MariaDb.start()), "stock");
+        Triumvir triumvir = start(owner());
+        Session stock = connect(triumvir, new Store("frozen" + number, server, "stock"));
+        Session orders = connect(triumvir, orders());
+        MANAGER.begin();
+        stock.put("a");
+        orders.put("a");
+        var transaction = MANAGER.suspend();
+        server.pause();
+
+        var timeout = Shared.background(() -> catchThrowable(transaction::rollback));
+        orders().server().execute("orders", "set lock_timeout = '25s'", orders().insert("a"));
+        server.resume();
+
+        assertThat(timeout.get()).isNull();
+    }
+}

@@ -1,0 +1,88 @@
+package dev.triumvir.xa;
+
+import static dev.triumvir.xa.Outcome.COMMITTED;
+import static dev.triumvir.xa.Outcome.ROLLED_BACK;
+import static org.assertj.core.api.Assertions.assertThat;
+
+import dev.triumvir.servers.Database;
+import dev.triumvir.servers.H2;
+import dev.triumvir.servers.MariaDb;
+import dev.triumvir.servers.MySql;
+import dev.triumvir.servers.Postgres;
+import org.junit.jupiter.api.Tag;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
+
+/** Nothing is prepared at a server that could lose it. */
+class UnfitServersTest extends Scenario {
+    /** Changes settings while the application runs. Each change is the statement, its undoing, and the error. */
+    private void check(Database server, String... changes) throws Exception {
+        var store = new Store("unfit" + number, Shared.create(closing(server), "stock"), "stock");
+        Triumvir triumvir = start(owner().scanInterval(SOON));
+        var scans = new Faults();
+        Session stock = connect(triumvir, store, scans);
+        Session orders = connect(triumvir, orders());
+
+        for (int at = 0; at < changes.length; at += 3) {
+            assertThat(put("fit" + at, orders, stock).outcome()).isEqualTo(COMMITTED);
+            server.execute("stock", changes[at].split(";", -1));
+            scans.awaitScans(2);
+
+            Told told = put("refused", orders, stock);
+
+            assertThat(told.outcome()).isEqualTo(ROLLED_BACK);
+            assertThat(told.reason()).hasMessageContainingAll(store.name(), changes[at + 2]);
+            assertThat(status(triumvir, store.name()).error().orElse("")).contains(changes[at + 2]);
+            assertThat(put("alone" + at, stock).outcome()).isEqualTo(COMMITTED);
+            server.execute("stock", changes[at + 1].split(";", -1));
+            awaitHealthy(triumvir);
+        }
+        assertThat(orders().items()).doesNotContain("refused");
+        assertThat(orders().prepared()).isEmpty();
+    }
+
+    @Test
+    void mariaDbMustFlush() throws Exception {
+        check(
+                MariaDb.start("--log-bin=log", "--sync-binlog=1"),
+                "set global innodb_flush_log_at_trx_commit = 2",
+                "set global innodb_flush_log_at_trx_commit = 1",
+                "innodb_flush_log_at_trx_commit is 2",
+                "set global sync_binlog = 0",
+                "set global sync_binlog = 1",
+                "sync_binlog is 0");
+    }
+
+    @Test
+    @Tag("long")
+    void mySqlMustDetach() throws Exception {
+        check(
+                MySql.start(),
+                "set global xa_detach_on_prepare = off",
+                "set global xa_detach_on_prepare = on",
+                "xa_detach_on_prepare is OFF");
+    }
+
+    @Test
+    @Tag("long")
+    void h2MustWriteAtOnce() throws Exception {
+        check(H2.start(), "set write_delay 500", "set write_delay 0", "WRITE_DELAY is 500");
+    }
+
+    @ParameterizedTest
+    @CsvSource({"max_prepared_transactions=0, is 0", "synchronous_standby_names=standby, is local"})
+    @Tag("long")
+    void anApplicationThatPreparesNothingStaysHealthy(String setting, String error) throws Exception {
+        Database server = closing(Postgres.start(setting, "synchronous_commit=local"));
+        var store = new Store("unfit" + number, Shared.create(server, "stock"), "stock");
+        Triumvir triumvir = start(owner());
+        Session stock = connect(triumvir, store);
+
+        assertThat(put("alone", stock).outcome()).isEqualTo(COMMITTED);
+        awaitHealthy(triumvir);
+
+        assertThat(put("both", stock, connect(triumvir, orders())).reason()).hasMessageContaining(error);
+        assertThat(store.items()).containsExactly("alone");
+    }
+}
