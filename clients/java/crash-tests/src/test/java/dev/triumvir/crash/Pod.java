@@ -1,6 +1,5 @@
 package dev.triumvir.crash;
 
-import dev.triumvir.crash.app.Application;
 import dev.triumvir.junit.internal.Child;
 import dev.triumvir.servers.Programs;
 import java.io.IOException;
@@ -9,14 +8,14 @@ import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
 
-/** An instance of the {@link Application}, in its own JVM. */
+/** An instance of an application, in its own JVM. */
 record Pod(String name, Path directory, Child process) {
     /** Does not wait until it is ready. */
-    static Pod start(String name, Path parent, List<String> settings) throws IOException {
+    static Pod start(Class<?> application, String name, Path parent, List<String> settings) throws IOException {
         Path directory = Files.createDirectories(parent.resolve(name));
         var command = new ArrayList<>(Programs.java());
         command.addAll(
-                List.of("-Dpod=" + name, "-cp", System.getProperty("java.class.path"), Application.class.getName()));
+                List.of("-Dpod=" + name, "-cp", System.getProperty("java.class.path"), application.getName()));
         settings.forEach(setting -> command.add("--" + setting));
         return new Pod(name, directory, Child.start(command, directory.resolve(name + ".log")));
     }

@@ -3,6 +3,7 @@ package dev.triumvir.crash;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.assertj.core.api.Assertions.assertThat;
 
+import dev.triumvir.crash.app.Application;
 import dev.triumvir.crash.app.ObservedDataSource;
 import dev.triumvir.junit.LocalCluster;
 import dev.triumvir.junit.internal.Await;
@@ -28,7 +29,7 @@ import java.util.stream.IntStream;
 
 /** The tables, queues, orders and pods of one test, and their audit. The logs of the pods stay in target/pods. */
 final class Shop implements AutoCloseable {
-    private static final Pattern OWES = Pattern.compile("\"owed\":\\s*[1-9]");
+    static final Pattern OWES = Pattern.compile("\"owed\":\\s*[1-9]");
 
     private final String name;
     private final Servers servers;
@@ -49,12 +50,12 @@ final class Shop implements AutoCloseable {
         for (Database database : servers.databases()) {
             database.create(name);
             database.execute(name, "create table attempts (attempt varchar(100))");
-            users.put(database, createUser(database));
+            users.put(database, createUser(database, name));
         }
     }
 
     /** Returns a user with no more rights than docs/use/java-resources.md names. */
-    private String createUser(Database database) throws SQLException {
+    static String createUser(Database database, String name) throws SQLException {
         if (database instanceof Derby || database instanceof H2) {
             return database.user();
         }
@@ -88,7 +89,7 @@ final class Shop implements AutoCloseable {
             settings.add(prefix + "username=" + users.get(database));
             settings.add(prefix + "password=" + database.password());
         }
-        Pod started = Pod.start(pod, directory, settings);
+        Pod started = Pod.start(Application.class, pod, directory, settings);
         pods.add(started);
         return started;
     }
@@ -166,7 +167,11 @@ final class Shop implements AutoCloseable {
     }
 
     private String outside() throws IOException {
-        LocalCluster cluster = servers.cluster();
+        return outside(servers.cluster());
+    }
+
+    /** Returns the leader's list of outside resources, as JSON. */
+    static String outside(LocalCluster cluster) throws IOException {
         String leader = cluster.addresses().get(cluster.allReplicas().indexOf(cluster.leader()));
         URI uri = URI.create("http://" + leader + "/v1/outside");
         try (var body = uri.toURL().openStream()) {

@@ -27,14 +27,35 @@ public final class Postgres extends Database {
 
     private final List<String> settings;
 
-    private Postgres(List<String> settings) {
+    /** The arguments of {@code pg_basebackup}, or none for a new data directory. */
+    private final List<String> origin;
+
+    private Postgres(List<String> settings, List<String> origin) {
         super("postgres");
+        this.origin = origin;
         this.settings = settings;
     }
 
     /** Starts a server with more settings, such as {@code max_prepared_transactions=0}. */
     public static Postgres start(String... settings) {
-        return started(new Postgres(List.of(settings)));
+        return started(new Postgres(List.of(settings), List.of()));
+    }
+
+    /** Starts an independent server on a copy of the data directory. It has the same timeline. */
+    public Postgres startCopy() {
+        return started(new Postgres(settings, List.of("--port=" + port())));
+    }
+
+    /** Starts a standby of this server. */
+    Postgres startStandby() {
+        return started(new Postgres(settings, List.of("--port=" + port(), "--write-recovery-conf")));
+    }
+
+    /** Shuts down cleanly, and starts as a standby that receives nothing. */
+    void restartAsStandby() throws IOException {
+        stop("INT");
+        Files.createFile(directory().resolve("data/standby.signal"));
+        restart();
     }
 
     @Override
@@ -42,6 +63,14 @@ public final class Postgres extends Database {
         if (Programs.ROOT) {
             var users = directory().getFileSystem().getUserPrincipalLookupService();
             Files.setOwner(directory(), users.lookupPrincipalByName("nobody"));
+        }
+        if (!origin.isEmpty()) {
+            var backup = program("pg_basebackup");
+            backup.addAll(List.of("--host=127.0.0.1", "--username=postgres", "--checkpoint=fast", "--no-sync"));
+            backup.addAll(List.of("--no-manifest", "--pgdata=data"));
+            backup.addAll(origin);
+            Child.run(backup, directory());
+            return;
         }
         var initdb = program("initdb");
         initdb.addAll(List.of("--auth=trust", "--username=postgres", "--no-sync", "--no-locale", "-E", "UTF8", "data"));

@@ -80,7 +80,11 @@ public abstract class Server implements AutoCloseable {
 
     /** Shuts the server down with SIGTERM, and waits for its end. */
     public final void stop() {
-        child.stop("TERM");
+        stop("TERM");
+    }
+
+    final void stop(String signal) {
+        child.stop(signal);
     }
 
     /** Kills the server if it runs, starts it with its data, and waits until it serves clients. */

@@ -114,18 +114,18 @@ class BrokerTest extends Scenario {
         String classic = Shared.broker("classic").url();
         String artemis = Shared.broker("artemis").url();
 
-        assertThat(place(new ActiveMQXAConnectionFactory(classic + "?jms.prefetchPolicy.all=0&soTimeout=90000")))
-                .isEqualTo(place(Shared.broker("classic").xaConnectionFactory()));
-        assertThat(place(new org.apache.activemq.artemis.jms.client.ActiveMQXAConnectionFactory(
+        assertThat(placeOf(new ActiveMQXAConnectionFactory(classic + "?jms.prefetchPolicy.all=0&soTimeout=90000")))
+                .isEqualTo(placeOf(Shared.broker("classic").xaConnectionFactory()));
+        assertThat(placeOf(new org.apache.activemq.artemis.jms.client.ActiveMQXAConnectionFactory(
                         artemis + "?consumerWindowSize=0")))
-                .isEqualTo(place(Shared.broker("artemis").xaConnectionFactory()))
-                .isNotEqualTo(place(Shared.broker("classic").xaConnectionFactory()));
+                .isEqualTo(placeOf(Shared.broker("artemis").xaConnectionFactory()))
+                .isNotEqualTo(placeOf(Shared.broker("classic").xaConnectionFactory()));
         assertThatThrownBy(() ->
-                        place(new Faults().around(XAConnectionFactory.class, new ActiveMQXAConnectionFactory(classic))))
+                        placeOf(new Faults().around(XAConnectionFactory.class, new ActiveMQXAConnectionFactory(classic))))
                 .hasMessageContaining("pass its address");
     }
 
-    private String place(XAConnectionFactory factory) {
+    private String placeOf(XAConnectionFactory factory) {
         Triumvir triumvir = start(owner());
         TriumvirJms.wrap(triumvir, name, factory);
         awaitHealthy(triumvir);

@@ -14,6 +14,7 @@ import java.sql.SQLException;
 import java.sql.Statement;
 import java.time.Duration;
 import java.util.Deque;
+import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentLinkedDeque;
 import javax.sql.XAConnection;
@@ -195,6 +196,22 @@ abstract class Scenario {
         for (Store store : stores) {
             Await.until("recovery at " + store.name(), () -> store.prepared().isEmpty());
         }
+    }
+
+    /** An instance that confirms absent commits at once, and finishes nothing. */
+    static Triumvir.Builder confirmer() {
+        return owner().scanInterval(SOON).owedInterval(Duration.ofMillis(1));
+    }
+
+    /** The commits that the shared cluster keeps for this {@code NAME@PLACE}. */
+    static List<?> owed(String resource) throws IOException, InterruptedException {
+        String answer = Gateway.send(Shared.cluster().replicas(), "/v1/outside/" + resource + "/owed", "")
+                .body();
+        return Json.parse(answer.getBytes(UTF_8)).list("ids");
+    }
+
+    static String place(Triumvir triumvir, String name) {
+        return status(triumvir, name).outsideName().orElseThrow();
     }
 
     static void awaitHealthy(Triumvir triumvir) {

@@ -85,13 +85,13 @@ class SettingsTest extends Scenario {
     void thePlaceIgnoresParametersButNotTheDatabaseOrTheApplication() throws Exception {
         String url = Shared.postgres().url("orders");
 
-        assertThat(place("shop", url))
-                .isEqualTo(place("shop", url + "?password=other&connectTimeout=170"))
-                .isNotEqualTo(place("shop", Shared.postgres().url("stock")))
-                .isNotEqualTo(place("other", url));
+        assertThat(placeOf("shop", url))
+                .isEqualTo(placeOf("shop", url + "?password=other&connectTimeout=170"))
+                .isNotEqualTo(placeOf("shop", Shared.postgres().url("stock")))
+                .isNotEqualTo(placeOf("other", url));
     }
 
-    private String place(String application, String url) throws SQLException {
+    private String placeOf(String application, String url) throws SQLException {
         var source = new PGXADataSource();
         source.setUrl(url);
         source.setUser(Shared.postgres().user());
