@@ -2,8 +2,12 @@
 
     python3 benches/java/compare.py --binary target/release/triumvir
 
-Needs Java 17, Maven and PostgreSQL. Each transaction inserts a row in one server, and updates a
-row in another. Every log is fsynced. The tables go to stdout, and each single run to stderr.
+Needs Java 17, Maven, PostgreSQL and MariaDB. Each transaction inserts a row in one server, and
+updates a row in another. Every log is fsynced. The tables go to stdout, and each single run to stderr.
+
+After the comparison, the only instance of an application is killed for good, and the cluster's
+adapters free its locks. `--only hosted` measures just that. `--only rate` is a short comparison
+at 16 threads, in which the starters take turns.
 """
 
 import argparse
@@ -15,38 +19,38 @@ import sys
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
+from functools import cached_property
 from pathlib import Path
 from statistics import median
 
-from servers import HERE, Instance, Lab, Postgres, Run, start_cluster, wait_until
+from servers import HERE, Instance, Lab, MariaDb, Postgres, Run, start_cluster, wait_until
 
 STARTERS = ["triumvir", "narayana", "narayana-agroal", "atomikos"]
 THREADS = [1, 16, 64]
 
 
 class Contender:
-    """A starter, with its own database in each server, and an instance that is never killed."""
+    """A starter, with its own database in each server."""
 
-    def __init__(self, lab: Lab, starter: str, orders: Postgres, stock: Postgres, replicas: str):
+    def __init__(self, lab: Lab, starter: str, orders: Postgres, stock: Postgres | MariaDb):
         self.lab, self.starter, self.orders, self.stock = lab, starter, orders, stock
         self.database = starter.replace("-", "_")
-        for server in orders, stock:
-            server.sql("postgres", f"create database {self.database}")
+        orders.create(self.database)
+        stock.create(self.database)
         orders.sql(self.database, "create table orders (id bigserial primary key, item int)")
-        stock.sql(
-            self.database,
-            "create table stock (item int primary key, sold bigint);"
-            "insert into stock select generate_series(0, 9999), 0; analyze stock",
-        )
+        stock.create_stock(self.database)
         self.settings = {
             "shop.orders": orders.jdbc(self.database),
             "shop.stock": stock.jdbc(self.database),
-            "shop.replicas": replicas,
         }
         self.numbers = itertools.count(1)
-        self.survivor = self.instance()
         self.runs: dict[int, list[Run]] = {threads: [] for threads in THREADS}
         self.kills: list[float | None] = []
+
+    @cached_property
+    def survivor(self) -> Instance:
+        """An instance that is never killed."""
+        return self.instance()
 
     def instance(self) -> Instance:
         name = f"{self.starter}-{next(self.numbers)}"
@@ -61,8 +65,7 @@ class Contender:
             raise RuntimeError(f"{self.starter}: {self.placed()} orders, but {sold} items sold")
 
     def prepared(self) -> int:
-        count = "select count(*) from pg_prepared_xacts where database = current_database()"
-        return sum(int(server.sql(self.database, count)) for server in (self.orders, self.stock))
+        return self.orders.prepared(self.database) + self.stock.prepared(self.database)
 
     def kill_with_prepared_work(self) -> float:
         """Kills another instance for good, and returns when it did its last step."""
@@ -75,7 +78,8 @@ class Contender:
             victim.process.send_signal(signal.SIGSTOP)
             stopped = time.monotonic()
             time.sleep(0.2)  # The servers finish the statements that they have received.
-            if branches := self.prepared():
+            if self.orders.prepared(self.database) and self.stock.prepared(self.database):
+                branches = self.prepared()
                 victim.process.kill()
                 note(f"{self.starter}: killed with {branches} prepared branches")
                 return stopped
@@ -94,6 +98,16 @@ class Contender:
         note(f"{self.starter}: all locks are free after {self.kills[-1]:.1f} s")
         self.audit()
 
+    def rates(self, threads: int) -> str:
+        rates = [run.rate for run in self.runs[threads]]
+        return f"{median(rates):,.0f}/s ({min(rates):,.0f} to {max(rates):,.0f})"
+
+    def locks(self, wait: float) -> str:
+        times = [waited for waited in self.kills if waited is not None]
+        if len(times) < len(self.kills):
+            return f"still held after {wait:.0f} s"
+        return f"free after {min(times):.1f} to {max(times):.1f} s"
+
     def figure(self, threads: int, name: str) -> float:
         return median(float(getattr(run, name)) for run in self.runs[threads])
 
@@ -109,13 +123,13 @@ def build(starter: str) -> None:
     subprocess.run([*maven, "-pl", "shop", "-am", "package"], cwd=HERE, check=True, stdout=sys.stderr)
 
 
-def measure(contenders: list[Contender], args: argparse.Namespace) -> None:
+def measure(contenders: list[Contender], counts: list[int], args: argparse.Namespace) -> None:
     for contender in contenders:
-        for threads in reversed(THREADS):
-            contender.survivor.run(threads, args.warm_up / len(THREADS))
+        for threads in reversed(counts):
+            contender.survivor.run(threads, args.warm_up / len(counts))
     for number in range(args.rounds):
         first = number % len(contenders)
-        for threads in THREADS:
+        for threads in counts:
             for contender in contenders[first:] + contenders[:first]:
                 run = contender.survivor.run(threads, args.seconds)
                 contender.runs[threads].append(run)
@@ -143,14 +157,7 @@ def report(contenders: list[Contender], wait: float) -> None:
     print("|---|---|---|---|---|")
     for one in contenders:
         cells = [f"{one.figure(1, 'median_millis'):.2f} ms, {one.figure(1, 'p99_millis'):.2f} ms"]
-        for threads in THREADS[1:]:
-            rates = [run.rate for run in one.runs[threads]]
-            cells.append(f"{median(rates):,.0f}/s ({min(rates):,.0f} to {max(rates):,.0f})")
-        if None in one.kills:
-            cells.append(f"still held after {wait:.0f} s")
-        else:
-            times = [waited for waited in one.kills if waited is not None]
-            cells.append(f"free after {min(times):.1f} to {max(times):.1f} s")
+        cells += [*map(one.rates, THREADS[1:]), one.locks(wait)]
         print(f"| {one.starter} | {' | '.join(cells)} |")
     ours, *peers = contenders
     if ours.starter == "triumvir" and peers:
@@ -162,34 +169,68 @@ def report(contenders: list[Contender], wait: float) -> None:
             print(f"rate at {threads} threads: {ours.figure(threads, 'rate') / best:.2f}")
 
 
+def compare(lab: Lab, binary: str, args: argparse.Namespace) -> None:
+    servers = Postgres(lab, "orders"), Postgres(lab, "stock")
+    replicas = start_cluster(lab, binary)
+    contenders = [Contender(lab, starter, *servers) for starter in args.starters]
+    for contender in contenders:
+        contender.settings["shop.replicas"] = replicas
+    if args.only == "rate":
+        measure(contenders, [16], args)
+        print("| | 16 threads |\n|---|---|")
+        for one in contenders:
+            print(f"| {one.starter} | {one.rates(16)} |")
+    else:
+        measure(contenders, THREADS, args)
+        kill(contenders, args)
+        report(contenders, args.wait)
+
+
+def hosted(lab: Lab, binary: str, args: argparse.Namespace) -> None:
+    """No instance survives. The replicas have adapters for both databases."""
+    shop = Contender(lab, "triumvir", Postgres(lab, "orders"), MariaDb(lab, "stock"))
+    servers = {"orders": shop.orders, "stock": shop.stock}
+    flags = [f"--database={name}={server.url(shop.database)}" for name, server in servers.items()]
+    shop.settings["shop.replicas"] = start_cluster(lab, binary, flags)
+    kill([shop], args)
+    print(f"\nThe only instance is killed, in hosted PostgreSQL and MariaDB. Its locks are {shop.locks(args.wait)}.")
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     option = parser.add_argument
     option("--binary", default="triumvir", help="an optimised build")
     option("--starters", nargs="+", choices=STARTERS, default=STARTERS)
+    option("--only", choices=["comparison", "rate", "hosted"], help="one measurement")
     option("--rounds", type=int, default=5)
     option("--seconds", type=float, default=5, help="of each run")
-    option("--warm-up", type=float, default=45, help="seconds for each starter")
+    option("--warm-up", type=float, help="seconds for each starter: 45, or 15 with --only rate")
     option("--wait", type=float, default=330, help="seconds for locks; Atomikos's timeout is 300")
     option("--data", help="where to create the temporary directory; on a real disk")
-    option("--first-port", type=int, default=22400, help="of 11")
+    option("--first-port", type=int, default=22400, help="of 22")
     option("--no-build", action="store_true")
     args = parser.parse_args()
     binary = shutil.which(args.binary) or parser.error(f"{args.binary} is not a program")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+
+    if args.warm_up is None:
+        args.warm_up = 15 if args.only == "rate" else 45
+    if args.only == "hosted":
+        args.starters = ["triumvir"]
+    parts = [] if args.only == "hosted" else [compare]
+    if args.only in (None, "hosted") and "triumvir" in args.starters:
+        parts.append(hosted)
 
     for starter in [] if args.no_build else args.starters:
         build(starter)
     directory = Path(tempfile.mkdtemp(prefix="triumvir-java-", dir=args.data)).resolve()
     directory.chmod(0o755)
     note(f"The logs are in {directory}, which stays after a failure.")
-    with Lab(directory, args.first_port) as lab:
-        servers = Postgres(lab, "orders"), Postgres(lab, "stock")
-        replicas = start_cluster(lab, str(Path(binary).resolve()))
-        contenders = [Contender(lab, starter, *servers, replicas) for starter in args.starters]
-        measure(contenders, args)
-        kill(contenders, args)
-        report(contenders, args.wait)
+    for number, part in enumerate(parts):
+        home = directory / part.__name__
+        home.mkdir()
+        with Lab(home, args.first_port + 11 * number) as lab:
+            part(lab, str(Path(binary).resolve()), args)
     shutil.rmtree(directory)
 
 

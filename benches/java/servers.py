@@ -1,4 +1,4 @@
-"""The processes of the benchmark: PostgreSQL, the cluster, and instances of the shop."""
+"""The processes of the benchmark: the databases, the cluster, and instances of the shop."""
 
 import os
 import queue
@@ -7,7 +7,7 @@ import signal
 import subprocess
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
@@ -89,22 +89,73 @@ class Postgres:
         return str(debian[-1]) if debian else name
 
     def sql(self, database: str, text: str) -> str:
-        url = f"postgres://postgres@127.0.0.1:{self.port}/{database}"
-        psql = [self.program("psql"), "-XAtq", url, "-c", text]
+        psql = [self.program("psql"), "-XAtq", self.url(database), "-c", text]
         return subprocess.run(psql, check=True, capture_output=True, text=True).stdout.strip()
+
+    def create(self, database: str) -> None:
+        self.sql("postgres", f"create database {database}")
 
     def jdbc(self, database: str) -> str:
         return f"jdbc:postgresql://127.0.0.1:{self.port}/{database}?user=postgres"
 
+    def url(self, database: str) -> str:
+        return f"postgres://postgres@127.0.0.1:{self.port}/{database}"
 
-def start_cluster(lab: Lab, binary: str) -> str:
+    def create_stock(self, database: str) -> None:
+        self.sql(
+            database,
+            "create table stock (item int primary key, sold bigint);"
+            "insert into stock select generate_series(0, 9999), 0; analyze stock",
+        )
+
+    def prepared(self, database: str) -> int:
+        return int(self.sql(database, "select count(*) from pg_prepared_xacts where database = current_database()"))
+
+
+class MariaDb:
+    """A server with the default durability."""
+
+    def __init__(self, lab: Lab, name: str) -> None:
+        self.port = next(lab.ports)
+        options = ["--no-defaults", f"--datadir={lab.home(name) / 'data'}"]
+        options += ["--user=root"] if os.geteuid() == 0 else []
+        install = ["mariadb-install-db", *options, "--skip-test-db", "--auth-root-authentication-method=normal"]
+        subprocess.run(install, check=True, capture_output=True)
+        listen = ["--bind-address=127.0.0.1", f"--port={self.port}", "--socket=socket", "--max-connections=400"]
+        lab.start(name, [shutil.which("mariadbd") or "/usr/sbin/mariadbd", *options, *listen])
+        wait_until(name, lambda: self.sql("mysql", "select 1"))
+
+    def sql(self, database: str, text: str) -> str:
+        client = ["mariadb", "--no-defaults", "-N", "-h127.0.0.1", f"-P{self.port}", "-uroot", database, "-e", text]
+        return subprocess.run(client, check=True, capture_output=True, text=True).stdout.strip()
+
+    def create(self, database: str) -> None:
+        self.sql("mysql", f"create database {database}")
+
+    def jdbc(self, database: str) -> str:
+        return f"jdbc:mariadb://127.0.0.1:{self.port}/{database}?user=root"
+
+    def url(self, database: str) -> str:
+        return f"mysql://root@127.0.0.1:{self.port}/{database}"
+
+    def create_stock(self, database: str) -> None:
+        self.sql(
+            database,
+            "create table stock (item int primary key, sold bigint); insert into stock select seq, 0 from seq_0_to_9999",
+        )
+
+    def prepared(self, database: str) -> int:
+        return len(self.sql(database, "xa recover").splitlines())
+
+
+def start_cluster(lab: Lab, binary: str, flags: Sequence[str] = ()) -> str:
     """Starts three replicas, and returns their HTTP addresses."""
     grpc, http, metrics = ([f"127.0.0.1:{next(lab.ports)}" for _ in range(3)] for _ in range(3))
     members = ",".join(f"{number + 1}={address}" for number, address in enumerate(grpc))
     for number in range(3):
         server = [binary, "server", "--replica", str(number + 1), "--initial-cluster", members]
         listen = ["--http-listen", http[number], "--metrics-listen", metrics[number]]
-        lab.start(f"replica-{number + 1}", server + listen)
+        lab.start(f"replica-{number + 1}", [*server, *listen, *flags])
     direct = build_opener(ProxyHandler({}))
     wait_until(
         "the cluster",

@@ -1,6 +1,9 @@
 package shop;
 
+import java.sql.SQLException;
 import javax.sql.DataSource;
+import javax.sql.XADataSource;
+import org.mariadb.jdbc.MariaDbDataSource;
 import org.postgresql.xa.PGXADataSource;
 import org.springframework.beans.factory.annotation.Value;
 import org.springframework.boot.SpringApplication;
@@ -17,15 +20,18 @@ public class Shop {
 
     @Bean
     DataSource orders(XADataSourceWrapper wrapper, @Value("${shop.orders}") String url) throws Exception {
-        return wrapper.wrapDataSource(postgres(url));
+        return wrapper.wrapDataSource(driver(url));
     }
 
     @Bean
     DataSource stock(XADataSourceWrapper wrapper, @Value("${shop.stock}") String url) throws Exception {
-        return wrapper.wrapDataSource(postgres(url));
+        return wrapper.wrapDataSource(driver(url));
     }
 
-    private static PGXADataSource postgres(String url) {
+    private static XADataSource driver(String url) throws SQLException {
+        if (url.startsWith("jdbc:mariadb:")) {
+            return new MariaDbDataSource(url);
+        }
         PGXADataSource source = new PGXADataSource();
         source.setUrl(url);
         return source;
