@@ -19,10 +19,8 @@
 
   <modules>
     <module>triumvir-junit</module>
-    <module>test-servers</module>
     <module>triumvir-xa</module>
     <module>triumvir-spring-boot-starter</module>
-    <module>crash-tests</module>
   </modules>
 
   <properties>
@@ -140,6 +138,41 @@
                 </goals>
               </execution>
             </executions>
+          </plugin>
+        </plugins>
+      </build>
+    </profile>
+    <profile>
+      <id>tests</id>
+      <activation>
+        <property>
+          <name>!skipTests</name>
+        </property>
+      </activation>
+      <modules>
+        <module>test-servers</module>
+        <module>crash-tests</module>
+      </modules>
+    </profile>
+    <!-- With -DskipTests, nothing is built or fetched for tests, and Error Prone is left out. -->
+    <profile>
+      <id>install</id>
+      <activation>
+        <property>
+          <name>skipTests</name>
+        </property>
+      </activation>
+      <properties>
+        <maven.test.skip>true</maven.test.skip>
+      </properties>
+      <build>
+        <plugins>
+          <plugin>
+            <artifactId>maven-compiler-plugin</artifactId>
+            <configuration>
+              <compilerArgs combine.self="override"/>
+              <annotationProcessorPaths combine.self="override"/>
+            </configuration>
           </plugin>
         </plugins>
       </build>
