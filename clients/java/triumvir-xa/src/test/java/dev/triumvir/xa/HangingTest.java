@@ -23,7 +23,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
-/** A resource that hangs delays nothing at a healthy one. It is always the first branch, unless a test says otherwise. */
+/** A resource that hangs delays nothing at a healthy one. It has the first branch. */
 class HangingTest extends Scenario {
     private static final int TIMEOUT_SECONDS = 2;
 

@@ -10,7 +10,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 
-/** Finds the versions and settings with which a server can lose a prepared branch, or a commit that it has confirmed. */
+/** Finds the versions and settings with which a server can lose a prepared branch, or its commit. */
 final class ServerSettings {
     /** The first version that keeps a prepared branch when its connection ends. */
     private static final int[] MARIADB_MIN = {10, 5, 2};
@@ -74,9 +74,8 @@ final class ServerSettings {
 
     /** A database in memory promises nothing. */
     static Optional<String> ofH2(Connection connection) throws SQLException {
-        Map<String, String> settings = read(
-                connection,
-                "select * from information_schema.settings where database_path() is not null");
+        Map<String, String> settings =
+                read(connection, "select * from information_schema.settings where database_path() is not null");
         return Optional.ofNullable(settings.get("WRITE_DELAY"))
                 .filter(value -> !value.equals("0"))
                 .map(value -> "WRITE_DELAY is " + value + ", so a crash can lose commits. Run `SET WRITE_DELAY 0`");

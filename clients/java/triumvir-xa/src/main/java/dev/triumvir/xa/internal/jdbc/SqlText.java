@@ -7,8 +7,8 @@ import java.util.regex.Pattern;
 
 /** Reads SQL as PostgreSQL does, as far as needed to see how each statement begins. */
 final class SqlText {
-    private static final Pattern END = Pattern.compile(
-            "(?i)(?:commit|end|abort|prepare\\s++transaction|rollback(?!\\s++(?:work\\s++|transaction\\s++)?to\\b))\\b");
+    private static final Pattern END = Pattern.compile("(?i)(?:commit|end|abort|prepare\\s++transaction"
+            + "|rollback(?!\\s++(?:work\\s++|transaction\\s++)?to\\b))\\b");
     private static final Pattern TAG = Pattern.compile("\\$(?:[A-Za-z_[^\\x00-\\x7f]][\\w[^\\x00-\\x7f]]*+)?\\$");
     private static final Pattern BODY =
             Pattern.compile("(?is)(?<=\\s)begin\\s++atomic\\b(?:\\s*+end\\b|.*?;\\s*+end\\b)");

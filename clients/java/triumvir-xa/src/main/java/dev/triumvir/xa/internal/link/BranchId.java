@@ -15,7 +15,8 @@ import javax.transaction.xa.Xid;
  * @param resource {@code NAME@PLACE}
  * @param connection what {@link Link#id} has returned
  */
-public record BranchId(String transaction, String cluster, String resource, String number, String connection) implements Xid {
+public record BranchId(String transaction, String cluster, String resource, String number, String connection)
+        implements Xid {
     /** "TVX1". */
     public static final int FORMAT = 0x54565831;
     /** The number has two digits in base 36. */

@@ -11,4 +11,5 @@ import java.util.Set;
  *
  * @param committing the ids of the transactions that a thread is committing
  */
-public record Instance(Settings settings, Cluster cluster, Ids ids, Confirmations confirmations, Set<String> committing) {}
+public record Instance(
+        Settings settings, Cluster cluster, Ids ids, Confirmations confirmations, Set<String> committing) {}
