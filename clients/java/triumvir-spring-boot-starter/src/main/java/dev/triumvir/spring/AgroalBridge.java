@@ -4,6 +4,8 @@ import io.agroal.api.AgroalDataSource;
 import io.agroal.api.AgroalDataSourceListener;
 import io.agroal.api.configuration.supplier.AgroalDataSourceConfigurationSupplier;
 import java.io.PrintWriter;
+import java.lang.reflect.InvocationHandler;
+import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.SQLFeatureNotSupportedException;
 import java.util.logging.Logger;
@@ -31,13 +33,34 @@ final class AgroalBridge {
         }
     }
 
+    /** Whether a connection comes from one of these pools. Proxies around it pass the question on. */
+    static boolean hasLent(Connection connection) throws SQLException {
+        return connection.isWrapperFor(Next.class);
+    }
+
+    private static XAConnection marked(XAConnection xa) {
+        InvocationHandler handler = (self, method, arguments) -> {
+            Object result = Proxies.forward(xa, method, arguments);
+            return result instanceof Connection connection ? marked(connection) : result;
+        };
+        return (XAConnection) Proxies.of(xa, handler, XAConnection.class);
+    }
+
+    private static Connection marked(Connection connection) {
+        InvocationHandler handler = (self, method, arguments) ->
+                method.getName().equals("isWrapperFor") && arguments[0] == Next.class
+                        ? Boolean.TRUE
+                        : Proxies.forward(connection, method, arguments);
+        return (Connection) Proxies.of(connection, handler, Connection.class);
+    }
+
     /** Public for Agroal's reflection. It ignores setters, so that Agroal's defaults do not replace the user's. */
     public static final class Next implements XADataSource {
         private final XADataSource source = NEXT.get();
 
         @Override
         public XAConnection getXAConnection() throws SQLException {
-            return source.getXAConnection();
+            return marked(source.getXAConnection());
         }
 
         @Override

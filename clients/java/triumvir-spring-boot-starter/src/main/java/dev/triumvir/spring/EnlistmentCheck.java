@@ -1,52 +1,114 @@
 package dev.triumvir.spring;
 
-import java.util.ArrayList;
+import java.util.LinkedHashMap;
 import java.util.List;
+import java.util.Map;
+import java.util.Optional;
 import java.util.stream.Stream;
-import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.beans.factory.SmartInitializingSingleton;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.transaction.jta.JtaTransactionManager;
 import org.springframework.util.function.ThrowingFunction;
 
 /** Stops the start if the work of a bean would silently stay outside the transaction. No listener runs before. */
 final class EnlistmentCheck implements SmartInitializingSingleton {
-    /** Boot creates it beside the XA factory, for those who ask for it by name. */
-    private static final String NON_XA_FACTORY_OF_BOOT = "nonXaJmsConnectionFactory";
+    private static final String HOW_TO_LIST = "If a bean is meant to commit on its own, even when the transaction "
+            + "rolls back, declare it with @Bean(defaultCandidate = false), inject it with @Qualifier, and list its "
+            + "name in triumvir.non-xa-beans.";
 
-    private final ListableBeanFactory beans;
+    private final ConfigurableListableBeanFactory beans;
     private final List<Rule<?>> rules;
-    private final List<String> allowed;
+    private final Sources sources;
 
     /** Tells whether a bean of this type participates, and what to do if not. */
     record Rule<T>(Class<T> type, ThrowingFunction<T, Boolean> participates, String advice) {}
 
-    EnlistmentCheck(ListableBeanFactory beans, List<Rule<?>> rules, List<String> allowed) {
+    EnlistmentCheck(ConfigurableListableBeanFactory beans, List<Rule<?>> rules, Sources sources) {
         this.beans = beans;
         this.rules = rules;
-        this.allowed = allowed;
+        this.sources = sources;
     }
 
     @Override
     public void afterSingletonsInstantiated() {
-        List<String> names = new ArrayList<>();
-        StringBuilder advice = new StringBuilder();
+        Map<String, String> advice = new LinkedHashMap<>();
+        // This creates the lazy ones.
+        List<String> sourceBeans =
+                sources.kinds().stream().flatMap(kind -> unlisted(kind.type())).toList();
+        sources.refresh();
+        for (String name : sourceBeans) {
+            adviceForSource(beans.getBean(name)).ifPresent(text -> advice.put(name, text));
+        }
+        for (String name : beans.getSingletonNames()) {
+            if (!sources.isListed(name) && !sourceBeans.contains(name)) {
+                adviceForHolder(beans.getSingleton(name)).ifPresent(text -> advice.put(name, text));
+            }
+        }
+        DefaultBeanCheck defaults = new DefaultBeanCheck(beans, sources);
+        if (advice.isEmpty()) {
+            // The rules would name Boot's own beans, which only suffer from such a mistake.
+            defaults.run();
+        }
         for (Rule<?> rule : rules) {
-            outsiders(rule).forEach(name -> {
-                names.add(name);
-                advice.append(name).append(": ").append(rule.advice()).append('\n');
-            });
+            breakers(rule).filter(name -> advice.isEmpty() || !defaults.isOfBoot(name)).toList()
+                    .forEach(name -> advice.merge(name, rule.advice(), (first, second) -> first + " " + second));
         }
-        if (!names.isEmpty()) {
+        if (!advice.isEmpty()) {
+            StringBuilder action = new StringBuilder();
+            advice.forEach((name, text) -> action.append(name + ": " + text + "\n"));
             throw new SetupException(
-                    "These beans would work outside the distributed transaction: " + String.join(", ", names) + ".",
-                    advice + "If that is intended, list the bean in triumvir.non-xa-beans.");
+                    "These beans would work outside the distributed transaction: " + String.join(", ", advice.keySet())
+                            + ".",
+                    action + HOW_TO_LIST);
         }
+        watchTransactions();
     }
 
-    private <T> Stream<String> outsiders(Rule<T> rule) {
-        return Stream.of(beans.getBeanNamesForType(rule.type(), false, true))
-                .filter(name -> !name.equals(NON_XA_FACTORY_OF_BOOT) && !allowed.contains(name))
+    private Optional<String> adviceForSource(Object source) {
+        return sources.kindOf(source)
+                .filter(kind -> !kind.isWrapped(source))
+                .filter(kind -> kind.mayUseListed()
+                        ? adviceForHolder(source).isPresent()
+                        : sources.usesListed(source) || !sources.outsiders(source).isEmpty())
+                .map(Sources.Kind::advice);
+    }
+
+    /** An outsider that is a bean is named itself, so that nobody lists the beans that merely get it. */
+    private Optional<String> adviceForHolder(Object bean) {
+        boolean writes = sources.kindOf(bean).isPresent() || DefaultBeanCheck.isShared(bean);
+        for (Object outsider : bean == null ? List.of() : sources.ownOutsiders(bean)) {
+            Sources.Kind kind = sources.kindOf(outsider).orElseThrow();
+            if (outsider == Holdings.target(bean) || (kind.isWrapped(outsider) ? writes : !sources.isBean(outsider))) {
+                return Optional.of("It holds a " + outsider.getClass().getName() + " without XA. " + kind.advice());
+            }
+        }
+        return Optional.empty();
+    }
+
+    private <T> Stream<String> breakers(Rule<T> rule) {
+        return unlisted(rule.type()).filter(name -> !rule.participates().apply(beans.getBean(name, rule.type())));
+    }
+
+    private Stream<String> unlisted(Class<?> type) {
+        return Stream.of(beans.getBeanNamesForType(type, false, true))
+                .filter(name -> !sources.isListed(name))
                 // A @Bean method may return null.
-                .filter(name -> rule.type().isInstance(beans.getBean(name)))
-                .filter(name -> !rule.participates().apply(beans.getBean(name, rule.type())));
+                .filter(name -> type.isInstance(beans.getBean(name)));
+    }
+
+    private void watchTransactions() {
+        List<JtaTransactionManager> managers = beans.getBeansOfType(JtaTransactionManager.class).values().stream()
+                .filter(Narayana::isBehind)
+                .toList();
+        if (managers.isEmpty()) {
+            throw new SetupException(
+                    "The bean transactionManager replaces the starter's, so no transaction would be distributed.",
+                    "Remove it, or give it another name, also in triumvir.non-xa-beans.");
+        }
+        for (JtaTransactionManager manager : managers) {
+            // A commit always ends the JTA transaction. With true, Spring reports an unknown outcome as a rollback.
+            manager.setRollbackOnCommitFailure(false);
+            BindingCheck.install(manager, sources);
+        }
     }
 }

@@ -3,6 +3,9 @@ package dev.triumvir.spring;
 import dev.triumvir.xa.Triumvir;
 import io.agroal.api.AgroalDataSource;
 import io.agroal.api.configuration.AgroalConnectionPoolConfiguration;
+import io.micrometer.core.instrument.MeterRegistry;
+import io.micrometer.core.instrument.binder.MeterBinder;
+import java.sql.SQLException;
 import javax.sql.DataSource;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.jdbc.DataSourceUnwrapper;
@@ -12,7 +15,10 @@ import org.springframework.boot.jdbc.metadata.DataSourcePoolMetadataProvider;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Import;
+import org.springframework.core.io.ResourceLoader;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.datasource.ConnectionHolder;
+import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
 
 /** The beans for data sources. Boot passes its own data source to the wrapper. */
 @Configuration(proxyBeanMethods = false)
@@ -22,16 +28,19 @@ class JdbcConfiguration {
     static final String POOLS = "xaDataSourceWrapper";
 
     @Bean(POOLS)
-    DataSourcePools xaDataSourceWrapper(Triumvir triumvir, TriumvirProperties properties) {
-        return new DataSourcePools(triumvir, properties.pool());
+    DataSourcePools xaDataSourceWrapper(
+            Triumvir triumvir, TriumvirProperties properties, ResourceNames names, Shutdown shutdown) {
+        return new DataSourcePools(triumvir, properties.pool(), names, shutdown);
     }
 
     @Bean
-    EnlistmentCheck.Rule<DataSource> triumvirDataSourceRule(DataSourcePools pools) {
-        return new EnlistmentCheck.Rule<>(
-                DataSource.class,
-                pools::enlists,
-                "Declare it below triumvir.datasources, or return XADataSourceWrapper.wrapDataSource(...).");
+    TriumvirDataSources triumvirDataSources(Triumvir triumvir, DataSourcePools pools, ResourceLoader resources) {
+        return new TriumvirDataSources(triumvir, pools, resources.getClassLoader());
+    }
+
+    @Bean
+    Sources.Kind triumvirDataSourceKind(DataSourcePools pools) {
+        return new DataSourceKind(pools);
     }
 
     /** For Boot's meters {@code jdbc.connections.*}. */
@@ -41,6 +50,59 @@ class JdbcConfiguration {
             AgroalDataSource pool = DataSourceUnwrapper.unwrap(source, AgroalDataSource.class);
             return pool == null ? null : new PoolMetadata(pool);
         };
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(MeterRegistry.class)
+    static class Metrics {
+        @Bean
+        MeterBinder triumvirPoolMetrics(TriumvirDataSources dataSources) {
+            return registry -> dataSources.observe(new PoolMetrics(registry));
+        }
+    }
+
+    private record DataSourceKind(DataSourcePools pools) implements Sources.Kind {
+        @Override
+        public Class<?> type() {
+            return DataSource.class;
+        }
+
+        @Override
+        public String advice() {
+            return "Remove that data source, and declare the database below spring.datasource if it is the main one, "
+                    + "or else below triumvir.datasources. A router may hold the results of "
+                    + "XADataSourceWrapper.wrapDataSource(...).";
+        }
+
+        @Override
+        public boolean enlists(Object source) {
+            return source instanceof DataSourcePool.Handle;
+        }
+
+        @Override
+        public boolean isWrapped(Object source) {
+            return pools.hasWrapped(source);
+        }
+
+        @Override
+        public boolean passesOn(Object source) {
+            try {
+                return source instanceof AbstractRoutingDataSource || DataSourcePool.isBehind((DataSource) source);
+            } catch (SQLException | RuntimeException e) {
+                return false;
+            }
+        }
+
+        @Override
+        public boolean hasEnlisted(Object holder) {
+            try {
+                // After a suspension, Spring binds a holder again that has given its connection back.
+                return holder instanceof ConnectionHolder it
+                        && (it.getConnectionHandle() == null || AgroalBridge.hasLent(it.getConnection()));
+            } catch (SQLException e) {
+                return false;
+            }
+        }
     }
 
     private static final class PoolMetadata extends AbstractDataSourcePoolMetadata<AgroalDataSource> {

@@ -4,10 +4,11 @@ import static org.springframework.jms.listener.DefaultMessageListenerContainer.C
 import static org.springframework.jms.listener.DefaultMessageListenerContainer.CACHE_SESSION;
 
 import dev.triumvir.xa.Triumvir;
-import dev.triumvir.xa.TriumvirJms;
 import jakarta.jms.ConnectionFactory;
-import org.messaginghub.pooled.jms.JmsPoolXAConnectionFactory;
-import org.springframework.aop.framework.AopProxyUtils;
+import java.util.function.Predicate;
+import org.apache.commons.logging.Log;
+import org.apache.commons.logging.LogFactory;
+import org.springframework.beans.BeansException;
 import org.springframework.beans.DirectFieldAccessor;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.jms.XAConnectionFactoryWrapper;
@@ -15,7 +16,7 @@ import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.jms.config.AbstractJmsListenerContainerFactory;
 import org.springframework.jms.config.DefaultJmsListenerContainerFactory;
-import org.springframework.jms.connection.DelegatingConnectionFactory;
+import org.springframework.jms.connection.JmsResourceHolder;
 import org.springframework.jms.core.JmsTemplate;
 import org.springframework.jms.listener.AbstractMessageListenerContainer;
 import org.springframework.jms.listener.DefaultMessageListenerContainer;
@@ -24,82 +25,102 @@ import org.springframework.jms.listener.DefaultMessageListenerContainer;
 @Configuration(proxyBeanMethods = false)
 @ConditionalOnClass({XAConnectionFactoryWrapper.class, ConnectionFactory.class, JmsTemplate.class})
 class JmsConfiguration {
+    private static final Log LOG = LogFactory.getLog(JmsConfiguration.class);
+
     @Bean
-    XAConnectionFactoryWrapper xaConnectionFactoryWrapper(Triumvir triumvir, TriumvirProperties properties) {
-        TriumvirProperties.Jms settings = properties.jms();
+    XAConnectionFactoryWrapper xaConnectionFactoryWrapper(
+            Triumvir triumvir,
+            TriumvirProperties properties,
+            ResourceNames names,
+            Shutdown shutdown,
+            ConnectionFactoryKind kind) {
         return factory -> {
-            String name = ResourceNames.current("jms");
-            String address = settings.addresses().get(name);
-            Pool pool = new Pool();
-            pool.setConnectionFactory(
-                    address == null
-                            ? TriumvirJms.wrap(triumvir, name, factory)
-                            : TriumvirJms.wrap(triumvir, name, address, factory));
-            pool.setTransactionManager(Narayana.manager());
-            pool.setMaxConnections(settings.maxConnections());
-            pool.setMaxSessionsPerConnection(settings.maxSessions());
-            pool.setBlockIfSessionPoolIsFullTimeout(properties.pool().acquisitionTimeout().toMillis());
+            JmsPool pool = new JmsPool(triumvir, factory, properties, shutdown);
+            kind.wrapped.add(factory);
+            names.add(pool, factory, "jms");
+            pool.open();
             return pool;
         };
     }
 
     @Bean
-    EnlistmentCheck.Rule<ConnectionFactory> triumvirConnectionFactoryRule() {
-        return new EnlistmentCheck.Rule<>(
-                ConnectionFactory.class,
-                JmsConfiguration::enlists,
-                "Let Boot create it, or return XAConnectionFactoryWrapper.wrapConnectionFactory(...), with no cache.");
+    ConnectionFactoryKind triumvirConnectionFactoryKind() {
+        return new ConnectionFactoryKind();
     }
 
     @Bean
-    EnlistmentCheck.Rule<?> triumvirListenerFactoryRule() {
+    EnlistmentCheck.Rule<?> triumvirListenerFactoryRule(Sources sources) {
         return new EnlistmentCheck.Rule<>(
                 AbstractJmsListenerContainerFactory.class,
-                JmsConfiguration::receivesInTransaction,
+                bean -> receivesInTransaction(Holdings.target(bean), sources),
                 "Use a DefaultJmsListenerContainerFactory, and pass it to DefaultJmsListenerContainerFactoryConfigurer "
                         + "with the XA connection factory. Leave its cache level alone.");
     }
 
     @Bean
-    EnlistmentCheck.Rule<?> triumvirListenerContainerRule() {
+    EnlistmentCheck.Rule<?> triumvirListenerContainerRule(Sources sources) {
         return new EnlistmentCheck.Rule<>(
                 AbstractMessageListenerContainer.class,
-                JmsConfiguration::receivesInTransaction,
+                bean -> receivesInTransaction(Holdings.target(bean), sources),
                 "Use a DefaultMessageListenerContainer with the XA connection factory and the transaction manager. "
                         + "Leave its cache level alone.");
     }
 
-    /** A {@code CachingConnectionFactory} does not: the pool enlists a session only when it lends it. */
-    private static boolean enlists(Object factory) {
-        if (factory instanceof DelegatingConnectionFactory delegating) {
-            return enlists(delegating.getTargetConnectionFactory());
-        }
-        return factory != null && (factory instanceof Pool || enlists(AopProxyUtils.getSingletonTarget(factory)));
+    /** Takes a listener container, or a factory of them. */
+    private static boolean receivesInTransaction(Object bean, Sources sources) {
+        return (bean instanceof DefaultJmsListenerContainerFactory || bean instanceof DefaultMessageListenerContainer)
+                && fieldsFit(bean, factory -> sources.outsiders(factory).isEmpty() && !sources.usesListed(factory));
     }
 
-    /** Takes a listener container, or a factory of them. They lack getters, but have the same fields. */
-    private static boolean receivesInTransaction(Object bean) {
-        if (!(bean instanceof DefaultJmsListenerContainerFactory || bean instanceof DefaultMessageListenerContainer)) {
-            return false;
+    /** Containers and their factories lack getters, but have the same private fields. */
+    static boolean fieldsFit(Object bean, Predicate<Object> enlists) {
+        try {
+            DirectFieldAccessor fields = new DirectFieldAccessor(bean);
+            boolean cachesSessions = (fields.getPropertyValue("cacheLevel") instanceof Integer level
+                            && (level == CACHE_SESSION || level == CACHE_CONSUMER))
+                    || (bean instanceof DefaultJmsListenerContainerFactory
+                            && fields.getPropertyValue("cacheLevelName") instanceof String name
+                            && name.matches("CACHE_(SESSION|CONSUMER)"));
+            return !cachesSessions
+                    && fields.getPropertyValue("connectionFactory") instanceof ConnectionFactory factory
+                    && enlists.test(factory)
+                    && Narayana.isBehind(fields.getPropertyValue("transactionManager"));
+        } catch (BeansException e) {
+            LOG.warn("With this version of Spring, it is not checked whether a " + bean.getClass().getName()
+                    + " receives inside the transaction: " + e.getMessage());
+            return true;
         }
-        DirectFieldAccessor fields = new DirectFieldAccessor(bean);
-        boolean cachesSessions = (fields.getPropertyValue("cacheLevel") instanceof Integer level
-                        && (level == CACHE_SESSION || level == CACHE_CONSUMER))
-                || (bean instanceof DefaultJmsListenerContainerFactory
-                        && fields.getPropertyValue("cacheLevelName") instanceof String name
-                        && name.matches("CACHE_(SESSION|CONSUMER)"));
-        return !cachesSessions
-                && enlists(fields.getPropertyValue("connectionFactory"))
-                && Narayana.isBehind(fields.getPropertyValue("transactionManager"));
     }
 
-    /** Spring closes it with the context. */
-    static final class Pool extends JmsPoolXAConnectionFactory implements AutoCloseable {
-        private static final long serialVersionUID = 1;
+    /** A {@code CachingConnectionFactory} does not enlist: the pool enlists a session only when it lends it. */
+    static final class ConnectionFactoryKind implements Sources.Kind {
+        private final Wrapped wrapped = new Wrapped();
 
         @Override
-        public void close() {
-            stop();
+        public Class<?> type() {
+            return ConnectionFactory.class;
+        }
+
+        @Override
+        public String advice() {
+            return "Remove that connection factory, and let Boot create one. For a second broker, return "
+                    + "XAConnectionFactoryWrapper.wrapConnectionFactory(...) from a @Bean(defaultCandidate = false), "
+                    + "with no cache around it.";
+        }
+
+        @Override
+        public boolean enlists(Object source) {
+            return source instanceof JmsPool;
+        }
+
+        @Override
+        public boolean isWrapped(Object source) {
+            return wrapped.contains(source);
+        }
+
+        @Override
+        public boolean hasEnlisted(Object holder) {
+            return holder instanceof JmsResourceHolder it && it.getSession() instanceof JmsPool.Enlisted;
         }
     }
 }

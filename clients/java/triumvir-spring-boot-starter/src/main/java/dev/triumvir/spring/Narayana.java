@@ -9,6 +9,7 @@ import com.arjuna.ats.internal.arjuna.utils.UuidProcessId;
 import com.arjuna.ats.jta.common.JTAEnvironmentBean;
 import com.arjuna.common.internal.util.propertyservice.BeanPopulator;
 import jakarta.transaction.RollbackException;
+import jakarta.transaction.Status;
 import jakarta.transaction.SystemException;
 import jakarta.transaction.Transaction;
 import jakarta.transaction.TransactionManager;
@@ -43,6 +44,12 @@ final class Narayana {
     /** Whether one of Spring's transaction managers begins its transactions here. */
     static boolean isBehind(Object springManager) {
         return springManager instanceof JtaTransactionManager jta && manager().equals(jta.getTransactionManager());
+    }
+
+    /** Whether this thread has a transaction that has not begun to end. */
+    static boolean isActive() {
+        int status = registry().getTransactionStatus();
+        return status == Status.STATUS_ACTIVE || status == Status.STATUS_MARKED_ROLLBACK;
     }
 
     /** Enlists a resource in the transaction of this thread. Returns false if there is none. */

@@ -31,6 +31,7 @@ final class Settings {
         atLeast(least, pool.maxSize(), "pool.max-size");
         atLeast(0, pool.acquisitionTimeout().toMillis(), "pool.acquisition-timeout");
         atLeast(0, pool.maxLifetime().toMillis(), "pool.max-lifetime");
+        atLeast(0, pool.leakTimeout().toMillis(), "pool.leak-timeout");
         atLeast(1, properties.jms().maxConnections(), "jms.max-connections");
         atLeast(1, properties.jms().maxSessions(), "jms.max-sessions");
         properties.datasources().forEach((name, database) -> {

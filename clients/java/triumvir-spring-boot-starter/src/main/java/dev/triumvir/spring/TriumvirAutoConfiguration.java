@@ -12,11 +12,13 @@ import java.util.function.Consumer;
 import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.config.BeanFactoryPostProcessor;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnBooleanProperty;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
+import org.springframework.context.ApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Import;
@@ -109,9 +111,25 @@ public final class TriumvirAutoConfiguration {
     }
 
     @Bean
+    Sources triumvirSources(
+            ConfigurableListableBeanFactory beans, ObjectProvider<Sources.Kind> kinds, TriumvirProperties properties) {
+        return new Sources(beans, kinds.stream().toList(), properties.nonXaBeans());
+    }
+
+    @Bean
     EnlistmentCheck triumvirEnlistmentCheck(
-            ListableBeanFactory beans, List<EnlistmentCheck.Rule<?>> rules, TriumvirProperties properties) {
-        return new EnlistmentCheck(beans, rules, properties.nonXaBeans());
+            ConfigurableListableBeanFactory beans, List<EnlistmentCheck.Rule<?>> rules, Sources sources) {
+        return new EnlistmentCheck(beans, rules, sources);
+    }
+
+    @Bean
+    static ResourceNames triumvirResourceNames() {
+        return new ResourceNames();
+    }
+
+    @Bean
+    Shutdown triumvirShutdown(ApplicationContext context, Triumvir triumvir) {
+        return new Shutdown(context, triumvir);
     }
 
     @Configuration(proxyBeanMethods = false)

@@ -58,6 +58,18 @@ final class TriumvirMetrics implements Listener, MeterBinder {
                 .tag("resource", resource));
     }
 
+    /** The count of heuristic outcomes stays, because it needs an operator. */
+    @Override
+    public void removed(String resource) {
+        for (Meters meters : bound) {
+            meters.registry()
+                    .find("triumvir.xa.recovered")
+                    .tag("resource", resource)
+                    .meters()
+                    .forEach(meters.registry()::remove);
+        }
+    }
+
     private void increment(Counter.Builder counter) {
         bound.forEach(meters -> counter.register(meters.registry()).increment());
     }

@@ -4,6 +4,7 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import org.springframework.boot.context.properties.ConfigurationProperties;
+import org.springframework.boot.context.properties.bind.ConstructorBinding;
 import org.springframework.boot.context.properties.bind.DefaultValue;
 
 /**
@@ -17,7 +18,7 @@ import org.springframework.boot.context.properties.bind.DefaultValue;
  * @param datasources More data sources, by name. Each becomes a DataSource and a JdbcTemplate with this qualifier.
  * @param pool Connection pool of each data source.
  * @param jms Connection factories.
- * @param nonXaBeans Names of beans that may stay outside the transaction.
+ * @param nonXaBeans Names of beans whose work is meant to stay outside the transaction.
  */
 @ConfigurationProperties("triumvir")
 public record TriumvirProperties(
@@ -51,8 +52,19 @@ public record TriumvirProperties(
      * @param password Login password.
      * @param xa Settings of the driver.
      * @param maxPoolSize Most connections in the pool. Defaults to triumvir.pool.max-size.
+     * @param initSql SQL that runs on each new connection. Defaults to triumvir.pool.init-sql.
      */
-    public record Database(String url, String username, String password, @DefaultValue Xa xa, Integer maxPoolSize) {
+    public record Database(
+            String url, String username, String password, @DefaultValue Xa xa, Integer maxPoolSize, String initSql) {
+        /** Binds the properties. */
+        @ConstructorBinding
+        public Database {}
+
+        /** A data source with the pool's init SQL. */
+        public Database(String url, String username, String password, Xa xa, Integer maxPoolSize) {
+            this(url, username, password, xa, maxPoolSize, null);
+        }
+
         @Override
         public String toString() {
             return "Database[username=" + username + "]";
@@ -79,12 +91,33 @@ public record TriumvirProperties(
      * @param minSize Connections that stay open when they are idle.
      * @param acquisitionTimeout How long a thread waits for a connection.
      * @param maxLifetime Age at which a connection is replaced. 0 means never.
+     * @param initSql SQL that runs on each new connection.
+     * @param leakTimeout How long a connection may be in use outside a transaction before a warning says where it was
+     *     taken. 0 means no warning.
      */
     public record Pool(
             @DefaultValue("10") int maxSize,
             @DefaultValue("0") int minSize,
             @DefaultValue("30s") Duration acquisitionTimeout,
-            @DefaultValue("30m") Duration maxLifetime) {}
+            @DefaultValue("30m") Duration maxLifetime,
+            String initSql,
+            @DefaultValue("0s") Duration leakTimeout) {
+        /** Binds the properties. */
+        @ConstructorBinding
+        public Pool {}
+
+        /** A pool without init SQL and leak detection. */
+        public Pool(int maxSize, int minSize, Duration acquisitionTimeout, Duration maxLifetime) {
+            this(maxSize, minSize, acquisitionTimeout, maxLifetime, null, Duration.ZERO);
+        }
+
+        /** With what one data source overrides. */
+        Pool with(Database database) {
+            int size = database.maxPoolSize() == null ? maxSize : database.maxPoolSize();
+            String sql = database.initSql() == null ? initSql : database.initSql();
+            return new Pool(size, minSize, acquisitionTimeout, maxLifetime, sql, leakTimeout);
+        }
+    }
 
     /**
      * The connection factories.

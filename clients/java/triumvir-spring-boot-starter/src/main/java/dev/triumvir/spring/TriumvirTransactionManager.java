@@ -2,6 +2,8 @@ package dev.triumvir.spring;
 
 import dev.triumvir.xa.Outcome;
 import dev.triumvir.xa.TriumvirException;
+import jakarta.transaction.Status;
+import jakarta.transaction.SystemException;
 import org.springframework.transaction.HeuristicCompletionException;
 import org.springframework.transaction.UnexpectedRollbackException;
 import org.springframework.transaction.jta.JtaTransactionManager;
@@ -26,6 +28,22 @@ class TriumvirTransactionManager extends JtaTransactionManager {
             TriumvirException reason = reason(e, Outcome.ROLLED_BACK);
             throw new UnexpectedRollbackException(reason.getMessage(), reason);
         }
+    }
+
+    /**
+     * Spring does not end the transaction if {@code beforeCommit} throws a {@code TransactionException}, as an inner
+     * transaction can. The thread's later transactions would join it, and seem to commit.
+     */
+    @Override
+    protected void doCleanupAfterCompletion(Object transaction) {
+        try {
+            if (Narayana.manager().getStatus() != Status.STATUS_NO_TRANSACTION) {
+                Narayana.manager().rollback();
+            }
+        } catch (SystemException | IllegalStateException e) {
+            logger.warn("Cannot roll back a transaction that Spring has left open", e);
+        }
+        super.doCleanupAfterCompletion(transaction);
     }
 
     /** Throws the error itself if Triumvir is not its reason. */

@@ -10,8 +10,10 @@ import dev.triumvir.servers.Broker;
 import dev.triumvir.spring.Shop.Cancelled;
 import jakarta.jms.ConnectionFactory;
 import jakarta.transaction.Status;
+import java.util.List;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
@@ -19,13 +21,17 @@ import org.junit.jupiter.api.Nested;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.TestInstance;
 import org.springframework.beans.factory.annotation.Qualifier;
+import org.springframework.dao.InvalidDataAccessApiUsageException;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jms.JmsException;
 import org.springframework.jms.annotation.JmsListener;
 import org.springframework.jms.config.JmsListenerEndpointRegistry;
 import org.springframework.jms.core.JmsTemplate;
+import org.springframework.jms.listener.DefaultMessageListenerContainer;
 import org.springframework.transaction.UnexpectedRollbackException;
 import org.springframework.transaction.annotation.Transactional;
+import org.springframework.transaction.support.TransactionSynchronization;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** JMS beside two databases, with the connection factories that Boot creates. */
 class MessagesTest {
@@ -40,6 +46,23 @@ class MessagesTest {
     class Artemis extends Cases {
         Artemis() {
             super(Servers.artemis(), Shop.Library.ARTEMIS, "spring.artemis.broker-url");
+        }
+
+        @Test
+        void aTransactedSessionOutsideTheTransactionThrowsNothing() throws Exception {
+            JmsTemplate transacted = new JmsTemplate(super.jms.getConnectionFactory());
+            transacted.setSessionTransacted(true);
+            Runnable send = () -> transacted.convertAndSend("outside", "sent");
+            super.shop.transactions.required(() -> {
+                super.shop.transactions.notSupported(send);
+                TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+                    @Override
+                    public void afterCommit() {
+                        send.run();
+                    }
+                });
+            });
+            assertThat(Servers.artemis().drain("outside")).hasSize(2);
         }
     }
 
@@ -82,7 +105,10 @@ class MessagesTest {
 
         @BeforeAll
         void start() {
-            shop = builder.with(Listener.class).set("spring.jms.listener.auto-startup", false).start();
+            shop = builder.with(Listener.class)
+                    .set("spring.jms.listener.auto-startup", false)
+                    .set("spring.jms.listener.session.transacted", true)
+                    .start();
             jms = shop.context.getBean(JmsTemplate.class);
         }
 
@@ -109,10 +135,43 @@ class MessagesTest {
         }
 
         @Test
+        void aTransactedSessionCommitsWithTheTransactionAndThrowsNothing() throws Exception {
+            int number = Servers.nextNumber();
+            JmsTemplate transacted = new JmsTemplate(jms.getConnectionFactory());
+            transacted.setSessionTransacted(true);
+            assertThatThrownBy(() -> shop.transactions.required(() -> {
+                        transacted.convertAndSend("transacted", "cancelled");
+                        throw new Cancelled();
+                    }))
+                    .isInstanceOf(Cancelled.class);
+            shop.transactions.required(() -> {
+                shop.place(number);
+                transacted.convertAndSend("transacted", "placed");
+            });
+            shop.transactions.required(
+                    () -> transacted.convertAndSend("forwarded", transacted.receiveAndConvert("transacted")));
+            assertThat(having(number)).hasSize(2);
+            assertThat(broker.drain("forwarded")).containsExactly("placed");
+            assertThat(broker.drain("transacted")).isEmpty();
+        }
+
+        @Test
+        void aFactoryWithoutXaIsRefusedBeforeItSends() throws Exception {
+            JmsTemplate plain = new JmsTemplate(broker.connectionFactory());
+            assertThatThrownBy(() -> shop.transactions.required(() -> plain.convertAndSend("refused", "anyway")))
+                    .isInstanceOf(InvalidDataAccessApiUsageException.class);
+            assertThat(broker.drain("refused")).isEmpty();
+        }
+
+        @Test
         void aListenerReceivesWorksAndSendsOnce() throws Exception {
             int number = Servers.nextNumber();
             JmsListenerEndpointRegistry listeners = shop.context.getBean(JmsListenerEndpointRegistry.class);
-            listeners.getListenerContainers().forEach(container -> container.start());
+            List<Throwable> errors = new CopyOnWriteArrayList<>();
+            listeners.getListenerContainers().forEach(container -> {
+                ((DefaultMessageListenerContainer) container).setErrorHandler(errors::add);
+                container.start();
+            });
             broker.send("orders", String.valueOf(number));
             Await.until("the second delivery", () -> having(number).size() == 2);
             CountDownLatch stopped = new CountDownLatch(1);
@@ -121,6 +180,7 @@ class MessagesTest {
             assertThat(broker.drain("placed")).containsExactly(String.valueOf(number));
             assertThat(broker.drain("orders")).isEmpty();
             assertThat(broker.prepared()).isEmpty();
+            assertThat(errors).allSatisfy(error -> assertThat(error).hasCauseInstanceOf(Cancelled.class));
         }
 
         @Test

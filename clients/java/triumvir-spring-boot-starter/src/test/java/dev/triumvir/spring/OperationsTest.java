@@ -14,10 +14,14 @@ import io.micrometer.tracing.ScopedSpan;
 import io.micrometer.tracing.Tracer;
 import io.micrometer.tracing.brave.bridge.BraveCurrentTraceContext;
 import io.micrometer.tracing.brave.bridge.BraveTracer;
+import java.util.ArrayList;
+import java.util.List;
 import org.junit.jupiter.api.Test;
 import org.springframework.context.annotation.Bean;
 import org.springframework.transaction.HeuristicCompletionException;
 import org.springframework.transaction.UnexpectedRollbackException;
+import org.springframework.transaction.support.TransactionSynchronization;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** Health, metrics, traces, and a cluster that does not answer. */
 class OperationsTest {
@@ -64,6 +68,7 @@ class OperationsTest {
                         .unset("triumvir.tls")
                         .set("triumvir.replicas", cluster.replicas())
                         .set("triumvir.commit-timeout", "1s")
+                        .set("spring.transaction.rollback-on-commit-failure", true)
                         .set("triumvir.recovery.delay", "200ms")
                         .set("triumvir.recovery.scan-interval", "200ms")
                         .start()) {
@@ -95,11 +100,24 @@ class OperationsTest {
     /** On a starved machine, the silence can be noticed before the first prepare. That is a rollback. */
     private static UnknownOutcomeException loseTheAnswer(Shop shop, Node replica, int number) {
         while (true) {
+            List<Object> told = new ArrayList<>();
             Throwable error = catchThrowable(() -> shop.transactions.required(() -> {
                 shop.place(number);
+                TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+                    @Override
+                    public void afterCommit() {
+                        told.add("afterCommit");
+                    }
+
+                    @Override
+                    public void afterCompletion(int status) {
+                        told.add(status);
+                    }
+                });
                 replica.pause();
             }));
             if (error instanceof UnknownOutcomeException unknown) {
+                assertThat(told).containsExactly(TransactionSynchronization.STATUS_UNKNOWN);
                 return unknown;
             }
             assertThat(error).isInstanceOf(UnexpectedRollbackException.class);

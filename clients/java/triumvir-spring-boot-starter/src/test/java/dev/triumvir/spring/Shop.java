@@ -15,6 +15,7 @@ import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
+import org.springframework.core.io.DefaultResourceLoader;
 import org.springframework.expression.spel.standard.SpelExpressionParser;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.transaction.annotation.Propagation;
@@ -95,6 +96,7 @@ final class Shop implements AutoCloseable {
         private final Map<String, Object> settings = new HashMap<>();
         private final List<Class<?>> sources = new ArrayList<>(List.of(Application.class));
         private final List<Library> unused = new ArrayList<>(List.of(Library.values()));
+        private ClassLoader loader = Shop.class.getClassLoader();
 
         Builder set(String name, Object value) {
             settings.put(name, value.toString());
@@ -116,10 +118,16 @@ final class Shop implements AutoCloseable {
             return this;
         }
 
+        Builder loader(ClassLoader classes) {
+            loader = classes;
+            return this;
+        }
+
         ConfigurableApplicationContext run() {
             assertThat(SpringBootVersion.getVersion()).startsWith(System.getProperty("boot.major", "4"));
             set("spring.autoconfigure.exclude", String.join(",", unused.stream().map(it -> it.classes).toList()));
             return new SpringApplicationBuilder(sources.toArray(Class<?>[]::new))
+                    .resourceLoader(new DefaultResourceLoader(loader))
                     .properties(settings)
                     .run();
         }

@@ -222,6 +222,23 @@ class TransactionalTest {
     }
 
     @Test
+    void aTransactionExceptionBeforeTheCommitLeavesNoTransactionOnTheThread() throws SQLException {
+        assertThatThrownBy(() -> shop.transactions.required(() -> {
+                    shop.place(number);
+                    TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+                        @Override
+                        public void beforeCommit(boolean readOnly) {
+                            throw new UnexpectedRollbackException("of an inner transaction");
+                        }
+                    });
+                }))
+                .isInstanceOf(UnexpectedRollbackException.class);
+        shop.transactions.required(() -> shop.place(other));
+        assertThat(having(number)).isEmpty();
+        assertThat(having(other)).isEqualTo(BOTH);
+    }
+
+    @Test
     void theTimeoutFreesTheLocksWhileTheMethodStillRuns() throws SQLException {
         assertThatThrownBy(() -> shop.transactions.withinOneSecond(() -> {
                     // On a starved machine, the timeout can come first.
@@ -286,7 +303,7 @@ class TransactionalTest {
         shop.transactions.required(() -> process.set(shop.orders.queryForObject("select pg_backend_pid()", int.class)));
         long idleSince = System.nanoTime();
         Servers.orders().execute("orders", "select pg_terminate_backend(" + process.get() + ", 180000)");
-        Await.until("the pool's idle time", () -> System.nanoTime() - idleSince > DataSourcePools.PING_AFTER.toNanos());
+        Await.until("the pool's idle time", () -> System.nanoTime() - idleSince > DataSourcePool.PING_AFTER.toNanos());
         shop.transactions.required(() -> shop.place(number));
         assertThat(having(number)).isEqualTo(BOTH);
     }

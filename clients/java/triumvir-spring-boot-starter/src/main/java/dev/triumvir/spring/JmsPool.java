@@ -1,0 +1,101 @@
+package dev.triumvir.spring;
+
+import dev.triumvir.xa.Triumvir;
+import dev.triumvir.xa.TriumvirJms;
+import jakarta.jms.Connection;
+import jakarta.jms.JMSException;
+import jakarta.jms.QueueConnection;
+import jakarta.jms.QueueSession;
+import jakarta.jms.TopicConnection;
+import jakarta.jms.TopicSession;
+import jakarta.jms.TransactionInProgressException;
+import jakarta.jms.XAConnectionFactory;
+import jakarta.jms.XASession;
+import java.lang.reflect.InvocationHandler;
+import java.util.Map;
+import org.messaginghub.pooled.jms.JmsPoolSession;
+import org.messaginghub.pooled.jms.JmsPoolXAConnectionFactory;
+
+/** Puts Triumvir's wrapper around a provider's connection factory, and a pool around that. */
+@SuppressWarnings("serial")
+final class JmsPool extends JmsPoolXAConnectionFactory implements ResourceNames.Resource, AutoCloseable {
+    /** Marks a session that was opened inside a transaction. */
+    public interface Enlisted extends XASession, QueueSession, TopicSession {}
+
+    private final Triumvir triumvir;
+    private final XAConnectionFactory factory;
+    private final Map<String, String> addresses;
+    private final Runnable close;
+    private String name;
+    private volatile boolean isOpen;
+
+    JmsPool(Triumvir triumvir, XAConnectionFactory factory, TriumvirProperties properties, Shutdown shutdown) {
+        this.triumvir = triumvir;
+        this.factory = factory;
+        addresses = properties.jms().addresses();
+        close = shutdown.add(this::stop);
+        setTransactionManager(Narayana.manager());
+        setMaxConnections(properties.jms().maxConnections());
+        setMaxSessionsPerConnection(properties.jms().maxSessions());
+        setBlockIfSessionPoolIsFullTimeout(properties.pool().acquisitionTimeout().toMillis());
+    }
+
+    @Override
+    public synchronized void setName(String name) {
+        this.name = name;
+    }
+
+    @Override
+    public synchronized void open() {
+        if (!isOpen) {
+            String address = addresses.get(name);
+            setConnectionFactory(
+                    address == null
+                            ? TriumvirJms.wrap(triumvir, name, factory)
+                            : TriumvirJms.wrap(triumvir, name, address, factory));
+            isOpen = true;
+        }
+    }
+
+    @Override
+    public synchronized void withdraw() {
+        if (isOpen) {
+            triumvir.remove(name);
+            clear();
+            isOpen = false;
+        }
+    }
+
+    @Override
+    public void close() {
+        close.run();
+    }
+
+    /** The other methods that create a connection call this one. */
+    @Override
+    public Connection createConnection(String user, String password) throws JMSException {
+        if (!isOpen) {
+            open();
+        }
+        Connection connection = super.createConnection(user, password);
+        InvocationHandler handler = (self, method, arguments) -> {
+            Object result = Proxies.forward(connection, method, arguments);
+            return result instanceof JmsPoolSession session && session.isIgnoreClose() ? enlisted(session) : result;
+        };
+        return (Connection) Proxies.of(connection, handler, QueueConnection.class, TopicConnection.class);
+    }
+
+    /**
+     * With {@code sessionTransacted}, Spring commits the session after the transaction, and expects the error that JMS
+     * prescribes for an XA session. The pool has closed the session by then, and would throw another.
+     */
+    private static Object enlisted(JmsPoolSession session) {
+        InvocationHandler handler = (self, method, arguments) -> {
+            if (method.getName().equals("commit")) {
+                throw new TransactionInProgressException("Only the transaction manager commits this session");
+            }
+            return Proxies.forward(session, method, arguments);
+        };
+        return Proxies.of(session, handler, Enlisted.class);
+    }
+}
