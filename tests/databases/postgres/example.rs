@@ -27,7 +27,7 @@ async fn the_example_places_each_order_once() -> anyhow::Result<()> {
     ensure!(place(&shop, 12).await? == numbers(12));
     shop.system.wait_killed(&FIRST).await?;
 
-    // Locks a row in `stock`. Order 13 waits for it after it is prepared in `orders`.
+    // Locks a row in `stock`. Order 13 waits for it after it has written to `orders`.
     let lock = [
         "begin",
         "select from items for update",
@@ -35,7 +35,7 @@ async fn the_example_places_each_order_once() -> anyhow::Result<()> {
     ];
     shop.server.psql("stock", &lock).await?;
     let mut worker = example(&shop, 13)?.stdout(Stdio::null()).spawn()?;
-    wait_half_prepared(&mut shop).await?;
+    wait_half_done(&mut shop).await?;
     worker.kill().await?;
     let unlock = "rollback prepared 'lock'";
     shop.server.psql("stock", &[unlock]).await?;
@@ -80,17 +80,17 @@ async fn place(shop: &Shop, last: u32) -> anyhow::Result<BTreeSet<u32>> {
     Ok(placed.collect())
 }
 
-/// Waits until an order is prepared in `orders`, while `stock` is locked.
-async fn wait_half_prepared(shop: &mut Shop) -> anyhow::Result<()> {
+/// Waits until an order waits for the lock in `stock`.
+async fn wait_half_done(shop: &mut Shop) -> anyhow::Result<()> {
     let Shop { system, server } = shop;
     let probe = async |_: &mut Cluster| {
-        let query = "select gid from pg_prepared_xacts where gid like 'triumvir/%'";
+        let query = "select datname from pg_stat_activity where wait_event_type = 'Lock'";
         match server.psql("postgres", &[query]).await {
-            Ok(name) if name.starts_with("triumvir/orders/") => Ok(()),
+            Ok(name) if name.contains("stock") => Ok(()),
             other => Err(format!("{other:?}")),
         }
     };
-    let waited_for = "an order to be prepared in one database";
+    let waited_for = "an order to wait for its book";
     Ok(system.cluster.wait_until(waited_for, probe).await?)
 }
 

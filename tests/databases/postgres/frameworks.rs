@@ -30,8 +30,8 @@ const JARS: [&str; 9] = [
 /// The command line of a program, up to the arguments that a test adds.
 type Program = Vec<PathBuf>;
 
-/// Proves, for the example of each framework: it places an order in both databases, although its
-/// first transaction is aborted while the example works. If one database refuses an order, nothing
+/// Proves, for the example of each framework: it places an order in both databases, although what it
+/// has prepared early is aborted while the example works. If one database refuses an order, nothing
 /// of it is in the other. The traps are as docs/use/http.md describes them. All connections to
 /// the cluster are encrypted.
 #[tokio::test(flavor = "multi_thread")]
@@ -53,7 +53,7 @@ async fn the_example_of_each_framework_works() -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;
     let examples = examples(folder.path()).await?;
 
-    // Every example prepares its order, and then waits for its book. Only that with Django prepares all of it later.
+    // Every example prepares its order, and then waits for its book. Those for Python prepare all of it later.
     let lock = [
         "begin",
         "select from items for update",
@@ -62,7 +62,7 @@ async fn the_example_of_each_framework_works() -> anyhow::Result<()> {
     shop.server.psql("stock", &lock).await?;
     let book = |number: String| vec![number.clone(), format!("book {number}")];
     let placing = start(&shop, &examples, book)?;
-    abort_all(&mut shop, examples.len() - 1).await?;
+    abort_all(&mut shop, examples.len() - 5).await?;
     let unlock = "rollback prepared 'lock'";
     shop.server.psql("stock", &[unlock]).await?;
     for output in end(placing).await? {
