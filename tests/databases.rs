@@ -6,4 +6,5 @@ mod dumps;
 mod half_alive;
 pub(crate) mod hosted;
 mod mariadb;
+mod outside;
 pub(crate) mod postgres;

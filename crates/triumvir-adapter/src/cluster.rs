@@ -5,7 +5,7 @@ mod losses;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use tokio::time::sleep;
-use triumvir_client::{BuildError, Client, Failure, Outcome, OutcomeReport, State, TxnId};
+use triumvir_client::{BuildError, Client, Failure, Outcome, OutcomeReport, Outside, State, TxnId};
 use triumvir_participant::Config;
 use triumvir_protocol::{Decision, Record};
 use triumvir_transport::CredentialsError;
@@ -87,6 +87,19 @@ impl Cluster {
     /// The name of the participant.
     pub(crate) fn participant(&self) -> &str {
         &self.participant
+    }
+
+    /// The calls about outside resources.
+    pub(crate) fn outside(&self) -> Outside<'_> {
+        self.client.outside()
+    }
+
+    /// The id of the cluster, and for how long its leader has led.
+    pub(crate) async fn id_and_lead(&self) -> Result<(String, Duration), Failure> {
+        let status = self.client.newest_status().await?;
+        let led = status.leading_millis.filter(|_| status.unready.is_empty());
+        let led = Duration::from_millis(led.unwrap_or_default());
+        Ok((status.cluster_id, led))
     }
 
     /// Whether the cluster answers.

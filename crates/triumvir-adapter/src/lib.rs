@@ -18,6 +18,8 @@ mod cluster;
 pub mod copies;
 pub mod database;
 #[doc(hidden)]
+pub mod outside;
+#[doc(hidden)]
 pub mod password;
 mod rounds;
 mod service;

@@ -92,6 +92,23 @@ impl Outside<'_> {
         Ok(self.call(v1::ForgetRequest { name }, send).await?.owed)
     }
 
+    /// Says whose resource this is, and where. Repeat it every few seconds.
+    ///
+    /// # Errors
+    ///
+    /// The cluster did not answer, or refused the call.
+    pub async fn introduce(self, request: v1::OutsideIntroduction) -> Result<(), Failure> {
+        let send = |mut stub: Stub, request| async move { stub.introduce(request).await };
+        self.call(request, send).await.map(drop)
+    }
+
+    /// Asks which resources are in a database. For its adapter.
+    #[doc(hidden)]
+    pub async fn attend(self, request: v1::AttendRequest) -> Result<v1::AttendResponse, Failure> {
+        let send = |mut stub: Stub, request| async move { stub.attend(request).await };
+        self.call(request, send).await
+    }
+
     async fn call<M: Clone, T, F: Future<Output = Result<Response<T>, Status>>>(
         self,
         message: M,

@@ -34,6 +34,7 @@ fn stuck(resource: &OutsideStatus) -> Option<Finding> {
 
 fn cause(resource: &OutsideStatus) -> &str {
     match resource.error.as_str() {
+        "" if !resource.adapters.is_empty() => "its adapter scans it, but does not finish them",
         "" if resource.instances.is_empty() => "no instance of its application scans it",
         "" => "its application scans it, but does not finish them",
         error => error,
@@ -66,7 +67,7 @@ fn unscanned(resource: &OutsideStatus) -> Option<Finding> {
         warning(
             "outside-unscanned",
             name,
-            &format!("the application cannot scan {name}. What an instance leaves prepared there may stay locked"),
+            &format!("recovery cannot scan {name}, or finish its branches. What an instance leaves prepared there may stay locked"),
             cause(resource),
             "run an instance of the application that reaches it, and read its log",
         )

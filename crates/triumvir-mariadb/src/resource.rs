@@ -156,6 +156,7 @@ impl Mariadb {
             namesake: Namesake::default(),
         });
         database::search(&adapter);
+        tokio::spawn(triumvir_adapter::outside::recover(Arc::downgrade(&adapter)));
         Self { adapter }
     }
 

@@ -148,6 +148,7 @@ impl Postgres {
             config,
         });
         database::search(&adapter);
+        tokio::spawn(triumvir_adapter::outside::recover(Arc::downgrade(&adapter)));
         Self { adapter }
     }
 

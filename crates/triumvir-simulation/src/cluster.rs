@@ -55,8 +55,6 @@ pub(crate) struct Settings {
     pub(crate) rate: u32,
     /// Whether the participants' disks confirm what they have not stored.
     pub(crate) lies: bool,
-    /// Whether recovery at outside resources scans before it asks what is owed.
-    pub(crate) scans_first: bool,
     /// The rule that is broken.
     pub(crate) broken: Option<String>,
     /// An empty folder.
@@ -113,7 +111,7 @@ pub(crate) fn simulate(settings: &Settings, trace: &Trace) -> anyhow::Result<Str
     cluster.loses_all = faults.iter().any(|fault| fault.kind == Kind::LostCluster);
     let began = Arc::new(AtomicBool::new(false));
     let (access, twins) = (cluster.access(), cluster.twins()?);
-    let outside = Arc::new(cluster.application(settings.scans_first)?);
+    let outside = Arc::new(cluster.application(settings.broken.clone())?);
     let applications = (twins, outside.clone());
     let clients = run_clients(settings.clone(), access, applications, began.clone());
     let clients = cluster.clients.spawn(clients);
@@ -260,11 +258,11 @@ impl Cluster {
     }
 
     /// An application with outside resources.
-    fn application(&self, scans_first: bool) -> anyhow::Result<Application> {
+    fn application(&self, broken: Option<String>) -> anyhow::Result<Application> {
         let client = Client::builder().replicas(self.access().replicas).build()?;
         let participant = self.participants().next();
         let participant = participant.context("there is no participant")?;
-        Ok(Application::new(client, participant, scans_first))
+        Ok(Application::new(client, participant, broken))
     }
 
     fn tick(&mut self) -> anyhow::Result<()> {

@@ -48,6 +48,8 @@ const STUCK: Duration = Duration::from_secs(120);
 const FORCE: &str = "force";
 /// The rule that is broken when recovery at an outside resource scans before it asks what is owed.
 const SCAN_FIRST: &str = "scan_first";
+/// The rule that is broken when an adapter takes an outside resource in another database for its own.
+const ANY_DATABASE: &str = "any_database";
 
 /// Simulate clusters, and judge what they do
 #[derive(Parser)]
@@ -112,7 +114,7 @@ impl Scenario {
 fn rules() -> impl Iterator<Item = &'static str> {
     let of_protocol = Rules::NAMES.iter().copied();
     of_protocol
-        .chain([FORCE, SCAN_FIRST])
+        .chain([FORCE, SCAN_FIRST, ANY_DATABASE])
         .chain(copies::rules())
 }
 
@@ -151,7 +153,6 @@ fn one(seed: u64, args: &Args) -> bool {
         time: Duration::from_secs(scenario.seconds),
         rate: scenario.rate,
         lies: scenario.broken.as_deref() == Some(FORCE),
-        scans_first: scenario.broken.as_deref() == Some(SCAN_FIRST),
         broken: scenario.broken.clone(),
         folder: folder.clone(),
     };

@@ -1,8 +1,11 @@
 //! An application that prepares and commits at two outside resources, alone or beside a participant. Its instances die
-//! and hang at every step. One recoverer for each resource finishes what they leave.
+//! and hang at every step. One recoverer for each resource finishes what they leave. In every seventh seed, the first
+//! resource also has an adapter, and at the end only that. In every 14th, it has only the adapter, which starts late.
+
+mod adapters;
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::ensure;
@@ -14,9 +17,13 @@ use triumvir_client::{Applied, Client, Failure, TxnId, draw_txn};
 use triumvir_wire::ids;
 use triumvir_wire::v1::{self, Decision, OutsideVerdict};
 
+use self::adapters::Adapters;
+
 const NAMES: [&str; 2] = ["db@1", "jms@1"];
 /// For how many milliseconds an instance or a recoverer hangs at most. Some clusters forget sooner.
 const HANGS: [u64; 4] = [0, 20, 400, 3000];
+/// After this time, an adapter that starts late finds its branches.
+const LATE: Duration = Duration::from_secs(8);
 const AGAIN: Duration = Duration::from_millis(300);
 
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -40,23 +47,35 @@ pub(crate) struct Application {
     client: Client,
     /// Its name and address.
     participant: (String, String),
-    /// Breaks the rule that recovery asks what is owed before it scans.
-    scans_first: bool,
+    /// The rule that is broken.
+    broken: Option<String>,
     transactions: Mutex<BTreeMap<TxnId, Transaction>>,
 }
 
 impl Application {
-    pub(crate) fn new(client: Client, participant: (String, String), scans_first: bool) -> Self {
+    pub(crate) fn new(
+        client: Client,
+        participant: (String, String),
+        broken: Option<String>,
+    ) -> Self {
         Self {
             client,
             participant,
-            scans_first,
+            broken,
             transactions: Mutex::default(),
         }
     }
 
     /// Begins `rate` transactions in a second for this `time`. Returns when nothing is prepared or owed.
-    pub(crate) async fn run(&self, seed: u64, time: Duration, rate: u32) -> anyhow::Result<()> {
+    pub(crate) async fn run(
+        self: &Arc<Self>,
+        seed: u64,
+        time: Duration,
+        rate: u32,
+    ) -> anyhow::Result<()> {
+        let only_adapter = seed.is_multiple_of(14);
+        let late = LATE * u32::from(only_adapter);
+        let adapters = seed.is_multiple_of(7).then(|| Adapters::start(self, late));
         let mut random = StdRng::seed_from_u64(!seed);
         let mut next = || StdRng::from_rng(&mut random);
         let instances = (0..(time * rate).as_secs()).map(|_| self.transact(next(), time));
@@ -64,6 +83,9 @@ impl Application {
         let recoverers = NAMES.map(|name| {
             let mut random = next();
             async move {
+                if only_adapter && name == NAMES[0] {
+                    return;
+                }
                 loop {
                     sleep(AGAIN).await;
                     let _ = self.recover(name, &mut random).await;
@@ -75,12 +97,19 @@ impl Application {
             _ = instances => {}
             _ = join_all(recoverers) => {}
         }
+        if let Some(adapters) = adapters {
+            adapters.finish().await;
+        }
         for name in NAMES {
             while self.recover(name, &mut random).await != Ok(true) {
                 sleep(AGAIN).await;
             }
         }
         self.read().await
+    }
+
+    fn breaks(&self, rule: &str) -> bool {
+        self.broken.as_deref() == Some(rule)
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<TxnId, Transaction>> {
@@ -173,7 +202,7 @@ impl Application {
 
     /// One round of recovery. Returns whether nothing was left to do.
     async fn recover(&self, name: &'static str, random: &mut StdRng) -> Result<bool, Failure> {
-        let early = self.scans_first.then(|| self.scan(name));
+        let early = self.breaks(crate::SCAN_FIRST).then(|| self.scan(name));
         sleep(hang(random)).await;
         let mut absent = self.owed(name).await?;
         let mut found = early.unwrap_or_else(|| self.scan(name));

@@ -91,6 +91,17 @@ fn each_rule_about_outside_resources_is_needed() {
     }
 }
 
+/// Every seventh seed has adapters that finish branches at an outside resource.
+#[test]
+fn an_adapter_must_know_the_database_of_an_outside_resource() {
+    let is_noticed = |seed: &u64| {
+        let output = simulate(*seed, &["--break=any_database"]);
+        String::from_utf8_lossy(&output.stdout).contains("needs an operator")
+    };
+    let seed = (14..).step_by(14).take(30).find(is_noticed).unwrap();
+    assert!(simulate(seed, &[]).status.success(), "{seed}");
+}
+
 /// Every third seed has sagas. Odd ones have a storm, and from 6 on, every twelfth has a restore.
 #[cfg(feature = "mutants")]
 #[test]

@@ -38,8 +38,10 @@ const TABLE: &[(&str, &[Role])] = &[
 
     // A client only for the names in its certificate.
     ("/triumvir.v1.Outside/Commit", &[Client, Operator]),
-    ("/triumvir.v1.Outside/Confirm", &[Client, Operator]),
-    ("/triumvir.v1.Outside/Resolve", &[Client, Operator]),
+    ("/triumvir.v1.Outside/Introduce", &[Client, Operator]),
+    // A participant only that branches are absent.
+    ("/triumvir.v1.Outside/Confirm", &[Client, Operator, Participant]),
+    ("/triumvir.v1.Outside/Resolve", &[Client, Operator, Participant]),
     ("/triumvir.v1.Outside/Owed", &[Client, Operator]),
     ("/triumvir.v1.Outside/List", &[Operator]),
     ("/triumvir.v1.Outside/Forget", &[Operator]),
@@ -60,6 +62,7 @@ const TABLE: &[(&str, &[Role])] = &[
     ("/triumvir.v1.Participants/Session", &[Participant]),
     ("/triumvir.v1.Participants/ReportEndedOtherwise", &[Participant]),
     ("/triumvir.v1.Participants/ReportAction", &[Participant]),
+    ("/triumvir.v1.Outside/Attend", &[Participant]),
     ("/triumvir.v1.Copies/Announce", &[Participant]),
     ("/triumvir.v1.Copies/Contest", &[Participant]),
     ("/triumvir.v1.Copies/Answer", &[Participant]),
@@ -121,6 +124,7 @@ const TABLE: &[(&str, &[Role])] = &[
     ("POST /v1/outside/{name}/confirm", &[Client, Operator]),
     ("POST /v1/outside/{name}/resolve", &[Client, Operator]),
     ("GET /v1/outside/{name}/owed", &[Client, Operator]),
+    ("PUT /v1/outside/{name}", &[Client, Operator]),
     ("GET /v1/outside", &[Operator]),
     ("DELETE /v1/outside/{name}", &[Operator]),
     ("GET /v1/sagas", &[Operator]),

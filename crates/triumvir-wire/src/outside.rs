@@ -31,6 +31,15 @@ pub struct OutsideView {
     pub stuck: Vec<StuckView>,
     /// Heuristic outcomes.
     pub ended_otherwise: Vec<OtherwiseView>,
+    /// The application that uses it.
+    #[doc(hidden)]
+    pub application: Option<String>,
+    /// The address of its database or broker.
+    #[doc(hidden)]
+    pub server: Option<String>,
+    /// The participants whose adapters scan it, too.
+    #[doc(hidden)]
+    pub adapters: Vec<String>,
 }
 
 /// A branch that waits for an operator.
@@ -75,6 +84,9 @@ impl From<v1::OutsideStatus> for OutsideView {
             error: Some(wire.error).filter(|error| !error.is_empty()),
             stuck: wire.stuck.into_iter().map(stuck).collect(),
             ended_otherwise: wire.ended_otherwise.into_iter().map(otherwise).collect(),
+            application: Some(wire.application).filter(|text| !text.is_empty()),
+            server: Some(wire.server).filter(|text| !text.is_empty()),
+            adapters: wire.adapters,
         }
     }
 }

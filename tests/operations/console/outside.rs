@@ -1,6 +1,7 @@
 //! Console, metrics and commands show what outside resources owe, who scans them, and what needs an operator.
 
 use anyhow::ensure;
+use reqwest::Method;
 use serde_json::json;
 use triumvir_tests::{FIRST, Setup, System, wait};
 
@@ -44,6 +45,8 @@ async fn outside_resources_are_shown() -> anyhow::Result<()> {
             let path = format!("outside/{name}/resolve");
             app.post(&path, json!({ "scan": scan })).await?;
         }
+        let whose = json!({"application": "<i>shop", "server": "db1:5432/orders"});
+        app.call(Method::PUT, "outside/db@1", whose).await?;
         let leader = system.wait_status(&FIRST).await?.leader.unwrap_or(1);
         let leader = triumvir_testkit::ProcessName::Replica(leader);
         let metrics = system.cluster.metrics(&leader).await?;
@@ -58,6 +61,8 @@ async fn outside_resources_are_shown() -> anyhow::Result<()> {
         let has = |page: &str, words: &[&str]| words.iter().all(|words| page.contains(words));
         let is_shown = values == [Some(1.0); 3]
             && has(&listed, &["connection  refused", "ROLLBACK PREPARED 'x'"])
+            && has(&listed, &["<i>shop", "db1:5432/orders"])
+            && has(&members, &["of &#60;i&#62;shop", "at db1:5432/orders"])
             && has(&members, &["shop-1", "scan fails", "needs an operator"])
             && has(
                 &overview,
@@ -73,6 +78,10 @@ async fn outside_resources_are_shown() -> anyhow::Result<()> {
     browser.check_screens(["members".to_owned(), page].into_iter())?;
     let described = system.run_ok(&["describe", &txn.to_string()]).await?.stdout;
     ensure!(described.contains("ended-otherwise"), "{described}");
+    acknowledge(&system, &browser).await
+}
+
+async fn acknowledge(system: &System, browser: &Browser) -> anyhow::Result<()> {
     let acknowledge = ["participant", "acknowledge", "stock@1", "--because=done"];
     system.run_ok(&acknowledge).await?;
     wait("the outcome to leave the overview", async || {

@@ -15,7 +15,8 @@ use crate::view;
 const LIST_HELP: &str = "\
 A Java application commits at its databases and brokers through XA, with the cluster as its log.
 The cluster keeps each commit until the resource has confirmed it. OWED counts these commits.
-Any running instance of the application scans the resource, and finishes them.";
+Any running instance of the application scans the resource, and finishes them. So does the
+ADAPTER, if the cluster has one for that database.";
 
 const FORGET_HELP: &str = "\
 Only for a database or broker that is gone for good, or has another address now. If a branch of
@@ -71,7 +72,16 @@ fn text(resources: &[OutsideView], output: &Output) -> String {
     if resources.is_empty() {
         return "no outside resource is in use".to_owned();
     }
-    let mut table = output.table(["resource", "owed", "oldest", "instances", "last scan"]);
+    let mut table = output.table([
+        "resource",
+        "owed",
+        "oldest",
+        "instances",
+        "last scan",
+        "adapter",
+        "application",
+        "server",
+    ]);
     let mut notes = Vec::new();
     for one in resources {
         let name = &one.name;
@@ -83,9 +93,12 @@ fn text(resources: &[OutsideView], output: &Output) -> String {
             oldest.unwrap_or_default(),
             one.instances.len().to_string(),
             scanned.map_or("none".to_owned(), |ago| format!("{ago} ago")),
+            one.adapters.join(", "),
+            one.application.clone().unwrap_or_default(),
+            one.server.clone().unwrap_or_default(),
         ]);
         let error = one.error.iter();
-        notes.extend(error.map(|error| format!("{name}: a scan has failed: {error}")));
+        notes.extend(error.map(|error| format!("{name}: recovery has failed: {error}")));
         notes.extend(one.stuck.iter().map(|stuck| {
             let (id, commit, rollback) = (&stuck.id, &stuck.commit, &stuck.rollback);
             format!("{name}: {id} waits for an operator\n  to commit:    {commit}\n  to roll back: {rollback}")

@@ -16,7 +16,7 @@ pub(crate) fn state(one: &OutsideView) -> (Tone, &'static str) {
         (Tone::Bad, "owes commits")
     } else if one.error.is_some() {
         (Tone::Bad, "scan fails")
-    } else if one.instances.is_empty() {
+    } else if one.instances.is_empty() && one.adapters.is_empty() {
         (Tone::Wait, "nobody scans")
     } else {
         (Tone::Good, "scanned")

@@ -2,6 +2,7 @@
 //! transaction ended that somebody else has finished.
 
 pub(crate) mod marker;
+mod outside;
 
 use std::borrow::Cow;
 use std::sync::Arc;

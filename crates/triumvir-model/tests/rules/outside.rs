@@ -19,6 +19,8 @@ fn run(mode: Option<Mode>, restore: bool) -> Run {
         mode,
         restore,
         scan_first: false,
+        has_adapter: mode.is_none(),
+        any_database: false,
     }
 }
 
@@ -33,7 +35,9 @@ fn search(run: Run) -> impl Checker<Run> {
 #[test]
 fn an_outside_resource_agrees_with_the_application_and_a_participant() {
     for mode in [None, Some(TwoPhase), Some(ThreePhase)] {
-        for run in [run(mode, false), run(mode, true)] {
+        for mut run in [run(mode, false), run(mode, true)] {
+            // It multiplies the states, and does not depend on how the participant decides.
+            run.has_adapter |= mode == Some(ThreePhase) && !run.restore;
             let found = search(run);
             for name in [AGREEMENT, TRUE] {
                 let wrong = found.discovery(name).map(|path| path.into_actions());
@@ -76,4 +80,11 @@ fn m43_scan_first() {
     let mut run = run(None, false);
     run.scan_first = true;
     caught("m43_scan_first", TRUE, run);
+}
+
+#[test]
+fn m43_any_database() {
+    let mut run = run(None, false);
+    run.any_database = true;
+    caught("m43_any_database", TRUE, run);
 }

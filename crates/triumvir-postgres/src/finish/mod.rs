@@ -2,6 +2,7 @@
 //! longer prepared.
 
 pub(crate) mod finishers;
+mod outside;
 pub(crate) mod still_open;
 
 use std::time::Duration;

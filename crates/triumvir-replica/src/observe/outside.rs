@@ -1,6 +1,8 @@
 //! What operators see of outside resources: what they owe, and who scans them. Only the leader hears of scans, and
 //! keeps them in memory.
 
+mod adapters;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -37,20 +39,32 @@ struct Scanned {
     instances: BTreeMap<String, (Instant, String)>,
     /// As the last scan without an error has found them.
     stuck: Vec<v1::StuckBranch>,
+    introduction: Option<v1::OutsideIntroduction>,
+    /// By participant.
+    adapters: BTreeMap<String, adapters::Attended>,
 }
 
 impl Scans {
-    pub(crate) fn hear(&mut self, name: &Arc<str>, scan: v1::OutsideScan) {
+    /// `None` if there is no room for another resource.
+    fn entry(&mut self, name: &str) -> Option<&mut Scanned> {
         if self.resources.len() >= RESOURCES_MAX && !self.resources.contains_key(name) {
-            return;
+            return None;
         }
-        let now = Instant::now();
-        let scanned = self.resources.entry(name.clone()).or_insert(Scanned {
-            reported: now,
+        Some(self.resources.entry(name.into()).or_insert(Scanned {
+            reported: Instant::now(),
             succeeded: None,
             instances: BTreeMap::new(),
             stuck: Vec::new(),
-        });
+            introduction: None,
+            adapters: BTreeMap::new(),
+        }))
+    }
+
+    pub(crate) fn hear(&mut self, name: &str, scan: v1::OutsideScan) {
+        let Some(scanned) = self.entry(name) else {
+            return;
+        };
+        let now = Instant::now();
         scanned.reported = now;
         if scan.error.is_empty() {
             (scanned.succeeded, scanned.stuck) = (Some(now), scan.stuck);
@@ -76,12 +90,14 @@ impl Scans {
             self.resources.clear();
             return Vec::new();
         };
-        self.resources.retain(|_, scanned| {
-            let instances = &mut scanned.instances;
-            instances.retain(|_, (at, _)| at.elapsed() < INSTANCE_KEPT);
-            scanned.reported.elapsed() < RESOURCE_KEPT
-        });
         let recorded = &decisions.outside().resources;
+        self.resources.retain(|name, scanned| {
+            let (instances, adapters) = (&mut scanned.instances, &mut scanned.adapters);
+            instances.retain(|_, (at, _)| at.elapsed() < INSTANCE_KEPT);
+            adapters.retain(|_, one| one.at.elapsed() < INSTANCE_KEPT);
+            let owes = |one: &OutsideResource| !one.unconfirmed.is_empty();
+            scanned.reported.elapsed() < RESOURCE_KEPT || recorded.get(name).is_some_and(owes)
+        });
         let used = recorded.iter().filter(|(_, one)| !one.forgotten);
         let names = used.map(|(name, _)| name).chain(self.resources.keys());
         let status = |name: &Arc<str>| {
@@ -137,12 +153,27 @@ impl Scans {
 impl Scanned {
     fn add_to(&self, status: v1::OutsideStatus) -> v1::OutsideStatus {
         let errors = self.instances.values().map(|(_, error)| error);
+        let errors = errors.chain(self.adapters.values().map(|one| &one.error));
+        // What an instance has reported last is out of date if only adapters scan.
+        let mut stuck = match self.instances.is_empty() && !self.adapters.is_empty() {
+            true => Vec::new(),
+            false => self.stuck.clone(),
+        };
+        for branch in self.adapters.values().flat_map(|one| &one.stuck) {
+            if !stuck.contains(branch) {
+                stuck.push(branch.clone());
+            }
+        }
+        let introduction = self.introduction.clone().unwrap_or_default();
         let millis = |at: Instant| u64::try_from(at.elapsed().as_millis()).ok();
         v1::OutsideStatus {
             instances: self.instances.keys().cloned().collect(),
             scanned_millis_ago: self.succeeded.and_then(millis),
             error: errors.max().cloned().unwrap_or_default(),
-            stuck: self.stuck.clone(),
+            stuck,
+            application: introduction.application,
+            server: introduction.server,
+            adapters: self.adapters.keys().cloned().collect(),
             ..status
         }
     }

@@ -40,6 +40,14 @@ pub(crate) enum OutsideCall {
         limit: usize,
         reply: oneshot::Sender<Vec<TxnId>>,
     },
+    Introduce {
+        introduction: v1::OutsideIntroduction,
+        reply: oneshot::Sender<()>,
+    },
+    Attend {
+        request: v1::AttendRequest,
+        reply: oneshot::Sender<v1::AttendResponse>,
+    },
     List {
         reply: oneshot::Sender<Vec<v1::OutsideStatus>>,
     },

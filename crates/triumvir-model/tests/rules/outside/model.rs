@@ -1,5 +1,6 @@
 //! One transaction at one outside resource, alone or beside one participant. The application may be slow or gone, and
-//! recovery acts on answers of any age.
+//! recovery acts on answers of any age. The adapter of the resource's database recovers at the same time, and so does
+//! the adapter of another database.
 //!
 //! The replicated state and the leader are the shipped code. The participant is reduced to its states, because the main
 //! model checks it. The leader may change once, and the cluster may be restored once.
@@ -35,6 +36,9 @@ pub(crate) struct Run {
     pub(crate) restore: bool,
     /// Breaks rule 43: recovery scans before it asks what is owed.
     pub(crate) scan_first: bool,
+    pub(crate) has_adapter: bool,
+    /// Breaks rule 43: an adapter confirms for a resource that has another identity than its database.
+    pub(crate) any_database: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -53,6 +57,16 @@ enum Heard {
     Outcome(Decision),
 }
 
+/// How far a round of an adapter has come.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+enum Adapter {
+    Idle,
+    HasVerdict(Decision),
+    /// It has heard that the commit is owed, or has tried to carry it out.
+    KnowsOwed,
+    HasMissed,
+}
+
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct State {
     log: Decisions,
@@ -67,6 +81,7 @@ pub(crate) struct State {
     verdict: Option<Decision>,
     is_owed: bool,
     is_absent: bool,
+    adapter: Adapter,
     has_failed_over: bool,
     backup: Option<Decisions>,
 }
@@ -94,6 +109,11 @@ pub(crate) enum Step {
     ReadOwed,
     Scan,
     ConfirmAbsent,
+    AdapterResolves,
+    AdapterFinishes { succeeds: bool },
+    AdapterAttends,
+    AdapterScans { is_here: bool },
+    AdapterConfirms,
 }
 
 impl State {
@@ -302,6 +322,41 @@ impl Run {
         }
         Some(())
     }
+
+    /// To abort a transaction without a record, an adapter does the same as `Resolve`.
+    fn at_adapter(&self, state: &mut State, step: Step) -> Option<()> {
+        self.has_adapter.then_some(())?;
+        let is_prepared = state.branch == Work::Prepared;
+        state.adapter = match (step, state.adapter) {
+            (Step::AdapterResolves, Adapter::Idle) if is_prepared => match state.verdict() {
+                Verdict::Commit => Adapter::HasVerdict(Commit),
+                Verdict::Rollback => Adapter::HasVerdict(Abort),
+                _ => return None,
+            },
+            (Step::AdapterFinishes { succeeds }, Adapter::HasVerdict(outcome)) => {
+                state.finish(Some(outcome).filter(|_| succeeds));
+                match outcome {
+                    Commit => Adapter::KnowsOwed,
+                    Abort => Adapter::Idle,
+                }
+            }
+            (Step::AdapterAttends, Adapter::Idle) => {
+                state.leader.owed(&state.log, NAME, None).next()?;
+                Adapter::KnowsOwed
+            }
+            (Step::AdapterScans { is_here }, Adapter::KnowsOwed) => match is_here {
+                true if !is_prepared => Adapter::HasMissed,
+                false if self.any_database => Adapter::HasMissed,
+                _ => Adapter::Idle,
+            },
+            (Step::AdapterConfirms, Adapter::HasMissed) => {
+                state.confirm(Confirmation::Absent);
+                Adapter::Idle
+            }
+            _ => return None,
+        };
+        Some(())
+    }
 }
 
 impl Model for Run {
@@ -321,6 +376,7 @@ impl Model for Run {
             verdict: None,
             is_owed: false,
             is_absent: false,
+            adapter: Adapter::Idle,
             has_failed_over: false,
             backup: None,
         }]
@@ -338,11 +394,15 @@ impl Model for Run {
         steps.extend([ParticipantInquires, ParticipantAnswers]);
         steps.extend([false, true].map(|decide| Resolve { decide }));
         steps.extend([RecoveryFinishes, Confirm, ReadOwed, Scan, ConfirmAbsent]);
+        steps.extend([AdapterResolves, AdapterAttends, AdapterConfirms]);
+        steps.extend([true, false].map(|succeeds| AdapterFinishes { succeeds }));
+        steps.extend([true, false].map(|is_here| AdapterScans { is_here }));
     }
 
     fn next_state(&self, last: &State, step: Step) -> Option<State> {
         let mut state = last.clone();
         self.at_resource(&mut state, step)
+            .or_else(|| self.at_adapter(&mut state, step))
             .or_else(|| self.at_cluster(&mut state, step))
             .or_else(|| self.at_participant(&mut state, step))?;
         (state != *last).then_some(state)

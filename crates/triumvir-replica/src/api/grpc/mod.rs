@@ -2,6 +2,7 @@
 //! keep no state about transactions.
 
 mod answer;
+mod attendance;
 mod backup;
 mod cluster;
 mod commit;

@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 use triumvir_protocol::{Confirmation, OutsideRecord, Record, TxnId, Verdict};
+use triumvir_transport::Role;
 use triumvir_wire::v1::outside_client::OutsideClient;
 use triumvir_wire::v1::outside_server::Outside;
 use triumvir_wire::versions::OUTSIDE_LEVEL;
@@ -79,6 +80,12 @@ impl TransactionsService {
             _ => Confirmation::Committed,
         };
         let (txns, origin) = (&self.txns(&request.txns)?, &call.origin);
+        if how != Confirmation::Absent
+            && origin.identity().map(|caller| caller.role()) == Some(Role::Participant)
+        {
+            let detail = "a participant may only confirm that branches are absent";
+            return Err(Failure::new(Code::NotPermitted, detail));
+        }
         let is_checked =
             origin.limited_client().is_some() && matches!(how, Confirmation::Otherwise(_));
         let record = OutsideRecord::Confirm {
@@ -256,7 +263,7 @@ impl TransactionsService {
     }
 
     /// Checks that this is a name, that the caller may use it, and that the cluster has outside resources.
-    fn outside_name(&self, call: &Call, name: &str) -> Result<Arc<str>, Failure> {
+    pub(super) fn outside_name(&self, call: &Call, name: &str) -> Result<Arc<str>, Failure> {
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || "_.@-".contains(c);
         let begins_well = name.starts_with(|c: char| c.is_ascii_alphanumeric());
         if !begins_well || name.len() > NAME_MAX || !name.chars().all(is_allowed) {
@@ -302,11 +309,11 @@ fn verdict(verdict: Verdict) -> v1::OutsideVerdict {
 }
 
 /// A text that is short, and safe in a terminal.
-fn plain(text: &str) -> String {
+pub(super) fn plain(text: &str) -> String {
     Record::cut(text).replace(char::is_control, " ")
 }
 
-fn checked(scan: v1::OutsideScan) -> Result<v1::OutsideScan, Failure> {
+pub(super) fn checked_stuck(all: &[v1::StuckBranch]) -> Result<Vec<v1::StuckBranch>, Failure> {
     let stuck = |one: &v1::StuckBranch| {
         Ok::<_, Failure>(v1::StuckBranch {
             // A copy, so that it does not keep the whole request in memory.
@@ -315,11 +322,14 @@ fn checked(scan: v1::OutsideScan) -> Result<v1::OutsideScan, Failure> {
             rollback: plain(&one.rollback),
         })
     };
-    let stuck = scan.stuck.iter().take(STUCK_MAX).map(stuck);
+    all.iter().take(STUCK_MAX).map(stuck).collect()
+}
+
+fn checked(scan: v1::OutsideScan) -> Result<v1::OutsideScan, Failure> {
     Ok(v1::OutsideScan {
         instance: plain(&scan.instance),
         error: plain(&scan.error),
-        stuck: stuck.collect::<Result<_, _>>()?,
+        stuck: checked_stuck(&scan.stuck)?,
     })
 }
 
@@ -371,5 +381,21 @@ impl Outside for TransactionsService {
     ) -> Result<Response<v1::ForgetResponse>, Status> {
         let call = self.call(&request, Code::NoAnswer);
         self.answer(Self::forget(self, call, request.into_inner()).await)
+    }
+
+    async fn introduce(
+        &self,
+        request: Request<v1::OutsideIntroduction>,
+    ) -> Result<Response<v1::IntroduceResponse>, Status> {
+        let call = self.call(&request, Code::NoAnswer);
+        self.answer(Self::introduce(self, call, request.into_inner()).await)
+    }
+
+    async fn attend(
+        &self,
+        request: Request<v1::AttendRequest>,
+    ) -> Result<Response<v1::AttendResponse>, Status> {
+        let call = self.call(&request, Code::NoAnswer);
+        self.answer(Self::attend(self, call, request.into_inner()).await)
     }
 }

@@ -61,6 +61,35 @@ pub(super) struct Owed {
     limit: Option<u32>,
 }
 
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Introduction {
+    application: String,
+    server: String,
+    identity: Option<String>,
+    delay_millis: u64,
+}
+
+pub(super) async fn introduce(
+    State(api): State<Api>,
+    Extension(origin): Extension<Origin>,
+    path: Name,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<impl IntoResponse, Problem> {
+    let said: Introduction = requests::optional(&api.body(&headers, body).await?)?;
+    let request = v1::OutsideIntroduction {
+        name: name(path)?,
+        application: said.application,
+        server: said.server,
+        identity: said.identity.unwrap_or_default(),
+        delay_millis: said.delay_millis,
+    };
+    let call = api.call(origin, Code::NoAnswer);
+    api.service.introduce(call, request).await?;
+    Ok(Json(StatusCode::OK, json!({})))
+}
+
 pub(super) async fn confirm(
     State(api): State<Api>,
     Extension(origin): Extension<Origin>,

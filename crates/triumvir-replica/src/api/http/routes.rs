@@ -55,7 +55,10 @@ fn api_routes(shared: Arc<Shared>) -> Router {
         .route("/v1/holds", post(holds::hold))
         .route("/v1/holds/{id}", delete(holds::end))
         .route("/v1/outside", get(outside::list))
-        .route("/v1/outside/{name}", delete(outside::forget))
+        .route(
+            "/v1/outside/{name}",
+            delete(outside::forget).put(outside::introduce),
+        )
         .route("/v1/outside/{name}/confirm", post(outside::confirm))
         .route("/v1/outside/{name}/resolve", post(outside::resolve))
         .route("/v1/outside/{name}/owed", get(outside::owed))

@@ -51,15 +51,7 @@ impl Owner {
                 } else if let Err(failure) = self.check_room(&[name]) {
                     return drop(reply.send(Err(failure)));
                 }
-                if let OutsideRecord::Confirm {
-                    name,
-                    txns,
-                    how: Confirmation::Otherwise(how),
-                } = &record
-                {
-                    self.proposals
-                        .extend(heuristic::record(decisions, name, txns, how));
-                }
+                self.propose_heuristic(&record);
                 self.propose_outside(record, Waiting::Record(reply, owed));
             }
             OutsideCall::MayReport {
@@ -92,6 +84,16 @@ impl Owner {
                 let owed = coordinator.owed(decisions, &name, after);
                 let _ = reply.send(owed.take(limit).collect());
             }
+            OutsideCall::Introduce {
+                introduction,
+                reply,
+            } => {
+                self.outside.scans.introduce(introduction);
+                let _ = reply.send(());
+            }
+            OutsideCall::Attend { request, reply } => {
+                let _ = reply.send(self.outside.scans.attend(decisions, coordinator, request));
+            }
             OutsideCall::List { reply } => drop(reply.send(self.list_outside())),
         }
     }
@@ -104,6 +106,18 @@ impl Owner {
     pub(super) fn update_outside_metrics(&mut self) {
         let (resources, now) = (self.list_outside(), self.clock.millis());
         self.outside.scans.update_metrics(&resources, now);
+    }
+
+    fn propose_heuristic(&mut self, record: &OutsideRecord) {
+        if let OutsideRecord::Confirm {
+            name,
+            txns,
+            how: Confirmation::Otherwise(how),
+        } = record
+        {
+            let noted = heuristic::record(&self.decisions, name, txns, how);
+            self.proposals.extend(noted);
+        }
     }
 
     fn propose_outside(&mut self, record: OutsideRecord, waiting: Waiting) {
