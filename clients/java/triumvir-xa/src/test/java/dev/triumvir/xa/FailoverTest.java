@@ -1,6 +1,7 @@
 package dev.triumvir.xa;
 
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import dev.triumvir.junit.internal.Await;
 import dev.triumvir.servers.Database;
@@ -12,6 +13,7 @@ import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
+import org.mariadb.jdbc.MariaDbDataSource;
 
 /** Rules 19 and 20: recovery follows its URL from one primary to the next. */
 class FailoverTest extends Scenario {
@@ -117,6 +119,21 @@ class FailoverTest extends Scenario {
         if (kept) {
             Await.until("recovery", () -> at(pair.second).items().equals(List.of("a")));
         }
+    }
+
+    @Test
+    void rule18AConnectionThatTheDriverHasReplacedStartsNoBranch() throws Exception {
+        Store store = mariaDb();
+        var driver = new MariaDbDataSource(store.server().url("stock").replace("://", ":sequential://"));
+        driver.setUser(store.server().user());
+        Session session = connect(store, start(owner()).wrap(store.name(), driver));
+        var own = session.sql().unwrap(org.mariadb.jdbc.Connection.class);
+        long first = own.getThreadId();
+        store.server().execute("stock", "kill connection " + first);
+        Await.until("the new connection", () -> own.isValid(0) && own.getThreadId() != first);
+
+        assertThatThrownBy(() -> put("a", session)).hasMessageContaining("cannot enlist");
+        assertThat(session.sql().isClosed()).isTrue();
     }
 
     @Tag("long")

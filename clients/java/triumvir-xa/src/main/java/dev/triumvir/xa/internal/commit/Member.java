@@ -73,6 +73,9 @@ public final class Member extends Front {
                 Log.quietly(() -> link.setTransactionTimeout(joined.timeoutSeconds));
             }
             link.driver().start(branch.id, TMNOFLAGS);
+            if (link.hasReconnected()) {
+                throw Failures.refusal(XAException.XA_RBCOMMFAIL, "the driver has replaced the connection", true);
+            }
             link.started(branch.id);
         } catch (XAException | RuntimeException e) {
             // An application that overlooks the failure must not work outside the transaction.

@@ -32,9 +32,15 @@ final class MariaDbLink extends SqlLink {
      */
     private final String id;
 
+    private final Call number;
+    private final Object firstNumber;
+
     MariaDbLink(XAConnection xa, Connection handle, boolean isMariaDb) throws SQLException {
         super(xa, handle);
         id = isMariaDb ? identify(handle) : "";
+        Call ofMariaDb = driverMethod("org.mariadb.jdbc.Connection", "getThreadId");
+        number = ofMariaDb == null ? driverMethod("com.mysql.cj.jdbc.JdbcConnection", "getId") : ofMariaDb;
+        firstNumber = number();
     }
 
     private static String identify(Connection handle) throws SQLException {
@@ -55,6 +61,20 @@ final class MariaDbLink extends SqlLink {
     @Override
     public String id() {
         return id;
+    }
+
+    /** Both drivers reconnect by themselves if the URL has several hosts. */
+    @Override
+    public boolean hasReconnected() {
+        return !number().equals(firstNumber);
+    }
+
+    private Object number() {
+        try {
+            return number == null ? "" : number.run();
+        } catch (ReflectiveOperationException e) {
+            return "";
+        }
     }
 
     @Override

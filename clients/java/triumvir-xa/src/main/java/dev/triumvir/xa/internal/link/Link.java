@@ -16,6 +16,11 @@ public interface Link {
     /** Where the next branch of this connection will be. It does no I/O. */
     Site site();
 
+    /** Whether the driver has silently replaced the connection. {@link #site} and {@link #id} are then wrong. */
+    default boolean hasReconnected() {
+        return false;
+    }
+
     /** Closes an idle connection so that the server logs nothing. It throws nothing. */
     default void close() {
         destroy();

@@ -6,6 +6,7 @@ import dev.triumvir.xa.internal.cluster.Ids;
 import dev.triumvir.xa.internal.cluster.Json;
 import dev.triumvir.xa.internal.link.BranchId;
 import dev.triumvir.xa.internal.link.Failures;
+import dev.triumvir.xa.internal.link.Site;
 import dev.triumvir.xa.internal.support.Log;
 import dev.triumvir.xa.internal.support.Settings;
 import dev.triumvir.xa.internal.support.Worker;
@@ -182,7 +183,9 @@ final class Recovery {
                         new Key(branch.resource(), branch.transaction()), key -> new ArrayList<>())
                 .add(new Listed(branch, scan.branches().get(branch))));
         prepared = found;
-        resource.leftovers.scanned(leftovers, found.keySet().stream().map(Key::id));
+        if (scan.site().role() != Site.Role.STANDBY) {
+            resource.leftovers.scanned(leftovers, found.keySet().stream().map(Key::id));
+        }
         since.keySet().retainAll(found.keySet());
         stuck.keySet().retainAll(found.keySet());
         failedBefore.retainAll(found.keySet());

@@ -147,6 +147,7 @@ public final class Resource {
         long deadline = deadline();
         instance.confirmations().flush(deadline);
         isSettling = true;
+        leftovers.hurry();
         worker.wake();
         Worker.await(settled, deadline);
         return settled.getCount() == 0;
