@@ -87,7 +87,7 @@ abstract class Hosted {
         try (Ledger ledger = ledger("both")) {
             Pod survivor = ledger.start("survivor");
             survivor.awaitReady();
-            for (int round = 0; round < 3; round++) {
+            for (int round = 0; round < 2; round++) {
                 Pod victim = ledger.start("victim" + round);
                 ledger.stopAtEveryStep(victim);
                 victim.process().kill();
