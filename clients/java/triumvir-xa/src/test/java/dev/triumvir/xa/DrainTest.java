@@ -4,6 +4,7 @@ import static dev.triumvir.xa.Outcome.COMMITTED;
 import static dev.triumvir.xa.Outcome.ROLLED_BACK;
 import static dev.triumvir.xa.Outcome.UNKNOWN;
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.assertj.core.api.Assertions.catchThrowable;
 
 import dev.triumvir.junit.internal.Await;
@@ -11,6 +12,7 @@ import java.sql.Connection;
 import java.util.List;
 import java.util.concurrent.atomic.AtomicInteger;
 import javax.sql.XADataSource;
+import javax.transaction.xa.XAResource;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
@@ -42,6 +44,26 @@ class DrainTest extends Scenario {
         assertThat(drain.get()).isNull();
         assertThat(mariaDb().items()).containsExactly("a");
         assertThat(owner.get().outcome()).isEqualTo(COMMITTED);
+    }
+
+    @Test
+    void aListenerThatStillRunsMakesNoDeadLetters() throws Exception {
+        Triumvir triumvir = start(owner());
+        var factory =
+                TriumvirJms.wrap(triumvir, "mq" + number, Shared.broker("artemis").xaConnectionFactory());
+        XAResource session =
+                closing(factory.createXAConnection()).createXASession().getXAResource();
+        Session orders = connect(triumvir, orders());
+        Work delivery = () -> {
+            enlist(session);
+            orders.put("a");
+        };
+
+        triumvir.drain();
+
+        assertThat(transact(() -> enlist(session)).outcome()).isEqualTo(COMMITTED);
+        assertThat(transact(delivery).outcome()).isEqualTo(ROLLED_BACK);
+        assertThatThrownBy(() -> transact(delivery)).hasMessageContaining("cannot enlist");
     }
 
     @Test

@@ -41,6 +41,8 @@ public final class Coordinator {
     final Confirmations confirmations;
     public final SagaCalls sagaCalls;
     final Timers timers = new Timers();
+    /** Whether the drain has rolled back a branch at a broker. More of them could make dead letters. */
+    volatile boolean isDrainingBrokers;
     /** Those that are not closed. */
     public final Set<SagaWorkers> sagaWorkers = ConcurrentHashMap.newKeySet();
     /** The ids of the transactions that a thread is committing. This instance's recovery leaves them alone. */

@@ -50,6 +50,9 @@ public final class Member extends Front {
             throw Failures.refusal(XAException.XAER_RMFAIL, this + " is closed", true);
         }
         if (link.isBroker()) {
+            if (coordinator.isDrainingBrokers) {
+                throw Failures.refusal(XAException.XAER_RMFAIL, "this instance is shutting down", true);
+            }
             String trouble = coordinator.ids.trouble().orElse(null);
             if (trouble != null) {
                 String reason =

@@ -313,6 +313,9 @@ public final class Transaction {
 
     private void prepare(Branch branch) {
         if (!isTwoPhase && coordinator.isDraining()) {
+            if (branches.stream().anyMatch(one -> one.member.link.isBroker())) {
+                coordinator.isDrainingBrokers = true;
+            }
             throw rollBack("this instance is shutting down, and prepares nothing more", true, null);
         }
         awaitCluster();
