@@ -29,7 +29,7 @@ import org.springframework.transaction.annotation.Transactional;
 @EnableJms
 public class Application {
     public static void main(String[] arguments) {
-        SpringApplication.run(Application.class, arguments);
+        Steps.watch(SpringApplication.run(Application.class, arguments).getBean(Triumvir.class));
         System.out.println("## ready");
     }
 

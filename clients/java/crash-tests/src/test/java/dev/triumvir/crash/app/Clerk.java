@@ -1,5 +1,6 @@
 package dev.triumvir.crash.app;
 
+import dev.triumvir.xa.Triumvir;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -21,6 +22,7 @@ public class Clerk {
 
     public static void main(String[] arguments) throws IOException {
         var beans = SpringApplication.run(Clerk.class, arguments);
+        Steps.watch(beans.getBean(Triumvir.class));
         var transactions = new TransactionTemplate(beans.getBean(PlatformTransactionManager.class));
         List<JdbcTemplate> databases = beans.getBeansOfType(DataSource.class).values().stream()
                 .map(JdbcTemplate::new)

@@ -1,15 +1,19 @@
 package dev.triumvir.crash.app;
 
+import dev.triumvir.xa.Triumvir;
 import java.lang.reflect.InvocationTargetException;
 import java.lang.reflect.Method;
 import java.lang.reflect.Proxy;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.List;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ExecutorService;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.LockSupport;
 import javax.transaction.xa.XAResource;
+import org.springframework.beans.DirectFieldAccessor;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
@@ -25,7 +29,22 @@ final class Steps {
     private static final AtomicInteger ATTEMPTS = new AtomicInteger();
     private static final ThreadLocal<Attempt> CURRENT = new ThreadLocal<>();
 
+    private static volatile Triumvir triumvir;
+
     private Steps() {}
+
+    static void watch(Triumvir instance) {
+        triumvir = instance;
+    }
+
+    /** Triumvir would take a stopped transaction for one whose resource hangs, and end its other branches. */
+    private static void stopTimers() {
+        Object timers = triumvir;
+        for (String field : List.of("coordinator", "timers", "clock")) {
+            timers = new DirectFieldAccessor(timers).getPropertyValue(field);
+        }
+        ((ExecutorService) timers).shutdownNow();
+    }
 
     private static final class Attempt implements TransactionSynchronization {
         final String order;
@@ -58,6 +77,7 @@ final class Steps {
     static void reach(String step) {
         Attempt attempt = CURRENT.get();
         if (attempt.order.endsWith(" " + POD + " " + step) && STOPPED.add(attempt.order)) {
+            stopTimers();
             System.out.println("## stopped " + attempt.name);
             while (!Files.exists(Path.of("proceed"))) {
                 LockSupport.parkNanos(100_000_000);
