@@ -35,6 +35,7 @@
     <junit.version>5.14.5</junit.version>
     <kafka.version>4.4.0</kafka.version>
     <narayana.version>7.3.4.Final</narayana.version>
+    <quarkus.version>3.33.2</quarkus.version>
     <spring-boot.version>4.2.0</spring-boot.version>
   </properties>
 
@@ -152,6 +153,7 @@
       <modules>
         <module>test-servers</module>
         <module>crash-tests</module>
+        <module>quarkus-tests</module>
       </modules>
     </profile>
     <!-- With -DskipTests, nothing is built or fetched for tests, and Error Prone is left out. -->
@@ -176,6 +178,19 @@
           </plugin>
         </plugins>
       </build>
+    </profile>
+    <!-- With -DskipTests, nothing of Quarkus is fetched, unless the command names this profile. -->
+    <profile>
+      <id>quarkus</id>
+      <activation>
+        <property>
+          <name>!skipTests</name>
+        </property>
+      </activation>
+      <modules>
+        <module>triumvir-quarkus</module>
+        <module>triumvir-quarkus-deployment</module>
+      </modules>
     </profile>
     <!-- Also runs the tests with the tag "long". -->
     <profile>

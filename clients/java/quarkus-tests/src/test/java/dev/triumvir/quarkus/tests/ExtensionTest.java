@@ -1,0 +1,97 @@
+package dev.triumvir.quarkus.tests;
+
+import static org.assertj.core.api.Assertions.assertThat;
+
+import dev.triumvir.junit.internal.Await;
+import java.util.List;
+import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.Tag;
+import org.junit.jupiter.api.Test;
+
+/** What participates in a transaction, and what is refused. */
+class ExtensionTest {
+    private static final String NOT_WRAPPED = "not wrapped by this Triumvir";
+    private static final String REFUSED = "cannot participate in the transaction";
+
+    private static Servers servers;
+
+    @BeforeAll
+    static void start() {
+        servers = Servers.start();
+    }
+
+    @AfterAll
+    static void stop() {
+        servers.close();
+    }
+
+    @Test
+    void aTransactionIsWholeOrRefused() throws Exception {
+        try (var shop = new Shop("whole", servers)) {
+            Pod pod = shop.start().ready();
+            assertThat(pod.get("/q/health/ready")).contains("default.lastScan", "stock.lastScan", "plain.lastScan");
+
+            assertThat(pod.get("/order/a/entity,stock,keys,settings,router,tenant-plain")).isEqualTo("committed");
+            assertThat(pod.get("/order/b/local")).isEqualTo("committed");
+            assertThat(pod.get("/order/c/entity,stock,plain,suspended-loose,suspended-own,fail")).contains("fails");
+            assertThat(pod.get("/order/d/local,stock")).contains(NOT_WRAPPED);
+            assertThat(pod.get("/order/e/stock,local")).contains(NOT_WRAPPED);
+            for (String action : List.of("loose", "own", "earlier-loose", "earlier-own", "tenant-other", "jms")) {
+                assertThat(pod.get("/order/f/stock," + action)).as(action).contains(REFUSED);
+            }
+            // The pool replaces its only connection.
+            assertThat(pod.get("/order/g/stock,disconnect")).contains("RollbackException");
+            assertThat(pod.get("/order/h/plain")).isEqualTo("committed");
+
+            assertThat(servers.mariadb().query("whole", "select attempt from attempts")).containsExactly("a");
+            assertThat(shop.committed())
+                    .containsExactlyInAnyOrder(
+                            "a",
+                            "a from-a-property from-sql repeatable read",
+                            "a/router",
+                            "a/tenant-plain",
+                            "b/local",
+                            "c/suspended-loose",
+                            "c/suspended-own",
+                            "h/plain");
+            assertThat(pod.get("/meters"))
+                    .contains("triumvir.xa.healthy", "completions(TIMER)[outcome='committed', phases='2']; count=1");
+
+            pod.process().stop("TERM");
+            assertThat(pod.process().log()).doesNotContain("enable-recovery");
+            assertThat(pod.directory().toFile().list()).as("Narayana has no directory").containsExactly("log");
+        }
+    }
+
+    @Test
+    @Tag("long")
+    void theStartCheckNamesAllThatWouldStayOutside() throws Exception {
+        try (var shop = new Shop("outside", servers)) {
+            String log = failure(shop.start("quarkus.triumvir.non-xa-datasources=", "shop.unguarded=true"));
+            assertThat(log)
+                    .contains(
+                            "The data source local has no XA",
+                            "The data source loose has no XA",
+                            "PGSimpleDataSource of dev.triumvir.quarkus.app.Beans is not one of Quarkus's data sources",
+                            "is a JMS connection factory")
+                    .doesNotContain("The data source unused", "The data source stock");
+        }
+    }
+
+    @Test
+    @Tag("long")
+    void wrongSettingsStopTheStart() throws Exception {
+        try (var shop = new Shop("wrong", servers)) {
+            assertThat(failure(shop.start("quarkus.triumvir.replicas="))).contains("replicas is not set");
+            assertThat(failure(shop.start("quarkus.transaction-manager.enable-recovery=true")))
+                    .contains("Narayana has no log and no recovery");
+        }
+    }
+
+    private static String failure(Pod pod) {
+        Await.until("the start to fail", () -> !pod.process().isAlive());
+        assertThat(pod.process().log()).doesNotContain("Listening on");
+        return pod.process().log();
+    }
+}

@@ -1,0 +1,2 @@
+/** What the extension's build steps connect to the application. It is no API. */
+package dev.triumvir.quarkus.internal;
