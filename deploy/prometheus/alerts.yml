@@ -85,7 +85,7 @@ groups:
         for: 30s
         labels: { severity: ticket }
         annotations:
-          summary: "No instance of its application has scanned {{ $labels.resource }} for five minutes"
+          summary: "No instance of its application, and no adapter, has scanned {{ $labels.resource }} for five minutes"
           runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumviroutsideunscanned
       - alert: TriumvirOutsideNeedsOperator
         expr: max by (resource) (triumvir_outside_needs_operator) > 0

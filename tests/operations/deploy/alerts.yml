@@ -367,7 +367,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, resource: db@1 }
             exp_annotations:
-              summary: 'No instance of its application has scanned db@1 for five minutes'
+              summary: 'No instance of its application, and no adapter, has scanned db@1 for five minutes'
               runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumviroutsideunscanned
       - eval_time: 1m
         alertname: TriumvirOutsideNeedsOperator
