@@ -37,8 +37,8 @@ struct Scanned {
     reported: Instant,
     succeeded: Option<Instant>,
     instances: BTreeMap<String, (Instant, String)>,
-    /// As the last scan without an error has found them.
-    stuck: Vec<v1::StuckBranch>,
+    /// As the last scan of each instance without an error has found them. A new instance has found none yet.
+    stuck: BTreeMap<String, Vec<v1::StuckBranch>>,
     introduction: Option<v1::OutsideIntroduction>,
     /// By participant.
     adapters: BTreeMap<String, adapters::Attended>,
@@ -54,7 +54,7 @@ impl Scans {
             reported: Instant::now(),
             succeeded: None,
             instances: BTreeMap::new(),
-            stuck: Vec::new(),
+            stuck: BTreeMap::new(),
             introduction: None,
             adapters: BTreeMap::new(),
         }))
@@ -66,10 +66,13 @@ impl Scans {
         };
         let now = Instant::now();
         scanned.reported = now;
-        if scan.error.is_empty() {
-            (scanned.succeeded, scanned.stuck) = (Some(now), scan.stuck);
-        }
         let instances = &mut scanned.instances;
+        if scan.error.is_empty() {
+            scanned.succeeded = Some(now);
+            scanned.stuck.insert(scan.instance.clone(), scan.stuck);
+            let is_current = |name: &String| *name == scan.instance || instances.contains_key(name);
+            scanned.stuck.retain(|name, _| is_current(name));
+        }
         if instances.len() < INSTANCES_MAX || instances.contains_key(&scan.instance) {
             instances.insert(scan.instance, (now, scan.error));
         }
@@ -120,7 +123,7 @@ impl Scans {
             }
         };
         let names: BTreeSet<_> = names.collect();
-        names.into_iter().map(status).collect()
+        without_replaced(names.into_iter().map(status).collect())
     }
 
     /// Sets the gauges of `resources`, and those of all others to NaN, so that no alert fires for them.
@@ -155,12 +158,12 @@ impl Scanned {
         let errors = self.instances.values().map(|(_, error)| error);
         let errors = errors.chain(self.adapters.values().map(|one| &one.error));
         // What an instance has reported last is out of date if only adapters scan.
-        let mut stuck = match self.instances.is_empty() && !self.adapters.is_empty() {
-            true => Vec::new(),
-            false => self.stuck.clone(),
-        };
-        for branch in self.adapters.values().flat_map(|one| &one.stuck) {
-            if !stuck.contains(branch) {
+        let is_current = !self.instances.is_empty() || self.adapters.is_empty();
+        let reported = self.stuck.values().filter(|_| is_current);
+        let reported = reported.chain(self.adapters.values().map(|one| &one.stuck));
+        let mut stuck = Vec::new();
+        for branch in reported.flatten() {
+            if stuck.len() < LISTED_MAX && !stuck.contains(branch) {
                 stuck.push(branch.clone());
             }
         }
@@ -177,6 +180,23 @@ impl Scanned {
             ..status
         }
     }
+}
+
+/// A resource gets a new name when its server fails over. Leaves out the former one, once nothing is left to do there.
+fn without_replaced(mut resources: Vec<v1::OutsideStatus>) -> Vec<v1::OutsideStatus> {
+    let key = |one: &v1::OutsideStatus| {
+        let (name, _place) = one.name.split_once('@')?;
+        let key = (name.to_owned(), one.application.clone(), one.server.clone());
+        (!one.server.is_empty()).then_some(key)
+    };
+    let scanned = resources.iter().filter(|one| !one.instances.is_empty());
+    let scanned: BTreeSet<_> = scanned.filter_map(key).collect();
+    resources.retain(|one| {
+        let is_settled = one.owed == 0 && one.stuck.is_empty() && one.ended_otherwise.is_empty();
+        let is_left = one.instances.is_empty() && one.error.is_empty();
+        !(is_settled && is_left && key(one).is_some_and(|key| scanned.contains(&key)))
+    });
+    resources
 }
 
 fn otherwise(resource: &OutsideResource) -> Vec<v1::OutsideOtherwise> {
@@ -211,4 +231,46 @@ pub(crate) fn branches(decisions: &Decisions, txn: TxnId, is_committed: bool) ->
     };
     let all = decisions.outside().resources.iter();
     all.filter_map(branch).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_instance_does_not_erase_what_another_has_found() {
+        let mut scans = Scans::default();
+        let mut stuck_after = |instance: &str, count| {
+            let scan = v1::OutsideScan {
+                instance: instance.to_owned(),
+                error: String::new(),
+                stuck: vec![v1::StuckBranch::default(); count],
+            };
+            scans.hear("db@1", scan);
+            let status = scans.resources["db@1"].add_to(v1::OutsideStatus::default());
+            status.stuck.len()
+        };
+        assert_eq!(stuck_after("old", 1), 1);
+        assert_eq!(stuck_after("new", 0), 1);
+        assert_eq!(stuck_after("old", 0), 0);
+    }
+
+    #[test]
+    fn a_former_primary_is_listed_only_while_it_owes() {
+        let resource = |name: &str, server: &str, owed, instances| v1::OutsideStatus {
+            name: name.to_owned(),
+            server: server.to_owned(),
+            owed,
+            instances: vec![String::new(); instances],
+            ..v1::OutsideStatus::default()
+        };
+        let listed = without_replaced(vec![
+            resource("db@new", "db1", 0, 1),
+            resource("db@former", "db1", 0, 0),
+            resource("db@owing", "db1", 1, 0),
+            resource("db@other", "db2", 0, 0),
+        ]);
+        let names: Vec<_> = listed.iter().map(|one| &one.name).collect();
+        assert_eq!(names, ["db@new", "db@owing", "db@other"]);
+    }
 }
