@@ -83,7 +83,7 @@ final class DefaultBeanCheck {
     void run() {
         Set<Object> templates = Holdings.identitySet();
         for (Class<?> type : SHARED) {
-            defaultBean(type).filter(bean -> neverEnlists(bean.getBeanInstance())).ifPresent(bean -> {
+            defaultBean(type).filter(bean -> displacesXa(bean.getBeanInstance())).ifPresent(bean -> {
                 String name = bean.getBeanName();
                 if (!isOfBoot(name)) {
                     causes.add(name);
@@ -97,7 +97,8 @@ final class DefaultBeanCheck {
         // Boot's persistence unit is used without an injection of these types.
         sources.kinds().stream()
                 .flatMap(kind -> Stream.of(beans.getBeanNamesForType(kind.type(), false, true)))
-                .filter(name -> isOfBoot(name) && !sources.isListed(name) && neverEnlists(beans.getBean(name)))
+                .filter(name -> isOfBoot(name) && !sources.isListed(name))
+                .filter(name -> sources.neverEnlists(beans.getBean(name)))
                 .forEach(victims::add);
         if (!victims.isEmpty()) {
             String cause = causes.isEmpty() ? "a bean without XA" : String.join(", ", causes);
@@ -127,11 +128,15 @@ final class DefaultBeanCheck {
         }
     }
 
-    private boolean neverEnlists(Object bean) {
+    /** A source that is not listed is left to the check at run time. */
+    private boolean displacesXa(Object bean) {
         Stream<Object> nearest = sources.kindOf(bean).isPresent()
                 ? Stream.of(bean)
                 : Holdings.find(bean, it -> sources.kindOf(it).isPresent(), any -> false).stream();
-        return nearest.limit(1).anyMatch(sources::neverEnlists);
+        return nearest.limit(1)
+                .anyMatch(source -> sources.kindOf(source).orElseThrow().isXaMeant()
+                        && sources.neverEnlists(source)
+                        && sources.outsiders(source).isEmpty());
     }
 
     /** {@code ownName} is the name under which the default bean may be injected, or null. */

@@ -5,6 +5,8 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.stream.Stream;
+import org.apache.commons.logging.Log;
+import org.apache.commons.logging.LogFactory;
 import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.transaction.jta.JtaTransactionManager;
@@ -12,9 +14,10 @@ import org.springframework.util.function.ThrowingFunction;
 
 /** Stops the start if the work of a bean would silently stay outside the transaction. No listener runs before. */
 final class EnlistmentCheck implements SmartInitializingSingleton {
+    private static final Log LOG = LogFactory.getLog(EnlistmentCheck.class);
     private static final String HOW_TO_LIST = "If a bean is meant to commit on its own, even when the transaction "
-            + "rolls back, declare it with @Bean(defaultCandidate = false), inject it with @Qualifier, and list its "
-            + "name in triumvir.non-xa-beans.";
+            + "rolls back, or if it only reads, list its name in triumvir.non-xa-beans. Declare a listed data source or "
+            + "connection factory with @Bean(defaultCandidate = false), and inject it with @Qualifier.";
 
     private final ConfigurableListableBeanFactory beans;
     private final List<Rule<?>> rules;
@@ -39,12 +42,27 @@ final class EnlistmentCheck implements SmartInitializingSingleton {
         for (String name : sourceBeans) {
             adviceForSource(beans.getBean(name)).ifPresent(text -> advice.put(name, text));
         }
+        DefaultBeanCheck defaults = new DefaultBeanCheck(beans, sources);
+        // The check at run time sees only the transactions that Spring begins.
+        boolean springBeginsAll = Stream.of("triumvirUserTransaction", "triumvirJtaManager")
+                .flatMap(name -> Stream.of(beans.getDependentBeans(name)))
+                .allMatch(name -> beans.containsBean(name) && defaults.isOfBoot(name));
         for (String name : beans.getSingletonNames()) {
-            if (!sources.isListed(name) && !sourceBeans.contains(name)) {
-                adviceForHolder(beans.getSingleton(name)).ifPresent(text -> advice.put(name, text));
+            if (sources.isListed(name) || sourceBeans.contains(name)) {
+                continue;
+            }
+            Object bean = beans.getSingleton(name);
+            for (Object outsider : heldOutsiders(bean)) {
+                String finding = "It holds a " + outsider.getClass().getName() + " without XA. ";
+                List<Object> holders = Holdings.holders(Holdings.target(bean), outsider, sources::isBean);
+                if (springBeginsAll && TemplateUse.isAll(holders, sources)) {
+                    LOG.warn(name + ": " + finding + "Its writes inside a transaction will be refused. If they are "
+                            + "meant to commit on their own, list the bean in triumvir.non-xa-beans.");
+                } else {
+                    advice.putIfAbsent(name, finding + sources.kindOf(outsider).orElseThrow().advice());
+                }
             }
         }
-        DefaultBeanCheck defaults = new DefaultBeanCheck(beans, sources);
         if (advice.isEmpty()) {
             // The rules would name Boot's own beans, which only suffer from such a mistake.
             defaults.run();
@@ -68,21 +86,21 @@ final class EnlistmentCheck implements SmartInitializingSingleton {
         return sources.kindOf(source)
                 .filter(kind -> !kind.isWrapped(source))
                 .filter(kind -> kind.mayUseListed()
-                        ? adviceForHolder(source).isPresent()
+                        ? !heldOutsiders(source).isEmpty()
                         : sources.usesListed(source) || !sources.outsiders(source).isEmpty())
                 .map(Sources.Kind::advice);
     }
 
     /** An outsider that is a bean is named itself, so that nobody lists the beans that merely get it. */
-    private Optional<String> adviceForHolder(Object bean) {
-        boolean writes = sources.kindOf(bean).isPresent() || DefaultBeanCheck.isShared(bean);
-        for (Object outsider : bean == null ? List.of() : sources.ownOutsiders(bean)) {
-            Sources.Kind kind = sources.kindOf(outsider).orElseThrow();
-            if (outsider == Holdings.target(bean) || (kind.isWrapped(outsider) ? writes : !sources.isBean(outsider))) {
-                return Optional.of("It holds a " + outsider.getClass().getName() + " without XA. " + kind.advice());
-            }
+    private List<Object> heldOutsiders(Object bean) {
+        if (bean == null) {
+            return List.of();
         }
-        return Optional.empty();
+        boolean writes = sources.kindOf(bean).isPresent() || DefaultBeanCheck.isShared(bean);
+        return sources.ownOutsiders(bean).stream()
+                .filter(it -> it == Holdings.target(bean)
+                        || (sources.kindOf(it).orElseThrow().isWrapped(it) ? writes : !sources.isBean(it)))
+                .toList();
     }
 
     private <T> Stream<String> breakers(Rule<T> rule) {

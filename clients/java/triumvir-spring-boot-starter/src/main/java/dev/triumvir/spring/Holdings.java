@@ -86,6 +86,30 @@ final class Holdings {
         return found;
     }
 
+    /** The objects on all paths from {@code root} to {@code wanted} that cross no {@code border}. */
+    static List<Object> holders(Object root, Object wanted, Predicate<Object> isBorder) {
+        Map<Object, List<Object>> parents = new IdentityHashMap<>();
+        parents.put(root, new ArrayList<>());
+        List<Object> queue = new ArrayList<>(List.of(root));
+        for (int next = 0; next < queue.size(); next++) {
+            for (Object held : contents(queue.get(next), next == 0)) {
+                boolean isNew = held != wanted && !parents.containsKey(held);
+                if (isNew && queue.size() < OBJECTS_MAX && !isBorder.test(held)) {
+                    queue.add(held);
+                }
+                parents.computeIfAbsent(held, any -> new ArrayList<>()).add(queue.get(next));
+            }
+        }
+        List<Object> holders = new ArrayList<>(parents.getOrDefault(wanted, List.of()));
+        Set<Object> seen = identitySet();
+        for (int next = 0; next < holders.size(); next++) {
+            if (seen.add(holders.get(next))) {
+                holders.addAll(parents.get(holders.get(next)));
+            }
+        }
+        return List.copyOf(seen);
+    }
+
     /** The object behind Spring's proxies, or the object itself. */
     static Object target(Object bean) {
         Object target = AopProxyUtils.getSingletonTarget(bean);

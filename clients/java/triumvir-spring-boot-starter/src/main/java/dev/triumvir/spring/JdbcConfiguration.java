@@ -6,6 +6,8 @@ import io.agroal.api.configuration.AgroalConnectionPoolConfiguration;
 import io.micrometer.core.instrument.MeterRegistry;
 import io.micrometer.core.instrument.binder.MeterBinder;
 import java.sql.SQLException;
+import java.util.Optional;
+import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.jdbc.DataSourceUnwrapper;
@@ -15,9 +17,11 @@ import org.springframework.boot.jdbc.metadata.DataSourcePoolMetadataProvider;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Import;
+import org.springframework.core.env.Environment;
 import org.springframework.core.io.ResourceLoader;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.ConnectionHolder;
+import org.springframework.jdbc.datasource.DataSourceUtils;
 import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
 
 /** The beans for data sources. Boot passes its own data source to the wrapper. */
@@ -39,8 +43,8 @@ class JdbcConfiguration {
     }
 
     @Bean
-    Sources.Kind triumvirDataSourceKind(DataSourcePools pools) {
-        return new DataSourceKind(pools);
+    Sources.Kind triumvirDataSourceKind(DataSourcePools pools, Environment environment) {
+        return new DataSourceKind(pools, environment);
     }
 
     /** For Boot's meters {@code jdbc.connections.*}. */
@@ -61,7 +65,7 @@ class JdbcConfiguration {
         }
     }
 
-    private record DataSourceKind(DataSourcePools pools) implements Sources.Kind {
+    private record DataSourceKind(DataSourcePools pools, Environment environment) implements Sources.Kind {
         @Override
         public Class<?> type() {
             return DataSource.class;
@@ -102,6 +106,26 @@ class JdbcConfiguration {
             } catch (SQLException e) {
                 return false;
             }
+        }
+
+        @Override
+        public Optional<AutoCloseable> refuseWrites(Object source, Object holder) throws SQLException {
+            if (!(holder instanceof ConnectionHolder it)) {
+                return Optional.empty();
+            }
+            if (it.getConnectionHandle() == null) {
+                // Spring puts a new connection into the holder that it has bound again.
+                DataSourceUtils.doGetConnection((DataSource) source);
+                it.released();
+            }
+            return hasEnlisted(it) ? Optional.of(() -> {}) : ReadOnlyConnection.make(it.getConnection());
+        }
+
+        @Override
+        public boolean isXaMeant() {
+            return pools.hasWrappedAny()
+                    || Stream.of("url", "jndi-name", "xa.data-source-class-name")
+                            .anyMatch(key -> environment.containsProperty("spring.datasource." + key));
         }
     }
 

@@ -6,6 +6,7 @@ import static org.springframework.jms.listener.DefaultMessageListenerContainer.C
 import dev.triumvir.xa.Triumvir;
 import jakarta.jms.ConnectionFactory;
 import java.util.function.Predicate;
+import java.util.stream.Stream;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 import org.springframework.beans.BeansException;
@@ -14,6 +15,7 @@ import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.jms.XAConnectionFactoryWrapper;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
+import org.springframework.core.env.Environment;
 import org.springframework.jms.config.AbstractJmsListenerContainerFactory;
 import org.springframework.jms.config.DefaultJmsListenerContainerFactory;
 import org.springframework.jms.connection.JmsResourceHolder;
@@ -44,8 +46,8 @@ class JmsConfiguration {
     }
 
     @Bean
-    ConnectionFactoryKind triumvirConnectionFactoryKind() {
-        return new ConnectionFactoryKind();
+    ConnectionFactoryKind triumvirConnectionFactoryKind(Environment environment) {
+        return new ConnectionFactoryKind(environment);
     }
 
     @Bean
@@ -95,6 +97,12 @@ class JmsConfiguration {
     /** A {@code CachingConnectionFactory} does not enlist: the pool enlists a session only when it lends it. */
     static final class ConnectionFactoryKind implements Sources.Kind {
         private final Wrapped wrapped = new Wrapped();
+        private final boolean hasSettings;
+
+        ConnectionFactoryKind(Environment environment) {
+            hasSettings = Stream.of("activemq.broker-url", "artemis.broker-url", "artemis.mode", "jms.jndi-name")
+                    .anyMatch(key -> environment.containsProperty("spring." + key));
+        }
 
         @Override
         public Class<?> type() {
@@ -121,6 +129,11 @@ class JmsConfiguration {
         @Override
         public boolean hasEnlisted(Object holder) {
             return holder instanceof JmsResourceHolder it && it.getSession() instanceof JmsPool.Enlisted;
+        }
+
+        @Override
+        public boolean isXaMeant() {
+            return hasSettings || !wrapped.isEmpty();
         }
     }
 }

@@ -65,6 +65,16 @@ final class Sources {
         default boolean hasEnlisted(Object holder) {
             return false;
         }
+
+        /** Has the server refuse writes through what Spring binds, if it can. Closing the result ends that. */
+        default Optional<AutoCloseable> refuseWrites(Object source, Object holder) throws Exception {
+            return Optional.empty();
+        }
+
+        /** Whether the application has a source of this kind with XA, or the settings for Boot to create one. */
+        default boolean isXaMeant() {
+            return true;
+        }
     }
 
     private final ConfigurableListableBeanFactory beans;

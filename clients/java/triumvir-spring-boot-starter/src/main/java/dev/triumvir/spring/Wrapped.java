@@ -14,4 +14,8 @@ final class Wrapped {
     boolean contains(Object driver) {
         return drivers.contains(driver);
     }
+
+    boolean isEmpty() {
+        return drivers.isEmpty();
+    }
 }

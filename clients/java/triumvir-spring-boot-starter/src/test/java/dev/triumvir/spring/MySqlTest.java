@@ -39,4 +39,19 @@ class MySqlTest {
             assertThat(server.query("stock", "select id from stock")).containsExactly(String.valueOf(number));
         }
     }
+
+    @Test
+    void aPoolWithoutXaOnlyReadsInsideATransaction() throws Exception {
+        try (MySql server = MySql.start();
+                Shop shop = Shop.builder().start()) {
+            server.create("stock");
+            try (PrivatePoolTest.Reports reports = new PrivatePoolTest.Reports(server, "stock")) {
+                reports.template.execute("create table stock (id int primary key)");
+                shop.transactions.required(() -> reports.template.queryForList("select * from stock"));
+                PrivatePoolTest.refused(shop, () -> reports.template.update("insert into stock values (1)"));
+                reports.template.update("insert into stock values (2)");
+            }
+            assertThat(server.query("stock", "select id from stock")).containsExactly("2");
+        }
+    }
 }

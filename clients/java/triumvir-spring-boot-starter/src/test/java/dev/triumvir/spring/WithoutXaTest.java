@@ -13,6 +13,7 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.Callable;
 import java.util.function.Supplier;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Tag;
@@ -40,7 +41,6 @@ import org.springframework.jms.core.JmsTemplate;
 import org.springframework.orm.jpa.LocalContainerEntityManagerFactoryBean;
 import org.springframework.orm.jpa.SharedEntityManagerCreator;
 import org.springframework.orm.jpa.vendor.HibernateJpaVendorAdapter;
-import org.springframework.transaction.UnexpectedRollbackException;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** Work without XA is refused, at the start or before it is done, unless the application lists it and names it. */
@@ -100,6 +100,21 @@ class WithoutXaTest {
         }
     }
 
+    @Test
+    void aListedPoolMayBeTheDefaultIfNoDataSourceWithXaIsConfigured() throws SQLException {
+        try (ConfigurableApplicationContext context = Shop.builder()
+                .unset("spring.datasource")
+                .unset("triumvir.datasources")
+                .with(OwnPool.class)
+                .with(Users.class)
+                .set("triumvir.non-xa-beans", "reports")
+                .run()) {
+            context.getBean(Shop.Transactions.class)
+                    .required(() -> context.getBean(JdbcTemplate.class).update(INSERT, number));
+            assertThat(having(number)).containsExactly("orders");
+        }
+    }
+
     static class OwnTemplate {
         @Bean
         JdbcTemplate reportsTemplate(@Qualifier("reports") DataSource reports) {
@@ -128,6 +143,7 @@ class WithoutXaTest {
                 .with(OwnTemplate.class)
                 .with(OwnBroker.class)
                 .with(Shop.Templates.class)
+                .set("spring.activemq.broker-url", Servers.classic().url())
                 .set("triumvir.non-xa-beans", "reports,late,audit,jmsListenerContainerFactory");
         assertThat(refused(builder)).containsExactlyInAnyOrder("sender", "shop.Templates");
     }
@@ -170,11 +186,9 @@ class WithoutXaTest {
             for (DataSource source : List.of(stray, new LazyConnectionDataSourceProxy(stray), router)) {
                 assertThatThrownBy(() -> shop.transactions.required(() -> {
                             shop.stock.update("insert into stock values (?)", number);
-                            assertThatThrownBy(() -> new JdbcTemplate(source).update(INSERT, number))
-                                    .isInstanceOf(InvalidDataAccessApiUsageException.class)
-                                    .hasMessageContaining("without XA");
+                            new JdbcTemplate(source).update(INSERT, number);
                         }))
-                        .isInstanceOf(UnexpectedRollbackException.class);
+                        .hasMessageContaining("read-only");
             }
             assertThat(having(number)).isEmpty();
             assertThat(stray.getHikariPoolMXBean().getActiveConnections()).isZero();
@@ -187,6 +201,28 @@ class WithoutXaTest {
             assertThat(having(number)).containsExactly("orders");
             assertThat(TransactionSynchronizationManager.getResourceMap()).isEmpty();
         }
+    }
+
+    static class Direct {
+        private final DataSource pool = plain();
+        final JdbcTemplate template = new JdbcTemplate(pool);
+
+        Connection open() throws SQLException {
+            return pool.getConnection();
+        }
+    }
+
+    static class BehindTemplate {
+        private final JdbcTemplate template = new JdbcTemplate(plain());
+
+        Callable<Connection> opener() {
+            return template.getDataSource()::getConnection;
+        }
+    }
+
+    static class Lender {
+        final DataSource pool = plain();
+        final JdbcTemplate template = new JdbcTemplate(pool);
     }
 
     static class Holders {
@@ -206,6 +242,21 @@ class WithoutXaTest {
         Supplier<Object> service() {
             Map<String, List<DataSource>> pools = Map.of("tenant", List.of(hikari()));
             return () -> pools;
+        }
+
+        @Bean
+        Direct direct() {
+            return new Direct();
+        }
+
+        @Bean
+        BehindTemplate behindTemplate() {
+            return new BehindTemplate();
+        }
+
+        @Bean
+        Lender lender() {
+            return new Lender();
         }
 
         @Bean(defaultCandidate = false)
@@ -246,12 +297,19 @@ class WithoutXaTest {
     }
 
     @Test
-    void whatBeansHoldIsFoundAtTheStartUnlessTheyAreListed() throws SQLException {
+    void whatBeansHoldIsRefusedAtTheStartUnlessItIsListedOrSeenAtRunTime() throws SQLException {
         Shop.Builder builder = Shop.builder().with(Holders.class);
         List<String> names = refused(builder);
         assertThat(names)
-                .containsExactlyInAnyOrder("template", "overTheDriver", "service", "sender", "unit", "unitWithUrl");
-        try (Shop shop = builder.set("triumvir.non-xa-beans", String.join(",", names)).start()) {
+                .containsExactlyInAnyOrder("service", "direct", "behindTemplate", "lender", "unit", "unitWithUrl");
+        try (Shop shop = builder.set("triumvir.non-xa-beans", "template," + String.join(",", names)).start()) {
+            JdbcTemplate overTheDriver = shop.context.getBean("overTheDriver", JdbcTemplate.class);
+            assertThatThrownBy(() -> shop.transactions.required(
+                            () -> overTheDriver.update("insert into stock values (?)", number)))
+                    .hasMessageContaining("READ ONLY");
+            JmsTemplate sender = shop.context.getBean("sender", JmsTemplate.class);
+            assertThatThrownBy(() -> shop.transactions.required(() -> sender.convertAndSend("never", "sent")))
+                    .isInstanceOf(InvalidDataAccessApiUsageException.class);
             shop.transactions.required(
                     () -> shop.context.getBean("template", JdbcTemplate.class).update(INSERT, number));
             assertThat(having(number)).containsExactly("orders");
