@@ -47,10 +47,12 @@ final class AgroalBridge {
     }
 
     private static Connection marked(Connection connection) {
-        InvocationHandler handler = (self, method, arguments) ->
-                method.getName().equals("isWrapperFor") && arguments[0] == Next.class
-                        ? Boolean.TRUE
-                        : Proxies.forward(connection, method, arguments);
+        InvocationHandler handler = (self, method, arguments) -> {
+            if (method.getName().equals("isWrapperFor") && arguments[0] == Next.class) {
+                return true;
+            }
+            return Proxies.forward(connection, method, arguments);
+        };
         return (Connection) Proxies.of(connection, handler, Connection.class);
     }
 
