@@ -133,7 +133,7 @@ final class BindingCheck implements TransactionExecutionListener {
     @SuppressWarnings("serial")
     private final class CheckedMap extends HashMap<Object, Object> {
         /** For each holder whose connection is read-only, what restores that. */
-        private final Map<Object, AutoCloseable> readOnly = new IdentityHashMap<>();
+        private final IdentityHashMap<Object, AutoCloseable> readOnly = new IdentityHashMap<>();
         /** The holders that were read-only before a suspension. They get their next connection without a binding. */
         private final Set<Object> suspended = Holdings.identitySet();
 

@@ -88,7 +88,7 @@ final class Holdings {
 
     /** The objects on all paths from {@code root} to {@code wanted} that cross no {@code border}. */
     static List<Object> holders(Object root, Object wanted, Predicate<Object> isBorder) {
-        Map<Object, List<Object>> parents = new IdentityHashMap<>();
+        IdentityHashMap<Object, List<Object>> parents = new IdentityHashMap<>();
         parents.put(root, new ArrayList<>());
         List<Object> queue = new ArrayList<>(List.of(root));
         for (int next = 0; next < queue.size(); next++) {
