@@ -1,6 +1,8 @@
 package dev.triumvir.spring;
 
+import dev.triumvir.xa.Outcome;
 import dev.triumvir.xa.Triumvir;
+import dev.triumvir.xa.TriumvirException;
 import dev.triumvir.xa.TriumvirJms;
 import jakarta.jms.Connection;
 import jakarta.jms.JMSException;
@@ -26,7 +28,7 @@ final class JmsPool extends JmsPoolXAConnectionFactory implements ResourceNames.
     private final XAConnectionFactory factory;
     private final Map<String, String> addresses;
     private final Runnable close;
-    private String name;
+    private volatile String name;
     private volatile boolean isOpen;
 
     JmsPool(Triumvir triumvir, XAConnectionFactory factory, TriumvirProperties properties, Shutdown shutdown) {
@@ -79,10 +81,27 @@ final class JmsPool extends JmsPoolXAConnectionFactory implements ResourceNames.
         }
         Connection connection = super.createConnection(user, password);
         InvocationHandler handler = (self, method, arguments) -> {
-            Object result = Proxies.forward(connection, method, arguments);
-            return result instanceof JmsPoolSession session && session.isIgnoreClose() ? enlisted(session) : result;
+            try {
+                Object result = Proxies.forward(connection, method, arguments);
+                return result instanceof JmsPoolSession session && session.isIgnoreClose() ? enlisted(session) : result;
+            } catch (JMSException e) {
+                throw method.getName().endsWith("Session") ? explained(e) : e;
+            }
         };
         return (Connection) Proxies.of(connection, handler, QueueConnection.class, TopicConnection.class);
+    }
+
+    /** A broker joins no transaction while the cluster is silent. Narayana only logs that reason. */
+    private JMSException explained(JMSException error) {
+        String trouble = triumvir.status().clusterError().orElse(null);
+        if (trouble == null || !Narayana.isActive()) {
+            return error;
+        }
+        Narayana.registry().setRollbackOnly();
+        String reason = name + " joins no transaction while the cluster is silent: " + trouble;
+        JMSException explained = new JMSException(reason);
+        explained.initCause(new TriumvirException(reason, null, Outcome.ROLLED_BACK, true, error));
+        return explained;
     }
 
     /**

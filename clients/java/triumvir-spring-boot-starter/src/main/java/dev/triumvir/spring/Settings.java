@@ -2,18 +2,30 @@ package dev.triumvir.spring;
 
 import static java.util.stream.Collectors.joining;
 
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Locale;
 import java.util.function.Supplier;
+import java.util.stream.Stream;
+import org.apache.commons.logging.Log;
+import org.apache.commons.logging.LogFactory;
 import org.springframework.boot.context.properties.bind.BindException;
 import org.springframework.boot.context.properties.bind.BindHandler;
 import org.springframework.boot.context.properties.bind.Bindable;
 import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.boot.context.properties.bind.UnboundConfigurationPropertiesException;
 import org.springframework.boot.context.properties.bind.handler.NoUnboundElementsBindHandler;
+import org.springframework.boot.context.properties.source.ConfigurationProperty;
+import org.springframework.boot.context.properties.source.ConfigurationPropertyName;
+import org.springframework.boot.context.properties.source.ConfigurationPropertySources;
 import org.springframework.boot.context.properties.source.UnboundElementsSourceFilter;
 import org.springframework.core.env.Environment;
+import org.springframework.core.env.SystemEnvironmentPropertySource;
 
 /** Reads and checks settings. Its errors name a setting, and never its value. */
 final class Settings {
+    private static final Log LOG = LogFactory.getLog(Settings.class);
+
     private Settings() {}
 
     static TriumvirProperties read(Environment environment) {
@@ -25,6 +37,8 @@ final class Settings {
                     "Set it to the HTTP addresses of all replicas. Those of `triumvir dev` are "
                             + "127.0.0.1:7501,127.0.0.1:7502,127.0.0.1:7503.");
         }
+        warnIfOverridden(environment, "replicas", "the gRPC ports, and the application the HTTP ports");
+        warnIfOverridden(environment, "tls", "an operator's certificate, and the application its own");
         TriumvirProperties.Pool pool = properties.pool();
         atLeast(0, pool.minSize(), "pool.min-size");
         int least = Math.max(1, pool.minSize());
@@ -40,6 +54,23 @@ final class Settings {
             }
         });
         return properties;
+    }
+
+    /** Spring prefers an environment variable, which may be meant for the command line. */
+    private static void warnIfOverridden(Environment environment, String setting, String difference) {
+        ConfigurationPropertyName name = ConfigurationPropertyName.of("triumvir." + setting);
+        List<ConfigurationProperty> found = new ArrayList<>();
+        ConfigurationPropertySources.get(environment)
+                .forEach(source -> Stream.ofNullable(source.getConfigurationProperty(name)).forEach(found::add));
+        if (found.size() < 2
+                || !(found.get(0).getSource().getUnderlyingSource() instanceof SystemEnvironmentPropertySource)) {
+            return;
+        }
+        if (!environment.resolvePlaceholders(found.get(1).getValue().toString()).equals(found.get(0).getValue())) {
+            LOG.warn("The environment variable TRIUMVIR_" + setting.toUpperCase(Locale.ROOT) + " overrides " + name
+                    + " from " + found.get(1).getOrigin() + ". Unset it if it is meant for the command line, which "
+                    + "needs " + difference + ".");
+        }
     }
 
     static String applicationName(Environment environment) {

@@ -9,15 +9,22 @@ import brave.handler.SpanHandler;
 import dev.triumvir.junit.LocalCluster;
 import dev.triumvir.junit.Node;
 import dev.triumvir.junit.internal.Await;
+import dev.triumvir.xa.Triumvir;
+import dev.triumvir.xa.TriumvirException;
 import io.micrometer.core.instrument.Counter;
 import io.micrometer.tracing.ScopedSpan;
 import io.micrometer.tracing.Tracer;
 import io.micrometer.tracing.brave.bridge.BraveCurrentTraceContext;
 import io.micrometer.tracing.brave.bridge.BraveTracer;
+import java.io.IOException;
+import java.net.InetAddress;
+import java.net.ServerSocket;
 import java.util.ArrayList;
 import java.util.List;
 import org.junit.jupiter.api.Test;
+import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
+import org.springframework.jms.core.JmsTemplate;
 import org.springframework.transaction.HeuristicCompletionException;
 import org.springframework.transaction.UnexpectedRollbackException;
 import org.springframework.transaction.support.TransactionSynchronization;
@@ -138,5 +145,24 @@ class OperationsTest {
         return shop.meters().find("triumvir.xa.recovered").counters().stream()
                 .mapToDouble(Counter::count)
                 .sum();
+    }
+
+    @Test
+    void aSenderHearsWhyTheClusterIsSilent() throws IOException {
+        try (ServerSocket silent = new ServerSocket(0, 50, InetAddress.getLoopbackAddress());
+                ConfigurableApplicationContext context = Shop.builder()
+                        .with(Shop.Library.CLASSIC)
+                        .set("spring.activemq.broker-url", Servers.classic().url())
+                        .set("triumvir.replicas", "127.0.0.1:" + silent.getLocalPort())
+                        .set("triumvir.commit-timeout", "1s")
+                        .run()) {
+            Triumvir triumvir = context.getBean(Triumvir.class);
+            Await.until("silence", () -> triumvir.status().clusterError().isPresent());
+            Throwable error = catchThrowable(() -> context.getBean(Shop.Transactions.class)
+                    .required(() -> context.getBean(JmsTemplate.class).convertAndSend("never", "sent")));
+            TriumvirException reason = TriumvirException.find(error).orElseThrow();
+            assertThat(reason).hasMessageContaining("must be the HTTP ports");
+            assertThat(reason.isTransient()).isTrue();
+        }
     }
 }

@@ -24,6 +24,9 @@ import org.springframework.boot.test.system.OutputCaptureExtension;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Primary;
+import org.springframework.core.env.MapPropertySource;
+import org.springframework.core.env.StandardEnvironment;
+import org.springframework.core.env.SystemEnvironmentPropertySource;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
@@ -63,6 +66,20 @@ class SetupTest {
         assertThatThrownBy(() -> Shop.builder().set(name, value).run().close())
                 .hasStackTraceContaining(SetupException.class.getName());
         assertThat(output.getAll()).contains("APPLICATION FAILED TO START", message).doesNotContain(SECRET);
+    }
+
+    @Test
+    void aVariableOfTheCommandLineThatOverridesASettingIsNamed(CapturedOutput output) {
+        StandardEnvironment environment = new StandardEnvironment();
+        String variables = StandardEnvironment.SYSTEM_ENVIRONMENT_PROPERTY_SOURCE_NAME;
+        Map<String, Object> values = Map.of("TRIUMVIR_REPLICAS", "tv1:7401", "TRIUMVIR_TLS", "certs");
+        Map<String, Object> file = Map.of("triumvir.replicas", "tv1:7501", "triumvir.tls", "${TRIUMVIR_TLS}");
+        environment.getPropertySources().replace(variables, new SystemEnvironmentPropertySource(variables, values));
+        environment.getPropertySources().addLast(new MapPropertySource("file", file));
+        assertThat(Settings.read(environment).replicas()).containsExactly("tv1:7401");
+        assertThat(output.getAll())
+                .contains("TRIUMVIR_REPLICAS overrides triumvir.replicas")
+                .doesNotContain("TRIUMVIR_TLS overrides");
     }
 
     static class Outsiders {

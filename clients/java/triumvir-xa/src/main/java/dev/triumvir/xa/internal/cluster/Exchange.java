@@ -97,7 +97,8 @@ final class Exchange {
                 pause = Math.min(2 * pause, PAUSE_MILLIS_MAX);
             }
             if (System.nanoTime() - deadline >= 0 || (endsRound && isCancelled.getAsBoolean())) {
-                throw new IOException("no replica could answer in time; the last was " + replica + ": " + reason);
+                throw new IOException("no replica could answer in time; the last was " + replica + ": " + reason
+                        + replicas.hint(replica));
             }
         }
     }
@@ -136,6 +137,7 @@ final class Exchange {
         Json document = response.document();
         String expected = status < 300 ? sign : "retry";
         if (document != null && (expected == null || document.has(expected))) {
+            replicas.answered();
             isInDoubt = wasInDoubt || !document.is("applied", "not-applied");
             return response;
         }

@@ -24,6 +24,7 @@ public final class Replicas {
     private final List<Replica> all;
     private final Tls tls;
     private final AtomicInteger current = new AtomicInteger();
+    private volatile boolean hasAnswered;
     private volatile boolean isClosed;
 
     /** Without mTLS, {@code tls} is null. */
@@ -55,6 +56,20 @@ public final class Replicas {
 
     public Replica current() {
         return all.get(current.get());
+    }
+
+    void answered() {
+        hasAnswered = true;
+    }
+
+    /** What to add to the error that this replica is silent. As long as none has answered, the ports may be wrong. */
+    String hint(Replica silent) {
+        if (hasAnswered) {
+            return "";
+        }
+        boolean isShared = System.getenv().getOrDefault("TRIUMVIR_REPLICAS", "").contains(silent.toString());
+        return ". None has answered yet. The addresses must be the HTTP ports, by default 100 above the gRPC ports"
+                + (isShared ? ". This one is in TRIUMVIR_REPLICAS, where the command line needs the gRPC ports" : "");
     }
 
     /** The next request goes to the replica after this one. Another thread may have moved on already. */
