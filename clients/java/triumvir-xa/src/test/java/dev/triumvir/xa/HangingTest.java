@@ -150,4 +150,22 @@ class HangingTest extends Scenario {
 
         assertThat(timeout.get()).isNull();
     }
+
+    @Test
+    @Tag("long")
+    void theTimeoutFreesACallerThatWaitsForAFrozenServer() throws Exception {
+        Database server = Shared.create(closing(MariaDb.start()), "stock");
+        Session stock = connect(start(owner()), new Store("frozen" + number, server, "stock"));
+        XAResource front = stock.xa().getXAResource();
+        front.setTransactionTimeout(TIMEOUT_SECONDS);
+        server.pause();
+        try {
+            Xid outer = new BranchId("the manager's id", "", "", "", "");
+            var caller = Shared.background(() -> catchThrowable(() -> front.start(outer, XAResource.TMNOFLAGS)));
+            Await.until("the timeout", caller::isDone);
+            assertThat(caller.get()).isInstanceOf(XAException.class);
+        } finally {
+            server.resume();
+        }
+    }
 }

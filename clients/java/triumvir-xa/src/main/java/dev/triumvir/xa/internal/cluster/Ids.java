@@ -31,8 +31,10 @@ public final class Ids {
 
     private final SecureRandom random = new SecureRandom();
     private final Cluster cluster;
-    private final Worker worker = new Worker("clock", this::step, () -> {});
     private final CountDownLatch firstReading = new CountDownLatch(1);
+    /** Open after the first reading, and after a stop without one. */
+    private final CountDownLatch start = new CountDownLatch(1);
+    private final Worker worker = new Worker("clock", this::step, start::countDown);
     private final long startDeadline;
     private volatile Reading reading = new Reading(NO_CLUSTER, System.currentTimeMillis(), System.nanoTime());
     private volatile String error = "the cluster has not answered yet";
@@ -70,7 +72,7 @@ public final class Ids {
      * them.
      */
     public String clusterId() {
-        Worker.await(firstReading, startDeadline);
+        Worker.await(start, startDeadline);
         return reading.cluster();
     }
 
@@ -100,6 +102,7 @@ public final class Ids {
         String before = reading.cluster();
         reading = new Reading(id, answer.number("time_millis"), System.nanoTime());
         firstReading.countDown();
+        start.countDown();
         if (!before.equals(NO_CLUSTER) && !before.equals(id)) {
             Log.error("the replicas now belong to the cluster " + id + ". Prepared branches of the cluster " + before
                     + " need an operator");

@@ -129,13 +129,19 @@ public final class Coordinator {
         } else if (flags == XAResource.TMNOFLAGS) {
             // If the first start fails, the transaction manager calls nothing more. So it must leave nothing behind.
             var first = new Transaction(this, timeoutSeconds);
-            front.join(first, flags);
+            // The start itself can hang.
+            first.startTimer();
+            try {
+                front.join(first, flags);
+            } catch (XAException | RuntimeException e) {
+                first.stopTimer();
+                throw e;
+            }
             if (open.putIfAbsent(key, first) != null) {
                 first.rollback();
                 find(outer).ifPresent(other -> other.doom("two threads have begun the transaction at once"));
                 throw Failures.refusal(XAException.XAER_PROTO, "two threads have begun the transaction at once", false);
             }
-            first.startTimer();
         } else {
             throw Failures.refusal(
                     XAException.XA_RBTIMEOUT, "the transaction has ended, perhaps by its timeout", false);

@@ -168,7 +168,7 @@ public final class Transaction {
     }
 
     /** Returns false if it has run out. */
-    private synchronized boolean stopTimer() {
+    synchronized boolean stopTimer() {
         if (timer != null) {
             timer.cancel(false);
             timer = null;

@@ -1,12 +1,18 @@
 package dev.triumvir.xa.internal.jdbc;
 
 import dev.triumvir.xa.internal.link.BranchId;
+import dev.triumvir.xa.internal.support.Log;
 import dev.triumvir.xa.internal.support.Worker;
+import java.io.IOException;
+import java.lang.reflect.Field;
+import java.net.Socket;
 import java.sql.Connection;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
 import javax.sql.XAConnection;
 
 /**
@@ -25,8 +31,10 @@ final class MariaDbLink extends SqlLink {
     private static final int UNKNOWN_THREAD = 1094;
     private static final int KILLS_MAX = 50;
     private static final long PAUSE_MILLIS = 20;
+    private static final long CLOSE_MILLIS = 1000;
 
     private final Call cancel = driverMethod("org.mariadb.jdbc.Connection", "cancelCurrentQuery");
+    private final Call client = driverMethod("org.mariadb.jdbc.Connection", "getClient");
     /**
      * The connection's number, and when the server has started: after a restart, another connection has that number.
      */
@@ -81,6 +89,36 @@ final class MariaDbLink extends SqlLink {
     public void cancel() throws ReflectiveOperationException {
         if (cancel != null) {
             cancel.run();
+        }
+    }
+
+    /** MariaDB's driver closes its socket only when no thread waits there for an answer, also in {@code abort}. */
+    @Override
+    public void destroy() {
+        var closed = new CompletableFuture<Void>();
+        if (client != null) {
+            var unused = closed.orTimeout(CLOSE_MILLIS, TimeUnit.MILLISECONDS).exceptionally(timeout -> {
+                Log.quietly(() -> closeSocket(client.run()));
+                return null;
+            });
+        }
+        super.destroy();
+        closed.complete(null);
+    }
+
+    /** With several hosts, the driver's client has another one inside. */
+    private static void closeSocket(Object client) throws ReflectiveOperationException, IOException {
+        for (Class<?> type = client.getClass(); type != null; type = type.getSuperclass()) {
+            for (Field field : type.getDeclaredFields()) {
+                if (field.getName().matches("socket|currentClient") && field.trySetAccessible()) {
+                    Object value = field.get(client);
+                    if (value instanceof Socket socket) {
+                        socket.close();
+                    } else if (value != null) {
+                        closeSocket(value);
+                    }
+                }
+            }
         }
     }
 

@@ -1,6 +1,7 @@
 package dev.triumvir.xa.internal.support;
 
 import java.lang.System.Logger.Level;
+import java.util.logging.Logger;
 import java.util.regex.Pattern;
 import javax.transaction.xa.XAException;
 
@@ -11,6 +12,7 @@ public final class Log {
             Pattern.compile("(?i)(?<=password=|pwd=|secret=)[^&;\\s]+|(?<=://)[^/\\s]+(?=@)");
     private static final int CAUSES_MAX = 5;
     private static final int LENGTH_MAX = 500;
+    private static final Thread NO_HOOK = new Thread(null, () -> {}, "triumvir-probe", 0, false);
 
     private Log() {}
 
@@ -25,6 +27,19 @@ public final class Log {
 
     public static void warn(String text) {
         LOGGER.log(Level.WARNING, text);
+        if (isSilenced()) {
+            System.err.println("WARNING dev.triumvir.xa: " + text);
+        }
+    }
+
+    /** The JDK removes its log handlers as soon as the JVM begins to shut down, which is before a drain. */
+    private static boolean isSilenced() {
+        try {
+            Runtime.getRuntime().removeShutdownHook(NO_HOOK);
+            return false;
+        } catch (IllegalStateException shuttingDown) {
+            return Logger.getLogger("").getHandlers().length == 0;
+        }
     }
 
     /** With the stack trace, for an error in the application's code that no caller can catch. */
