@@ -15,6 +15,7 @@ import jakarta.jms.JMSException;
 import jakarta.jms.XAConnectionFactory;
 import jakarta.jms.XASession;
 import java.sql.SQLException;
+import java.time.Duration;
 import javax.transaction.xa.XAException;
 import javax.transaction.xa.XAResource;
 import javax.transaction.xa.Xid;
@@ -167,5 +168,30 @@ class HangingTest extends Scenario {
         } finally {
             server.resume();
         }
+    }
+
+    @Test
+    @Tag("long")
+    void afterTheDecisionTheCommitTimeoutDoes() throws Exception {
+        Database server = Shared.create(closing(MariaDb.start()), "stock");
+        Triumvir triumvir = start(owner().commitTimeout(Duration.ofSeconds(15)));
+        Faults hanging = new Faults().freezeBefore("commit");
+        Store store = new Store("frozen" + number, server, "stock");
+        Session stock = connect(triumvir, store, hanging);
+        Session orders = connect(triumvir, orders());
+        awaitHealthy(triumvir);
+        var owner = Shared.background(() -> put("a", stock, orders));
+        hanging.awaitFrozen();
+        server.pause();
+        try {
+            hanging.thaw();
+            Await.until("the commit timeout", owner::isDone);
+        } finally {
+            server.resume();
+        }
+
+        assertThat(owner.get().outcome()).isEqualTo(COMMITTED);
+        recover(survivor(), store);
+        assertThat(store.items()).containsExactly("a");
     }
 }
