@@ -52,7 +52,7 @@ fn owed(resource: &OutsideStatus) -> Option<Finding> {
             cause(resource),
             &format!(
                 "run an instance of the application that reaches it, and read its log. {} shows the oldest commit. \
-                 Only if the resource is gone for good, run `triumvir outside forget {}`",
+                 Only if the resource is gone for good, or has another name now, run `triumvir outside forget {}`",
                 describe(&resource.oldest_owed),
                 argument(name)
             ),

@@ -155,8 +155,9 @@ impl Scans {
 
 impl Scanned {
     fn add_to(&self, status: v1::OutsideStatus) -> v1::OutsideStatus {
-        let errors = self.instances.values().map(|(_, error)| error);
-        let errors = errors.chain(self.adapters.values().map(|one| &one.error));
+        let failing = self.instances.iter().filter(|(_, one)| !one.1.is_empty());
+        let errors = failing.map(|(instance, (_, error))| format!("{error} (instance {instance})"));
+        let errors = errors.chain(self.adapters.values().map(|one| one.error.clone()));
         // What an instance has reported last is out of date if only adapters scan.
         let is_current = !self.instances.is_empty() || self.adapters.is_empty();
         let reported = self.stuck.values().filter(|_| is_current);
@@ -172,7 +173,7 @@ impl Scanned {
         v1::OutsideStatus {
             instances: self.instances.keys().cloned().collect(),
             scanned_millis_ago: self.succeeded.and_then(millis),
-            error: errors.max().cloned().unwrap_or_default(),
+            error: errors.max().unwrap_or_default(),
             stuck,
             application: introduction.application,
             server: introduction.server,

@@ -9,6 +9,7 @@ import dev.triumvir.junit.LocalCluster;
 import dev.triumvir.junit.internal.Await;
 import dev.triumvir.servers.Broker;
 import dev.triumvir.servers.Database;
+import dev.triumvir.servers.H2;
 import dev.triumvir.servers.Derby;
 import dev.triumvir.servers.H2;
 import dev.triumvir.servers.MySql;
@@ -85,7 +86,7 @@ final class Shop implements AutoCloseable {
         for (Database database : servers.databases()) {
             String prefix = "triumvir.datasources." + database + ".";
             settings.add(prefix + "xa.data-source-class-name=" + ObservedDataSource.class.getName());
-            settings.add(prefix + "url=" + database.url(name));
+            settings.add(prefix + "url=" + database.url(name) + (database instanceof H2 ? ";WRITE_DELAY=0" : ""));
             settings.add(prefix + "username=" + users.get(database));
             settings.add(prefix + "password=" + database.password());
         }
