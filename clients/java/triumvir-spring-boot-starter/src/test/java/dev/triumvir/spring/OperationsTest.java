@@ -157,7 +157,7 @@ class OperationsTest {
                         .set("triumvir.commit-timeout", "1s")
                         .run()) {
             Triumvir triumvir = context.getBean(Triumvir.class);
-            Await.until("silence", () -> triumvir.status().clusterError().isPresent());
+            Await.until("the hint", () -> triumvir.status().clusterError().orElse("").contains("HTTP ports"));
             Throwable error = catchThrowable(() -> context.getBean(Shop.Transactions.class)
                     .required(() -> context.getBean(JmsTemplate.class).convertAndSend("never", "sent")));
             TriumvirException reason = TriumvirException.find(error).orElseThrow();

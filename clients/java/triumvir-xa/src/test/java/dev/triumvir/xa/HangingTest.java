@@ -194,4 +194,22 @@ class HangingTest extends Scenario {
         recover(survivor(), store);
         assertThat(store.items()).containsExactly("a");
     }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    @Tag("long")
+    void soItDoesWhenAPoolSetsAutoCommitAroundABranch(boolean autoCommit) throws Exception {
+        Database server = Shared.create(closing(MariaDb.start()), "stock");
+        Triumvir triumvir = start(owner().commitTimeout(Duration.ofSeconds(15)));
+        Session stock = connect(triumvir, new Store("frozen" + number, server, "stock"));
+        stock.sql().setAutoCommit(!autoCommit);
+        server.pause();
+        try {
+            var caller = Shared.background(() -> catchThrowable(() -> stock.sql().setAutoCommit(autoCommit)));
+            Await.until("the commit timeout", caller::isDone);
+            assertThat(caller.get()).isInstanceOf(SQLException.class);
+        } finally {
+            server.resume();
+        }
+    }
 }

@@ -8,6 +8,7 @@ import dev.triumvir.xa.internal.recovery.Resource;
 import dev.triumvir.xa.internal.support.Log;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
 import javax.transaction.xa.XAException;
@@ -128,6 +129,14 @@ public final class Member extends Front {
             Transaction current = transaction.get();
             return current != null && current.isCommitting() && !isCondemned() && deferred.add(close);
         }
+    }
+
+    /** Frees the caller of a short call that hangs. Cancel the result when the call has returned. */
+    public Future<?> closeAfterCommitTimeout() {
+        return coordinator.timers.at(System.nanoTime() + coordinator.settings.commitTimeout().toNanos(), () -> {
+            Log.warn("closing " + this + ", because it does not answer");
+            coordinator.timers.spawn(this::destroy);
+        });
     }
 
     /** From now on, the connection counts as closed. Returns false if it did before. */

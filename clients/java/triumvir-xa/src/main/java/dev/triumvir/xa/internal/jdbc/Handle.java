@@ -14,6 +14,7 @@ import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.concurrent.Future;
 
 /**
  * The connection that the application works with. Its statements, result sets and metadata are proxies, too, so that
@@ -26,6 +27,8 @@ final class Handle {
     private final Member member;
     private final Guard guard;
     private volatile boolean isReturned;
+    /** Whether {@code setAutoCommit(true)} may commit the application's own work, which can take any time. */
+    private volatile boolean mayHaveLocalWork;
 
     Handle(WrappedConnection owner, Member member, SqlLink link) {
         this.owner = owner;
@@ -100,7 +103,7 @@ final class Handle {
             List<String> texts = texts(name, text, arguments);
             Transaction transaction = member.transaction();
             Object result = transaction == null
-                    ? Proxies.forward(target, method, arguments)
+                    ? outsideBranch(method, arguments)
                     : inBranch(transaction, texts, method, arguments);
             return result == null || result instanceof String || method.getReturnType().isPrimitive()
                     ? result
@@ -123,9 +126,32 @@ final class Handle {
             return List.of();
         }
 
+        /** A pool changes settings just before and after a branch, where the transaction's timer does not reach. */
+        private Object outsideBranch(Method method, Object[] arguments) throws Throwable {
+            String name = method.getName();
+            if (name.startsWith("exec") || name.equals("unwrap")) {
+                mayHaveLocalWork = true;
+            }
+            boolean isSetting = switch (name) {
+                case "setAutoCommit" -> !mayHaveLocalWork || !(Boolean) arguments[0];
+                case "setReadOnly", "setTransactionIsolation" -> true;
+                default -> false;
+            };
+            if (!isSetting) {
+                return Proxies.forward(target, method, arguments);
+            }
+            Future<?> timer = member.closeAfterCommitTimeout();
+            try {
+                return Proxies.forward(target, method, arguments);
+            } finally {
+                timer.cancel(false);
+            }
+        }
+
         private Object inBranch(Transaction transaction, List<String> texts, Method method, Object[] arguments)
                 throws Throwable {
             String name = method.getName();
+            mayHaveLocalWork = false;
             if (target instanceof Connection
                     && (name.equals("commit")
                             || (name.equals("rollback") && arguments == null)
