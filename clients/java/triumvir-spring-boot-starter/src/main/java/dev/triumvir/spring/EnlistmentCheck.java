@@ -16,8 +16,8 @@ import org.springframework.util.function.ThrowingFunction;
 final class EnlistmentCheck implements SmartInitializingSingleton {
     private static final Log LOG = LogFactory.getLog(EnlistmentCheck.class);
     private static final String HOW_TO_LIST = "If a bean is meant to commit on its own, even when the transaction "
-            + "rolls back, or if it only reads, list its name in triumvir.non-xa-beans. Declare a listed data source or "
-            + "connection factory with @Bean(defaultCandidate = false), and inject it with @Qualifier.";
+            + "rolls back, or if it only reads, list its name in triumvir.non-xa-beans. Declare a listed data source "
+            + "or connection factory with @Bean(defaultCandidate = false), and inject it with @Qualifier.";
 
     private final ConfigurableListableBeanFactory beans;
     private final List<Rule<?>> rules;
