@@ -11,9 +11,7 @@ from __future__ import annotations
 import statistics
 import time
 import uuid
-from collections.abc import Callable
 from contextlib import nullcontext
-from functools import partial
 
 import psycopg
 
@@ -43,17 +41,21 @@ def bare_prepared(connections: Connections) -> None:
         connection.tpc_commit()
 
 
-def through_triumvir(transaction: Transaction) -> None:
-    for name in DATABASES:
-        with transaction.at(name) as connection:
+@Triumvir().transaction
+def through_triumvir(transaction: Transaction, connections: Connections) -> None:
+    for name, connection in connections.items():
+        with transaction.at(name, nullcontext(connection)):
             connection.execute(INSERT)
 
 
-def median_millis(way: Callable[[], None]) -> float:
+WAYS = {"two plain commits": plain_commits, "bare prepared transactions": bare_prepared, "Triumvir": through_triumvir}
+
+
+def median_millis(way: str, connections: Connections) -> float:
     times = []
     end = time.monotonic() + SECONDS
     while (began := time.monotonic()) < end:
-        way()
+        WAYS[way](connections)
         times.append(time.monotonic() - began)
     return 1000 * statistics.median(times)
 
@@ -63,14 +65,8 @@ def main() -> None:
     for connection in connections.values():
         connection.execute("drop table if exists bench; create table bench (n int)")
         connection.commit()
-    triumvir = Triumvir(databases={name: partial(nullcontext, one) for name, one in connections.items()})
-    ways: dict[str, Callable[[], None]] = {
-        "two plain commits": partial(plain_commits, connections),
-        "bare prepared transactions": partial(bare_prepared, connections),
-        "Triumvir": triumvir.transaction(through_triumvir),
-    }
-    rounds = [{name: median_millis(way) for name, way in ways.items()} for _ in range(ROUNDS)]
-    for way in ways:
+    rounds = [{way: median_millis(way, connections) for way in WAYS} for _ in range(ROUNDS)]
+    for way in WAYS:
         times = sorted(one[way] for one in rounds)
         print(f"{way}: {statistics.median(times):.2f} ms ({times[0]:.2f} to {times[-1]:.2f})")
 
