@@ -141,7 +141,7 @@ class MariaDb:
     def create_stock(self, database: str) -> None:
         self.sql(
             database,
-            "create table stock (item int primary key, sold bigint); insert into stock select seq, 0 from seq_0_to_9999",
+            "create table stock (item int primary key, sold bigint);insert into stock select seq, 0 from seq_0_to_9999",
         )
 
     def prepared(self, database: str) -> int:

@@ -105,7 +105,12 @@ mod tests {
     fn a_leased_port_is_free_for_a_server_and_taken_for_other_leases() {
         let leases: Vec<_> = (0..20).map(|_| PortLease::take().unwrap()).collect();
         for lease in &leases {
-            TcpListener::bind(lease.address()).unwrap();
+            // A child that another test has just forked has the lease's probing listener until it starts its program.
+            let is_free = (0..1000u64).any(|attempt| {
+                std::thread::sleep(std::time::Duration::from_millis(attempt.min(10)));
+                TcpListener::bind(lease.address()).is_ok()
+            });
+            assert!(is_free, "{}", lease.address());
             assert!(PortLease::at(lease.address).is_none());
         }
     }
