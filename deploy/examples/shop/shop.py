@@ -8,7 +8,7 @@ import orders
 from triumvir import Conflict, Refused, Transaction, Triumvir
 
 PRICE = 30
-triumvir = Triumvir()
+triumvir = Triumvir(databases={"orders": orders.connect})
 
 
 def place_order(number: int) -> None:
