@@ -28,6 +28,7 @@ LOOK = """() => {
     const text = e.textContent.trim().slice(0, 50);
     if (box.right > width + 1 || box.left < -1) found.push(`leaves the screen: ${text}`);
     if (style.display !== 'inline' && e.scrollWidth > e.clientWidth + 1) found.push(`wider than its box: ${text}`);
+    if (box.right > e.closest('td')?.getBoundingClientRect().right + 1) found.push(`leaves its cell: ${text}`);
     let behind = e;
     while (behind.parentElement && numbers(getComputedStyle(behind).backgroundColor)[3] === 0) behind = behind.parentElement;
     const pair = [style.color, getComputedStyle(behind).backgroundColor].map(colour => light(numbers(colour)));
