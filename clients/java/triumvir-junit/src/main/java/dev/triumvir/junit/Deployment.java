@@ -21,6 +21,8 @@ import java.util.concurrent.atomic.AtomicReference;
 /** The processes, ports and files of a running cluster. */
 final class Deployment implements AutoCloseable {
     private static final int PROBE_TIMEOUT_MILLIS = 10_000;
+    /** The distance of a replica's HTTP port from its gRPC port, as by default. */
+    private static final int HTTP_ABOVE = 100;
 
     private record Ports(int id, Port grpc, Port http, Port metrics) {}
 
@@ -50,7 +52,9 @@ final class Deployment implements AutoCloseable {
 
     private void startAll() {
         for (int id = 1; id <= plan.replicas(); id++) {
-            ports.add(new Ports(id, reserve(), reserve(), reserve()));
+            List<Port> pair = Port.reservePair(HTTP_ABOVE);
+            reserved.addAll(pair);
+            ports.add(new Ports(id, pair.get(0), pair.get(1), reserve()));
         }
         String members =
                 ports.stream().map(own -> own.id() + "=" + own.grpc().address()).collect(joining(","));

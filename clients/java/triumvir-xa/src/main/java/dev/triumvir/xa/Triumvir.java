@@ -272,7 +272,10 @@ public final class Triumvir implements AutoCloseable {
 
         private Builder() {}
 
-        /** The HTTP addresses of all replicas, as {@code HOST:PORT}. */
+        /**
+         * The HTTP addresses of all replicas, as {@code HOST:PORT}. If they are those in {@code TRIUMVIR_REPLICAS}, and
+         * turn out to be the gRPC ports, the ports 100 above are used.
+         */
         public Builder replicas(List<String> replicas) {
             this.replicas = List.copyOf(replicas);
             return this;
@@ -357,7 +360,8 @@ public final class Triumvir implements AutoCloseable {
             if (applicationName == null || applicationName.isBlank()) {
                 throw new IllegalArgumentException("applicationName: set it, to the same name in all instances");
             }
-            var addresses = new Replicas(replicas, tls == null ? null : new Tls(tls));
+            var addresses =
+                    new Replicas(replicas, tls == null ? null : new Tls(tls), System.getenv("TRIUMVIR_REPLICAS"));
             String instance = instanceName == null || instanceName.isBlank() ? defaultInstanceName() : instanceName;
             var settings = new Settings(
                     applicationName,

@@ -35,7 +35,7 @@ class SettingsTest extends Scenario {
             })
     void aWrongAddressIsRefused(String replicas) {
         assertThatIllegalArgumentException()
-                .isThrownBy(() -> new Replicas(List.of(replicas), null))
+                .isThrownBy(() -> new Replicas(List.of(replicas), null, null))
                 .withMessageStartingWith("replicas: ")
                 .withMessageNotContaining("hunter2");
     }

@@ -10,7 +10,10 @@ import static org.assertj.core.api.Assertions.assertThatIllegalArgumentException
 
 import dev.triumvir.junit.LocalCluster;
 import dev.triumvir.junit.internal.Await;
+import dev.triumvir.xa.internal.cluster.Cluster;
+import dev.triumvir.xa.internal.cluster.Replicas;
 import dev.triumvir.xa.internal.cluster.Tls;
+import dev.triumvir.xa.internal.support.Settings;
 import java.io.IOException;
 import java.net.InetAddress;
 import java.net.Socket;
@@ -72,6 +75,26 @@ class TlsTest extends Scenario {
 
         assertThat(told.outcome()).isEqualTo(COMMITTED);
         assertThat(orders().items()).containsExactly("a");
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void theCommandLinesVariableLeadsToTheHttpPorts(boolean hasTls) throws Exception {
+        String http = (hasTls ? CLUSTER : Shared.cluster()).replicas();
+        String grpc = "127.0.0.1:" + (Integer.parseInt(http.replaceFirst(".*:", "")) - 100);
+        Tls tls = hasTls ? new Tls(CLUSTER.tls()) : null;
+        Settings settings = start(owner()).coordinator().settings;
+
+        for (String variable : List.of(grpc, http)) {
+            var replicas = new Replicas(List.of(variable), tls, variable);
+            closing(replicas::close);
+            assertThat(new Cluster(replicas, settings).describe().has("id")).isTrue();
+            assertThat((Object) replicas.current()).hasToString(http);
+            assertThat(replicas.count()).isOne();
+        }
+        var own = new Cluster(new Replicas(List.of(grpc), tls, null), settings);
+        own.beginToClose();
+        assertThatIOException().isThrownBy(own::describe).withMessageContaining("must be the HTTP ports");
     }
 
     @Test

@@ -5,6 +5,7 @@ import java.net.DatagramSocket;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
 import java.net.ServerSocket;
+import java.util.List;
 import java.util.concurrent.ThreadLocalRandom;
 
 /**
@@ -40,6 +41,19 @@ public final class Port implements AutoCloseable {
             }
         }
         throw new IllegalStateException("no free port from " + FIRST + " to " + EPHEMERAL, last);
+    }
+
+    /** Reserves two ports, of which the second is so far above the first. */
+    public static List<Port> reservePair(int distance) {
+        for (int attempt = 0; attempt < ATTEMPTS; attempt++) {
+            Port upper = reserve();
+            try {
+                return List.of(at(upper.number - distance), upper);
+            } catch (IOException taken) {
+                upper.close();
+            }
+        }
+        throw new IllegalStateException("no free pair of ports from " + FIRST + " to " + EPHEMERAL);
     }
 
     private static Port at(int number) throws IOException {

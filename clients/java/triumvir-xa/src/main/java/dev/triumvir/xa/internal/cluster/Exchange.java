@@ -71,9 +71,9 @@ final class Exchange {
         long deadline = System.nanoTime() + timeout.toNanos();
         long share = timeout.toNanos() / SHARES;
         long pause = PAUSE_MILLIS_MIN;
+        String failure = null;
         for (int attempts = 1; ; attempts++) {
             Replica replica = replicas.current();
-            String reason;
             try {
                 // The last attempt may pass the deadline a little: cut short, it would put the outcome in doubt.
                 long nanos = Math.max(share / SHARES, Math.min(share, deadline - System.nanoTime()));
@@ -85,10 +85,16 @@ final class Exchange {
                     }
                     return response;
                 }
-                reason = explain(document);
+                failure = replica + ": " + explain(document);
             } catch (IOException e) {
                 replica.wasSilent();
-                reason = Log.describe(e);
+                boolean wasReached = !(e instanceof HttpConnection.Unreachable);
+                if (wasReached) {
+                    replicas.doubtPorts();
+                }
+                if (failure == null || wasReached || !replicas.isGuess(replica)) {
+                    failure = replica + ": " + Log.describe(e);
+                }
             }
             replicas.leave(replica);
             boolean endsRound = attempts % replicas.count() == 0;
@@ -97,8 +103,7 @@ final class Exchange {
                 pause = Math.min(2 * pause, PAUSE_MILLIS_MAX);
             }
             if (System.nanoTime() - deadline >= 0 || (endsRound && isCancelled.getAsBoolean())) {
-                throw new IOException("no replica could answer in time; the last was " + replica + ": " + reason
-                        + replicas.hint(replica));
+                throw new IOException("no replica could answer in time; the last was " + failure + replicas.hint());
             }
         }
     }
@@ -137,7 +142,7 @@ final class Exchange {
         Json document = response.document();
         String expected = status < 300 ? sign : "retry";
         if (document != null && (expected == null || document.has(expected))) {
-            replicas.answered();
+            replicas.answered(replica);
             isInDoubt = wasInDoubt || !document.is("applied", "not-applied");
             return response;
         }

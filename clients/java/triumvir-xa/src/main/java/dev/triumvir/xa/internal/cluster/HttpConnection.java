@@ -31,6 +31,15 @@ final class HttpConnection {
     /** The document is null if the body is no JSON object. */
     record Response(int status, Json document) {}
 
+    /** Nothing has accepted the connection. */
+    static final class Unreachable extends IOException {
+        private static final long serialVersionUID = 1;
+
+        private Unreachable(IOException cause) {
+            super(Log.describe(cause));
+        }
+    }
+
     private final String authority;
     private final Socket plain = new Socket();
     private final Socket socket;
@@ -51,6 +60,9 @@ final class HttpConnection {
             in = socket.getInputStream();
         } catch (IOException | RuntimeException e) {
             close();
+            if (e instanceof IOException cause && !plain.isConnected()) {
+                throw new Unreachable(cause);
+            }
             throw e;
         }
     }

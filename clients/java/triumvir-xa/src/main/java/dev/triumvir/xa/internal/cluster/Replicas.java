@@ -6,9 +6,10 @@ import java.util.Deque;
 import java.util.List;
 import java.util.concurrent.ConcurrentLinkedDeque;
 import java.util.concurrent.TimeUnit;
-import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
+import java.util.stream.Stream;
 
 /** The replicas, their idle connections, and which one to ask next. */
 public final class Replicas {
@@ -20,26 +21,45 @@ public final class Replicas {
     private static final long CHECKED_AFTER_MILLIS = 500;
     /** A replica closes a connection after 90 seconds. */
     private static final long IDLE_MILLIS_MAX = 60_000;
+    /** By default, the HTTP port of a replica is this far above its gRPC port. */
+    private static final int HTTP_ABOVE = 100;
 
-    private final List<Replica> all;
+    private static final int PORT_MAX = 0xffff;
+
+    private final List<Replica> given;
+    /** The other reading of the addresses. Empty unless the command line has them, too, which needs the gRPC ports. */
+    private final List<Replica> above;
+
     private final Tls tls;
-    private final AtomicInteger current = new AtomicInteger();
+    private final AtomicReference<Replica> current;
+    /** Those that are asked. Until the first answer, these may be both readings. */
+    private volatile List<Replica> asked;
+
     private volatile boolean hasAnswered;
     private volatile boolean isClosed;
 
-    /** Without mTLS, {@code tls} is null. */
-    public Replicas(List<String> addresses, Tls tls) {
+    /** Without mTLS, {@code tls} is null. {@code shared} is the value of {@code TRIUMVIR_REPLICAS}, or null. */
+    public Replicas(List<String> addresses, Tls tls, String shared) {
         if (addresses.isEmpty()) {
             throw new IllegalArgumentException("replicas: name the HTTP addresses of all replicas, such as tv1:7501");
         }
         this.tls = tls;
-        all = addresses.stream().map(this::parse).toList();
+        given = addresses.stream().map(this::parse).toList();
+        boolean isShared = String.join(",", addresses)
+                .replaceAll("\\s", "")
+                .equals(String.valueOf(shared).replaceAll("\\s", ""));
+        above = given.stream()
+                .filter(one -> isShared && one.port + HTTP_ABOVE <= PORT_MAX)
+                .map(one -> new Replica(one.host, one.port + HTTP_ABOVE))
+                .toList();
+        asked = given;
+        current = new AtomicReference<>(given.get(0));
     }
 
     private Replica parse(String address) {
         Matcher parts = ADDRESS.matcher(address.strip());
         int port = parts.matches() ? Integer.parseInt(parts.group(4)) : 0;
-        if (port < 1 || port > 0xffff) {
+        if (port < 1 || port > PORT_MAX) {
             String shown = Log.clean(address.substring(address.lastIndexOf('@') + 1));
             throw new IllegalArgumentException(
                     "replicas: '" + shown + "': an address is only HOST:PORT, such as 127.0.0.1:7501");
@@ -51,40 +71,67 @@ public final class Replicas {
     }
 
     public int count() {
-        return all.size();
+        return asked.size();
     }
 
     public Replica current() {
-        return all.get(current.get());
+        return current.get();
     }
 
-    void answered() {
+    /** The first answer tells which reading of the addresses is right. */
+    void answered(Replica replica) {
+        if (!hasAnswered) {
+            settle(replica);
+        }
+    }
+
+    private synchronized void settle(Replica first) {
+        if (hasAnswered) {
+            return;
+        }
+        boolean isAbove = above.contains(first);
+        if (isAbove) {
+            Log.info("TRIUMVIR_REPLICAS has the gRPC ports, so this instance uses " + above);
+        }
+        asked = isAbove ? above : given;
+        current.set(first);
         hasAnswered = true;
     }
 
-    /** What to add to the error that this replica is silent. As long as none has answered, the ports may be wrong. */
-    String hint(Replica silent) {
-        if (hasAnswered) {
-            return "";
+    /** Something has accepted a connection, and has not answered as a replica. It may be a gRPC port. */
+    synchronized void doubtPorts() {
+        if (!hasAnswered) {
+            asked = Stream.concat(given.stream(), above.stream()).toList();
         }
-        boolean isShared = System.getenv().getOrDefault("TRIUMVIR_REPLICAS", "").contains(silent.toString());
-        return ". None has answered yet. The addresses must be the HTTP ports, by default 100 above the gRPC ports"
-                + (isShared ? ". This one is in TRIUMVIR_REPLICAS, where the command line needs the gRPC ports" : "");
+    }
+
+    /** Whether nothing says yet that there is a replica at this address. */
+    boolean isGuess(Replica replica) {
+        return !hasAnswered && above.contains(replica);
+    }
+
+    /** What to add to the error that no replica answers. As long as none has, the ports may be wrong. */
+    String hint() {
+        return hasAnswered
+                ? ""
+                : ". None has answered yet. The addresses" + (above.isEmpty() ? "" : " in TRIUMVIR_REPLICAS")
+                        + " must be the HTTP ports, by default " + HTTP_ABOVE + " above the gRPC ports";
     }
 
     /** The next request goes to the replica after this one. Another thread may have moved on already. */
     void leave(Replica replica) {
-        int index = all.indexOf(replica);
-        current.compareAndSet(index, (index + 1) % all.size());
+        List<Replica> all = asked;
+        current.compareAndSet(replica, all.get((all.indexOf(replica) + 1) % all.size()));
     }
 
     /** After the answer of a follower, the next request tries another replica: the leader need not forward it. */
     void seekLeader(Replica follower) {
+        List<Replica> all = asked;
         int index = all.indexOf(follower);
         for (int step = 1; step < all.size(); step++) {
-            int next = (index + step) % all.size();
-            if (System.nanoTime() - all.get(next).avoidedUntil >= 0) {
-                current.compareAndSet(index, next);
+            Replica next = all.get((index + step) % all.size());
+            if (System.nanoTime() - next.avoidedUntil >= 0) {
+                current.compareAndSet(follower, next);
                 return;
             }
         }
@@ -93,7 +140,8 @@ public final class Replicas {
     /** Closes the idle connections. Requests that are under way can go on. */
     public void close() {
         isClosed = true;
-        all.forEach(Replica::closeIdle);
+        given.forEach(Replica::closeIdle);
+        above.forEach(Replica::closeIdle);
     }
 
     /** One replica. */
