@@ -2,6 +2,7 @@
 
 import asyncio
 import contextvars
+import os
 import re
 import signal
 import subprocess
@@ -20,13 +21,13 @@ import servers
 import stacks
 from interpreter import together
 from servers import IS_MYSQL, numbers
-from test_contract import Order, OutOfStock, every, having, is_session, registered, sample
+from test_contract import Order, OutOfStock, every, having, is_session, registered
 
 from triumvir import Conflict, NotPrepared, Triumvir
-from triumvir.drivers.branch import warned
+from triumvir.drivers.snapshot import warned
+from triumvir.drivers.statements import classify
 from triumvir.exchange import Cluster
 from triumvir.registered import held, independent, settings, sources
-from triumvir.registered.statements import classify
 
 one = having(stacks.REGISTERED[:1])
 DJANGO = [stack for stack in stacks.ALL if isinstance(stack, stacks.Django)]
@@ -638,8 +639,13 @@ if not IS_MYSQL:
             assert (orders.autocommit, orders.info.transaction_status.name) == (autocommit, "IDLE")
 
     LOCK = "lock table t in share mode"
+    # One for each hook, and all in the long run.
+    HOOKS = ("psycopg", "psycopg2-autocommit", "psycopg-async", "asyncpg", "sqlalchemy-asyncpg-session-async")
+    HOOKED = [stack for stack in stacks.DRIVERS if stack.name in HOOKS or "TRIUMVIR_PROGRAMS" in os.environ]
+    # asyncpg shows a statement only afterwards.
+    RESTARTING = [stack for stack in HOOKED if stack.name != "asyncpg"]
 
-    @having([*sample(stacks.DRIVERS), *stacks.REGISTERED])
+    @having([*HOOKED, *stacks.REGISTERED])
     @pytest.mark.parametrize("how", ["first", "option", "late"])
     def test_lock_table_never_reads_old_data_silently(stack, how, caplog):
         async def program(transaction):
@@ -647,32 +653,84 @@ if not IS_MYSQL:
             async with stack.at(transaction, "orders", **options) as orders:
                 if how == "late":
                     await stack.execute(orders, "select 1")
-                if how != "option":
-                    servers.query("orders", f"insert into t values ({number})")
                 async with stack.savepoint(orders):
+                    if how != "option":
+                        servers.query("orders", f"insert into t values ({number})")
                     await stack.execute(orders, LOCK)
                     return await stack.execute(orders, f"select count(*) from t where n = {number}")
 
-        number, is_right = next(numbers), how == "option" or (how == "first" and stack.is_registered)
+        number = next(numbers)
+        is_refused = (how == "late" and stack.is_registered) or (
+            how == "first" and stack in HOOKED and stack not in RESTARTING
+        )
         warned.clear()
-        is_refused = stack.is_registered and not is_right
         with pytest.raises(NotPrepared, match="option `lock`") if is_refused else nullcontext():
-            seen = Order(stack).place(program)
-            assert not is_right or seen == (how == "first")
-        assert ("option `lock`" in caplog.text) == (not is_right and not is_refused)
+            assert Order(stack).place(program) == (how == "first")
+        assert ("option `lock`" in caplog.text) == (how == "late" and not is_refused)
+
+    @having(RESTARTING)
+    @pytest.mark.parametrize("then", ["nothing", "commit", "failed lock"])
+    def test_a_block_that_begins_with_locks_keeps_its_settings_and_its_guard(stack, then):
+        async def program(transaction):
+            async with stack.at(transaction, "orders", isolation="repeatable read") as orders:
+                await stack.execute(orders, "set local lock_timeout = '77s' -- a comment")
+                await stack.execute(orders, "lock table late")
+                servers.query("orders", f"insert into t values ({order.second})")
+                with suppress(Exception):
+                    async with stack.savepoint(orders):
+                        await stack.execute(orders, "lock table missing" if then == "failed lock" else LOCK)
+                assert await stack.execute(orders, f"select count(*) from t where n = {order.second}") == 1
+                assert await stack.execute(orders, "show lock_timeout") == "77s"
+                assert await stack.execute(orders, "show transaction_isolation") == "repeatable read"
+                await stack.write(orders, order.number)
+                if then == "commit":
+                    await stack.execute(orders, "commit")
+
+        order = Order(stack)
+        with pytest.raises(NotPrepared, match="COMMIT inside") if then == "commit" else nullcontext():
+            order.place(program)
+        assert (order.number in order.rows()["orders"]) == (then != "commit")
+
+    def test_lock_table_at_the_default_level_of_the_server(triumvir_cluster):
+        @contextmanager
+        def block(**options):
+            orders = psycopg.connect(dbname="orders", options=r"-c default_transaction_isolation=repeatable\ read")
+            old = orders.cursor()
+            with Triumvir().begin() as transaction, transaction.at("orders", orders, **options):
+                yield orders, old
+
+        first, unseen, ignored = next(numbers), next(numbers), next(numbers)
+        with block() as (orders, _):
+            servers.query("orders", f"insert into t values ({first})")
+            orders.execute(LOCK)
+            assert orders.execute("select from t where n = %s", [first]).rowcount == 1
+        with block() as (orders, old):
+            old.execute("insert into t values (%s)", [unseen])
+            orders.execute(LOCK)
+        with pytest.raises(NotPrepared, match="has failed"), block() as (orders, _):
+            with pytest.raises(psycopg.errors.UndefinedTable):
+                orders.execute("lock table missing")
+        with pytest.raises(NotPrepared, match="option `lock`"), block() as (orders, _):
+            orders.execute(f"{LOCK}; insert into t values ({ignored})")
+        with pytest.raises(NotPrepared, match="option `lock`"), block(once=("locks", str(ignored))) as (orders, _):
+            orders.execute(LOCK)
+        assert servers.left_prepared() == []
+        assert servers.rows(first, ignored)["orders"] == {first, unseen}
 
     @having(DJANGO)
-    def test_django_has_the_option_lock_and_commits_without_it(stack, caplog):
-        def lock(**options):
-            with stacks.triumvir.django.atomic("orders", isolation="serializable", **options):
-                stacks.connections["orders"].cursor().execute(LOCK)
-
+    @pytest.mark.parametrize("how", ["first", "option"])
+    def test_django_locks_a_table_before_the_snapshot(stack, how, caplog):
+        number, lock = next(numbers), {"orders": LOCK} if how == "option" else {}
         warned.clear()
-        lock(lock={"orders": LOCK})
+        with stacks.connections["orders"].cursor() as cursor:
+            with stacks.triumvir.django.atomic("orders", isolation="repeatable read", lock=lock):
+                if how == "first":
+                    servers.query("orders", f"insert into t values ({number})")
+                with stacks.plain.atomic("orders"):
+                    cursor.execute(LOCK)
+                    cursor.execute("select from t where n = %s", [number])
+                    assert cursor.rowcount == (how == "first")
         assert "option `lock`" not in caplog.text
-        lock()
-        lock()
-        assert caplog.text.count("option `lock`") == 1
 
     def test_the_driver_of_the_manual(shop, triumvir_cluster):
         page = (Path(__file__).parents[3] / "docs/use/drivers-python.md").read_text()

@@ -220,6 +220,7 @@ class AsyncTriumvir(Client):
             async with branch.async_block():
                 if visit.once or visit.inside_once:
                     await self._run(claim(branch, self._cluster))
+                branch.hand_over()
                 yield opened
 
     async def _run(self, steps: Steps[R]) -> R:

@@ -218,6 +218,7 @@ class Triumvir(Client):
             with branch.block():
                 if visit.once or visit.inside_once:
                     self._run(claim(branch, self._cluster))
+                branch.hand_over()
                 yield opened
 
     def _run(self, steps: Steps[R]) -> R:

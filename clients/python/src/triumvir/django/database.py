@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any
 
 from django.db.transaction import TransactionManagementError
 
 from ..drivers.branch import CLOSED, override
+from ..drivers.snapshot import Snapshot, hidden
 from ..steps import run
 from ..visit import Visit
 
@@ -30,6 +31,8 @@ def visiting(connection: Any, atomic: Any, visit: Visit, client: Any) -> Iterato
     try:
         with ExitStack() as changes:
             override(changes, connection, close=functools.partial(close, connection.close, visit))
+            if visit.branch and visit.branch.snapshot:
+                changes.enter_context(connection.execute_wrapper(functools.partial(shown, visit.branch.snapshot)))
             yield
     except BaseException as error:
         block.__exit__(type(error), error, error.__traceback__)
@@ -55,6 +58,17 @@ def opened(connection: Any, atomic: Any, visit: Visit) -> Iterator[Any]:
         if getattr(connection, "mysql_is_mariadb", False) and not visit.is_fake:
             # MariaDB lets others commit the branch only after its session has ended.
             connection.close()
+
+
+def shown(snapshot: Snapshot, execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: Any) -> Any:
+    """Unlike the driver's hook, this also sees a cursor that is older than the block, or has a name."""
+    if not snapshot.is_unused:
+        return execute(sql, params, many, context)
+    if lock := snapshot.needs_restart(sql, many or params, context["cursor"].cursor):
+        with context["connection"].wrap_database_errors:
+            run(snapshot.restart(lock))
+    with hidden():
+        return execute(sql, params, many, context)
 
 
 def close(usual: Any, visit: Visit) -> None:

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from typing import Any
+from weakref import WeakKeyDictionary
 
 from django.db import DEFAULT_DB_ALIAS, connections
 from django.db.transaction import Atomic
@@ -24,6 +25,9 @@ from .database import visiting
 from .settings import participant
 
 log = logging.getLogger("triumvir")
+
+# By block of a TestCase.
+received: WeakKeyDictionary[object, dict[tuple[str, str], str]] = WeakKeyDictionary()
 
 
 class RolledBack(BaseException):
@@ -49,7 +53,7 @@ def in_test_case(connection: Any) -> bool:
 def received_in_test_case(aliases: Iterable[str]) -> ChainMap[tuple[str, str], str]:
     """The messages of `once`. Like rows, they are forgotten with the block of the test or of its class."""
     blocks = (one for alias in sorted(aliases) for one in reversed(connections[alias].atomic_blocks))
-    return ChainMap(*(vars(one).setdefault("triumvir_received", {}) for one in blocks if one._from_testcase))
+    return ChainMap(*(received.setdefault(one, {}) for one in blocks if one._from_testcase))
 
 
 def is_forbidden(connection: Any) -> bool:
@@ -79,6 +83,8 @@ class Scope:
         # The last error of a statement, and whether the application knows that the block will be rolled back.
         self._failure: Exception | None = None
         self._is_told = False
+        # Django keeps the error of a `save()` also after a rollback has dealt with it.
+        self._old_errors: list[Exception | None] = []
 
     @contextmanager
     def outermost(
@@ -142,7 +148,7 @@ class Scope:
             for point in self._savepoints.values():
                 point.others.append(savepoint_of(connection))
             self._connections.append(connection)
-            connection.rollback_exc = None
+            self._old_errors.append(connection.rollback_exc)
             methods = (self.savepoint, self.savepoint_commit, self.savepoint_rollback, self.set_rollback)
             bound = {method.__name__: functools.partial(method, connection) for method in methods}
             bound["validate_no_broken_transaction"] = functools.partial(self._validate, connection)
@@ -189,18 +195,17 @@ class Scope:
         for other, own, hooks in point.others:
             if other.closed_in_transaction or not self._covers(point, other):
                 continue
-            other.needs_rollback = False
+            type(other).set_rollback(other, False)
             try:
                 type(other).savepoint_rollback(other, own)
             except BaseException:
-                other.needs_rollback = True
+                type(other).set_rollback(other, True)
                 raise
             self._asked.discard(other.alias)
             del other.run_on_commit[hooks:]
         if not any(one.needs_rollback for one in self._connections):
             self._failure, self._is_told = None, False
-            for one in self._connections:
-                one.rollback_exc = None
+            self._old_errors = [one.rollback_exc for one in self._connections]
         self._restore(point)
 
     def set_rollback(self, connection: Any, rollback: bool) -> None:
@@ -226,7 +231,8 @@ class Scope:
     def _unnoticed(self) -> Exception | None:
         """An error that the application has caught, without learning that it dooms the block."""
         of_saves = (one.rollback_exc for one in self._connections if not one.closed_in_transaction)
-        return None if self._is_told else self._failure or next(filter(None, of_saves), None)
+        new = (error for error in of_saves if error and not any(error is old for old in self._old_errors))
+        return None if self._is_told else self._failure or next(new, None)
 
     def _restore(self, point: Savepoint) -> None:
         """Takes back what was added to the transaction since the savepoint."""

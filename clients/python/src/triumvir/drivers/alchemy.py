@@ -17,6 +17,7 @@ from ..visit import Visit
 from . import identity, mysql, objects, sql
 from .branch import COMMITTED, FAILED, Branch, first_value, level_of, override
 from .postgres import is_idle
+from .snapshot import Snapshot
 
 ROLLED_BACK = (
     "the transaction was ended inside the block, by a rollback, a close or a flush that failed. To go on after an "
@@ -37,7 +38,7 @@ class Alchemy(Branch):
         # The connection from the pool, as long as the branch is open on it.
         self.pooled: Any = None
         self.release: Callable[[], None] = lambda: None
-        self.has_begun = False
+        self.has_begun = self.is_handed_over = False
 
     def begin(self) -> Steps[None]:
         yield self.call(self.begin_session if self.session else lambda: self.start(self.connection))
@@ -53,6 +54,14 @@ class Alchemy(Branch):
     def identify(self) -> Steps[None]:
         """`start` does it, because a session has no connection yet."""
         yield from ()
+
+    def hand_over(self) -> None:
+        self.is_handed_over = True
+        super().hand_over()
+
+    def send_directly(self, statements: list[str]) -> Steps[None]:
+        yield from ()
+        self.execute(statements)
 
     def own_isolation(self) -> object:
         return None if self.is_autocommit() else level_of(self.pooled.dbapi_connection)
@@ -104,8 +113,11 @@ class Alchemy(Branch):
         self.listen(session, "after_begin", lambda _, __, connection: self.enlist(connection))
         self.listen(session, "after_transaction_end", lambda _, ended: None if ended.parent else self.note(ROLLED_BACK))
         if transaction := session.get_transaction():
-            # No public method lists them.
-            for connection, *_ in list(transaction._connections.values()):
+            # Before version 2.1.7, no public member lists them.
+            connections = getattr(transaction, "connections", None)
+            for connection in (
+                [one for one, *_ in transaction._connections.values()] if connections is None else connections
+            ):
                 self.enlist(connection)
 
     def flush_and_expire(self) -> None:
@@ -134,6 +146,8 @@ class Alchemy(Branch):
             if self.dialect == "postgres":
                 self.sql, self.was_idle = sql.postgres(self.visit), bool(is_idle(driver))
                 self.has_begun = self.is_autocommit() and not was_open
+                self.snapshot = Snapshot(self, self.ask_directly, self.send_directly)
+                self.snapshot.is_unused = self.is_handed_over
             elif self.dialect == "mariadb" and not self.visit.is_fake:
                 self.sql = sql.mysql(self.visit)
             elif self.dialect == "mariadb":
@@ -152,13 +166,15 @@ class Alchemy(Branch):
             self.note(FAILED)
             raise
         finally:
-            self.listen(connection, "before_cursor_execute", lambda *_: self.before_statement())
+            self.listen(connection, "before_cursor_execute", self.before_cursor_execute)
 
-    def before_statement(self) -> None:
+    def before_cursor_execute(self, _: object, __: object, statement: str, values: object, *___: object) -> None:
         if not self.is_ending:
             if self.pooled and self.dialect == "postgres" and is_idle(self.pooled.driver_connection):
                 self.note(ROLLED_BACK)
             self.check()
+            if self.snapshot and (lock := self.snapshot.needs_restart(statement, values)):
+                run(self.snapshot.restart(lock))
 
     def send_last(self) -> None:
         connection, statements = self.connection, self.sql.last

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
-from typing import Any, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn
 
 from ..attempts import causes, mysql_number, sqlstate
 from ..errors import NotPrepared
@@ -14,7 +13,8 @@ from ..visit import Visit
 from . import identity, sql
 from .sql import GUARD_TEXT, LATE_LOCK_TEXT, Sql
 
-log = logging.getLogger("triumvir")
+if TYPE_CHECKING:
+    from .snapshot import Snapshot
 
 COMMITTED = f"{GUARD_TEXT}. Remove the commit from this block: the transaction commits at its end, in all databases"
 ROLLED_BACK = (
@@ -41,8 +41,6 @@ POSTGRES_MISTAKES = {"34000": ROLLED_BACK, "25P02": FAILED}
 
 # The connections that are in a block now, by their `id`.
 owners: dict[int, Branch] = {}
-# The participants about whose late LOCK TABLE this process has warned.
-warned: set[str] = set()
 
 
 class Branch:
@@ -61,6 +59,7 @@ class Branch:
         """Whether the first statements have succeeded, so that the id in XA START is ours."""
         self.changes = ExitStack()
         """Undoes what was changed in the driver's objects."""
+        self.snapshot: Snapshot | None = None
         visit.branch = self
 
     def begin(self) -> Steps[None]:
@@ -78,6 +77,14 @@ class Branch:
     def identify(self) -> Steps[None]:
         """Refuses a connection that leads to another database. The branch has begun, but has no work yet."""
         yield from identity.verify_in_branch(self, self.connection, self.ask)
+
+    def hand_over(self) -> None:
+        """The next statements are the application's."""
+        if self.snapshot:
+            self.snapshot.is_unused = True
+
+    def before_statement(self) -> None:
+        """Refuses a statement of the application that could commit by itself."""
 
     def flush(self) -> Steps[None]:
         yield from ()
@@ -153,22 +160,12 @@ class Branch:
         yield from self.flush()
         self.check()
         self.is_ending = True
-        yield from self.warn_of_late_lock()
+        if self.snapshot:
+            yield from self.snapshot.check()
         self.visit.preparing()
         yield from self.prepare()
         self.is_open, self.is_prepared = self.visit.is_fake, True
         self.changes.close()
-
-    def warn_of_late_lock(self) -> Steps[None]:
-        """No error, because a block can lock a table for other reasons than to read it."""
-        visit, name = self.visit, self.visit.participant
-        if self.kind != "postgres" or visit.is_fake or name in warned:
-            return
-        level = visit.isolation or self.own_isolation()
-        has_snapshot = level and "COMMITTED" not in str(level).upper()
-        if has_snapshot and (yield from self.has_row(f"SELECT 1 WHERE {sql.HAS_LATE_LOCK}")):
-            warned.add(name)
-            log.warning("%s: %s", name, LATE_LOCK)
 
     def own_isolation(self) -> object:
         """The level that the application has chosen in its driver, if any."""

@@ -7,28 +7,23 @@ in an open transaction, there is no fence. Then the driver checks before each st
 
 from __future__ import annotations
 
-import functools
 import inspect
-from collections.abc import Callable
-from contextlib import closing, suppress
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, closing, contextmanager, suppress
 from typing import Any
 
 from ..attempts import sqlstate
-from ..steps import Steps, run, run_async
+from ..steps import Pause, Steps, run, run_async
 from ..visit import Visit
 from . import sql
-from .branch import CLOSED, COMMITTED, ROLLED_BACK, Branch, first_value, override, owners
+from .branch import CLOSED, COMMITTED, ROLLED_BACK, Branch, first_value, override
+from .snapshot import Snapshot
+from .subclasses import checking, is_async
 
 READ_ONLY = "default_transaction_read_only"
 # libpq's status of a session without a transaction, and psycopg2's of a connection that has sent BEGIN.
 IDLE = 0
 BEGUN = 2
-
-# The methods that run statements: those of both psycopgs, and those of asyncpg.
-RUNNING = (
-    *("execute", "executemany", "callproc", "copy", "copy_from", "copy_expert", "stream"),
-    *("fetch", "fetchval", "fetchrow", "prepare", "transaction", "copy_to_table", "copy_records_to_table"),
-)
 
 # The backends that were reached without a pooler. For them, the fence needs no query.
 direct: set[int] = set()
@@ -46,12 +41,15 @@ def is_idle(driver: Any) -> bool | None:
 class Postgres(Branch):
     """Any driver that follows PEP 249. The classes below know more about theirs."""
 
+    snapshot: Snapshot
+
     def __init__(self, connection: Any, visit: Visit, kind: str | None) -> None:
         super().__init__(connection, visit, kind)
         self.expect("postgres")
         self.sql = sql.postgres(visit)
         self.unfence: list[str] = []
         self.has_begun = self.is_fenced = False
+        self.snapshot = Snapshot(self, self.ask, self.execute)
 
     def begin(self) -> Steps[None]:
         self.own(self.connection)
@@ -123,8 +121,21 @@ class Postgres(Branch):
             override(self.changes, self.connection, commit=lambda: self.refuse(COMMITTED))
 
     def check_cursors(self, usual: type) -> None:
-        self.changes.callback(setattr, self.connection, "cursor_factory", self.connection.cursor_factory)
-        self.connection.cursor_factory = checking(usual)
+        connection, before = self.connection, self.connection.cursor_factory
+
+        def undo() -> None:
+            if connection.cursor_factory is checking(usual):
+                connection.cursor_factory = before
+
+        self.changes.callback(undo)
+        connection.cursor_factory = checking(usual)
+
+    def before_statement(self) -> None:
+        if self.is_open and not self.is_ending and is_idle(self.connection) and self.checks_statements():
+            self.refuse(ROLLED_BACK)
+
+    def checks_statements(self) -> bool:
+        return not self.is_fenced
 
     def execute(self, statements: list[str]) -> Steps[Any]:
         with closing(self.connection.cursor()) as cursor:
@@ -169,10 +180,41 @@ class Psycopg(Postgres):
         def closed() -> Any:
             return (run_async if inspect.iscoroutinefunction(close) else run)(closing_steps())
 
-        override(self.changes, self.connection, close=closed)
+        override(self.changes, self.connection, close=closed, transaction=self.showing(self.connection.transaction))
         super().intercept()
-        if not self.is_fenced:
+        if isinstance(self.connection.cursor_factory, type):
             self.check_cursors(self.connection.cursor_factory)
+
+    def showing(self, usual: Callable[..., Any]) -> Callable[..., Any]:
+        """The method `transaction`, whose savepoints pass no cursor."""
+
+        @contextmanager
+        def shown(transaction: Any) -> Iterator[Any]:
+            name = str(transaction.savepoint_name).replace('"', '""')
+            self.snapshot.needs_restart(f'SAVEPOINT "{name}"')
+            try:
+                yield transaction
+            finally:
+                self.snapshot.needs_restart(f'RELEASE "{name}"')
+
+        @contextmanager
+        def for_threads(*args: Any, **kwargs: Any) -> Iterator[Any]:
+            with usual(*args, **kwargs) as transaction, shown(transaction):
+                yield transaction
+
+        @asynccontextmanager
+        async def for_asyncio(*args: Any, **kwargs: Any) -> AsyncIterator[Any]:
+            async with usual(*args, **kwargs) as transaction:
+                with shown(transaction):
+                    yield transaction
+
+        return for_asyncio if is_async(self.connection) else for_threads
+
+    def before_statement(self) -> None:
+        super().before_statement()
+        # A pipeline gives no answer in time.
+        if self.snapshot.is_unused and self.connection.pgconn.pipeline_status:
+            self.snapshot.can_restart = False
 
     def execute(self, statements: list[str]) -> Steps[Any]:
         cursor = yield self.connection.execute("; ".join(statements), prepare=False)
@@ -210,6 +252,9 @@ class Psycopg2(Postgres):
         with closing(self.connection.cursor()) as cursor:
             self.check_cursors(cursor.__class__)
 
+    def checks_statements(self) -> bool:
+        return True
+
     def execute(self, statements: list[str]) -> Steps[Any]:
         with closing(self.connection.cursor()) as cursor:
             yield cursor.execute("; ".join(statements))
@@ -240,14 +285,35 @@ class Asyncpg(Postgres):
         return self.connection.get_server_pid(), getattr(self.connection.get_settings(), READ_ONLY, None)
 
     def intercept(self) -> None:
-        """It has no methods that commit or roll back, and no room for replaced ones. But its class can change.
+        """Its slots leave no room for replaced methods, so a subclass overrides those that run statements.
 
-        Its query loggers are called too late, and a proxy would not pass `isinstance(…, asyncpg.Connection)`.
+        A query logger is called only when the next statement is sent, and the application can go past a proxy.
         """
         usual = type(self.connection)
         if not self.is_fenced and self.connection.__class__ is usual:
             self.changes.callback(setattr, self.connection, "__class__", usual)
             self.connection.__class__ = checking(usual)
+
+    def hand_over(self) -> None:
+        super().hand_over()
+        connection, self.snapshot.can_restart = self.connection, False
+
+        def logger(record: Any) -> None:
+            self.snapshot.needs_restart(record.query)
+
+        def remove() -> None:
+            # The proxy of a pool refuses this after `close`.
+            with suppress(Exception):
+                connection.remove_query_logger(logger)
+
+        if hasattr(connection, "add_query_logger"):
+            connection.add_query_logger(logger)
+            self.changes.callback(remove)
+
+    def flush(self) -> Steps[None]:
+        if self.snapshot.is_unused:
+            # The logger may not have seen the last statement yet.
+            yield Pause(0)
 
     def execute(self, statements: list[str]) -> Steps[Any]:
         tag = yield self.connection.execute("; ".join(statements))
@@ -272,24 +338,3 @@ class Asyncpg(Postgres):
 
     def discard(self) -> Steps[None]:
         yield self.connection.terminate()
-
-
-@functools.cache
-def checking(usual: type) -> type:
-    """A subclass of a cursor, or of a connection of asyncpg, that runs nothing after the end of the branch."""
-
-    def checked(method: Callable[..., Any]) -> Callable[..., Any]:
-        @functools.wraps(method)
-        def call(target: Any, /, *args: Any, **kwargs: Any) -> Any:
-            connection = getattr(target, "connection", target)
-            branch = owners.get(id(connection))
-            if branch and branch.is_open and not branch.is_ending and is_idle(connection):
-                branch.refuse(ROLLED_BACK)
-            return method(target, *args, **kwargs)
-
-        return call
-
-    methods = {name: checked(getattr(usual, name)) for name in RUNNING if hasattr(usual, name)}
-    kind: Any = type(usual)
-    made: type = kind(usual.__name__, (usual,), {"__slots__": (), **methods})
-    return made

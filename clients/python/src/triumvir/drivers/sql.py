@@ -44,6 +44,13 @@ HAS_LATE_LOCK = (
 )
 # Fails in that case.
 CHECK_LOCKS = f"SELECT ('{LATE_LOCK_TEXT}, backend ' || pg_backend_pid())::int WHERE {HAS_LATE_LOCK}"
+# What work leaves behind: a transaction's id, and locks on anything but the catalogs.
+TRACES = (
+    "concat(txid_current_if_assigned(), array_to_string(ARRAY(SELECT concat(relation, mode, objid) "
+    "FROM pg_catalog.pg_locks WHERE pid = pg_backend_pid() AND (relation >= 16384 OR locktype = 'advisory') "
+    "ORDER BY 1), ','))"
+)
+FAIL = "SELECT ('LOCK TABLE has failed, backend ' || pg_backend_pid())::int"
 # After the name in the marker of MariaDB and MySQL, it says that the commit request follows at once.
 MYSQL_PROMPT = " "
 
@@ -63,6 +70,21 @@ def postgres(visit: Terms) -> Sql:
     name = f"triumvir/{visit.participant}/{visit.txn}" + f"/{PROMPT}" * visit.is_prompt
     first = [*isolation(visit), *locks, guard(visit), timeouts(visit)]
     return Sql(first, [close, f"PREPARE TRANSACTION '{name}'"], ["ROLLBACK"])
+
+
+def restart_state(visit: Terms) -> str:
+    """Gives `level/lock timeout/traces`, if the transaction has one snapshot, and still has its guard."""
+    level = "current_setting('transaction_isolation')"
+    return (
+        f"SELECT concat_ws('/', {level}, current_setting('lock_timeout'), {TRACES}) FROM pg_catalog.pg_cursors "
+        f"WHERE name = '{guard_name(visit)}' AND {level} IN ('repeatable read', 'serializable')"
+    )
+
+
+def restart(visit: Terms, level: str, timeout: str, locks: list[str]) -> list[str]:
+    """With CHAIN, the session is never without a transaction, and the new one can write in spite of the fence."""
+    begin = ["ROLLBACK AND CHAIN", f"SET TRANSACTION ISOLATION LEVEL {level}", f"SET LOCAL lock_timeout = '{timeout}'"]
+    return [*begin, *locks, NOTE_LOCKS, guard(visit), timeouts(visit)]
 
 
 def guard_name(visit: Terms) -> str:

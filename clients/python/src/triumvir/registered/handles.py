@@ -9,6 +9,7 @@ from typing import Any
 
 from ..attempts import mysql_number
 from ..drivers.branch import CLOSED
+from ..drivers.statements import text_of
 from ..steps import Steps
 from .block import Block, Savepoint
 
@@ -61,7 +62,7 @@ class Proxy:
         name = next(filter(kwargs.__contains__, TEXT_NAMES), None) if has_text and not args else None
         if name:
             args = (kwargs.pop(name),)
-        text = self._text(args[0]) if has_text and args else ""
+        text = text_of(args[0], self._target) if has_text and args else ""
         # asyncpg takes each value as an argument.
         is_listed = hasattr(self._target, "fetchval")
         values = args[1:] if is_listed else args[1] if args[1:] else kwargs.get("params") or kwargs.get("vars")
@@ -73,14 +74,6 @@ class Proxy:
             return self._wrapped((yield from self._block._execute(text, send, values)))
 
         return self._block._run(steps())
-
-    def _text(self, statement: Any) -> str:
-        if hasattr(statement, "as_string"):
-            statement = statement.as_string(self._target)
-        if isinstance(statement, (bytes, bytearray)):
-            return statement.decode(errors="replace")
-        # A template has the parts of its text in `strings`.
-        return statement if isinstance(statement, str) else " ? ".join(getattr(statement, "strings", ()))
 
     def _defer(self, method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         self._block._check()

@@ -13,11 +13,11 @@ from ..attempts import causes, mysql_number, sqlstate
 from ..drivers import sql
 from ..drivers.branch import COMMITTED, FAILED, ROLLED_BACK
 from ..drivers.postgres import is_idle
+from ..drivers.statements import Statement, classify
 from ..errors import NotPrepared
 from ..steps import Steps
 from . import settings
 from .savepoints import Point, Savepoints
-from .statements import Statement, classify
 
 if TYPE_CHECKING:
     from .held import Held

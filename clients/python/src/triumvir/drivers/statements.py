@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 import re
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 # Quotes and comments. MariaDB and MySQL run what a comment with `!` contains.
 POSTGRES_QUOTED = re.compile(
@@ -44,6 +44,17 @@ class Statement(NamedTuple):
     has_nowait: bool = False
     changes_session: bool = False
     may_set_locally: bool = False
+    locks_first: bool = False
+    """Whether a LOCK comes before any query."""
+
+
+def text_of(statement: Any, cursor: object) -> str:
+    if hasattr(statement, "as_string"):
+        statement = statement.as_string(cursor)
+    if isinstance(statement, (bytes, bytearray)):
+        return statement.decode(errors="replace")
+    # A template has the parts of its text in `strings`.
+    return statement if isinstance(statement, str) else " ? ".join(getattr(statement, "strings", ()))
 
 
 def classify(text: str, is_mysql: bool) -> Statement:
@@ -65,7 +76,8 @@ def read(text: str, is_mysql: bool) -> Statement:
         kind, name = "forbidden", ""
     changes_session = "set" in kinds or bool(SET_CONFIG.search(plain))
     has_nowait, may_set_locally = bool(re.search(r"\bnowait\b", plain)), "set local" in kinds or "set_config" in plain
-    return Statement(kind, name, "lock" in kinds, has_nowait, changes_session, may_set_locally)
+    locks_first = kind != "forbidden" and next((one for one in kinds if one in ("lock", "work")), None) == "lock"
+    return Statement(kind, name, "lock" in kinds, has_nowait, changes_session, may_set_locally, locks_first)
 
 
 cached = functools.lru_cache(maxsize=1024)(read)

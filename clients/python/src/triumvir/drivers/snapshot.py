@@ -1,0 +1,135 @@
+"""A block on the application's own connection that begins with LOCK TABLE.
+
+The guard has taken PostgreSQL's snapshot, so the block would not see what was committed until it got the lock. The
+empty transaction therefore begins again, with the lock before the guard. The application's statement then finds its
+lock held. Where that is not possible, the block fails.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
+from typing import Any
+
+from ..steps import Steps
+from . import sql
+from .branch import FAILED, LATE_LOCK, Branch
+from .statements import classify, text_of
+
+log = logging.getLogger("triumvir")
+
+# The participants about whose late LOCK TABLE this process has warned.
+warned: set[str] = set()
+is_hidden: ContextVar[bool] = ContextVar("triumvir_hidden", default=False)
+
+
+@contextmanager
+def hidden() -> Iterator[None]:
+    """The statements in this block are the package's own, or were seen already."""
+    token = is_hidden.set(True)
+    try:
+        yield
+    finally:
+        is_hidden.reset(token)
+
+
+class Snapshot:
+    """Follows the statements of a block until one of them needs the snapshot."""
+
+    def __init__(
+        self, branch: Branch, ask: Callable[[str], Steps[str | None]], send: Callable[[list[str]], Steps[Any]]
+    ) -> None:
+        self.branch, self.ask, self.send = branch, ask, send
+        visit = branch.visit
+        self.is_unused = False
+        """Whether the application has the block, and has sent no query yet."""
+        self.can_restart = not (visit.once or visit.inside_once or visit.lock)
+        self.is_restarting = self.has_early_lock = self.must_refuse = False
+        # What a restart repeats before the guard, and after it.
+        self.before: list[str] = []
+        self.savepoints: list[str] = []
+        self.traces = ""
+
+    def needs_restart(self, query: Any, values: object = None, cursor: object = None) -> str | None:
+        """Sees a statement of the application. Returns its text if `restart` must come first."""
+        if is_hidden.get():
+            return None
+        if self.is_restarting:
+            # It comes from another thread or task, and the restart could undo it.
+            self.branch.note(LATE_LOCK)
+        if not self.is_unused:
+            return None
+        # A comment at its end must not hide the next statement.
+        text = text_of(query, cursor) + "\n"
+        found = classify(text, False)
+        if values or found.kind == "work" or (self.savepoints and (found.may_set_locally or found.changes_session)):
+            self.can_restart = False
+        self.is_unused = found.kind not in ("work", "commit", "rollback", "forbidden")
+        if found.locks_first:
+            self.has_early_lock = True
+            # In a transaction that the application has begun, its own query may have taken the snapshot.
+            self.must_refuse |= self.branch.was_idle and not self.can_restart
+            return text if self.branch.was_idle and self.can_restart else None
+        if found.kind in ("savepoint", "release", "rollback to"):
+            self.savepoints.append(text)
+        elif found.kind in ("set", "set local"):
+            self.before.append(text)
+        return None
+
+    def restart(self, lock: str) -> Steps[None]:
+        self.is_restarting = True
+        try:
+            with hidden():
+                yield from self._restart(lock)
+        finally:
+            self.is_restarting = False
+
+    def _restart(self, lock: str) -> Steps[None]:
+        query = sql.restart_state(self.branch.visit)
+        state = yield from self.ask(query)
+        if not state or state.split("/")[2] != self.traces:
+            # The level has no snapshot, or there was work on a cursor that the package does not see.
+            self.is_unused, self.has_early_lock = False, bool(state)
+            return
+        level, timeout, _ = state.split("/")
+
+        def begin(*locks: str) -> Steps[Any]:
+            return self.send(
+                [*sql.restart(self.branch.visit, level, timeout, [*self.before, *locks]), *self.savepoints]
+            )
+
+        is_guarded = False
+        try:
+            try:
+                yield from begin(lock)
+                is_guarded = True
+            except Exception:
+                # Now the transaction is as if the application's own statement had failed.
+                with suppress(Exception):
+                    yield from begin()
+                    is_guarded = True
+                    yield from self._note_traces(query)
+                    yield from self.send([sql.FAIL])
+                raise
+        finally:
+            if not is_guarded:
+                self.branch.note(FAILED)
+        self.before.append(lock)
+        yield from self._note_traces(query)
+
+    def _note_traces(self, query: str) -> Steps[None]:
+        self.traces = ((yield from self.ask(query)) or "").rpartition("/")[2]
+
+    def check(self) -> Steps[None]:
+        """At the end. A lock that may not be the first statement gets only a warning: it can have other reasons."""
+        branch, name = self.branch, self.branch.visit.participant
+        level = branch.visit.isolation or branch.own_isolation()
+        may_be_late = self.has_early_lock or (level and "COMMITTED" not in str(level).upper())
+        may_warn = may_be_late and name not in warned and not branch.visit.is_fake
+        if (self.must_refuse or may_warn) and (yield from branch.has_row(f"SELECT 1 WHERE {sql.HAS_LATE_LOCK}")):
+            if self.must_refuse:
+                branch.refuse(LATE_LOCK)
+            warned.add(name)
+            log.warning("%s: %s", name, LATE_LOCK)
