@@ -122,7 +122,7 @@ for (const name of ["Prisma", "TypeORM", "Sequelize", "Drizzle", "postgres.js"].
 }
 
 test("Sequelize: `findOrCreate` creates a row, and finds one that is created meanwhile", async (test) => {
-  const [n, { t: model }] = [nextNumber(), Sequelize.databases.orders.models];
+  const [n, other, { t: model }] = [nextNumber(), nextNumber(), Sequelize.databases.orders.models];
   const race = ({ n: created }) => created === n + 1 && query("orders", insert(created));
   model.addHook("beforeValidate", "race", race);
   test.after(() => model.removeHook("beforeValidate", "race"));
@@ -131,6 +131,8 @@ test("Sequelize: `findOrCreate` creates a row, and finds one that is created mea
       const [row, isNew] = await model.findOrCreate({ where: { n: number }, transaction });
       assert.deepEqual([row.n, isNew], [number, number === n]);
     }
+    const [row, isNew] = await model.findOrCreate({ where: { n: other }, transaction, hooks: false });
+    assert.deepEqual([row.n, isNew], [other, true]);
   };
   await Sequelize.client.transact((t) => t.at("orders", work, { isolation: "read committed" }));
   await assertRows(n, [n, n + 1], []);

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import mysql from "mysql2";
 import { guarded } from "triumvir";
 import { behindGateway, client, ignore, isMysql, mistake, newPool, triumvir } from "./shop.mjs";
 import { plain } from "./stacks.mjs";
@@ -10,6 +11,18 @@ function onePool(test, name = "orders") {
   const pool = guarded(newPool(name, undefined, 1));
   test.after(() => pool.end());
   return pool;
+}
+
+if (isMysql) {
+  test("a command of mysql2 keeps its options, and is not changed", async (test) => {
+    const { pool } = onePool(test);
+    const work = (db) =>
+      new Promise((resolve, reject) => {
+        const done = (error, rows) => (error ? reject(error) : resolve(rows));
+        db.query(Object.freeze(mysql.createQuery({ sql: "select ?", rowsAsArray: true }, ["book"], done)));
+      });
+    assert.deepEqual(await triumvir.transact((t) => t.at("orders", pool, work)), [["book"]]);
+  });
 }
 
 test("a SET does not stay in the pool", async (test) => {

@@ -100,6 +100,13 @@ export const mysqlPool: Pool = {
   guard(pool, lender) {
     const [get, release] = [pool.getConnection.bind(pool), pool.releaseConnection.bind(pool)];
     pool.getConnection = (callback: Method) => route(lender, get, callback);
+    const query = pool.query.bind(pool);
+    // The pool would hide the callback in a command.
+    pool.query = (...args: unknown[]) => {
+      const block = blockOn(lender);
+      const handle = typeof args.at(-1) === "function" && (lentBy(lender) ?? (around() && block?.isOpen && block.lend()));
+      return handle ? handle.query(...args) : query(...args);
+    };
     // This can call `getConnection` for somebody who waits.
     pool.releaseConnection = (connection: Native) => connection[IS_HANDLE] || outside(() => release(connection));
   },

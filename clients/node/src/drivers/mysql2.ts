@@ -72,7 +72,7 @@ function endedCommand(): EventEmitter {
   return command;
 }
 
-/** A pool passes a command that has its callback already. */
+/** A command from `createQuery` has its callback already. */
 function callbackOf(args: Native[]): Method | undefined {
   return args.find((one) => typeof one === "function") ?? args[0]?.onResult;
 }
@@ -93,10 +93,8 @@ function query(loan: Loan, name: string, args: Native[]): unknown {
       const done = (error: unknown, ...results: unknown[]) => (error ? reject(error) : resolve(results));
       if (replacement) command = loan.call("query", replacement, done);
       else if (!callback) command = loan.call(name, ...args, done);
-      else {
-        if (given.onResult) given.onResult = done;
-        command = loan.call(name, ...args.map((one) => (one === callback ? done : one)));
-      }
+      else if (given.onResult) command = loan.call(name, { ...given._queryOptions, sql, values: given.values }, done);
+      else command = loan.call(name, ...args.map((one) => (one === callback ? done : one)));
     });
   gate.run(sql, send, { connection: loan }).then(
     (results) => process.nextTick(callback ?? ignore, null, ...results),

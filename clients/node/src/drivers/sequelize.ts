@@ -16,10 +16,12 @@ const OPENING = Symbol("opening");
 const ADMITTED = Symbol("admitted");
 /** An option of the statements that begin and roll back a nested transaction: a function that returns their text. */
 const NESTED = Symbol("nested");
-/** An option for a query whose failure the transaction survives. */
-const MAY_FAIL = Symbol("may fail");
 // A retry would hide a failure from the gate.
 const ONCE = { [ADMITTED]: true, retry: { max: 1 } };
+// With this function, `findOrCreate` catches a duplicate key in PostgreSQL. A transaction that has it cannot be prepared.
+const FUNCTION = /^CREATE OR REPLACE FUNCTION pg_temp\.testfunc\(/;
+const INSERT_IN_FUNCTION =
+  /^.*? AS (\$func_\w+\$) BEGIN (INSERT .*) RETURNING \* INTO response; .*? END \1 LANGUAGE plpgsql; SELECT (.*), testfunc\.\w+ FROM /s;
 
 /** The transaction of a branch, or one inside it. */
 interface Handle {
@@ -49,12 +51,6 @@ export const sequelize: Library = {
     const handles = new WeakMap<object, Handle>();
     const send = wrapQuery(database, handles);
     wrapTransaction(database, handles);
-    database.addHook("beforeCreate", (_: unknown, options: Native) => {
-      // `findOrCreate` would catch a duplicate key in a temporary function. Only this private option prevents that.
-      if (options.exception && handles.has(options.transaction)) {
-        Object.assign(options, { exception: false, [MAY_FAIL]: true });
-      }
-    });
     database.addHook("beforeQuery", (options: Native, { connection }: Native) => {
       options[OPENING]?.(connection, options.isolationLevel);
       const root = options[ADMITTED] ? undefined : handles.get(connection);
@@ -102,13 +98,14 @@ function wrapQuery(database: Native, handles: WeakMap<object, Handle>): Method {
   const gated = async (given: Native, options: Native, { level, isEnding, closed }: Handle) => {
     const text = given?.query ?? given;
     if (isEnding && /^(COMMIT|ROLLBACK);/.test(text)) return closed ? [] : send(given, options);
-    if (/^CREATE OR REPLACE FUNCTION pg_temp\.testfunc\(/.test(text)) throw level.gate.refusal(TEMPORARY_FUNCTION);
-    const sql = options[NESTED]?.(text) ?? text;
+    const sql = FUNCTION.test(text) ? insertOf(text) : (options[NESTED]?.(text) ?? text);
+    if (sql === undefined) throw level.gate.refusal(TEMPORARY_FUNCTION);
     const isRead = options[NESTED] || (options.type === "SELECT" && options.attributes);
     const values = given.bind ?? given.values ?? options.bind ?? options.replacements;
     const sendAs = (query = sql) => send(given.query ? { ...given, query } : query, { ...options, ...ONCE });
     const run = () => level.run(!isRead, sql, sendAs, { values });
-    return options[MAY_FAIL] ? level.gate.savepoint(run) : run();
+    // `findOrCreate` goes on after a duplicate key.
+    return options.exception && options.type === "INSERT" ? level.gate.savepoint(run) : run();
   };
   database.query = (sql: unknown, options: Native) => {
     const handle = handles.get(options?.transaction);
@@ -119,6 +116,11 @@ function wrapQuery(database: Native, handles: WeakMap<object, Handle>): Method {
     });
   };
   return send;
+}
+
+function insertOf(temporaryFunction: string): string | undefined {
+  const found = INSERT_IN_FUNCTION.exec(temporaryFunction);
+  return found ? `${found[2]} RETURNING ${found[3].replaceAll("(testfunc.response).", "")};` : undefined;
 }
 
 /** Gives each transaction inside a block its level. */
