@@ -44,6 +44,10 @@ class ExamplesTest {
             assertThat(directory.resolve("repository/dev/triumvir").toFile().list())
                     .containsExactlyInAnyOrder(
                             "triumvir-parent", "triumvir-xa", "triumvir-spring-boot-starter", "triumvir-junit");
+            assertThat(directory.resolve("clients/java/test-servers/target")).doesNotExist();
+            for (String onlyForChecks : List.of("org/postgresql", "com/google/errorprone/error_prone_core")) {
+                assertThat(directory.resolve("repository").resolve(onlyForChecks)).doesNotExist();
+            }
 
             assertThat(run(postgres, "examples/spring-boot", "mvn package")).contains("Tests run: 1, Failures: 0");
             run(postgres, "examples/spring-boot", "java -jar target/shop-1.jar 6 book");

@@ -6,6 +6,7 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import dev.triumvir.junit.internal.Await;
 import dev.triumvir.servers.Database;
 import dev.triumvir.servers.Replicated;
+import dev.triumvir.xa.internal.cluster.Ids;
 import java.util.List;
 import javax.sql.XADataSource;
 import javax.transaction.xa.XAException;
@@ -54,6 +55,9 @@ class FailoverTest extends Scenario {
         pair.first.execute("stock", at(pair.first).insert("replayed"));
         pair.promote();
         pair.beAsynchronous();
+        // The time in an id lags by as long as the cluster's last answer took.
+        long promoted = System.currentTimeMillis();
+        Await.until("later ids", () -> Ids.millis(owner.coordinator().ids.next()) > promoted);
         faults.fail("commit", XAException.XAER_RMFAIL);
         put("only at the former primary", orders, early);
 

@@ -38,7 +38,7 @@ final class Faults {
                     Real real = () -> Proxies.forward(target, method, arguments);
                     if (type == XAResource.class) {
                         // A scan counts once.
-                        if (!method.getName().equals("recover") || arguments[0].equals(XAResource.TMSTARTRSCAN)) {
+                        if (!method.getName().equals("recover") || beginsScan(arguments)) {
                             calls.add(method.getName());
                         }
                         return hooks.getOrDefault(method.getName(), (call, unused) -> call.call())
@@ -55,6 +55,11 @@ final class Faults {
                     };
                 },
                 type));
+    }
+
+    /** Takes the arguments of {@code recover}. */
+    static boolean beginsScan(Object[] arguments) {
+        return ((int) arguments[0] & XAResource.TMSTARTRSCAN) != 0;
     }
 
     Faults on(String method, Hook hook) {

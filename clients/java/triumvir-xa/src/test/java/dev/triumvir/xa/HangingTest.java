@@ -23,6 +23,7 @@ import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
+import org.mariadb.jdbc.MariaDbDataSource;
 
 /** A resource that hangs delays nothing at a healthy one. It has the first branch. */
 class HangingTest extends Scenario {
@@ -137,7 +138,10 @@ class HangingTest extends Scenario {
     void atATimeoutWhileTheServerIsFrozen() throws Exception {
         Database server = Shared.create(closing(MariaDb.start()), "stock");
         Triumvir triumvir = start(owner());
-        Session stock = connect(triumvir, new Store("frozen" + number, server, "stock"));
+        var store = new Store("frozen" + number, server, "stock");
+        // This driver never gives up by itself.
+        var driver = new MariaDbDataSource(server.url("stock") + "?connectTimeout=0&user=" + server.user());
+        Session stock = connect(store, triumvir.wrap(store.name(), driver));
         Session orders = connect(triumvir, orders());
         MANAGER.begin();
         stock.put("a");
@@ -146,9 +150,14 @@ class HangingTest extends Scenario {
         server.pause();
 
         var timeout = Shared.background(() -> catchThrowable(transaction::rollback));
-        orders().server().execute("orders", "set lock_timeout = '25s'", orders().insert("a"));
-        server.resume();
+        var next = Shared.background(() -> catchThrowable(() -> awaitRolledBack(orders(), "a")));
+        try {
+            Await.until("the lock in the healthy database", next::isDone);
+        } finally {
+            server.resume();
+        }
 
+        assertThat(next.get()).isNull();
         assertThat(timeout.get()).isNull();
     }
 

@@ -13,7 +13,6 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import javax.sql.XADataSource;
 import javax.transaction.xa.XAException;
-import javax.transaction.xa.XAResource;
 import javax.transaction.xa.Xid;
 import org.junit.jupiter.api.Test;
 
@@ -34,7 +33,7 @@ class ScanTest extends Scenario {
         String place = leaveCommitted("a", "b", "c", "d");
         Queue<Xid> rest = new ArrayDeque<>();
         Faults oneByOne = new Faults().on("recover", (real, arguments) -> {
-            if (arguments[0].equals(XAResource.TMSTARTRSCAN)) {
+            if (Faults.beginsScan(arguments)) {
                 rest.clear();
                 rest.addAll(Store.branches(orders().name(), List.of((Xid[]) real.call())));
             }

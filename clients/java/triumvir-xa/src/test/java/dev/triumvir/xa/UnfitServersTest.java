@@ -56,6 +56,19 @@ class UnfitServersTest extends Scenario {
 
     @Test
     @Tag("long")
+    void mariaDbMustBeRecent() throws Exception {
+        Database server = Shared.create(closing(MariaDb.start("--version=10.5.1-MariaDB")), "stock");
+        Triumvir triumvir = start(owner());
+        Session stock = connect(triumvir, new Store("old" + number, server, "stock"));
+
+        Told told = put("a", stock, connect(triumvir, orders()));
+
+        assertThat(told.outcome()).isEqualTo(ROLLED_BACK);
+        assertThat(told.reason()).hasMessageContaining("Use MariaDB 10.5.2");
+    }
+
+    @Test
+    @Tag("long")
     void mySqlMustDetach() throws Exception {
         check(
                 MySql.start(),
