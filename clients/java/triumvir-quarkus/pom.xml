@@ -45,6 +45,11 @@
       <artifactId>quarkus-hibernate-orm</artifactId>
       <optional>true</optional>
     </dependency>
+    <dependency>
+      <groupId>io.quarkus</groupId>
+      <artifactId>quarkus-reactive-datasource</artifactId>
+      <optional>true</optional>
+    </dependency>
   </dependencies>
 
   <build>

@@ -25,6 +25,25 @@
       <version>3.1.0</version>
       <optional>true</optional>
     </dependency>
+    <!-- Only for the starter and the Quarkus extension, which bring both. -->
+    <dependency>
+      <groupId>org.jboss.narayana.jta</groupId>
+      <artifactId>narayana-jta</artifactId>
+      <version>${narayana.version}</version>
+      <optional>true</optional>
+      <exclusions>
+        <exclusion>
+          <groupId>*</groupId>
+          <artifactId>*</artifactId>
+        </exclusion>
+      </exclusions>
+    </dependency>
+    <dependency>
+      <groupId>jakarta.transaction</groupId>
+      <artifactId>jakarta.transaction-api</artifactId>
+      <version>2.0.1</version>
+      <optional>true</optional>
+    </dependency>
   </dependencies>
 
   <build>
@@ -76,18 +95,6 @@
           <scope>test</scope>
         </dependency>
         <dependency>
-          <groupId>org.jboss.narayana.jta</groupId>
-          <artifactId>narayana-jta</artifactId>
-          <version>${narayana.version}</version>
-          <scope>test</scope>
-          <exclusions>
-            <exclusion>
-              <groupId>*</groupId>
-              <artifactId>*</artifactId>
-            </exclusion>
-          </exclusions>
-        </dependency>
-        <dependency>
           <groupId>org.jboss</groupId>
           <artifactId>jboss-transaction-spi</artifactId>
           <version>8.0.0.Final</version>
@@ -98,12 +105,6 @@
               <artifactId>*</artifactId>
             </exclusion>
           </exclusions>
-        </dependency>
-        <dependency>
-          <groupId>jakarta.transaction</groupId>
-          <artifactId>jakarta.transaction-api</artifactId>
-          <version>2.0.1</version>
-          <scope>test</scope>
         </dependency>
         <dependency>
           <groupId>org.jboss.logging</groupId>

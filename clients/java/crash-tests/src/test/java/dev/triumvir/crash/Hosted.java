@@ -57,9 +57,7 @@ abstract class Hosted {
     @Test
     void theOnlyPodIsKilledForGood() throws Exception {
         try (Ledger ledger = ledger("killed")) {
-            Pod victim = ledger.start("victim");
-            ledger.stopAtEveryStep(victim);
-            victim.process().kill();
+            ledger.startAndStopAtEveryStep("victim").process().kill();
             ledger.audit(servers);
         }
     }
@@ -68,8 +66,7 @@ abstract class Hosted {
     @Tag("long")
     void theOnlyPodIsFrozen() throws Exception {
         try (Ledger ledger = ledger("frozen")) {
-            Pod victim = ledger.start("victim");
-            ledger.stopAtEveryStep(victim);
+            Pod victim = ledger.startAndStopAtEveryStep("victim");
             victim.process().pause();
             ledger.audit(servers);
 
@@ -88,9 +85,7 @@ abstract class Hosted {
             Pod survivor = ledger.start("survivor");
             survivor.awaitReady();
             for (int round = 0; round < 2; round++) {
-                Pod victim = ledger.start("victim" + round);
-                ledger.stopAtEveryStep(victim);
-                victim.process().kill();
+                ledger.startAndStopAtEveryStep("victim" + round).process().kill();
                 ledger.place(survivor, 5);
                 ledger.audit(servers);
             }

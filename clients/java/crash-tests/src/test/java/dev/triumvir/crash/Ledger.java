@@ -9,6 +9,8 @@ import dev.triumvir.crash.app.ObservedDataSource;
 import dev.triumvir.junit.LocalCluster;
 import dev.triumvir.junit.internal.Await;
 import dev.triumvir.servers.Database;
+import dev.triumvir.servers.Instance;
+import dev.triumvir.servers.Records;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -37,8 +39,7 @@ final class Ledger implements AutoCloseable {
         this.name = name;
         this.cluster = cluster;
         this.urls = urls;
-        directory = Files.createTempDirectory(
-                Files.createDirectories(Path.of("target/pods").toAbsolutePath()), name);
+        directory = Instance.createParent(name);
     }
 
     /** Creates the database, its table and the application's user. */
@@ -62,7 +63,7 @@ final class Ledger implements AutoCloseable {
             settings.add(prefix + "url=" + urls.get(number));
             settings.add(prefix + "username=" + DATABASE + "_app");
         }
-        Pod started = Pod.start(Clerk.class, name + "-" + pod, directory, settings);
+        Pod started = new Pod(Clerk.class, name + "-" + pod, directory, settings);
         pods.add(started);
         return started;
     }
@@ -74,10 +75,17 @@ final class Ledger implements AutoCloseable {
         pod.process().await("the orders", () -> pod.attempts("committed").size() >= goal);
     }
 
+    /** Starts a pod, and returns it when it has stopped an order at each step. */
+    Pod startAndStopAtEveryStep(String victim) throws IOException {
+        Pod pod = start(victim);
+        stopAtEveryStep(pod);
+        return pod;
+    }
+
     /** Returns when the pod has introduced its resources, and has stopped an order at each step. */
     void stopAtEveryStep(Pod pod) throws IOException {
         pod.awaitReady();
-        await("the introductions", () -> Shop.outside(cluster).split('"' + name + '"', -1).length > urls.size());
+        await("the introductions", () -> Records.outside(cluster).split('"' + name + '"', -1).length > urls.size());
         var steps = new HashMap<String, Step>();
         Step.all(urls.size()).forEach(step -> steps.put(step.name(), step));
         List<String> orders = steps.keySet().stream()
@@ -96,7 +104,7 @@ final class Ledger implements AutoCloseable {
                     return false;
                 }
             }
-            return !Shop.OWES.matcher(Shop.outside(cluster)).find();
+            return Records.isNothingOwed(cluster);
         });
         String rows = "select attempt from attempts where attempt like '%/" + name + "-%'";
         List<String> committed = servers.get(0).query(DATABASE, rows);
@@ -109,10 +117,9 @@ final class Ledger implements AutoCloseable {
             }
         });
         for (Pod pod : pods) {
-            assertThat(pod.attempts("committed")).as("told committed").allMatch(committed::contains);
-            assertThat(pod.attempts("rolled-back")).as("told rolled back").noneMatch(committed::contains);
+            assertThat(pod.misled(committed)).as("told the wrong outcome").isEmpty();
         }
-        assertThat(Shop.outside(cluster)).doesNotContain("\"how\"", "\"rollback\"");
+        assertThat(Records.outside(cluster)).doesNotContain("\"how\"", "\"rollback\"");
     }
 
     private void await(String what, Callable<Boolean> condition) throws IOException {
@@ -120,7 +127,7 @@ final class Ledger implements AutoCloseable {
             Await.until(what, condition);
         } catch (AssertionError e) {
             throw new AssertionError(
-                    "%s\ncluster: %s\nlogs: %s".formatted(e.getMessage(), Shop.outside(cluster), directory), e);
+                    "%s\ncluster: %s\nlogs: %s".formatted(e.getMessage(), Records.outside(cluster), directory), e);
         }
     }
 

@@ -1,21 +1,18 @@
 package dev.triumvir.crash;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import dev.triumvir.crash.app.Application;
 import dev.triumvir.crash.app.ObservedDataSource;
-import dev.triumvir.junit.LocalCluster;
 import dev.triumvir.junit.internal.Await;
 import dev.triumvir.servers.Broker;
 import dev.triumvir.servers.Database;
-import dev.triumvir.servers.H2;
 import dev.triumvir.servers.Derby;
 import dev.triumvir.servers.H2;
+import dev.triumvir.servers.Instance;
 import dev.triumvir.servers.MySql;
+import dev.triumvir.servers.Records;
 import java.io.IOException;
-import java.net.URI;
-import java.nio.file.Files;
 import java.nio.file.Path;
 import java.sql.SQLException;
 import java.util.ArrayList;
@@ -24,14 +21,10 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.Callable;
-import java.util.regex.MatchResult;
-import java.util.regex.Pattern;
 import java.util.stream.IntStream;
 
 /** The tables, queues, orders and pods of one test, and their audit. The logs of the pods stay in target/pods. */
 final class Shop implements AutoCloseable {
-    static final Pattern OWES = Pattern.compile("\"owed\":\\s*[1-9]");
-
     private final String name;
     private final Servers servers;
     private final Path directory;
@@ -45,8 +38,7 @@ final class Shop implements AutoCloseable {
     Shop(String name, Servers servers) throws Exception {
         this.name = name;
         this.servers = servers;
-        directory = Files.createTempDirectory(
-                Files.createDirectories(Path.of("target/pods").toAbsolutePath()), name);
+        directory = Instance.createParent(name);
         steps = Step.all(servers.resources().size());
         for (Database database : servers.databases()) {
             database.create(name);
@@ -90,7 +82,7 @@ final class Shop implements AutoCloseable {
             settings.add(prefix + "username=" + users.get(database));
             settings.add(prefix + "password=" + database.password());
         }
-        Pod started = Pod.start(Application.class, pod, directory, settings);
+        Pod started = new Pod(Application.class, pod, directory, settings);
         pods.add(started);
         return started;
     }
@@ -164,20 +156,7 @@ final class Shop implements AutoCloseable {
 
     /** Waits until nothing is prepared, and the cluster keeps no commit for a resource. */
     void awaitRecovery() throws Exception {
-        await("recovery", () -> prepared().isEmpty() && !OWES.matcher(outside()).find());
-    }
-
-    private String outside() throws IOException {
-        return outside(servers.cluster());
-    }
-
-    /** Returns the leader's list of outside resources, as JSON. */
-    static String outside(LocalCluster cluster) throws IOException {
-        String leader = cluster.addresses().get(cluster.allReplicas().indexOf(cluster.leader()));
-        URI uri = URI.create("http://" + leader + "/v1/outside");
-        try (var body = uri.toURL().openStream()) {
-            return new String(body.readAllBytes(), UTF_8);
-        }
+        await("recovery", () -> prepared().isEmpty() && Records.isNothingOwed(servers.cluster()));
     }
 
     /** Waits until all orders are done, shuts the pods down, and checks that each order took effect exactly once. */
@@ -207,26 +186,16 @@ final class Shop implements AutoCloseable {
                     .as("dead letters in %s", broker)
                     .isEmpty();
         }
-        assertThat(keys())
+        assertThat(Records.keys(servers.cluster(), name + "/"))
                 .containsExactlyInAnyOrderElementsOf(committed.stream()
                         .filter(one -> one.startsWith("artemis:"))
                         .toList());
 
         assertThat(committed).containsAll(decided());
         for (Pod pod : pods) {
-            assertThat(pod.attempts("committed")).as("told committed").allMatch(committed::contains);
-            assertThat(pod.attempts("rolled-back")).as("told rolled back").noneMatch(committed::contains);
+            assertThat(pod.misled(committed)).as("told the wrong outcome").isEmpty();
         }
-        assertThat(outside()).doesNotContain("\"how\"", "\"rollback\"");
-    }
-
-    private List<String> keys() {
-        String all = servers.cluster().run("--timeout", "2m", "kv", "scan", "--at", "keys", "--prefix", name + "/");
-        return Pattern.compile("(?<=" + name + "/)\\S+")
-                .matcher(all)
-                .results()
-                .map(MatchResult::group)
-                .toList();
+        assertThat(Records.outside(servers.cluster())).doesNotContain("\"how\"", "\"rollback\"");
     }
 
     private void await(String what, Callable<Boolean> condition) throws Exception {
@@ -236,7 +205,8 @@ final class Shop implements AutoCloseable {
             var missing = new ArrayList<>(orders);
             missing.removeAll(committed().stream().map(Shop::orderOf).toList());
             String state = "%s\nprepared: %s\nnot done: %s\ncluster: %s\nlogs: %s";
-            throw new AssertionError(state.formatted(e.getMessage(), prepared(), missing, outside(), directory), e);
+            String outside = Records.outside(servers.cluster());
+            throw new AssertionError(state.formatted(e.getMessage(), prepared(), missing, outside, directory), e);
         }
     }
 

@@ -27,8 +27,8 @@ public abstract class Replicated implements AutoCloseable {
     public static Replicated start(String kind) throws SQLException {
         return switch (kind) {
             case "postgres" -> new PostgresPair(Postgres.start());
-            case "mariadb" -> new MariaDbPair();
-            default -> new MySqlPair();
+            case "mariadb" -> new BinlogPair(Dialect.MARIADB, mariaDb(1, "master"), mariaDb(2, "slave"));
+            default -> new BinlogPair(Dialect.MYSQL, mySql(1, "source"), mySql(2, "replica"));
         };
     }
 
@@ -48,13 +48,18 @@ public abstract class Replicated implements AutoCloseable {
         second.close();
     }
 
-    /** A column of the first row. */
-    private static String field(Database server, String sql, String column) throws SQLException {
-        try (Connection connection = server.connect("mysql");
-                Statement statement = connection.createStatement();
-                ResultSet row = statement.executeQuery(sql)) {
-            return row.next() ? row.getString(column) : "";
-        }
+    private static Database mariaDb(int id, String role) {
+        return MariaDb.start(
+                "--server-id=" + id, "--log-bin=log", "--sync-binlog=1", "--rpl-semi-sync-" + role + "-enabled");
+    }
+
+    private static Database mySql(int id, String role) {
+        return MySql.start(
+                "--server-id=" + id,
+                "--gtid-mode=ON",
+                "--enforce-gtid-consistency",
+                "--plugin-load-add=semisync_" + role + ".so",
+                "--rpl-semi-sync-" + role + "-enabled");
     }
 
     private static final class PostgresPair extends Replicated {
@@ -91,69 +96,41 @@ public abstract class Replicated implements AutoCloseable {
         }
     }
 
-    private static final class MariaDbPair extends Replicated {
-        MariaDbPair() throws SQLException {
-            super(
-                    server("--server-id=1", "--rpl-semi-sync-master-enabled"),
-                    server("--server-id=2", "--rpl-semi-sync-slave-enabled"));
-            second.execute(
-                    "mysql",
-                    "set global read_only = on",
-                    "change master to master_host = '127.0.0.1', master_port = " + first.port()
-                            + ", master_user = 'root', master_use_gtid = slave_pos",
-                    "start slave");
-            Await.until("the replica", () -> field(first, "show status like 'Rpl_semi_sync_master_clients'", "Value")
-                    .equals("1"));
-        }
-
-        private static Database server(String id, String role) {
-            return MariaDb.start(
-                    id, role, "--log-bin=log", "--sync-binlog=1", "--rpl-semi-sync-master-timeout=86400000");
-        }
-
-        @Override
-        public void demote() throws SQLException {
-            first.execute("mysql", "set global read_only = on");
-        }
-
-        @Override
-        public void promote() throws SQLException {
-            second.execute("mysql", "stop slave io_thread");
-            String received = field(second, "show slave status", "Gtid_IO_Pos");
-            second.execute(
-                    "mysql",
-                    "select master_gtid_wait('" + received + "', 600)",
-                    "stop slave",
-                    "set global read_only = off");
-        }
-
-        @Override
-        public void beAsynchronous() throws SQLException {
-            first.execute("mysql", "set global rpl_semi_sync_master_enabled = off");
-        }
+    /**
+     * The words in which MariaDB and MySQL differ.
+     *
+     * @param follow the statement that names the primary, without its port
+     * @param received the column with the position that the replica has received
+     * @param await the function that waits until such a position is applied
+     */
+    private record Dialect(String primary, String follow, String received, String await) {
+        static final Dialect MARIADB = new Dialect(
+                "master",
+                "change master to master_host = '127.0.0.1', master_user = 'root', master_use_gtid = slave_pos,"
+                        + " master_port = ",
+                "Gtid_IO_Pos",
+                "master_gtid_wait");
+        static final Dialect MYSQL = new Dialect(
+                "source",
+                "change replication source to source_host = '127.0.0.1', source_user = 'root',"
+                        + " source_auto_position = 1, source_port = ",
+                "Retrieved_Gtid_Set",
+                "wait_for_executed_gtid_set");
     }
 
-    private static final class MySqlPair extends Replicated {
-        MySqlPair() throws SQLException {
-            super(server(1, "source"), server(2, "replica"));
-            first.execute("mysql", "set global rpl_semi_sync_source_timeout = 86400000");
-            second.execute(
-                    "mysql",
-                    "set global read_only = on",
-                    "change replication source to source_host = '127.0.0.1', source_port = " + first.port()
-                            + ", source_user = 'root', source_auto_position = 1",
-                    "start replica");
-            Await.until("the replica", () -> field(first, "show status like 'Rpl_semi_sync_source_clients'", "Value")
-                    .equals("1"));
-        }
+    private static final class BinlogPair extends Replicated {
+        private final Dialect dialect;
+        /** How the names of the primary's settings and counters begin. */
+        private final String semiSync;
 
-        private static Database server(int id, String role) {
-            return MySql.start(
-                    "--server-id=" + id,
-                    "--gtid-mode=ON",
-                    "--enforce-gtid-consistency",
-                    "--plugin-load-add=semisync_" + role + ".so",
-                    "--rpl-semi-sync-" + role + "-enabled");
+        BinlogPair(Dialect dialect, Database primary, Database replica) throws SQLException {
+            super(primary, replica);
+            this.dialect = dialect;
+            semiSync = "rpl_semi_sync_" + dialect.primary();
+            first.execute("mysql", "set global " + semiSync + "_timeout = 86400000");
+            second.execute("mysql", "set global read_only = on", dialect.follow() + first.port(), "start replica");
+            String replicas = "show status like '" + semiSync + "_clients'";
+            Await.until("the replica", () -> field(first, replicas, "Value").equals("1"));
         }
 
         @Override
@@ -164,17 +141,26 @@ public abstract class Replicated implements AutoCloseable {
         @Override
         public void promote() throws SQLException {
             second.execute("mysql", "stop replica io_thread");
-            String received = field(second, "show replica status", "Retrieved_Gtid_Set");
+            String received = field(second, "show replica status", dialect.received());
             second.execute(
                     "mysql",
-                    "select wait_for_executed_gtid_set('" + received + "', 600)",
+                    "select " + dialect.await() + "('" + received + "', 600)",
                     "stop replica",
                     "set global read_only = off");
         }
 
         @Override
         public void beAsynchronous() throws SQLException {
-            first.execute("mysql", "set global rpl_semi_sync_source_enabled = off");
+            first.execute("mysql", "set global " + semiSync + "_enabled = off");
+        }
+
+        /** A column of the first row. */
+        private static String field(Database server, String sql, String column) throws SQLException {
+            try (Connection connection = server.connect("mysql");
+                    Statement statement = connection.createStatement();
+                    ResultSet row = statement.executeQuery(sql)) {
+                return row.next() ? row.getString(column) : "";
+            }
         }
     }
 }

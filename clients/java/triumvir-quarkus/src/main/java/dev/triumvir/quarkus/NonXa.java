@@ -9,7 +9,7 @@ public final class NonXa {
 
     /**
      * Returns a proxy that the start check accepts as a bean. Outside a transaction, it works like the target. Inside
-     * one, it refuses all work, and marks the transaction for rollback.
+     * one, it refuses all work, and the transaction rolls back.
      *
      * <p>Connections that the target takes from Quarkus's XA data sources pass unchanged. So a data source that routes
      * to those participates in transactions.

@@ -1,7 +1,7 @@
 package dev.triumvir.crash.app;
 
 import dev.triumvir.xa.Triumvir;
-import java.lang.reflect.InvocationTargetException;
+import dev.triumvir.xa.internal.support.Proxies;
 import java.lang.reflect.Method;
 import java.lang.reflect.Proxy;
 import java.nio.file.Files;
@@ -95,7 +95,7 @@ final class Steps {
                     if (type == XAResource.class && CURRENT.get() != null) {
                         return step(CURRENT.get(), target, method, arguments);
                     }
-                    Object result = forward(target, method, arguments);
+                    Object result = Proxies.forward(target, method, arguments);
                     Class<?> returned = method.getReturnType();
                     return returned.isInterface() && returned.getSimpleName().startsWith("XA")
                             ? observe(returned, result)
@@ -111,20 +111,12 @@ final class Steps {
         } else if (commits && attempt.committed == 0) {
             reach("decided");
         }
-        Object result = forward(resource, method, arguments);
+        Object result = Proxies.forward(resource, method, arguments);
         if (prepares) {
             reach("prepared-" + ++attempt.prepared);
         } else if (commits) {
             reach("committed-" + ++attempt.committed);
         }
         return result;
-    }
-
-    private static Object forward(Object target, Method method, Object[] arguments) throws Throwable {
-        try {
-            return method.invoke(target, arguments);
-        } catch (InvocationTargetException e) {
-            throw e.getCause();
-        }
     }
 }

@@ -82,6 +82,13 @@ class Orders {
             case "suspended-own" -> QuarkusTransaction.suspendingExisting().call(() -> insert(own, row));
             case "earlier-loose" -> insert(earlier(named("loose")), row);
             case "earlier-own" -> insert(earlier(own), row);
+            case "caught-loose" -> {
+                try {
+                    insert(named("loose"), row);
+                } catch (SQLException e) {
+                    System.out.println("The order goes on after " + e);
+                }
+            }
             case "tenant-plain", "tenant-other" -> {
                 Beans.TENANT.set(action.substring("tenant-".length()));
                 tenants.persist(entity(row));

@@ -1,7 +1,7 @@
 package dev.triumvir.quarkus.app;
 
 import dev.triumvir.xa.Triumvir;
-import java.lang.reflect.InvocationTargetException;
+import dev.triumvir.xa.internal.support.Proxies;
 import java.lang.reflect.Method;
 import java.lang.reflect.Proxy;
 import java.nio.file.Files;
@@ -88,7 +88,7 @@ public final class Steps {
                     } else if (owner.get() != null) {
                         return owner.get().step(target, method, arguments);
                     }
-                    Object result = forward(target, method, arguments);
+                    Object result = Proxies.forward(target, method, arguments);
                     return method.getReturnType() == XAResource.class ? observe(XAResource.class, result) : result;
                 }));
     }
@@ -102,20 +102,12 @@ public final class Steps {
         } else if (commits && committed == 0) {
             reach("decided");
         }
-        Object result = forward(resource, method, arguments);
+        Object result = Proxies.forward(resource, method, arguments);
         if (prepares) {
             reach("prepared-" + ++prepared);
         } else if (commits) {
             reach("committed-" + ++committed);
         }
         return result;
-    }
-
-    private static Object forward(Object target, Method method, Object[] arguments) throws Throwable {
-        try {
-            return method.invoke(target, arguments);
-        } catch (InvocationTargetException e) {
-            throw e.getCause();
-        }
     }
 }

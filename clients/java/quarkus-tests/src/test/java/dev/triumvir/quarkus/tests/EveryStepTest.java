@@ -4,29 +4,19 @@ import static org.assertj.core.api.Assertions.assertThat;
 
 import dev.triumvir.junit.Node;
 import dev.triumvir.servers.Server;
-import org.junit.jupiter.api.AfterAll;
-import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 
 /** A pod fails with a transaction at every step of the commit. The pod that finishes them gets no request at all. */
 @Tag("long")
 class EveryStepTest {
-    private static Servers servers;
-
-    @BeforeAll
-    static void start() {
-        servers = Servers.start();
-    }
-
-    @AfterAll
-    static void stop() {
-        servers.close();
-    }
+    @AutoClose
+    private static final Servers SERVERS = Servers.start();
 
     @Test
     void killed() throws Exception {
-        try (var shop = new Shop("killed", servers)) {
+        try (var shop = new Shop("killed", SERVERS)) {
             shop.stopAtEveryStep().process().kill();
             shop.start();
             shop.audit();
@@ -36,7 +26,7 @@ class EveryStepTest {
 
     @Test
     void paused() throws Exception {
-        try (var shop = new Shop("paused", servers)) {
+        try (var shop = new Shop("paused", SERVERS)) {
             Pod victim = shop.stopAtEveryStep();
             victim.process().pause();
             shop.start();
@@ -54,7 +44,7 @@ class EveryStepTest {
 
     @Test
     void aCleanStopLeavesNothingPrepared() throws Exception {
-        try (var shop = new Shop("stopped", servers)) {
+        try (var shop = new Shop("stopped", SERVERS)) {
             shop.stopAtEveryStep().process().stop("TERM");
             shop.audit();
             assertThat(shop.committed()).containsAll(Shop.DECIDED).contains("prepared-1", "prepared-2");
@@ -63,12 +53,12 @@ class EveryStepTest {
 
     @Test
     void bothDatabasesCrash() throws Exception {
-        try (var shop = new Shop("crashed", servers)) {
+        try (var shop = new Shop("crashed", SERVERS)) {
             Pod victim = shop.stopAtEveryStep();
-            servers.databases().forEach(Server::kill);
+            SERVERS.databases().forEach(Server::kill);
             victim.proceed();
             victim.awaitOutcomes();
-            servers.databases().forEach(Server::restart);
+            SERVERS.databases().forEach(Server::restart);
             shop.awaitRecovery();
             assertThat(victim.ready().get("/order/later/entity,stock,keys")).isEqualTo("committed");
             shop.audit();
@@ -79,9 +69,9 @@ class EveryStepTest {
     /** The commit requests wait in the sockets of the cluster, which reads them after the pod has given up. */
     @Test
     void theClusterIsPaused() throws Exception {
-        try (var shop = new Shop("silent", servers)) {
+        try (var shop = new Shop("silent", SERVERS)) {
             Pod victim = shop.stopAtEveryStep("quarkus.triumvir.commit-timeout=15s");
-            Node replica = servers.cluster().replica(1);
+            Node replica = SERVERS.cluster().replica(1);
             replica.pause();
             try {
                 victim.proceed();

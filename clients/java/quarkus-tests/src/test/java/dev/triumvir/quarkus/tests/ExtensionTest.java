@@ -4,8 +4,7 @@ import static org.assertj.core.api.Assertions.assertThat;
 
 import dev.triumvir.junit.internal.Await;
 import java.util.List;
-import org.junit.jupiter.api.AfterAll;
-import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 
@@ -14,22 +13,13 @@ class ExtensionTest {
     private static final String NOT_WRAPPED = "not wrapped by this Triumvir";
     private static final String REFUSED = "cannot participate in the transaction";
 
-    private static Servers servers;
-
-    @BeforeAll
-    static void start() {
-        servers = Servers.start();
-    }
-
-    @AfterAll
-    static void stop() {
-        servers.close();
-    }
+    @AutoClose
+    private static final Servers SERVERS = Servers.start();
 
     @Test
     void aTransactionIsWholeOrRefused() throws Exception {
-        try (var shop = new Shop("whole", servers)) {
-            Pod pod = shop.start().ready();
+        try (var shop = new Shop("whole", SERVERS)) {
+            Pod pod = shop.start("quarkus.datasource.loose.reactive.url=" + reactiveUrl("whole")).ready();
             assertThat(pod.get("/q/health/ready")).contains("default.lastScan", "stock.lastScan", "plain.lastScan");
 
             assertThat(pod.get("/order/a/entity,stock,keys,settings,router,tenant-plain")).isEqualTo("committed");
@@ -40,11 +30,12 @@ class ExtensionTest {
             for (String action : List.of("loose", "own", "earlier-loose", "earlier-own", "tenant-other", "jms")) {
                 assertThat(pod.get("/order/f/stock," + action)).as(action).contains(REFUSED);
             }
+            assertThat(pod.get("/order/f/stock,caught-loose")).contains("RollbackException", REFUSED);
             // The pool replaces its only connection.
             assertThat(pod.get("/order/g/stock,disconnect")).contains("RollbackException");
             assertThat(pod.get("/order/h/plain")).isEqualTo("committed");
 
-            assertThat(servers.mariadb().query("whole", "select attempt from attempts")).containsExactly("a");
+            assertThat(SERVERS.mariadb().query("whole", "select attempt from attempts")).containsExactly("a");
             assertThat(shop.committed())
                     .containsExactlyInAnyOrder(
                             "a",
@@ -60,20 +51,24 @@ class ExtensionTest {
 
             pod.process().stop("TERM");
             assertThat(pod.process().log()).doesNotContain("enable-recovery");
-            assertThat(pod.directory().toFile().list()).as("Narayana has no directory").containsExactly("log");
+            assertThat(pod.directory().toFile().list()).as("Narayana has no directory").containsExactly("pod0.log");
         }
     }
 
     @Test
     @Tag("long")
     void theStartCheckNamesAllThatWouldStayOutside() throws Exception {
-        try (var shop = new Shop("outside", servers)) {
-            String log = failure(shop.start("quarkus.triumvir.non-xa-datasources=", "shop.unguarded=true"));
+        try (var shop = new Shop("outside", SERVERS)) {
+            String log = failure(shop.start(
+                    "quarkus.triumvir.non-xa-datasources=",
+                    "shop.unguarded=true",
+                    "quarkus.datasource.plain.reactive.url=" + reactiveUrl("outside")));
             assertThat(log)
                     .contains(
                             "The data source local has no XA",
                             "The data source loose has no XA",
                             "PGSimpleDataSource of dev.triumvir.quarkus.app.Beans is not one of Quarkus's data sources",
+                            "The data source plain has a reactive client",
                             "is a JMS connection factory")
                     .doesNotContain("The data source unused", "The data source stock");
         }
@@ -82,11 +77,17 @@ class ExtensionTest {
     @Test
     @Tag("long")
     void wrongSettingsStopTheStart() throws Exception {
-        try (var shop = new Shop("wrong", servers)) {
+        try (var shop = new Shop("wrong", SERVERS)) {
             assertThat(failure(shop.start("quarkus.triumvir.replicas="))).contains("replicas is not set");
             assertThat(failure(shop.start("quarkus.transaction-manager.enable-recovery=true")))
                     .contains("Narayana has no log and no recovery");
+            assertThat(failure(shop.start("CoreEnvironmentBean.allowMultipleLastResources=true")))
+                    .contains("could commit half a transaction");
         }
+    }
+
+    private static String reactiveUrl(String shop) {
+        return "postgresql://" + SERVERS.postgres().address() + "/" + shop;
     }
 
     private static String failure(Pod pod) {

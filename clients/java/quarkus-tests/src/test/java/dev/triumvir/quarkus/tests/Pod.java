@@ -1,38 +1,36 @@
 package dev.triumvir.quarkus.tests;
 
-import dev.triumvir.junit.internal.Child;
-import dev.triumvir.servers.Programs;
+import dev.triumvir.servers.Instance;
 import java.io.IOException;
 import java.net.URI;
 import java.net.http.HttpClient;
 import java.net.http.HttpRequest;
 import java.net.http.HttpResponse;
-import java.nio.file.Files;
 import java.nio.file.Path;
-import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.regex.Pattern;
+import java.util.stream.Stream;
 
 /** An instance of the packaged application. */
-record Pod(Path directory, Child process) {
+final class Pod extends Instance {
     private static final Pattern LISTENS = Pattern.compile("Listening on: (http://127\\.0\\.0\\.1:\\d+)\\s");
     private static final HttpClient HTTP =
             HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build();
 
-    /** Does not wait until it is ready. */
-    static Pod start(Path directory, List<String> settings) throws IOException {
-        var command = new ArrayList<>(Programs.java());
-        settings.forEach(setting -> command.add("-D" + setting));
-        command.add("-jar");
-        command.add(Path.of("target/quarkus-app/quarkus-run.jar").toAbsolutePath().toString());
-        return new Pod(directory, Child.start(command, Files.createDirectories(directory).resolve("log")));
+    Pod(String name, Path parent, List<String> settings) throws IOException {
+        super(name, parent, arguments(settings));
+    }
+
+    private static List<String> arguments(List<String> settings) {
+        String jar = Path.of("target/quarkus-app/quarkus-run.jar").toAbsolutePath().toString();
+        return Stream.concat(settings.stream().map(setting -> "-D" + setting), Stream.of("-jar", jar)).toList();
     }
 
     /** Waits until its readiness check is up. */
     Pod ready() {
-        process.await("the start", () -> address().isPresent() && !get("/q/health/ready").contains("DOWN"));
+        process().await("the start", () -> address().isPresent() && !get("/q/health/ready").contains("DOWN"));
         return this;
     }
 
@@ -46,31 +44,6 @@ record Pod(Path directory, Child process) {
     }
 
     private Optional<String> address() {
-        return LISTENS.matcher(process.log()).results().map(found -> found.group(1)).findFirst();
-    }
-
-    /** Lets its stopped transactions proceed. */
-    void proceed() throws IOException {
-        Files.createFile(directory.resolve("proceed"));
-    }
-
-    /** Returns the attempts that were stopped, or told committed, rolled-back or unknown. */
-    List<String> attempts(String event) {
-        String prefix = "## " + event + " ";
-        String log = process.log();
-        return log.substring(0, log.lastIndexOf('\n') + 1)
-                .lines()
-                .filter(line -> line.startsWith(prefix))
-                .map(line -> line.substring(prefix.length()))
-                .toList();
-    }
-
-    /** Waits until each stopped attempt has been told an outcome. */
-    void awaitOutcomes() {
-        process.await("the outcomes", () -> {
-            var open = new ArrayList<>(attempts("stopped"));
-            List.of("committed", "rolled-back", "unknown").forEach(told -> open.removeAll(attempts(told)));
-            return open.isEmpty();
-        });
+        return LISTENS.matcher(process().log()).results().map(found -> found.group(1)).findFirst();
     }
 }

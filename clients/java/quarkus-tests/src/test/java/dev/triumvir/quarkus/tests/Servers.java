@@ -15,8 +15,9 @@ record Servers(LocalCluster cluster, Database postgres, Database mariadb) implem
         Executor threads = task -> new Thread(task).start();
         var postgres = CompletableFuture.supplyAsync(Postgres::start, threads);
         var mariadb = CompletableFuture.supplyAsync(MariaDb::start, threads);
-        return new Servers(
-                LocalCluster.builder().participant("keys", "kv").build().start(), postgres.join(), mariadb.join());
+        // A slow machine must not abort a transaction.
+        var cluster = LocalCluster.builder().flags("--vote-timeout", "60s", "--away-after", "60s");
+        return new Servers(cluster.participant("keys", "kv").build().start(), postgres.join(), mariadb.join());
     }
 
     List<Database> databases() {

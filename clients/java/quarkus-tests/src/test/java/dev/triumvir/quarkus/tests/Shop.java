@@ -1,19 +1,16 @@
 package dev.triumvir.quarkus.tests;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import dev.triumvir.junit.internal.Await;
 import dev.triumvir.servers.Database;
+import dev.triumvir.servers.Instance;
+import dev.triumvir.servers.Records;
 import java.io.IOException;
-import java.net.URI;
-import java.nio.file.Files;
 import java.nio.file.Path;
 import java.sql.SQLException;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.regex.MatchResult;
-import java.util.regex.Pattern;
 import java.util.stream.Stream;
 
 /** The tables and pods of one test, and their audit. The logs of the pods stay in target/pods. */
@@ -24,7 +21,6 @@ final class Shop implements AutoCloseable {
     static final List<String> DECIDED = List.of("decided", "committed-1", "committed-2");
 
     private static final int PREPARED_AT_ALL_STEPS = 1 + 2 + 2 + 1;
-    private static final Pattern OWES = Pattern.compile("\"owed\":\\s*[1-9]");
 
     private final String name;
     private final Servers servers;
@@ -35,7 +31,7 @@ final class Shop implements AutoCloseable {
     Shop(String name, Servers servers) throws Exception {
         this.name = name;
         this.servers = servers;
-        directory = Files.createTempDirectory(Files.createDirectories(Path.of("target/pods").toAbsolutePath()), name);
+        directory = Instance.createParent(name);
         for (Database database : servers.databases()) {
             database.create(name);
             database.execute(
@@ -53,14 +49,14 @@ final class Shop implements AutoCloseable {
                 "quarkus.triumvir.commit-timeout=1m",
                 "quarkus.triumvir.recovery.owed-interval=1s",
                 "quarkus.transaction-manager.default-transaction-timeout=10m",
-                "quarkus.datasource.jdbc.acquisition-timeout=1m",
-                "quarkus.datasource.stock.jdbc.acquisition-timeout=1m",
-                "quarkus.datasource.plain.jdbc.acquisition-timeout=1m",
                 "shop.user=" + name,
                 "shop.postgres=" + servers.postgres().url(name),
                 "shop.mariadb=" + servers.mariadb().url(name)));
+        for (String source : List.of("", "stock.", "plain.", "local.", "loose.")) {
+            settings.add("quarkus.datasource." + source + "jdbc.acquisition-timeout=1m");
+        }
         settings.addAll(List.of(more));
-        Pod pod = Pod.start(directory.resolve("pod" + pods.size()), settings);
+        Pod pod = new Pod("pod" + pods.size(), directory, settings);
         pods.add(pod);
         return pod;
     }
@@ -91,7 +87,7 @@ final class Shop implements AutoCloseable {
 
     /** Waits until nothing is prepared, and the cluster keeps no commit for a resource. */
     void awaitRecovery() {
-        Await.until("recovery; see " + directory, () -> prepared() == 0 && !OWES.matcher(outside()).find());
+        Await.until("recovery; see " + directory, () -> prepared() == 0 && Records.isNothingOwed(servers.cluster()));
     }
 
     /** Shuts the pods down, and checks that each attempt took effect everywhere or nowhere, as it was told. */
@@ -104,29 +100,12 @@ final class Shop implements AutoCloseable {
         assertThat(committed).doesNotHaveDuplicates();
         assertThat(servers.mariadb().query(name, "select attempt from attempts"))
                 .containsExactlyInAnyOrderElementsOf(committed);
-        assertThat(keys()).containsExactlyInAnyOrderElementsOf(committed);
+        assertThat(Records.keys(servers.cluster(), name + "/")).containsExactlyInAnyOrderElementsOf(committed);
         for (Pod pod : pods) {
-            assertThat(pod.attempts("committed")).as("told committed").allMatch(committed::contains);
+            assertThat(pod.misled(committed)).as("told the wrong outcome").isEmpty();
             assertThat(pod.attempts("observed")).containsExactlyInAnyOrderElementsOf(pod.attempts("committed"));
-            assertThat(pod.attempts("rolled-back")).as("told rolled back").noneMatch(committed::contains);
         }
-        assertThat(outside()).doesNotContain("\"how\"", "\"rollback\"");
-    }
-
-    private String outside() throws IOException {
-        URI uri = URI.create("http://" + servers.cluster().addresses().get(0) + "/v1/outside");
-        try (var body = uri.toURL().openStream()) {
-            return new String(body.readAllBytes(), UTF_8);
-        }
-    }
-
-    private List<String> keys() {
-        String all = servers.cluster().run("--timeout", "2m", "kv", "scan", "--at", "keys", "--prefix", name + "/");
-        return Pattern.compile("(?<=" + name + "/)\\S+")
-                .matcher(all)
-                .results()
-                .map(MatchResult::group)
-                .toList();
+        assertThat(Records.outside(servers.cluster())).doesNotContain("\"how\"", "\"rollback\"");
     }
 
     @Override

@@ -9,6 +9,7 @@ import io.quarkus.agroal.deployment.AggregatedDataSourceBuildTimeConfigBuildItem
 import io.quarkus.agroal.runtime.TransactionIntegration;
 import io.quarkus.arc.deployment.AdditionalBeanBuildItem;
 import io.quarkus.arc.deployment.SyntheticBeanBuildItem;
+import io.quarkus.bootstrap.classloading.QuarkusClassLoader;
 import io.quarkus.deployment.Capabilities;
 import io.quarkus.deployment.Capability;
 import io.quarkus.deployment.annotations.BuildProducer;
@@ -74,6 +75,9 @@ public final class TriumvirProcessor {
         var beans = AdditionalBeanBuildItem.builder().addBeanClass(StartCheck.class);
         if (capabilities.isPresent(Capability.HIBERNATE_ORM)) {
             beans.addBeanClass(INTERNAL + "HibernateRules").addBeanClass(INTERNAL + "GuardedTenants");
+        }
+        if (QuarkusClassLoader.isClassPresentAtRuntime("io.quarkus.reactive.datasource.ReactiveDataSource")) {
+            beans.addBeanClass(INTERNAL + "ReactiveRules");
         }
         return beans.build();
     }

@@ -1,7 +1,7 @@
 package dev.triumvir.quarkus.internal;
 
+import dev.triumvir.xa.internal.support.Proxies;
 import java.lang.reflect.InvocationHandler;
-import java.lang.reflect.InvocationTargetException;
 import java.lang.reflect.Method;
 import java.lang.reflect.Proxy;
 import java.sql.Connection;
@@ -51,13 +51,13 @@ public final class Guard implements InvocationHandler {
         if (isSource ? returnsWorker : !HARMLESS.contains(method.getName())) {
             refuseInTransaction(method);
         }
-        Object result = forward(method, arguments);
+        Object result = Proxies.forward(target, method, arguments);
         return returnsWorker && result != null ? new Guard(name, result, false).proxy(type) : result;
     }
 
     /** A source may route to XA data sources, whose connections participate. */
     private Object connect(Method method, Object[] arguments) throws Throwable {
-        Connection connection = (Connection) forward(method, arguments);
+        Connection connection = (Connection) Proxies.forward(target, method, arguments);
         if (Participation.isWrapped(connection)) {
             return connection;
         }
@@ -78,14 +78,6 @@ public final class Guard implements InvocationHandler {
                 throw e;
             }
             throw new IllegalStateException(e.getMessage(), e);
-        }
-    }
-
-    private Object forward(Method method, Object[] arguments) throws Throwable {
-        try {
-            return method.invoke(target, arguments);
-        } catch (InvocationTargetException e) {
-            throw e.getCause();
         }
     }
 }

@@ -1,25 +1,25 @@
 package dev.triumvir.quarkus.internal;
 
-import com.arjuna.ats.arjuna.common.CoordinatorEnvironmentBean;
 import com.arjuna.ats.arjuna.common.CoreEnvironmentBean;
-import com.arjuna.ats.arjuna.common.ObjectStoreEnvironmentBean;
-import com.arjuna.ats.internal.arjuna.objectstore.VolatileStore;
-import com.arjuna.ats.internal.arjuna.utils.UuidProcessId;
+import com.arjuna.ats.internal.jta.transaction.arjunacore.TransactionSynchronizationRegistryImple;
 import com.arjuna.common.internal.util.propertyservice.BeanPopulator;
+import dev.triumvir.xa.internal.narayana.Logless;
 import io.quarkus.narayana.jta.runtime.ObjectStoreType;
 import io.quarkus.narayana.jta.runtime.TransactionManagerConfiguration;
 import io.quarkus.runtime.configuration.ConfigurationException;
 import jakarta.transaction.RollbackException;
 import jakarta.transaction.Status;
+import jakarta.transaction.Synchronization;
 import jakarta.transaction.SystemException;
-import jakarta.transaction.Transaction;
 import jakarta.transaction.TransactionManager;
+import jakarta.transaction.TransactionSynchronizationRegistry;
 import java.sql.SQLException;
-import java.util.List;
 import javax.transaction.xa.XAResource;
 
-/** Quarkus's Narayana as the JTA interface: without log, recovery, directory or port. Its Xids reach no resource. */
+/** Makes Quarkus's Narayana a {@link Logless} one, and keeps work without XA out of its transactions. */
 final class Narayana {
+    private static final TransactionSynchronizationRegistry REGISTRY = new TransactionSynchronizationRegistryImple();
+
     private Narayana() {}
 
     static void configure(TransactionManagerConfiguration config) {
@@ -29,49 +29,42 @@ final class Narayana {
                     + " does not touch them. Then remove quarkus.transaction-manager.enable-recovery and"
                     + " quarkus.transaction-manager.object-store.*.");
         }
-        BeanPopulator.getDefaultInstance(CoreEnvironmentBean.class)
-                .setProcessImplementationClassName(UuidProcessId.class.getName());
-        CoordinatorEnvironmentBean coordinator = BeanPopulator.getDefaultInstance(CoordinatorEnvironmentBean.class);
-        // These overrule a jbossts-properties.xml from the time before a migration.
-        coordinator.setCommitOnePhase(true);
-        coordinator.setAsyncCommit(false);
-
-        String memory = VolatileStore.class.getName();
-        BeanPopulator.getDefaultInstance(ObjectStoreEnvironmentBean.class).setObjectStoreType(memory);
-        for (String store : List.of("stateStore", "communicationStore")) {
-            BeanPopulator.getNamedInstance(ObjectStoreEnvironmentBean.class, store).setObjectStoreType(memory);
+        if (BeanPopulator.getDefaultInstance(CoreEnvironmentBean.class).isAllowMultipleLastResources()) {
+            throw new ConfigurationException("Two data sources without XA could commit half a transaction. Remove"
+                    + " quarkus.transaction-manager.unsafe-multiple-last-resources, and give them XA.");
         }
+        Logless.configure();
     }
 
-    /** Enlists a resource in the transaction of this thread. Returns false if there is none. */
     static boolean enlist(XAResource resource) throws RollbackException, SystemException {
-        Transaction transaction = manager().getTransaction();
-        if (transaction == null) {
-            return false;
-        }
-        if (!transaction.enlistResource(resource)) {
-            throw new RollbackException("The transaction has refused the part, and will roll back");
-        }
-        return true;
+        return Logless.enlist(manager(), resource);
     }
 
-    /** Throws if the thread has a transaction that is not committed. That rolls back, also if the error is caught. */
+    /** Throws if the thread has a transaction that is not committed. Its commit fails, also if the error is caught. */
     static void refuseInTransaction(String resource) throws SQLException {
-        try {
-            int status = manager().getStatus();
-            if (status == Status.STATUS_NO_TRANSACTION || status == Status.STATUS_COMMITTED) {
-                return;
-            }
-            if (status == Status.STATUS_ACTIVE) {
-                manager().setRollbackOnly();
-            }
-        } catch (SystemException e) {
-            throw new SQLException("cannot tell whether the thread has a transaction", e);
+        int status = REGISTRY.getTransactionStatus();
+        if (status == Status.STATUS_NO_TRANSACTION || status == Status.STATUS_COMMITTED) {
+            return;
         }
-        throw new SQLException(
+        var refusal = new SQLException(
                 resource + " cannot participate in the transaction, which therefore rolls back. Work that a rollback"
                         + " need not undo belongs in @Transactional(NOT_SUPPORTED). All other work needs XA.",
                 "25000");
+        if (status == Status.STATUS_ACTIVE) {
+            REGISTRY.registerInterposedSynchronization(new Veto(refusal));
+        }
+        throw refusal;
+    }
+
+    /** Fails the commit. With a mere mark for rollback, a {@code @Transactional} method would return as usual. */
+    private record Veto(SQLException refusal) implements Synchronization {
+        @Override
+        public void beforeCompletion() {
+            throw new IllegalStateException(refusal);
+        }
+
+        @Override
+        public void afterCompletion(int status) {}
     }
 
     private static TransactionManager manager() {
