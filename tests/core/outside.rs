@@ -18,7 +18,16 @@ impl Application {
         Ok(Self(format!("http://{address}/v1")))
     }
 
-    /// Retries while there is no leader, or no answer. Returns the status and the body.
+    /// Returns the status and the body.
+    async fn ask(&self, method: Method, path: &str, body: &Value) -> anyhow::Result<(u16, Value)> {
+        let request = reqwest::Client::new().request(method, format!("{}/{path}", self.0));
+        let request = request.header("content-type", "application/json");
+        let answer = request.body(body.to_string()).send().await?;
+        let status = answer.status().as_u16();
+        Ok((status, serde_json::from_str(&answer.text().await?)?))
+    }
+
+    /// The same, but it retries while there is no leader, or no answer.
     pub(crate) async fn call(
         &self,
         method: Method,
@@ -26,17 +35,10 @@ impl Application {
         body: Value,
     ) -> anyhow::Result<(u16, Value)> {
         let probe = async || {
-            let request =
-                reqwest::Client::new().request(method.clone(), format!("{}/{path}", self.0));
-            let request = request.header("content-type", "application/json");
-            let Ok(answer) = request.body(body.to_string()).send().await else {
-                return Ok(Err(Value::Null));
-            };
-            let status = answer.status().as_u16();
-            let answer: Value = serde_json::from_str(&answer.text().await?)?;
-            Ok(match status {
-                503 | 504 => Err(answer),
-                _ => Ok((status, answer)),
+            Ok(match self.ask(method.clone(), path, &body).await {
+                Err(error) => Err(json!(error.to_string())),
+                Ok((503 | 504, answer)) => Err(answer),
+                Ok(answer) => Ok(answer),
             })
         };
         wait(path, probe).await
@@ -180,6 +182,42 @@ async fn participants_decide_also_under_the_next_leader() -> anyhow::Result<()> 
     wait("the record of the refusal", probe).await?;
     // What is refused does not count against the limit.
     app.commit_at(&["db@1"]).await.map(drop)
+}
+
+/// Proves: the last replica invites no application to prepare more work, whether it has led or not. It gives no id, and
+/// answers no recovery. With a majority, it does both again.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_work_is_invited_without_a_majority() -> anyhow::Result<()> {
+    let setup = Setup::clear_text().replicas_with(&["--call-timeout", "2s"]);
+    let mut system = System::start_with(setup).await?;
+    let calls = [
+        (Method::POST, "transactions", json!({})),
+        (Method::POST, "outside/db@1/resolve", json!({"ids": []})),
+        (Method::GET, "outside/db@1/owed", Value::Null),
+    ];
+    for has_led in [true, false] {
+        let (leader, mut others) = system.roles().await?;
+        let last = match has_led {
+            true => leader,
+            false => std::mem::replace(&mut others[0], leader),
+        };
+        let app = Application::at(&system, &last)?;
+        system.cluster.kill_all(&others).await?;
+        for (method, path, body) in &calls {
+            wait("a refusal", async || {
+                let (_, answer) = app.ask(method.clone(), path, body).await?;
+                let is_refused = answer["retry"] == "same-request";
+                Ok(is_refused.then_some(()).ok_or(answer))
+            })
+            .await?;
+        }
+        system.restart_missing().await?;
+        for (method, path, body) in calls.clone() {
+            let (status, answer) = app.call(method, path, body).await?;
+            ensure!(status == 200, "{path}: {answer}");
+        }
+    }
+    Ok(())
 }
 
 /// Proves: bad requests are refused by name. A resource that owes too much stops only its own transactions, until an

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 use triumvir_replication::{ReplicatedLog, Status};
 use triumvir_storage::Writer;
+use triumvir_wire::{Code, Failure};
 
 use crate::members::bootstrap;
 use crate::observe::metrics;
@@ -22,6 +23,8 @@ const CHECK_EVERY: Duration = Duration::from_millis(500);
 const CHECK_AGAIN: Duration = Duration::from_millis(100);
 /// How long a write, an entry or an answer may take before it is a problem.
 const PATIENCE: Duration = Duration::from_secs(3);
+/// How long a call waits for the end of an outage. The judgement lags behind an election.
+const OUTAGE_WAIT: Duration = Duration::from_secs(1);
 /// For how long a refused participant is a problem. One that runs tries again sooner.
 const FOREIGN_FOR: Duration = Duration::from_secs(45);
 /// The maximum number of committed log entries that a ready replica has not applied yet.
@@ -37,6 +40,19 @@ pub(crate) fn unready(shared: &Shared) -> Option<String> {
     let own = |problem| health.problems.get(&(shared.config.replica, problem));
     let why = health.no_leader.as_ref().or(own(Problem::Disk));
     why.or(own(Problem::CatchingUp)).cloned()
+}
+
+/// Fails in an outage, which is a time without a leader that is too long for an election. It guards the calls that need no
+/// majority, but whose answer lets an application prepare more work. That work would keep its locks until the outage ends.
+pub(crate) async fn refuse_in_outage(shared: &Shared) -> Result<(), Failure> {
+    let is_over =
+        |health: &Health| health.no_leader.is_none() || health.had_leader.elapsed() <= PATIENCE;
+    let mut health = shared.health.subscribe();
+    if timeout(OUTAGE_WAIT, health.wait_for(is_over)).await.is_ok() {
+        return Ok(());
+    }
+    let why = health.borrow().no_leader.clone();
+    why.map_or(Ok(()), |why| Err(Failure::new(Code::NoLeader, why)))
 }
 
 /// Judges again and again, and publishes the result. Returns when the owner has ended.
@@ -113,8 +129,13 @@ impl Judge {
         }
         problems.extend(self.behind(&status));
         problems.extend(self.wrong_clocks());
+        let had_leader = match no_leader {
+            None => Instant::now(),
+            Some(_) => self.shared.health.borrow().had_leader,
+        };
         let health = Health {
             no_leader,
+            had_leader,
             problems,
         };
         self.publish(health, &status);

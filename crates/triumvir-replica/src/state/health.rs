@@ -1,6 +1,7 @@
 //! What is wrong with which replica. `observe::health` judges it.
 
 use std::collections::BTreeMap;
+use std::time::Instant;
 
 use triumvir_wire::v1;
 
@@ -49,6 +50,8 @@ impl Problem {
 pub(crate) struct Health {
     /// Why this replica cannot get a decision stored by a majority.
     pub(crate) no_leader: Option<String>,
+    /// When it last could, or when it started.
+    pub(crate) had_leader: Instant,
     pub(crate) problems: Problems,
 }
 
@@ -60,6 +63,7 @@ impl Default for Health {
         let why = "replication has not started: waiting for the other members";
         Self {
             no_leader: Some(why.to_owned()),
+            had_leader: Instant::now(),
             problems: Problems::new(),
         }
     }

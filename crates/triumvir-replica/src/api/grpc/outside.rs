@@ -17,6 +17,7 @@ use triumvir_wire::{Code, Failure, ids, limits, v1};
 
 use super::TransactionsService;
 use super::forward::{Call, Leader};
+use crate::observe::health::refuse_in_outage;
 use crate::state::input::Input;
 use crate::state::outside::OutsideCall;
 
@@ -134,6 +135,9 @@ impl TransactionsService {
             })
         };
         let local = || async move {
+            if let Err(failure) = refuse_in_outage(&self.shared).await {
+                return Some(Err(failure));
+            }
             let mut verdicts = ask(request.scan.clone()).await?;
             if request.decide && verdicts.contains(&Verdict::NoRecord) {
                 let all = txns.iter().zip(&verdicts);
@@ -179,6 +183,9 @@ impl TransactionsService {
         };
         let request = &request;
         let local = || async move {
+            if let Err(failure) = refuse_in_outage(&self.shared).await {
+                return Some(Err(failure));
+            }
             let ask = |reply| OutsideCall::Owed {
                 name: name.clone(),
                 after,

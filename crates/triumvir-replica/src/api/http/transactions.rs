@@ -22,6 +22,7 @@ use super::problem::Problem;
 use super::requests;
 use crate::api::grpc::{Call, TransactionsService};
 use crate::named_ids;
+use crate::observe::health::refuse_in_outage;
 use crate::state::handle::Shared;
 use crate::state::input::{Input, Stores};
 use crate::state::view::{Directory, View};
@@ -98,7 +99,10 @@ pub(super) async fn begin(
     }
     let txn = match &asked.id {
         Some(id) => requests::txn("id", id)?,
-        None => named_ids::with_names(api.shared.clock.new_txn(), &asked.participants),
+        None => {
+            refuse_in_outage(&api.shared).await?;
+            named_ids::with_names(api.shared.clock.new_txn(), &asked.participants)
+        }
     };
     let directory = api.directory(&asked.participants).await;
     let stores = api.stores(&asked.participants).await;
