@@ -19,6 +19,8 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.mariadb.jdbc.MariaDbDataSource;
 import org.postgresql.PGConnection;
+import org.postgresql.PGResultSetMetaData;
+import org.postgresql.PGStatement;
 import org.postgresql.core.BaseConnection;
 import org.postgresql.jdbc.PgConnection;
 
@@ -134,18 +136,86 @@ class GuardTest extends Scenario {
         assertThat(orders().items()).isEmpty();
     }
 
-    @Test
-    void aConnectionThatWasUnwrappedEarlierIsGuarded() throws Exception {
+    /** Without the tap, the server's guard fails the transaction, but cannot keep later work from committing. */
+    @KeptAndBroken(in = "PostgresTap", replace = "\"queryExecutor\"", with = "\"renamed\"")
+    void theDriversOwnConnectionCommitsNothing(boolean kept) throws Exception {
         Session orders = connect(start(owner()), orders());
-        Connection kept = reach(orders.sql(), "class");
 
-        Told told = transact(() -> {
+        Told first = transact(() -> {
+            orders.put("before");
+            Connection own = reach(orders.sql(), "class");
+            var unused = catchThrowable(own::rollback);
+            run(own, orders().insert("after a rollback"));
+            unused = catchThrowable(own::commit);
+        });
+        Connection own = reach(orders.sql(), "class");
+        Told second = transact(() -> {
             orders.put("a");
-            assertThatThrownBy(() -> run(kept, "commit")).hasMessageContaining("inside a distributed transaction");
+            assertThatThrownBy(() -> run(own, "commit")).hasMessageContaining("inside a distributed transaction");
         });
 
-        assertThat(told.outcome()).isEqualTo(ROLLED_BACK);
-        assertThat(orders().items()).isEmpty();
+        assertThat(List.of(first.outcome(), second.outcome())).containsOnly(ROLLED_BACK);
+        assertThat(orders().items()).isEqualTo(kept ? List.of() : List.of("after a rollback"));
+    }
+
+    @Test
+    void aConnectionThatWasUnwrappedEarlierIsGuardedFromTheStart() throws Exception {
+        Session orders = connect(start(owner()), orders());
+        Connection kept = reach(orders.sql(), "class");
+        var early = kept.prepareStatement("commit");
+        var copy = orders.sql().unwrap(PGConnection.class).getCopyAPI();
+        List<Work> ends = List.of(
+                kept::commit,
+                kept::rollback,
+                early::execute,
+                () -> kept.setAutoCommit(true),
+                () -> copy.copyIn("commit"),
+                () -> {
+                    Statement batch = kept.createStatement();
+                    batch.addBatch("select 1");
+                    batch.addBatch("commit");
+                    batch.executeBatch();
+                });
+
+        for (Work end : ends) {
+            Told told = transact(() -> {
+                orders.enlist();
+                run(kept, orders().insert("before"));
+                assertThatThrownBy(end::run).hasMessageContaining("inside a distributed transaction");
+                orders.put("after");
+            });
+            assertThat(told.outcome()).isEqualTo(ROLLED_BACK);
+        }
+        Told told = transact(() -> {
+            orders.enlist();
+            run(kept, "set transaction isolation level serializable");
+            run(kept, orders().insert("in a branch"));
+        });
+        kept.setAutoCommit(false);
+        run(kept, orders().insert("outside"));
+        kept.commit();
+
+        assertThat(told.outcome()).isEqualTo(COMMITTED);
+        assertThat(orders().items()).containsExactly("in a branch", "outside");
+    }
+
+    @Test
+    void objectsCanBeCastToTheDriversTypes() throws Exception {
+        Triumvir triumvir = start(owner());
+        Connection postgres = connect(triumvir, orders()).sql();
+        Connection mariaDb = connect(triumvir, mariaDb()).sql();
+
+        assertThat(postgres).isInstanceOf(PGConnection.class);
+        assertThat(postgres.getMetaData().getConnection()).isInstanceOf(BaseConnection.class);
+        assertThat(postgres.prepareCall("select 1")).isInstanceOf(PGStatement.class);
+        var prepared = postgres.prepareStatement("select 1");
+        ((PGStatement) prepared).setPrepareThreshold(1);
+        assertThat(prepared.getConnection()).isSameAs(postgres).isInstanceOf(PGConnection.class);
+        assertThat(prepared.executeQuery().getMetaData()).isInstanceOf(PGResultSetMetaData.class);
+
+        assertThat(mariaDb.prepareStatement("select 1")).isInstanceOf(org.mariadb.jdbc.BasePreparedStatement.class);
+        assertThat(row(mariaDb, "select 1")).isInstanceOf(org.mariadb.jdbc.client.result.Result.class);
+        assertThat(mariaDb.getMetaData().getConnection()).isInstanceOf(org.mariadb.jdbc.Connection.class);
     }
 
     @ParameterizedTest
@@ -202,7 +272,8 @@ class GuardTest extends Scenario {
         Told told = transact(() -> {
             stock.put("before");
             server.execute("stock", "kill " + row(stock.sql(), "select connection_id()").getLong(1));
-            assertThatThrownBy(() -> stock.put("lost")).isInstanceOf(SQLException.class);
+            assertThatThrownBy(stock.sql().prepareStatement(mariaDb().insert("lost"))::execute)
+                    .isInstanceOf(SQLException.class);
             var unused = catchThrowable(() -> stock.put("retried"));
         });
 

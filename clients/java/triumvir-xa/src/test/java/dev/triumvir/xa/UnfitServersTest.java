@@ -5,7 +5,6 @@ import static dev.triumvir.xa.Outcome.ROLLED_BACK;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import dev.triumvir.servers.Database;
-import dev.triumvir.servers.H2;
 import dev.triumvir.servers.MariaDb;
 import dev.triumvir.servers.MySql;
 import dev.triumvir.servers.Postgres;
@@ -75,12 +74,6 @@ class UnfitServersTest extends Scenario {
                 "set global xa_detach_on_prepare = off",
                 "set global xa_detach_on_prepare = on",
                 "xa_detach_on_prepare is OFF");
-    }
-
-    @Test
-    @Tag("long")
-    void h2MustWriteAtOnce() throws Exception {
-        check(H2.start(), "set write_delay 500", "set write_delay 0", "WRITE_DELAY is 500");
     }
 
     @ParameterizedTest

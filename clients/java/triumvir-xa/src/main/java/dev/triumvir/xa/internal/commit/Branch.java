@@ -65,6 +65,7 @@ final class Branch {
 
     void end() throws XAException {
         isEnded = true;
+        member.link.ending();
         driver.end(id, XAResource.TMSUCCESS);
     }
 
@@ -130,6 +131,7 @@ final class Branch {
 
     void rollback() {
         if (!isEnded) {
+            member.link.ending();
             Log.quietly(() -> driver.end(id, XAResource.TMFAIL));
         }
         try {

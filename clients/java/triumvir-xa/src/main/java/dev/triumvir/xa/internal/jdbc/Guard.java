@@ -8,13 +8,46 @@ import java.sql.SQLException;
  * ROLLBACK in a branch by themselves, as XA demands.
  */
 class Guard {
-    /** Whether the server would obey a COMMIT or ROLLBACK. Then even {@code unwrap} returns a proxy where it can. */
+    /** Follows the name of what is refused. */
+    static final String REFUSAL = " inside a distributed transaction: only the transaction manager ends it";
+    /** Joins the texts of a batch, also after a comment. */
+    static final String SEPARATOR = "\n;";
+
+    /** Calls to the driver. */
+    interface Step {
+        void run() throws SQLException;
+    }
+
+    private final boolean mayReconnect;
+    /** Why the current branch must not commit, or null. */
+    private volatile SQLException failure;
+
+    Guard(boolean mayReconnect) {
+        this.mayReconnect = mayReconnect;
+    }
+
+    /** Whether the server would obey a COMMIT or ROLLBACK. Then everything is a proxy that can be one. */
     boolean isNeeded() {
         return false;
     }
 
+    /** Whether the driver may replace a lost connection. Then statements are proxies, for {@link #losesBranch}. */
+    final boolean mayReconnect() {
+        return mayReconnect;
+    }
+
     /** Whether this SQL would end the branch behind the driver's back. */
     boolean endsBranch(String sql) {
+        return false;
+    }
+
+    /** What {@link #endsBranch} finds, for the error. */
+    String endings() {
+        return "COMMIT or ROLLBACK";
+    }
+
+    /** Whether {@code setTransactionIsolation} would end the branch. */
+    boolean endsAtIsolation() {
         return false;
     }
 
@@ -25,7 +58,9 @@ class Guard {
         return state.startsWith("08") || state.equals("25S03");
     }
 
-    void started(BranchId branch) {}
+    void started(BranchId branch) {
+        failure = null;
+    }
 
     /** Before a statement of the branch. */
     void before(String sql) throws SQLException {}
@@ -33,11 +68,39 @@ class Guard {
     /** After a statement of the branch has succeeded. */
     void after(String sql) throws SQLException {}
 
+    /** Before a call whose result may be {@link #exposed}. */
+    void mayExpose(boolean isInBranch) {}
+
     /** The application gets an object of the driver, through which it can reach the server unseen. */
     void exposed(Object object, boolean isInBranch) {}
 
     /** Before the prepare, or the commit in one phase. It throws if the branch has lost work. */
-    void finish() throws SQLException {}
+    void finish() throws SQLException {
+        if (failure != null) {
+            throw failure;
+        }
+    }
+
+    /** From now on, the statements are those of the driver's XA calls. */
+    void ending() {}
 
     void released() throws SQLException {}
+
+    /** The branch does not commit, also if the application catches this error. */
+    final SQLException fail(SQLException error) {
+        failure = error;
+        return error;
+    }
+
+    final void orFail(Step step) {
+        try {
+            step.run();
+        } catch (SQLException e) {
+            failure = e;
+        }
+    }
+
+    static SQLException ended() {
+        return new SQLException("a COMMIT or ROLLBACK inside a distributed transaction has ended its branch", "2D000");
+    }
 }

@@ -17,8 +17,8 @@ import java.util.List;
 import java.util.concurrent.Future;
 
 /**
- * The connection that the application works with. Its statements, result sets and metadata are proxies, too, so that
- * every way to the server passes the {@link Guard}.
+ * The connection that the application works with. Its statements, result sets and metadata are proxies, too, as far as
+ * the {@link Guard} must see their calls. Each proxy has the public interfaces of the driver's object.
  */
 final class Handle {
     final Connection connection;
@@ -42,7 +42,7 @@ final class Handle {
             }
             return isReturned ? whenClosed(method) : watched.invoke(self, method, arguments);
         };
-        connection = (Connection) Proxies.of(member.toString(), handler, Connection.class);
+        connection = (Connection) Proxies.like(link.handle, member, handler);
     }
 
     private void giveBack() throws SQLException {
@@ -63,10 +63,13 @@ final class Handle {
 
     /** The transaction rolls back, also if the application catches this error. */
     private SQLException refuse(Transaction transaction, String what) {
-        String mistake =
-                what + " on " + member + " inside a distributed transaction: only the transaction manager ends it";
+        String mistake = what + " on " + member + Guard.REFUSAL;
         transaction.doom(mistake);
         return new SQLException(mistake, "2D000");
+    }
+
+    private static boolean isDriversOwn(Method method) {
+        return !method.getDeclaringClass().getPackageName().equals("java.sql");
     }
 
     /** Stands before one object of the driver. */
@@ -102,10 +105,14 @@ final class Handle {
             String text = arguments != null && arguments[0] instanceof String sql ? sql : null;
             List<String> texts = texts(name, text, arguments);
             Transaction transaction = member.transaction();
+            boolean isValue = method.getReturnType().isPrimitive() || method.getReturnType() == String.class;
+            if (!isValue && isDriversOwn(method)) {
+                guard.mayExpose(transaction != null);
+            }
             Object result = transaction == null
                     ? outsideBranch(method, arguments)
                     : inBranch(transaction, texts, method, arguments);
-            return result == null || result instanceof String || method.getReturnType().isPrimitive()
+            return isValue || result == null || result instanceof String
                     ? result
                     : present(result, self, method, arguments);
         }
@@ -129,7 +136,7 @@ final class Handle {
         /** A pool changes settings just before and after a branch, where the transaction's timer does not reach. */
         private Object outsideBranch(Method method, Object[] arguments) throws Throwable {
             String name = method.getName();
-            if (name.startsWith("exec") || name.equals("unwrap")) {
+            if (name.startsWith("exec") || name.startsWith("prepare") || name.equals("unwrap")) {
                 mayHaveLocalWork = true;
             }
             boolean isSetting = switch (name) {
@@ -155,25 +162,26 @@ final class Handle {
             if (target instanceof Connection
                     && (name.equals("commit")
                             || (name.equals("rollback") && arguments == null)
-                            || (name.equals("setAutoCommit") && (Boolean) arguments[0]))) {
+                            || (name.equals("setAutoCommit") && (Boolean) arguments[0])
+                            || (name.equals("setTransactionIsolation") && guard.endsAtIsolation()))) {
                 throw refuse(transaction, name + "()");
             }
             for (String sql : texts) {
                 if (guard.endsBranch(sql)) {
-                    throw refuse(transaction, "COMMIT or ROLLBACK");
+                    throw refuse(transaction, guard.endings());
                 }
             }
+            if (texts.isEmpty()) {
+                return Proxies.forward(target, method, arguments);
+            }
+            String sql = texts.size() == 1 ? texts.get(0) : String.join(Guard.SEPARATOR, texts);
             try {
-                if (!texts.isEmpty()) {
-                    guard.before(String.join("\n;", texts));
-                }
+                guard.before(sql);
                 Object result = Proxies.forward(target, method, arguments);
-                if (!texts.isEmpty()) {
-                    guard.after(String.join("\n;", texts));
-                }
+                guard.after(sql);
                 return result;
             } catch (SQLException e) {
-                if (!texts.isEmpty() && guard.losesBranch(e)) {
+                if (guard.losesBranch(e)) {
                     transaction.doom(member + " has lost its branch: " + Log.describe(e));
                     member.destroy();
                 }
@@ -184,14 +192,17 @@ final class Handle {
         /** What the application gets in place of a result. */
         private Object present(Object result, Object self, Method method, Object[] arguments) {
             String name = method.getName();
-            if (name.equals("getConnection")) {
+            // The metadata of pgJDBC has a connection with more interfaces.
+            if (name.equals("getConnection") && Proxies.hasInterfaces(connection, result)) {
                 return connection;
             }
             if (name.equals("getStatement") && parent instanceof Statement) {
                 return parent;
             }
             boolean isUnwrap = name.equals("unwrap");
-            if (isUnwrap && !guard.isNeeded()) {
+            // The application may cast the others to the driver's classes.
+            boolean isWatched = name.equals("createStatement") || (name.startsWith("prepare") && guard.mayReconnect());
+            if (!guard.isNeeded() && !isWatched) {
                 return result;
             }
             Class<?> wanted = arguments != null && arguments[arguments.length - 1] instanceof Class<?> type
@@ -205,9 +216,7 @@ final class Handle {
                 String sql = name.startsWith("prepare") ? (String) arguments[0] : isUnwrap ? prepared : null;
                 return Proxies.like(result, new Watched(result, isUnwrap ? parent : self, sql));
             }
-            if (leadsToServer
-                    || result instanceof Array
-                    || !method.getDeclaringClass().getPackageName().equals("java.sql")) {
+            if (leadsToServer || result instanceof Array || isDriversOwn(method)) {
                 guard.exposed(result, member.transaction() != null);
             }
             return result;

@@ -13,6 +13,7 @@ import java.sql.Statement;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
+import java.util.regex.Pattern;
 import javax.sql.XAConnection;
 
 /**
@@ -25,6 +26,9 @@ final class MariaDbLink extends SqlLink {
     /** Both times are those of the statement's start, so the difference is the same until the server restarts. */
     private static final String IDENTIFY = "select connection_id(), unix_timestamp() - cast(variable_value as signed)"
             + " from information_schema.global_status where variable_name = 'UPTIME'";
+
+    private static final Pattern ONE_HOST = Pattern.compile("(?s)jdbc:(?:mariadb|mysql)://[^,?]*(?:\\?.*)?");
+    private static final Pattern RECONNECT = Pattern.compile("(?i)autoReconnect\\w*=(?:true|yes)");
 
     private static final int NUMBER_DIGITS = 7;
     private static final int START_DIGITS = 5;
@@ -69,6 +73,19 @@ final class MariaDbLink extends SqlLink {
     @Override
     public String id() {
         return id;
+    }
+
+    @Override
+    Guard newGuard() throws SQLException {
+        Call properties = driverMethod("com.mysql.cj.jdbc.JdbcConnection", "getProperties");
+        boolean mayReconnect = !ONE_HOST.matcher(String.valueOf(handle.getMetaData().getURL())).matches();
+        try {
+            return new Guard(mayReconnect
+                    || (properties != null
+                            && RECONNECT.matcher(String.valueOf(properties.run())).find()));
+        } catch (ReflectiveOperationException e) {
+            return new Guard(true);
+        }
     }
 
     /** Both drivers reconnect by themselves if the URL has several hosts. */

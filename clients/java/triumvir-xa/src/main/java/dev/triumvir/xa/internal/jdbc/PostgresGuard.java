@@ -10,14 +10,16 @@ import java.util.List;
 import java.util.regex.Pattern;
 
 /**
- * PostgreSQL obeys a COMMIT or ROLLBACK in a branch. While every statement passes the wrapper, that refuses them, at no
- * cost. As soon as one may not, the server guards the branch with a cursor: a COMMIT evaluates it and fails, and after
- * a ROLLBACK it cannot be closed.
+ * PostgreSQL obeys a COMMIT or ROLLBACK in a branch. So the proxies refuse them, at no cost. Before the application gets
+ * an object of the driver, a {@link PostgresTap} begins to do the same inside the driver.
+ *
+ * <p>If a text is doubtful, or the tap is not possible, the server guards the branch with a cursor: a COMMIT evaluates
+ * it and fails, and after a ROLLBACK it cannot be closed.
  *
  * <p>The cursor takes the transaction's snapshot. So it waits for the first statement that takes one anyway, and SET
  * TRANSACTION and LOCK TABLE can come before it.
  */
-final class PostgresGuard extends Guard {
+final class PostgresGuard extends Guard implements PostgresTap.Watcher {
     private static final String CONNECTION = "org.postgresql.core.BaseConnection";
     private static final String DECLARE = "DECLARE %s CURSOR WITH HOLD FOR"
             + " SELECT ('COMMIT inside a distributed transaction, backend ' || pg_catalog.pg_backend_pid())::int";
@@ -34,8 +36,13 @@ final class PostgresGuard extends Guard {
     private final SqlLink.Call state;
 
     private final SqlLink.Call hasStandardStrings;
-    /** Whether the application may have kept the driver's own connection, from whenever. */
+    /** Whether the application may have kept the driver's own connection, which has no tap. */
     private volatile boolean isKept;
+
+    private volatile boolean isTapTried;
+    private volatile boolean isTapped;
+    /** Whether the SQL that the tap sees is the application's, in a branch. */
+    private volatile boolean isWatching;
 
     private volatile Progress branch = new Progress(null);
 
@@ -48,8 +55,6 @@ final class PostgresGuard extends Guard {
         boolean wasAutoCommit;
         /** The result of {@link #BEGAN}. Null until the cursor is declared. */
         String began;
-        /** Why the cursor is missing although it is needed. */
-        SQLException failure;
 
         Progress(BranchId id) {
             this.id = id;
@@ -61,6 +66,7 @@ final class PostgresGuard extends Guard {
     }
 
     PostgresGuard(SqlLink link) throws SQLException {
+        super(false);
         driver = link.handle.unwrap(Connection.class);
         state = link.driverMethod(CONNECTION, "getTransactionState");
         hasStandardStrings = link.driverMethod(CONNECTION, "getStandardConformingStrings");
@@ -74,7 +80,12 @@ final class PostgresGuard extends Guard {
 
     @Override
     boolean endsBranch(String sql) {
-        return statements(sql).stream().anyMatch(SqlText::isEnd);
+        for (String statement : statements(sql)) {
+            if (SqlText.isEnd(statement)) {
+                return true;
+            }
+        }
+        return false;
     }
 
     /** The driver never reconnects, and a function can raise any SQLSTATE. */
@@ -85,8 +96,30 @@ final class PostgresGuard extends Guard {
 
     @Override
     void started(BranchId id) {
+        super.started(id);
         branch = new Progress(id);
-        hasEnded();
+        branch.wasOpen = !isIdle();
+        isWatching = true;
+        if (isTapped) {
+            orFail(this::leaveAutoCommit);
+        }
+    }
+
+    @Override
+    public void sending(List<String> texts) throws SQLException {
+        if (isWatching) {
+            if (texts.stream().anyMatch(this::endsBranch)) {
+                throw fail(new SQLException(endings() + REFUSAL, "2D000"));
+            }
+            before(String.join(SEPARATOR, texts));
+        }
+    }
+
+    @Override
+    public void sent(List<String> texts) throws SQLException {
+        if (isWatching) {
+            after(String.join(SEPARATOR, texts));
+        }
     }
 
     @Override
@@ -114,22 +147,35 @@ final class PostgresGuard extends Guard {
         }
     }
 
+    @Override
+    void mayExpose(boolean isInBranch) {
+        if (!isTapTried) {
+            isTapTried = true;
+            isTapped = state != null && PostgresTap.install(driver, this);
+            if (isTapped && isInBranch) {
+                orFail(this::leaveAutoCommit);
+            }
+        }
+    }
+
     /** A connection, a statement or a result set can do work of its own at once. An array is only a way to them. */
     @Override
     void exposed(Object object, boolean isInBranch) {
+        mayExpose(isInBranch);
+        if (isTapped) {
+            return;
+        }
         boolean canWork = object instanceof Wrapper;
         if (canWork) {
             isKept = true;
         }
         if (isInBranch) {
             branch.isExposed = true;
-            try {
-                if (branch.began == null && (canWork || branch.hasSnapshot)) {
+            if (branch.began == null && (canWork || branch.hasSnapshot)) {
+                orFail(() -> {
                     checkNotEnded();
                     declare();
-                }
-            } catch (SQLException e) {
-                branch.failure = e;
+                });
             }
         }
     }
@@ -141,9 +187,7 @@ final class PostgresGuard extends Guard {
             throw new SQLException("a statement has failed, and the application has caught the error", "25P02");
         }
         checkNotEnded();
-        if (branch.failure != null) {
-            throw branch.failure;
-        }
+        super.finish();
         if (branch.began != null || state == null) {
             try (Statement statement = driver.createStatement()) {
                 statement.execute(branch.began == null ? "SELECT 1" : "CLOSE " + branch.cursor());
@@ -151,6 +195,11 @@ final class PostgresGuard extends Guard {
                 throw "34000".equals(e.getSQLState()) ? ended() : e;
             }
         }
+    }
+
+    @Override
+    void ending() {
+        isWatching = false;
     }
 
     @Override
@@ -177,18 +226,25 @@ final class PostgresGuard extends Guard {
     }
 
     private void declare() throws SQLException {
-        // Some versions of the driver stay in autocommit mode. What follows a ROLLBACK would then commit by itself.
-        if (driver.getAutoCommit()) {
-            branch.wasAutoCommit = true;
-            driver.setAutoCommit(false);
-        }
+        leaveAutoCommit();
+        isWatching = false;
         try (Statement statement = driver.createStatement()) {
             statement.execute(BEGAN + "; " + DECLARE.formatted(branch.cursor()));
             ResultSet row = statement.getResultSet();
             row.next();
             branch.began = row.getString(1);
+        } finally {
+            isWatching = true;
         }
         branch.wasOpen = true;
+    }
+
+    /** Some versions of the driver stay in autocommit mode. What follows a ROLLBACK would then commit by itself. */
+    private void leaveAutoCommit() throws SQLException {
+        if (driver.getAutoCommit()) {
+            branch.wasAutoCommit = true;
+            driver.setAutoCommit(false);
+        }
     }
 
     /** A rollback to an earlier savepoint drops the cursor. */
@@ -205,22 +261,17 @@ final class PostgresGuard extends Guard {
         }
     }
 
+    /** Some versions of the driver send BEGIN only with the first statement, and not in autocommit mode. */
     private void checkNotEnded() throws SQLException {
-        if (hasEnded()) {
-            branch.failure = ended();
-            throw branch.failure;
+        if (!isIdle()) {
+            branch.wasOpen = true;
+        } else if (branch.wasOpen || driver.getAutoCommit()) {
+            throw fail(ended());
         }
     }
 
-    /** Some versions of the driver send BEGIN only with the first statement. */
-    private boolean hasEnded() {
-        boolean isIdle = read(state).equals("IDLE");
-        branch.wasOpen |= !isIdle;
-        return isIdle && branch.wasOpen;
-    }
-
-    private static SQLException ended() {
-        return new SQLException("a COMMIT or ROLLBACK inside a distributed transaction has ended its branch", "2D000");
+    private boolean isIdle() {
+        return read(state).equals("IDLE");
     }
 
     private static String read(SqlLink.Call getter) {

@@ -78,8 +78,8 @@ final class ServerSettings {
                 read(connection, "select * from information_schema.settings where database_path() is not null");
         return Optional.ofNullable(settings.get("WRITE_DELAY"))
                 .filter(value -> !value.equals("0"))
-                .map(value -> "WRITE_DELAY is " + value + ", so a crash can lose commits. Append"
-                        + " `;WRITE_DELAY=0` to the URL");
+                .map(value -> "WRITE_DELAY is " + value + ", so a crash can lose commits. Log in as an"
+                        + " administrator, who can set it to 0");
     }
 
     private static Map<String, String> read(Connection connection, String query) throws SQLException {

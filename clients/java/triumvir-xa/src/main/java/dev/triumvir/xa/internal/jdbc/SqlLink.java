@@ -10,7 +10,6 @@ import java.sql.Connection;
 import java.sql.DatabaseMetaData;
 import java.sql.SQLException;
 import java.time.Duration;
-import java.util.Optional;
 import javax.sql.XAConnection;
 import javax.sql.XADataSource;
 import javax.transaction.xa.XAResource;
@@ -52,26 +51,7 @@ public class SqlLink implements Link {
                             // Derby's timer would roll back a prepared branch, too.
                         }
                     };
-                case "H2" ->
-                    new SqlLink(xa, handle) {
-                        @Override
-                        Guard newGuard() {
-                            return new H2Guard();
-                        }
-
-                        @Override
-                        public Optional<String> inspect() throws SQLException {
-                            return ServerSettings.ofH2(handle);
-                        }
-
-                        /** H2's close rolls back a prepared branch, unless the session has ended before. */
-                        @Override
-                        public void destroy() {
-                            Call session = driverMethod("org.h2.jdbc.JdbcConnection", "getSession");
-                            Log.quietly(() -> ((AutoCloseable) session.run()).close());
-                            super.destroy();
-                        }
-                    };
+                case "H2" -> new H2Link(xa, handle);
                 default -> new SqlLink(xa, handle);
             };
             link.guard = link.newGuard();
@@ -114,7 +94,7 @@ public class SqlLink implements Link {
     }
 
     Guard newGuard() throws SQLException {
-        return new Guard();
+        return new Guard(false);
     }
 
     final Guard guard() {
@@ -129,6 +109,11 @@ public class SqlLink implements Link {
     @Override
     public final void checkIntact() throws SQLException {
         guard.finish();
+    }
+
+    @Override
+    public final void ending() {
+        guard.ending();
     }
 
     @Override

@@ -53,6 +53,9 @@ public interface Link {
     /** The driver has started this branch. */
     default void started(BranchId branch) {}
 
+    /** The driver is about to end the branch. */
+    default void ending() {}
+
     /** The branch is committed or rolled back, and the connection will be used again. */
     default void released() throws SQLException {}
 

@@ -12,12 +12,21 @@ public final class Proxies {
     private static final ClassValue<Class<?>[]> INTERFACES = new ClassValue<>() {
         @Override
         protected Class<?>[] computeValue(Class<?> type) {
-            return interfaces(type)
+            Class<?>[] all = interfaces(type)
                     .filter(one -> Modifier.isPublic(one.getModifiers())
                             && !one.isSealed()
                             && one.getModule().isExported(one.getPackageName()))
                     .distinct()
                     .toArray(Class<?>[]::new);
+            try {
+                var unused = create(type.getClassLoader(), "", (self, method, arguments) -> null, all);
+                return all;
+            } catch (IllegalArgumentException e) {
+                // The driver's own interfaces disagree about a method, or its class loader does not see one.
+                return Stream.of(all)
+                        .filter(one -> one.getName().matches("(?:javax?|jakarta)\\..*"))
+                        .toArray(Class<?>[]::new);
+            }
         }
     };
 
@@ -32,8 +41,18 @@ public final class Proxies {
 
     /** A proxy with the public interfaces and the text of the target. It equals only itself. */
     public static Object like(Object target, InvocationHandler handler) {
+        return like(target, target, handler);
+    }
+
+    /** The same, with another text. */
+    public static Object like(Object target, Object text, InvocationHandler handler) {
         Class<?> type = target.getClass();
-        return create(type.getClassLoader(), target, handler, INTERFACES.get(type));
+        return create(type.getClassLoader(), text, handler, INTERFACES.get(type));
+    }
+
+    /** Whether a proxy has all the interfaces that one for this object would have. */
+    public static boolean hasInterfaces(Object proxy, Object other) {
+        return Stream.of(INTERFACES.get(other.getClass())).allMatch(type -> type.isInstance(proxy));
     }
 
     /** A proxy that equals only itself. Its text leaves out that of the driver, which may have a password. */
