@@ -57,7 +57,8 @@ class OtherDatabasesTest extends Scenario {
 
         recover(survivor(), store);
 
-        stock.execute("select 1");
+        assertThat(stock.sql().prepareStatement("select 1").executeQuery().getClass().getName())
+                .startsWith("com.mysql.");
         frozen.thaw();
         assertThat(owner.get().outcome()).isEqualTo(Outcome.COMMITTED);
         assertThat(store.items()).containsExactly("a");

@@ -2,7 +2,6 @@ package dev.triumvir.xa.internal.commit;
 
 import java.time.Duration;
 import java.util.List;
-import java.util.concurrent.Future;
 import java.util.function.Consumer;
 
 /**
@@ -16,9 +15,9 @@ record Ending(Coordinator coordinator, List<Branch> branches, Consumer<Branch> h
 
     /** Uses the caller's thread, which is cheapest. Branches that still wait after a second get their own threads. */
     void inTurn() {
-        Future<?> timer = coordinator.timers.at(System.nanoTime() + PATIENCE.toNanos(), this::begin);
+        Timers.Timer timer = coordinator.timers.at(System.nanoTime() + PATIENCE.toNanos(), this::begin);
         await(() -> branches.forEach(branch -> branch.finish(how)));
-        timer.cancel(false);
+        timer.cancel();
     }
 
     void atOnce() {
@@ -34,10 +33,10 @@ record Ending(Coordinator coordinator, List<Branch> branches, Consumer<Branch> h
     private void await(Runnable start) {
         long deadline = System.nanoTime()
                 + PATIENCE.plus(coordinator.settings.commitTimeout()).toNanos();
-        Future<?> timer = coordinator.timers.at(deadline, () -> branches.forEach(Branch::closeUnlessOver));
+        Timers.Timer timer = coordinator.timers.at(deadline, () -> branches.forEach(Branch::closeUnlessOver));
         start.run();
         branches.forEach(branch -> branch.awaitEnd(deadline));
-        timer.cancel(false);
+        timer.cancel();
         branches.forEach(Branch::closeUnlessOver);
     }
 }

@@ -8,7 +8,6 @@ import dev.triumvir.xa.internal.recovery.Resource;
 import dev.triumvir.xa.internal.support.Log;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
 import javax.transaction.xa.XAException;
@@ -132,7 +131,7 @@ public final class Member extends Front {
     }
 
     /** Frees the caller of a short call that hangs. Cancel the result when the call has returned. */
-    public Future<?> closeAfterCommitTimeout() {
+    public Timers.Timer closeAfterCommitTimeout() {
         return coordinator.timers.at(System.nanoTime() + coordinator.settings.commitTimeout().toNanos(), () -> {
             Log.warn("closing " + this + ", because it does not answer");
             coordinator.timers.spawn(this::destroy);

@@ -16,7 +16,6 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CopyOnWriteArrayList;
-import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Predicate;
 import javax.transaction.xa.XAException;
@@ -50,7 +49,7 @@ public final class Transaction {
     private Map<String, Object> step;
 
     /** Null without a timeout, and from the moment when it is too late for one. */
-    private Future<?> timer;
+    private Timers.Timer timer;
 
     private long deadline;
     private volatile boolean isExpired;
@@ -170,7 +169,7 @@ public final class Transaction {
     /** Returns false if it has run out. */
     synchronized boolean stopTimer() {
         if (timer != null) {
-            timer.cancel(false);
+            timer.cancel();
             timer = null;
         }
         return !isExpired;

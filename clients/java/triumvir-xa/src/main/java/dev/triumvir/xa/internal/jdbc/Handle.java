@@ -1,6 +1,7 @@
 package dev.triumvir.xa.internal.jdbc;
 
 import dev.triumvir.xa.internal.commit.Member;
+import dev.triumvir.xa.internal.commit.Timers;
 import dev.triumvir.xa.internal.commit.Transaction;
 import dev.triumvir.xa.internal.support.Log;
 import dev.triumvir.xa.internal.support.Proxies;
@@ -14,7 +15,6 @@ import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.concurrent.Future;
 
 /**
  * The connection that the application works with. Its statements, result sets and metadata are proxies, too, as far as
@@ -147,11 +147,11 @@ final class Handle {
             if (!isSetting) {
                 return Proxies.forward(target, method, arguments);
             }
-            Future<?> timer = member.closeAfterCommitTimeout();
+            Timers.Timer timer = member.closeAfterCommitTimeout();
             try {
                 return Proxies.forward(target, method, arguments);
             } finally {
-                timer.cancel(false);
+                timer.cancel();
             }
         }
 

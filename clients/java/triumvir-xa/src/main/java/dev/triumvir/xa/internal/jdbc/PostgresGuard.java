@@ -222,7 +222,8 @@ final class PostgresGuard extends Guard implements PostgresTap.Watcher {
     }
 
     private List<String> statements(String sql) {
-        return SqlText.statements(sql, read(hasStandardStrings).equals("false"));
+        return SqlText.statements(
+                sql, sql.indexOf('\\') >= 0 && read(hasStandardStrings).equals("false"));
     }
 
     private void declare() throws SQLException {
