@@ -78,7 +78,7 @@ final class Shop implements AutoCloseable {
         for (Database database : servers.databases()) {
             String prefix = "triumvir.datasources." + database + ".";
             settings.add(prefix + "xa.data-source-class-name=" + ObservedDataSource.class.getName());
-            settings.add(prefix + "url=" + database.url(name) + (database instanceof H2 ? ";WRITE_DELAY=0" : ""));
+            settings.add(prefix + "url=" + database.url(name));
             settings.add(prefix + "username=" + users.get(database));
             settings.add(prefix + "password=" + database.password());
         }

@@ -16,6 +16,8 @@ import org.h2.jdbc.JdbcConnection;
 import org.h2.jdbcx.JdbcDataSource;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
 
 /** H2 in this JVM, which commits at many occasions, and by default answers before it has written. */
 class H2Test extends Scenario {
@@ -93,10 +95,11 @@ class H2Test extends Scenario {
         assertThat(ask(h2.sql(), "select count(*) from items")).isEqualTo("0");
     }
 
-    @Test
-    void allElseCommitsInTwoPhases() throws Exception {
+    @ParameterizedTest
+    @ValueSource(strings = {"", ";DATABASE_TO_UPPER=false", ";MODE=PostgreSQL;DATABASE_TO_LOWER=true"})
+    void allElseCommitsInTwoPhases(String settings) throws Exception {
         Triumvir triumvir = start(owner());
-        Session h2 = create(triumvir, "mem:" + directory.getFileName());
+        Session h2 = create(triumvir, "mem:" + directory.getFileName() + settings);
         Session orders = connect(triumvir, orders());
 
         Told told = transact(() -> {
@@ -114,8 +117,9 @@ class H2Test extends Scenario {
 
         assertThat(told.outcome()).isEqualTo(COMMITTED);
         assertThat(ask(h2.sql(), "select listagg(item) from items")).isEqualTo(h2.store().name() + ":a");
-        assertThat(ask(h2.sql(), "select table_name from information_schema.tables where table_name like 'TRIUM%'"))
-                .isNull();
+        assertThat(ask(h2.sql(), "select count(*) from INFORMATION_SCHEMA.TABLES where lower(TABLE_SCHEMA) = 'public'"))
+                .as("items and ids")
+                .isEqualTo("2");
     }
 
     @Test

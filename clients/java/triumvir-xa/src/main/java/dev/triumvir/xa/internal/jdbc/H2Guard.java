@@ -25,6 +25,8 @@ final class H2Guard extends Guard {
             + "|statement_timeout|lock_timeout|trace_level_|throttle|schema|search_path|catalog"
             + "|retention_time|lazy_query_execution|non_keywords|time\\s++zone|variable_binary|truncate_large_length"
             + "|write_delay)");
+    /** In this schema, no tool takes it for a table of the application. */
+    private static final String TABLE = "INFORMATION_SCHEMA.TRIUMVIR_GUARD";
 
     private final Connection handle;
     /** Nothing can be lost then, and there are no temporary tables. */
@@ -133,9 +135,8 @@ final class H2Guard extends Guard {
             return "";
         }
         try (Statement statement = handle.createStatement()) {
-            statement.execute("create local temporary table if not exists triumvir_guard (n int)"
-                    + " on commit drop transactional");
-            statement.execute("savepoint triumvir_guard; insert into triumvir_guard default values");
+            statement.execute("create local temporary table if not exists " + TABLE + " (n int) transactional");
+            statement.execute("savepoint triumvir_guard; insert into " + TABLE + " default values");
             ResultSet row = statement.executeQuery("select transaction_id()");
             String id = row.next() ? row.getString(1) : null;
             statement.execute("rollback to savepoint triumvir_guard");

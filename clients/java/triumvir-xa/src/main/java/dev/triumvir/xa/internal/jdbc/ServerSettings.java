@@ -72,10 +72,10 @@ final class ServerSettings {
                         + " prepared branches. Set it to on for the application's role");
     }
 
-    /** A database in memory promises nothing. */
+    /** A database in memory promises nothing. The capitals work with every setting for the case of names. */
     static Optional<String> ofH2(Connection connection) throws SQLException {
         Map<String, String> settings =
-                read(connection, "select * from information_schema.settings where database_path() is not null");
+                read(connection, "select * from INFORMATION_SCHEMA.SETTINGS where database_path() is not null");
         return Optional.ofNullable(settings.get("WRITE_DELAY"))
                 .filter(value -> !value.equals("0"))
                 .map(value -> "WRITE_DELAY is " + value + ", so a crash can lose commits. Log in as an"
