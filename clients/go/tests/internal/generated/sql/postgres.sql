@@ -1,0 +1,2 @@
+-- name: Insert :exec
+insert into t (n) values ($1);
