@@ -2,6 +2,7 @@ package dev.triumvir.crash.app;
 
 import dev.triumvir.xa.Triumvir;
 import dev.triumvir.xa.internal.support.Proxies;
+import dev.triumvir.xa.internal.support.Worker;
 import java.lang.reflect.Method;
 import java.lang.reflect.Proxy;
 import java.nio.file.Files;
@@ -9,7 +10,6 @@ import java.nio.file.Path;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.ExecutorService;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.LockSupport;
 import javax.transaction.xa.XAResource;
@@ -43,7 +43,7 @@ final class Steps {
         for (String field : List.of("coordinator", "timers", "clock")) {
             timers = new DirectFieldAccessor(timers).getPropertyValue(field);
         }
-        ((ExecutorService) timers).shutdownNow();
+        ((Worker) timers).stop();
     }
 
     private static final class Attempt implements TransactionSynchronization {
