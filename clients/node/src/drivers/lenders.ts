@@ -103,8 +103,9 @@ export const mysqlPool: Pool = {
     const query = pool.query.bind(pool);
     // The pool would hide the callback in a command.
     pool.query = (...args: unknown[]) => {
-      const block = blockOn(lender);
-      const handle = typeof args.at(-1) === "function" && (lentBy(lender) ?? (around() && block?.isOpen && block.lend()));
+      if (typeof args.at(-1) !== "function") return query(...args);
+      const block = around() && blockOn(lender);
+      const handle = lentBy(lender) ?? (block?.isOpen && block.lend());
       return handle ? handle.query(...args) : query(...args);
     };
     // This can call `getConnection` for somebody who waits.

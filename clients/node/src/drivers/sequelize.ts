@@ -18,7 +18,7 @@ const ADMITTED = Symbol("admitted");
 const NESTED = Symbol("nested");
 // A retry would hide a failure from the gate.
 const ONCE = { [ADMITTED]: true, retry: { max: 1 } };
-// With this function, `findOrCreate` catches a duplicate key in PostgreSQL. A transaction that has it cannot be prepared.
+// `findOrCreate` catches a duplicate key in this function, with which PostgreSQL prepares no transaction.
 const FUNCTION = /^CREATE OR REPLACE FUNCTION pg_temp\.testfunc\(/;
 const INSERT_IN_FUNCTION =
   /^.*? AS (\$func_\w+\$) BEGIN (INSERT .*) RETURNING \* INTO response; .*? END \1 LANGUAGE plpgsql; SELECT (.*), testfunc\.\w+ FROM /s;
