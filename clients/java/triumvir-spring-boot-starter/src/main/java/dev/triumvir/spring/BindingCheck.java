@@ -3,26 +3,21 @@ package dev.triumvir.spring;
 import java.lang.reflect.Field;
 import java.util.ArrayList;
 import java.util.HashMap;
-import java.util.IdentityHashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
-import java.util.Optional;
 import java.util.Set;
-import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.BooleanSupplier;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
-import org.springframework.dao.InvalidDataAccessApiUsageException;
 import org.springframework.transaction.TransactionExecution;
 import org.springframework.transaction.TransactionExecutionListener;
 import org.springframework.transaction.jta.JtaTransactionManager;
-import org.springframework.transaction.support.ResourceHolderSupport;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
-import org.springframework.util.ConcurrentReferenceHashMap;
-import org.springframework.util.ConcurrentReferenceHashMap.ReferenceType;
 
 /**
- * Makes a connection without XA read-only inside a transaction, or else refuses it. Spring's templates, and the
+ * Guards the sources without XA that appear after the start, or else refuses them. Spring's templates, and the
  * libraries that cooperate with Spring, bind each connection, session and entity manager to the thread before they use
  * it. Spring has no callback for that, so this check replaces the thread's map of bindings.
  */
@@ -31,9 +26,6 @@ final class BindingCheck implements TransactionExecutionListener {
 
     private final ThreadLocal<Map<Object, Object>> bindings;
     private final Sources sources;
-    private final Set<Class<?>> reported = ConcurrentHashMap.newKeySet();
-    /** The outsiders that were no listed beans when they were first used. */
-    private final Map<Object, Boolean> unlisted = new ConcurrentReferenceHashMap<>(16, ReferenceType.WEAK);
 
     private BindingCheck(ThreadLocal<Map<Object, Object>> bindings, Sources sources) {
         this.bindings = bindings;
@@ -50,17 +42,20 @@ final class BindingCheck implements TransactionExecutionListener {
             listeners.add(new BindingCheck(bindings, sources));
             manager.setTransactionExecutionListeners(listeners);
         } catch (ReflectiveOperationException | RuntimeException e) {
-            LOG.warn("With this version of Spring, connections without XA are not refused at run time: " + e);
+            LOG.warn("With this version of Spring, pools without XA that appear after the start get no guard: " + e);
         }
     }
 
-    /** The transaction rolls back, also if the application catches this error. */
-    static RuntimeException refusal(Object source) {
-        Narayana.registry().setRollbackOnly();
-        return new InvalidDataAccessApiUsageException("A " + source.getClass().getName() + " without XA is used "
-                + "inside a distributed transaction, whose rollback would not cover its work. Use one that the starter "
-                + "has made. If it is meant to commit on its own, make it a bean, list that in triumvir.non-xa-beans, "
-                + "and inject it with @Qualifier.");
+    /** Whether this method of Spring is the one that looks into the thread's bindings. */
+    static boolean isAskedBy(String method) {
+        return StackWalker.getInstance().walk(frames -> frames.dropWhile(it -> !isOfBindings(it))
+                .dropWhile(BindingCheck::isOfBindings)
+                .limit(1)
+                .anyMatch(it -> it.getMethodName().equals(method)));
+    }
+
+    private static boolean isOfBindings(StackWalker.StackFrame frame) {
+        return frame.getClassName().equals(TransactionSynchronizationManager.class.getName());
     }
 
     @Override
@@ -75,14 +70,12 @@ final class BindingCheck implements TransactionExecutionListener {
             bindings.set(new CheckedMap(bindings.get()));
         }
         TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
-            /** An entity manager can be older than the transaction, and a router's pool can be younger. */
+            /** For a unit that takes no guard. Its entity manager can be older than this, and its pool younger. */
             @Override
             public void beforeCommit(boolean readOnly) {
                 new HashMap<>(TransactionSynchronizationManager.getResourceMap()).forEach((key, holder) -> {
                     if (sources.kindOf(key).filter(Sources.Kind::connectsLater).isPresent()) {
-                        outsider(key, holder).ifPresent(outsider -> {
-                            throw refusal(outsider);
-                        });
+                        check(key, holder);
                     }
                 });
             }
@@ -96,46 +89,28 @@ final class BindingCheck implements TransactionExecutionListener {
         });
     }
 
-    private Optional<Object> outsider(Object key, Object holder) {
+    /** Null if the key is no source, or if it may write now. */
+    private Sources.Kind kindToWatch(Object key) {
         Sources.Kind kind = sources.kindOf(key).orElse(null);
-        if (kind == null || kind.enlists(key) || !Narayana.isActive() || kind.hasEnlisted(holder)) {
-            return Optional.empty();
-        }
-        List<Object> outsiders = sources.outsiders(key);
-        if (outsiders.isEmpty() || sources.hasListedType(key)) {
-            return Optional.empty();
-        }
-        if (!outsiders.stream().allMatch(unlisted::containsKey)) {
-            // A listed bean can be lazy, or can have created the source after the start.
-            sources.refresh();
-            outsiders = sources.outsiders(key);
-            outsiders.forEach(outsider -> unlisted.put(outsider, true));
-        }
-        return outsiders.stream().findFirst();
+        return kind == null || sources.needsNoGuard(key) || !Guard.isInTransaction() ? null : kind;
     }
 
-    private AutoCloseable refuseWrites(Object key, Object holder, Object outsider) {
-        Optional<AutoCloseable> restore;
-        try {
-            restore = sources.kindOf(key).orElseThrow().refuseWrites(key, holder);
-        } catch (Exception e) {
-            RuntimeException refusal = refusal(outsider);
-            refusal.addSuppressed(e);
-            throw refusal;
+    private BooleanSupplier isOutsider(Object key) {
+        return () -> sources.outsider(key).isPresent();
+    }
+
+    private void check(Object key, Object holder) {
+        Sources.Kind kind = kindToWatch(key);
+        if (kind != null && !kind.guardBinding(key, holder, isOutsider(key))) {
+            sources.outsider(key).ifPresent(outsider -> {
+                throw Guard.refusal(outsider);
+            });
         }
-        if (restore.isPresent() && reported.add(outsider.getClass())) {
-            LOG.warn("A " + outsider.getClass().getName() + " without XA is used inside a distributed transaction. Its "
-                    + "connections are read-only there, unless its bean is listed in triumvir.non-xa-beans.");
-        }
-        return restore.orElseThrow(() -> refusal(outsider));
     }
 
     @SuppressWarnings("serial")
     private final class CheckedMap extends HashMap<Object, Object> {
-        /** For each holder whose connection is read-only, what restores that. */
-        private final IdentityHashMap<Object, AutoCloseable> readOnly = new IdentityHashMap<>();
-        /** The holders that were read-only before a suspension. They get their next connection without a binding. */
-        private final Set<Object> suspended = Holdings.identitySet();
+        private final Set<Object> preparing = new HashSet<>();
 
         CheckedMap(Map<Object, Object> entries) {
             super(entries);
@@ -143,44 +118,22 @@ final class BindingCheck implements TransactionExecutionListener {
 
         @Override
         public Object put(Object key, Object holder) {
-            if (!readOnly.containsKey(holder) && !suspended.contains(holder)) {
-                outsider(key, holder).ifPresent(outsider -> readOnly.put(holder, refuseWrites(key, holder, outsider)));
-            }
+            check(key, holder);
             return super.put(key, holder);
         }
 
+        /** Spring uses a new connection as it has got it, and only one that is bound already through its holder. */
         @Override
         public Object get(Object key) {
-            Object holder = super.get(key);
-            if (!suspended.isEmpty() && suspended.remove(holder) && Narayana.isActive()) {
+            Sources.Kind kind = kindToWatch(key);
+            if (kind != null && TransactionSynchronizationManager.isSynchronizationActive() && preparing.add(key)) {
                 try {
-                    readOnly.put(holder, refuseWrites(key, holder, key));
-                } catch (RuntimeException e) {
-                    suspended.add(holder);
-                    throw e;
+                    kind.bindEarly(key, super.get(key), isOutsider(key));
+                } finally {
+                    preparing.remove(key);
                 }
             }
-            return holder;
-        }
-
-        /** Spring unbinds a connection before it gives it back. */
-        @Override
-        public Object remove(Object key) {
-            Object holder = super.remove(key);
-            if (TransactionSynchronizationManager.isSynchronizationActive()
-                    && holder instanceof ResourceHolderSupport it
-                    && it.isOpen()) {
-                // The transaction is suspended in the middle of a query, and keeps the connection.
-                return holder;
-            }
-            try (AutoCloseable restore = readOnly.remove(holder)) {
-                if (restore != null) {
-                    suspended.add(holder);
-                }
-            } catch (Exception e) {
-                LOG.warn("Cannot allow writes again on a connection without XA", e);
-            }
-            return holder;
+            return super.get(key);
         }
     }
 }

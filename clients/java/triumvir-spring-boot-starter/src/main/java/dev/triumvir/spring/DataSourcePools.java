@@ -38,10 +38,6 @@ final class DataSourcePools implements XADataSourceWrapper {
         return pool.handle(shutdown);
     }
 
-    boolean hasWrappedAny() {
-        return !wrapped.isEmpty();
-    }
-
     boolean hasWrapped(Object source) {
         return wrapped.contains(source);
     }

@@ -11,8 +11,9 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.TreeSet;
 import java.util.stream.Stream;
-import org.springframework.beans.BeanWrapper;
-import org.springframework.beans.BeanWrapperImpl;
+import javax.sql.DataSource;
+import org.apache.commons.logging.Log;
+import org.apache.commons.logging.LogFactory;
 import org.springframework.beans.factory.NoSuchBeanDefinitionException;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.beans.factory.config.NamedBeanHolder;
@@ -23,10 +24,13 @@ import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils;
 
 /**
- * Stops the start if a bean gets a listed source without naming it. Boot creates no XA data source, connection factory
- * or template if the application has a bean of that type, so the listed one silently takes its place.
+ * Finds beans that get a listed source in place of one with XA, without naming it. Boot creates no XA data source,
+ * connection factory or template if the application has a bean of that type. A source that takes the place stops the
+ * start, and a template gets a guard.
  */
 final class DefaultBeanCheck {
+    private static final Log LOG = LogFactory.getLog(DefaultBeanCheck.class);
+
     /** The types that an application injects without a qualifier, and then expects to participate. */
     private static final List<Class<?>> SHARED = Stream.of(
                     "javax.sql.DataSource",
@@ -68,12 +72,14 @@ final class DefaultBeanCheck {
 
     private final ConfigurableListableBeanFactory beans;
     private final Sources sources;
+    private final Guards guards;
     private final Set<String> victims = new TreeSet<>();
     private final Set<String> causes = new TreeSet<>();
 
-    DefaultBeanCheck(ConfigurableListableBeanFactory beans, Sources sources) {
+    DefaultBeanCheck(ConfigurableListableBeanFactory beans, Sources sources, Guards guards) {
         this.beans = beans;
         this.sources = sources;
+        this.guards = guards;
     }
 
     static boolean isShared(Object bean) {
@@ -81,25 +87,21 @@ final class DefaultBeanCheck {
     }
 
     void run() {
-        Set<Object> templates = Holdings.identitySet();
+        List<Runnable> guarding = new ArrayList<>();
         for (Class<?> type : SHARED) {
-            defaultBean(type).filter(bean -> displacesXa(bean.getBeanInstance())).ifPresent(bean -> {
-                String name = bean.getBeanName();
-                if (!isOfBoot(name)) {
-                    causes.add(name);
-                    findVictims(type, name);
-                } else if (!sources.isListed(name)) {
-                    templates.add(bean.getBeanInstance());
-                    findVictims(type, null);
-                }
-            });
+            defaultBean(type).ifPresent(bean -> listedSource(bean.getBeanInstance())
+                    .ifPresent(source -> check(type, bean, source).ifPresent(guarding::add)));
         }
         // Boot's persistence unit is used without an injection of these types.
         sources.kinds().stream()
                 .flatMap(kind -> Stream.of(beans.getBeanNamesForType(kind.type(), false, true)))
-                .filter(name -> isOfBoot(name) && !sources.isListed(name))
-                .filter(name -> sources.neverEnlists(beans.getBean(name)))
+                .filter(name -> isOfBoot(name) && !sources.isListed(name) && sources.neverEnlists(beans.getBean(name)))
+                .filter(name -> sources.kinds().stream()
+                        .anyMatch(kind -> kind.type() == DataSource.class && isDisplaced(kind)))
                 .forEach(victims::add);
+        if (victims.isEmpty()) {
+            guarding.forEach(Runnable::run);
+        }
         if (!victims.isEmpty()) {
             String cause = causes.isEmpty() ? "a bean without XA" : String.join(", ", causes);
             throw new SetupException(
@@ -109,7 +111,57 @@ final class DefaultBeanCheck {
                             + "with @Qualifier where you mean it. Boot then creates its own beans with XA, from "
                             + "spring.datasource and the broker's settings.");
         }
-        templates.forEach(DefaultBeanCheck::refuseInTransactions);
+    }
+
+    /** Returns what guards a template, if it needs that. */
+    private Optional<Runnable> check(Class<?> type, NamedBeanHolder<?> bean, Object source) {
+        String name = bean.getBeanName();
+        Object instance = bean.getBeanInstance();
+        if (isOfBoot(name) && sources.isListed(name)) {
+            return Optional.empty();
+        }
+        Sources.Kind kind = sources.kindOf(source).orElseThrow();
+        List<String> users = usersByType(type, isOfBoot(name) ? null : name);
+        if (isDisplaced(kind)) {
+            victims.addAll(users);
+            if (!isOfBoot(name)) {
+                causes.add(name);
+                return Optional.empty();
+            }
+            // Code can still look this template of Boot up.
+            return Optional.of(() -> guards.installFor(instance, source, sources::isBean));
+        }
+        boolean hasDefaultWithXa =
+                defaultBean(kind.type()).filter(it -> listedSource(it.getBeanInstance()).isEmpty()).isPresent();
+        if (users.isEmpty() || !hasDefaultWithXa) {
+            return Optional.empty();
+        }
+        return Optional.of(() -> {
+            LOG.warn(String.join(", ", users) + " get the template " + name + " without XA by its type. Its writes "
+                    + "inside a transaction will be refused. If they are meant to commit on their own, inject it "
+                    + "with @Qualifier.");
+            if (!guards.installFor(instance, source, it -> sources.kindOf(it).isPresent())) {
+                victims.addAll(users);
+                causes.add(name);
+            }
+        });
+    }
+
+    /** Whether the default source has no XA, while the main one with XA is missing, or no bean gets any with XA. */
+    private boolean isDisplaced(Sources.Kind kind) {
+        if (defaultBean(kind.type()).flatMap(it -> listedSource(it.getBeanInstance())).isEmpty()) {
+            return false;
+        }
+        List<String> withXa = Stream.of(beans.getSingletonNames())
+                .filter(name -> isShared(beans.getSingleton(name)))
+                .filter(name -> nearestSource(beans.getSingleton(name)).filter(kind::enlists).isPresent())
+                .toList();
+        return kind.hasSettings()
+                || (!withXa.isEmpty()
+                        && withXa.stream()
+                                .flatMap(name -> Stream.of(beans.getDependentBeans(name)))
+                                .filter(user -> !withXa.contains(user))
+                                .allMatch(user -> beans.containsBean(user) && isOfBoot(user)));
     }
 
     boolean isOfBoot(String name) {
@@ -128,27 +180,25 @@ final class DefaultBeanCheck {
         }
     }
 
-    /** A source that is not listed is left to the check at run time. */
-    private boolean displacesXa(Object bean) {
-        Stream<Object> nearest = sources.kindOf(bean).isPresent()
-                ? Stream.of(bean)
-                : Holdings.find(bean, it -> sources.kindOf(it).isPresent(), any -> false).stream();
-        return nearest.limit(1)
-                .anyMatch(source -> sources.kindOf(source).orElseThrow().isXaMeant()
-                        && sources.neverEnlists(source)
-                        && sources.outsiders(source).isEmpty());
+    /** The source of a template, or the source itself, if that is listed and never enlists. */
+    private Optional<Object> listedSource(Object bean) {
+        return nearestSource(bean)
+                .filter(source -> sources.neverEnlists(source) && sources.outsiders(source).isEmpty());
+    }
+
+    private Optional<Object> nearestSource(Object bean) {
+        return sources.kindOf(bean).isPresent()
+                ? Optional.of(bean)
+                : Holdings.find(bean, it -> sources.kindOf(it).isPresent(), any -> false).stream().findFirst();
     }
 
     /** {@code ownName} is the name under which the default bean may be injected, or null. */
-    private void findVictims(Class<?> type, String ownName) {
-        for (String name : beans.getBeanDefinitionNames()) {
-            if (!sources.isListed(name)
-                    && !isOfBoot(name)
-                    && points(name).stream()
-                            .anyMatch(it -> it.takes(type) && !it.isQualified() && !it.name().equals(ownName))) {
-                victims.add(name);
-            }
-        }
+    private List<String> usersByType(Class<?> type, String ownName) {
+        return Stream.of(beans.getBeanDefinitionNames())
+                .filter(name -> !sources.isListed(name) && !isOfBoot(name))
+                .filter(name -> points(name).stream()
+                        .anyMatch(it -> it.takes(type) && !it.isQualified() && !it.name().equals(ownName)))
+                .toList();
     }
 
     private List<Point> points(String name) {
@@ -205,23 +255,5 @@ final class DefaultBeanCheck {
 
     private RootBeanDefinition definition(String name) {
         return beans.containsBeanDefinition(name) ? (RootBeanDefinition) beans.getMergedBeanDefinition(name) : null;
-    }
-
-    /** Nobody injects this template of Boot, but code can still look it up. */
-    private static void refuseInTransactions(Object template) {
-        BeanWrapper properties = new BeanWrapperImpl(template);
-        Stream.of("dataSource", "connectionFactory").filter(properties::isWritableProperty).forEach(property -> {
-            Object source = properties.getPropertyValue(property);
-            Object guard = Proxies.of(
-                    source,
-                    (self, method, arguments) -> {
-                        if (Narayana.isActive() && method.getName().endsWith("Connection")) {
-                            throw BindingCheck.refusal(source);
-                        }
-                        return Proxies.forward(source, method, arguments);
-                    },
-                    properties.getPropertyType(property));
-            properties.setPropertyValue(property, guard);
-        });
     }
 }

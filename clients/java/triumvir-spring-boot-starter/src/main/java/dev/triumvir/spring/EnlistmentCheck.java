@@ -4,6 +4,7 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.function.Function;
 import java.util.stream.Stream;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
@@ -12,7 +13,10 @@ import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.transaction.jta.JtaTransactionManager;
 import org.springframework.util.function.ThrowingFunction;
 
-/** Stops the start if the work of a bean would silently stay outside the transaction. No listener runs before. */
+/**
+ * Stops the start if the work of a bean would silently stay outside the transaction, unless a guard can refuse its
+ * writes when they happen. No listener runs before.
+ */
 final class EnlistmentCheck implements SmartInitializingSingleton {
     private static final Log LOG = LogFactory.getLog(EnlistmentCheck.class);
     private static final String HOW_TO_LIST = "If a bean is meant to commit on its own, even when the transaction "
@@ -42,27 +46,16 @@ final class EnlistmentCheck implements SmartInitializingSingleton {
         for (String name : sourceBeans) {
             adviceForSource(beans.getBean(name)).ifPresent(text -> advice.put(name, text));
         }
-        DefaultBeanCheck defaults = new DefaultBeanCheck(beans, sources);
-        // The check at run time sees only the transactions that Spring begins.
-        boolean springBeginsAll = Stream.of("triumvirUserTransaction", "triumvirJtaManager")
-                .flatMap(name -> Stream.of(beans.getDependentBeans(name)))
-                .allMatch(name -> beans.containsBean(name) && defaults.isOfBoot(name));
+        Function<String, Object> beanOf =
+                name -> sourceBeans.contains(name) ? beans.getBean(name) : beans.getSingleton(name);
+        Map<String, List<Object>> held = new LinkedHashMap<>();
         for (String name : beans.getSingletonNames()) {
-            if (sources.isListed(name) || sourceBeans.contains(name)) {
-                continue;
-            }
-            Object bean = beans.getSingleton(name);
-            for (Object outsider : heldOutsiders(bean)) {
-                String finding = "It holds a " + outsider.getClass().getName() + " without XA. ";
-                List<Object> holders = Holdings.holders(Holdings.target(bean), outsider, sources::isBean);
-                if (springBeginsAll && TemplateUse.isAll(holders, sources)) {
-                    LOG.warn(name + ": " + finding + "Its writes inside a transaction will be refused. If they are "
-                            + "meant to commit on their own, list the bean in triumvir.non-xa-beans.");
-                } else {
-                    advice.putIfAbsent(name, finding + sources.kindOf(outsider).orElseThrow().advice());
-                }
+            if (!sources.isListed(name) && !advice.containsKey(name)) {
+                held.put(name, heldOutsiders(beanOf.apply(name)));
             }
         }
+        Guards guards = new Guards(sources);
+        DefaultBeanCheck defaults = new DefaultBeanCheck(beans, sources, guards);
         if (advice.isEmpty()) {
             // The rules would name Boot's own beans, which only suffer from such a mistake.
             defaults.run();
@@ -70,6 +63,10 @@ final class EnlistmentCheck implements SmartInitializingSingleton {
         for (Rule<?> rule : rules) {
             breakers(rule).filter(name -> advice.isEmpty() || !defaults.isOfBoot(name)).toList()
                     .forEach(name -> advice.merge(name, rule.advice(), (first, second) -> first + " " + second));
+        }
+        if (advice.isEmpty()) {
+            held.forEach((name, outsiders) ->
+                    guard(name, beanOf.apply(name), outsiders, guards).ifPresent(text -> advice.put(name, text)));
         }
         if (!advice.isEmpty()) {
             StringBuilder action = new StringBuilder();
@@ -84,16 +81,33 @@ final class EnlistmentCheck implements SmartInitializingSingleton {
 
     private Optional<String> adviceForSource(Object source) {
         return sources.kindOf(source)
-                .filter(kind -> !kind.isWrapped(source))
-                .filter(kind -> kind.mayUseListed()
-                        ? !heldOutsiders(source).isEmpty()
-                        : sources.usesListed(source) || !sources.outsiders(source).isEmpty())
+                .filter(kind -> !kind.isWrapped(source) && !kind.leadsToXa(source))
+                .filter(kind -> sources.usesListed(source) || !sources.outsiders(source).isEmpty())
                 .map(Sources.Kind::advice);
+    }
+
+    /** Returns advice if an outsider remains without a guard. */
+    private Optional<String> guard(String name, Object bean, List<Object> outsiders, Guards guards) {
+        if (outsiders.isEmpty()) {
+            if (guards.isUnit(bean) && !sources.needsNoGuard(bean)) {
+                guards.guardWithin(bean);
+            }
+            return Optional.empty();
+        }
+        List<Object> open = guards.install(bean, outsiders);
+        if (!open.isEmpty()) {
+            return Optional.of("It holds a " + open.get(0).getClass().getName() + " without XA, in a place where no "
+                    + "guard can refuse its writes. " + sources.kindOf(outsiders.get(0)).orElseThrow().advice());
+        }
+        LOG.warn(name + ": It holds a " + outsiders.get(0).getClass().getName() + " without XA. Its writes inside a "
+                + "transaction will be refused. If they are meant to commit on their own, list the bean in "
+                + "triumvir.non-xa-beans.");
+        return Optional.empty();
     }
 
     /** An outsider that is a bean is named itself, so that nobody lists the beans that merely get it. */
     private List<Object> heldOutsiders(Object bean) {
-        if (bean == null) {
+        if (bean == null || sources.kindOf(bean).filter(kind -> kind.isWrapped(bean)).isPresent()) {
             return List.of();
         }
         boolean writes = sources.kindOf(bean).isPresent() || DefaultBeanCheck.isShared(bean);

@@ -54,7 +54,13 @@ final class Holdings {
 
     /** These know all beans, or keep the starter's own books. */
     private static final List<Class<?>> SEALED = List.of(
-            BeanFactory.class, ClassLoader.class, ResourceNames.class, Shutdown.class, Sources.class, Wrapped.class);
+            BeanFactory.class,
+            ClassLoader.class,
+            Guard.Mark.class,
+            ResourceNames.class,
+            Shutdown.class,
+            Sources.class,
+            Wrapped.class);
 
     private static final ClassValue<List<Field>> FIELDS = new ClassValue<>() {
         @Override
@@ -68,6 +74,17 @@ final class Holdings {
     /** The wanted objects that {@code root} holds, the nearest first. The search does not go into a {@code border}. */
     static List<Object> find(Object root, Predicate<Object> isWanted, Predicate<Object> isBorder) {
         List<Object> found = new ArrayList<>();
+        search(root, isWanted, isBorder, found);
+        return found;
+    }
+
+    /** The objects that the search looks into, the nearest first. */
+    static List<Object> holders(Object root, Predicate<Object> isBorder) {
+        return search(root, any -> false, isBorder, new ArrayList<>());
+    }
+
+    private static List<Object> search(
+            Object root, Predicate<Object> isWanted, Predicate<Object> isBorder, List<Object> found) {
         List<Object> queue = new ArrayList<>(List.of(root));
         Set<Object> seen = identitySet();
         seen.add(root);
@@ -83,31 +100,7 @@ final class Holdings {
                 }
             }
         }
-        return found;
-    }
-
-    /** The objects on all paths from {@code root} to {@code wanted} that cross no {@code border}. */
-    static List<Object> holders(Object root, Object wanted, Predicate<Object> isBorder) {
-        IdentityHashMap<Object, List<Object>> parents = new IdentityHashMap<>();
-        parents.put(root, new ArrayList<>());
-        List<Object> queue = new ArrayList<>(List.of(root));
-        for (int next = 0; next < queue.size(); next++) {
-            for (Object held : contents(queue.get(next), next == 0)) {
-                boolean isNew = held != wanted && !parents.containsKey(held);
-                if (isNew && queue.size() < OBJECTS_MAX && !isBorder.test(held)) {
-                    queue.add(held);
-                }
-                parents.computeIfAbsent(held, any -> new ArrayList<>()).add(queue.get(next));
-            }
-        }
-        List<Object> holders = new ArrayList<>(parents.getOrDefault(wanted, List.of()));
-        Set<Object> seen = identitySet();
-        for (int next = 0; next < holders.size(); next++) {
-            if (seen.add(holders.get(next))) {
-                holders.addAll(parents.get(holders.get(next)));
-            }
-        }
-        return List.copyOf(seen);
+        return queue;
     }
 
     /** The object behind Spring's proxies, or the object itself. */
@@ -120,7 +113,7 @@ final class Holdings {
         return Collections.newSetFromMap(new IdentityHashMap<>());
     }
 
-    private static List<?> contents(Object object, boolean withStatics) {
+    static List<?> contents(Object object, boolean withStatics) {
         try {
             return stream(object, withStatics)
                     .filter(Objects::nonNull)
@@ -143,12 +136,19 @@ final class Holdings {
         if (Proxy.isProxyClass(object.getClass())) {
             return Stream.of(Proxy.getInvocationHandler(object));
         }
-        Stream<Object> fields = FIELDS.get(object.getClass()).stream()
+        Stream<Object> fields = fields(object, withStatics).stream().map(field -> read(field, object));
+        return isPlainContainer(object) ? Stream.concat(fields, elements(object).limit(ELEMENTS_MAX)) : fields;
+    }
+
+    static List<Field> fields(Object object, boolean withStatics) {
+        return FIELDS.get(object.getClass()).stream()
                 .filter(field -> withStatics || !Modifier.isStatic(field.getModifiers()))
-                .map(field -> read(field, object));
-        // Other collections may load their elements when they are asked.
-        boolean isPlain = object instanceof HashMap || object.getClass().getName().startsWith("java.util.");
-        return isPlain ? Stream.concat(fields, elements(object).limit(ELEMENTS_MAX)) : fields;
+                .toList();
+    }
+
+    /** Other collections may load their elements when they are asked. */
+    static boolean isPlainContainer(Object object) {
+        return object instanceof HashMap || object.getClass().getName().startsWith("java.util.");
     }
 
     private static Stream<?> elements(Object object) {
@@ -164,7 +164,7 @@ final class Holdings {
         return object instanceof Optional<?> optional ? optional.stream() : Stream.empty();
     }
 
-    private static Object read(Field field, Object object) {
+    static Object read(Field field, Object object) {
         try {
             return field.get(object);
         } catch (IllegalAccessException e) {

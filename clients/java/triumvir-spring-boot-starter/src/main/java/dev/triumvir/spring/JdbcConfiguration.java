@@ -5,8 +5,11 @@ import io.agroal.api.AgroalDataSource;
 import io.agroal.api.configuration.AgroalConnectionPoolConfiguration;
 import io.micrometer.core.instrument.MeterRegistry;
 import io.micrometer.core.instrument.binder.MeterBinder;
+import java.lang.reflect.Method;
+import java.sql.Connection;
 import java.sql.SQLException;
-import java.util.Optional;
+import java.sql.Statement;
+import java.util.function.BooleanSupplier;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
@@ -23,6 +26,8 @@ import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.jdbc.datasource.DataSourceUtils;
 import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
+import org.springframework.util.ReflectionUtils;
 
 /** The beans for data sources. Boot passes its own data source to the wrapper. */
 @Configuration(proxyBeanMethods = false)
@@ -98,34 +103,68 @@ class JdbcConfiguration {
         }
 
         @Override
-        public boolean hasEnlisted(Object holder) {
+        public boolean leadsToXa(Object source) {
             try {
-                // After a suspension, Spring binds a holder again that has given its connection back.
-                return holder instanceof ConnectionHolder it
-                        && (it.getConnectionHandle() == null || AgroalBridge.hasLent(it.getConnection()));
-            } catch (SQLException e) {
+                if (source instanceof AbstractRoutingDataSource router) {
+                    return Stream.concat(
+                                    router.getResolvedDataSources().values().stream(),
+                                    Stream.ofNullable(router.getResolvedDefaultDataSource()))
+                            .allMatch(this::leadsToXa);
+                }
+                return DataSourcePool.isBehind((DataSource) source);
+            } catch (SQLException | RuntimeException e) {
                 return false;
             }
         }
 
         @Override
-        public Optional<AutoCloseable> refuseWrites(Object source, Object holder) throws SQLException {
-            if (!(holder instanceof ConnectionHolder it)) {
-                return Optional.empty();
-            }
-            if (it.getConnectionHandle() == null) {
-                // Spring puts a new connection into the holder that it has bound again.
-                DataSourceUtils.doGetConnection((DataSource) source);
-                it.released();
-            }
-            return hasEnlisted(it) ? Optional.of(() -> {}) : ReadOnlyConnection.make(it.getConnection());
+        public boolean isPart(Object object) {
+            return object instanceof Connection || object instanceof Statement;
         }
 
         @Override
-        public boolean isXaMeant() {
-            return pools.hasWrappedAny()
-                    || Stream.of("url", "jndi-name", "xa.data-source-class-name")
-                            .anyMatch(key -> environment.containsProperty("spring.datasource." + key));
+        public Object guard(Object object, Object source) {
+            return JdbcGuard.of(object, source, () -> true);
+        }
+
+        @Override
+        public boolean guardWithin(Object source, BooleanSupplier isOutsider) {
+            return HikariGuard.install((DataSource) source);
+        }
+
+        /** After a suspension, Spring has a holder that has given its connection back. */
+        @Override
+        public void bindEarly(Object source, Object holder, BooleanSupplier isOutsider) {
+            boolean isEmpty =
+                    holder == null || (holder instanceof ConnectionHolder it && it.getConnectionHandle() == null);
+            if (isEmpty && BindingCheck.isAskedBy("doGetConnection")) {
+                DataSourceUtils.getConnection((DataSource) source);
+                ConnectionHolder bound = (ConnectionHolder) TransactionSynchronizationManager.getResource(source);
+                bound.released();
+                if (holder != null) {
+                    guardBinding(source, bound, isOutsider);
+                }
+            }
+        }
+
+        @Override
+        public boolean guardBinding(Object source, Object holder, BooleanSupplier isOutsider) {
+            if (!(holder instanceof ConnectionHolder it)) {
+                return false;
+            }
+            Connection connection = it.getConnectionHandle() == null ? null : it.getConnection();
+            if (connection != null && !JdbcGuard.isKnownToBeSafe(connection) && isOutsider.getAsBoolean()) {
+                Method setter = ReflectionUtils.findMethod(ConnectionHolder.class, "setConnection", Connection.class);
+                ReflectionUtils.makeAccessible(setter);
+                ReflectionUtils.invokeMethod(setter, it, guard(connection, source));
+            }
+            return true;
+        }
+
+        @Override
+        public boolean hasSettings() {
+            return Stream.of("url", "jndi-name", "xa.data-source-class-name")
+                    .anyMatch(key -> environment.containsProperty("spring.datasource." + key));
         }
     }
 

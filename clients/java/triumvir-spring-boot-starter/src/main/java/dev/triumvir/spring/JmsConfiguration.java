@@ -4,7 +4,10 @@ import static org.springframework.jms.listener.DefaultMessageListenerContainer.C
 import static org.springframework.jms.listener.DefaultMessageListenerContainer.CACHE_SESSION;
 
 import dev.triumvir.xa.Triumvir;
+import jakarta.jms.Connection;
 import jakarta.jms.ConnectionFactory;
+import jakarta.jms.JMSException;
+import java.util.function.BooleanSupplier;
 import java.util.function.Predicate;
 import java.util.stream.Stream;
 import org.apache.commons.logging.Log;
@@ -18,10 +21,14 @@ import org.springframework.context.annotation.Configuration;
 import org.springframework.core.env.Environment;
 import org.springframework.jms.config.AbstractJmsListenerContainerFactory;
 import org.springframework.jms.config.DefaultJmsListenerContainerFactory;
+import org.springframework.jms.connection.DelegatingConnectionFactory;
 import org.springframework.jms.connection.JmsResourceHolder;
 import org.springframework.jms.core.JmsTemplate;
 import org.springframework.jms.listener.AbstractMessageListenerContainer;
 import org.springframework.jms.listener.DefaultMessageListenerContainer;
+import org.springframework.jms.support.JmsUtils;
+import org.springframework.transaction.support.ResourceHolderSynchronization;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** The beans for JMS. Boot passes its own connection factory to the wrapper. */
 @Configuration(proxyBeanMethods = false)
@@ -71,7 +78,15 @@ class JmsConfiguration {
     /** Takes a listener container, or a factory of them. */
     private static boolean receivesInTransaction(Object bean, Sources sources) {
         return (bean instanceof DefaultJmsListenerContainerFactory || bean instanceof DefaultMessageListenerContainer)
-                && fieldsFit(bean, factory -> sources.outsiders(factory).isEmpty() && !sources.usesListed(factory));
+                && fieldsFit(bean, factory -> reachesPool(factory)
+                        || (sources.outsiders(factory).isEmpty() && !sources.usesListed(factory)));
+    }
+
+    private static boolean reachesPool(Object factory) {
+        Object target = factory == null ? null : Holdings.target(factory);
+        return target instanceof DelegatingConnectionFactory delegating
+                ? reachesPool(delegating.getTargetConnectionFactory())
+                : target instanceof JmsPool;
     }
 
     /** Containers and their factories lack getters, but have the same private fields. */
@@ -127,13 +142,54 @@ class JmsConfiguration {
         }
 
         @Override
-        public boolean hasEnlisted(Object holder) {
-            return holder instanceof JmsResourceHolder it && it.getSession() instanceof JmsPool.Enlisted;
+        public boolean leadsToXa(Object source) {
+            return reachesPool(source);
         }
 
         @Override
-        public boolean isXaMeant() {
-            return hasSettings || !wrapped.isEmpty();
+        public boolean isPart(Object object) {
+            return JmsGuard.isPart(object);
+        }
+
+        @Override
+        public Object guard(Object object, Object source) {
+            return JmsGuard.of(object, source);
+        }
+
+        /** Spring creates its session on the connection that it finds in the holder. */
+        @Override
+        public void bindEarly(Object source, Object holder, BooleanSupplier isOutsider) {
+            if (holder != null || !BindingCheck.isAskedBy("doGetTransactionalSession") || !isOutsider.getAsBoolean()) {
+                return;
+            }
+            ConnectionFactory factory = (ConnectionFactory) source;
+            JmsResourceHolder guarded = new JmsResourceHolder(factory);
+            try {
+                guarded.addConnection((Connection) guard(factory.createConnection(), source));
+            } catch (JMSException e) {
+                throw JmsUtils.convertJmsAccessException(e);
+            }
+            TransactionSynchronizationManager.bindResource(source, guarded);
+            TransactionSynchronizationManager.registerSynchronization(
+                    new ResourceHolderSynchronization<>(guarded, source) {
+                        @Override
+                        protected void releaseResource(JmsResourceHolder resources, Object key) {
+                            resources.closeAll();
+                        }
+                    });
+        }
+
+        @Override
+        public boolean guardBinding(Object source, Object holder, BooleanSupplier isOutsider) {
+            return holder instanceof JmsResourceHolder it
+                    && (it.getSession() instanceof JmsPool.Enlisted
+                            || it.getSession() instanceof Guard.Mark
+                            || it.getConnection() instanceof Guard.Mark);
+        }
+
+        @Override
+        public boolean hasSettings() {
+            return hasSettings;
         }
     }
 }

@@ -7,6 +7,7 @@ import jakarta.transaction.SystemException;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.function.BooleanSupplier;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
@@ -46,6 +47,7 @@ class JpaConfiguration {
     /** A unit's properties have its data source, or else the URL for the provider's own pool. */
     private static final class PersistenceUnitKind implements Sources.Kind {
         private final Map<Object, Boolean> hasOnePool = new ConcurrentReferenceHashMap<>(16, ReferenceType.WEAK);
+        private final Map<Object, Boolean> isGuarded = new ConcurrentReferenceHashMap<>(16, ReferenceType.WEAK);
 
         @Override
         public Class<?> type() {
@@ -83,8 +85,30 @@ class JpaConfiguration {
         }
 
         @Override
-        public boolean mayUseListed() {
+        public boolean leadsToXa(Object source) {
             return true;
+        }
+
+        @Override
+        public boolean guardWithin(Object source, BooleanSupplier isOutsider) {
+            Boolean known = isGuarded.get(source);
+            if (known != null) {
+                return known;
+            }
+            synchronized (isGuarded) {
+                return isGuarded.computeIfAbsent(
+                        source, any -> HibernateGuard.install((EntityManagerFactory) source, isOutsider));
+            }
+        }
+
+        @Override
+        public void bindEarly(Object source, Object holder, BooleanSupplier isOutsider) {
+            guardWithin(source, isOutsider);
+        }
+
+        @Override
+        public boolean guardBinding(Object source, Object holder, BooleanSupplier isOutsider) {
+            return guardWithin(source, isOutsider);
         }
 
         @Override

@@ -3,67 +3,144 @@ package dev.triumvir.spring;
 import java.sql.Connection;
 import java.sql.ResultSet;
 import java.sql.SQLException;
+import java.sql.Savepoint;
 import java.sql.Statement;
-import java.util.Optional;
 
 /**
- * Has the server refuse writes on a connection. The text of a statement cannot tell whether it writes, since a query
- * can call a function. {@link Connection#setReadOnly} alone is only a hint.
+ * A connection while it must not write. Where it can, the server refuses writes, since a query can call a function that
+ * writes. {@link Connection#setReadOnly} alone is only a hint. Work of the application that is not yet committed stays.
+ *
+ * @param isEnforced whether the server refuses writes. If not, the restoring rolls them back.
+ * @param endsLocalTransaction whether the restoring ends a local transaction that the application goes on with
  */
-final class ReadOnlyConnection {
-    private ReadOnlyConnection() {}
+record ReadOnlyConnection(boolean isEnforced, boolean endsLocalTransaction, Restore restore) {
+    private static final String IN_A_TRANSACTION = "25001";
+    private static final String POSTGRES_ON =
+            "show default_transaction_read_only; set transaction read only; set default_transaction_read_only = on";
+    private static final String POSTGRES_BACK = "set default_transaction_read_only = ";
 
-    /** Returns what restores the connection, or nothing if its server is not known to refuse writes. */
-    static Optional<AutoCloseable> make(Connection connection) throws SQLException {
+    interface Restore {
+        void run() throws SQLException;
+    }
+
+    static ReadOnlyConnection make(Connection connection) throws SQLException {
         return switch (connection.getMetaData().getDatabaseProductName()) {
-            case "PostgreSQL" -> Optional.of(inPostgres(connection));
-            case "MariaDB", "MySQL" -> Optional.of(inMySql(connection));
-            default -> Optional.empty();
+            case "PostgreSQL" -> connection.getAutoCommit() ? inPostgres(connection) : inPostgresSavepoint(connection);
+            case "MariaDB", "MySQL" -> inMySql(connection);
+            default -> undoing(connection);
         };
     }
 
     /**
      * A transaction keeps the setting from the other clients of a pooler such as PgBouncer. The session's setting
-     * remains only if the application commits.
+     * serves if the application's SQL commits.
      */
-    private static AutoCloseable inPostgres(Connection connection) throws SQLException {
-        boolean autoCommit = connection.getAutoCommit();
+    private static ReadOnlyConnection inPostgres(Connection connection) throws SQLException {
         boolean readOnly = connection.isReadOnly();
-        String before = value(connection, "show default_transaction_read_only", 1);
-        connection.setAutoCommit(false);
-        connection.rollback();
         connection.setReadOnly(true);
-        execute(connection, "set transaction read only; set default_transaction_read_only = on");
-        return () -> {
-            if (!connection.getAutoCommit()) {
-                connection.rollback();
-            }
+        connection.setAutoCommit(false);
+        Restore settings = () -> {
             connection.setAutoCommit(true);
             connection.setReadOnly(readOnly);
-            execute(connection, "set default_transaction_read_only = " + before);
-            connection.setAutoCommit(autoCommit);
         };
+        String before;
+        try {
+            before = value(connection, POSTGRES_ON, 1);
+        } catch (SQLException e) {
+            settings.run();
+            throw e;
+        }
+        return new ReadOnlyConnection(true, false, () -> {
+            endInPostgres(connection, before);
+            settings.run();
+        });
     }
 
-    private static AutoCloseable inMySql(Connection connection) throws SQLException {
+    /** The end of a savepoint makes its transaction writable again. */
+    private static ReadOnlyConnection inPostgresSavepoint(Connection connection) throws SQLException {
+        String before = value(connection, "savepoint triumvir; " + POSTGRES_ON, 1);
+        return new ReadOnlyConnection(true, false, () -> {
+            // The second follows a failed query. Both fail if the application's SQL has ended the transaction.
+            if (!succeeds(connection, POSTGRES_BACK + before + "; release triumvir")
+                    && !succeeds(connection, "rollback to triumvir; release triumvir")) {
+                endInPostgres(connection, before);
+            }
+        });
+    }
+
+    private static void endInPostgres(Connection connection, String before) throws SQLException {
+        String end = POSTGRES_BACK + before + "; commit";
+        if (!succeeds(connection, end)) {
+            connection.rollback();
+            execute(connection, end);
+        }
+    }
+
+    private static ReadOnlyConnection inMySql(Connection connection) throws SQLException {
         String query = "show session variables where variable_name in ('transaction_read_only', 'tx_read_only')";
         if (value(connection, query, 2).equals("ON")) {
-            return () -> {};
+            return new ReadOnlyConnection(true, false, () -> {});
+        }
+        boolean autoCommit = connection.getAutoCommit();
+        if (!autoCommit && hasBegunInMySql(connection)) {
+            return undoing(connection);
         }
         execute(connection, "set session transaction read only");
-        return () -> {
-            if (!connection.getAutoCommit()) {
+        return new ReadOnlyConnection(true, !autoCommit, () -> {
+            if (!autoCommit) {
                 connection.rollback();
             }
             execute(connection, "set session transaction read write");
-        };
+        });
     }
 
-    private static String value(Connection connection, String query, int column) throws SQLException {
-        try (Statement statement = connection.createStatement();
-                ResultSet rows = statement.executeQuery(query)) {
-            rows.next();
-            return rows.getString(column);
+    /** A transaction that has begun cannot become read-only. */
+    private static boolean hasBegunInMySql(Connection connection) throws SQLException {
+        try {
+            execute(connection, "set transaction read only");
+            return false;
+        } catch (SQLException e) {
+            if (IN_A_TRANSACTION.equals(e.getSQLState())) {
+                return true;
+            }
+            throw e;
+        }
+    }
+
+    private static ReadOnlyConnection undoing(Connection connection) throws SQLException {
+        if (connection.getAutoCommit() && connection.getMetaData().supportsTransactions()) {
+            connection.setAutoCommit(false);
+            return new ReadOnlyConnection(false, false, () -> {
+                connection.rollback();
+                connection.setAutoCommit(true);
+            });
+        }
+        if (!connection.getAutoCommit() && connection.getMetaData().supportsSavepoints()) {
+            Savepoint start = connection.setSavepoint();
+            return new ReadOnlyConnection(false, false, () -> connection.rollback(start));
+        }
+        return new ReadOnlyConnection(false, false, () -> {});
+    }
+
+    /** From the first row of the first statement that has rows. */
+    private static String value(Connection connection, String sql, int column) throws SQLException {
+        try (Statement statement = connection.createStatement()) {
+            if (!statement.execute(sql)) {
+                statement.getMoreResults();
+            }
+            try (ResultSet rows = statement.getResultSet()) {
+                rows.next();
+                return rows.getString(column);
+            }
+        }
+    }
+
+    private static boolean succeeds(Connection connection, String sql) {
+        try {
+            execute(connection, sql);
+            return true;
+        } catch (SQLException e) {
+            return false;
         }
     }
 

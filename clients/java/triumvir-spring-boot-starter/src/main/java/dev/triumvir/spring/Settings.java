@@ -4,7 +4,6 @@ import static java.util.stream.Collectors.joining;
 
 import java.util.ArrayList;
 import java.util.List;
-import java.util.Locale;
 import java.util.function.Supplier;
 import java.util.stream.Stream;
 import org.apache.commons.logging.Log;
@@ -37,8 +36,7 @@ final class Settings {
                     "Set it to the HTTP addresses of all replicas. Those of `triumvir dev` are "
                             + "127.0.0.1:7501,127.0.0.1:7502,127.0.0.1:7503.");
         }
-        warnIfOverridden(environment, "replicas", "the gRPC ports, and the application the HTTP ports");
-        warnIfOverridden(environment, "tls", "an operator's certificate, and the application its own");
+        warnIfTlsIsOverridden(environment);
         TriumvirProperties.Pool pool = properties.pool();
         atLeast(0, pool.minSize(), "pool.min-size");
         int least = Math.max(1, pool.minSize());
@@ -57,8 +55,8 @@ final class Settings {
     }
 
     /** Spring prefers an environment variable, which may be meant for the command line. */
-    private static void warnIfOverridden(Environment environment, String setting, String difference) {
-        ConfigurationPropertyName name = ConfigurationPropertyName.of("triumvir." + setting);
+    private static void warnIfTlsIsOverridden(Environment environment) {
+        ConfigurationPropertyName name = ConfigurationPropertyName.of("triumvir.tls");
         List<ConfigurationProperty> found = new ArrayList<>();
         ConfigurationPropertySources.get(environment)
                 .forEach(source -> Stream.ofNullable(source.getConfigurationProperty(name)).forEach(found::add));
@@ -67,9 +65,9 @@ final class Settings {
             return;
         }
         if (!environment.resolvePlaceholders(found.get(1).getValue().toString()).equals(found.get(0).getValue())) {
-            LOG.warn("The environment variable TRIUMVIR_" + setting.toUpperCase(Locale.ROOT) + " overrides " + name
-                    + " from " + found.get(1).getOrigin() + ". Unset it if it is meant for the command line, which "
-                    + "needs " + difference + ".");
+            LOG.warn("The environment variable TRIUMVIR_TLS overrides " + name + " from " + found.get(1).getOrigin()
+                    + ". Unset it if it is meant for the command line, which needs an operator's certificate, and the "
+                    + "application its own.");
         }
     }
 

@@ -2,13 +2,17 @@ package dev.triumvir.spring;
 
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
+import java.util.function.BooleanSupplier;
 import java.util.function.Predicate;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import org.springframework.aop.scope.ScopedProxyUtils;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.util.ConcurrentReferenceHashMap;
+import org.springframework.util.ConcurrentReferenceHashMap.ReferenceType;
 
 /**
  * Tells whether the work at a <em>source</em> is part of the transaction. A source is a data source, a connection
@@ -51,29 +55,38 @@ final class Sources {
             return false;
         }
 
-        /** Whether it need not be listed itself to pass its work to a source that is. */
-        default boolean mayUseListed() {
-            return false;
-        }
+        /** Whether a bean of this kind may start, whatever else it holds, since its usual way leads to XA. */
+        boolean leadsToXa(Object source);
 
         /** Whether it takes its connections only after Spring has bound it to the thread. */
         default boolean connectsLater() {
             return false;
         }
 
-        /** Whether what Spring binds to the thread for such a source comes from one of the starter's pools. */
-        default boolean hasEnlisted(Object holder) {
+        /** Whether it is a connection of such a source, or an object from one that can write. */
+        default boolean isPart(Object object) {
             return false;
         }
 
-        /** Has the server refuse writes through what Spring binds, if it can. Closing the result ends that. */
-        default Optional<AutoCloseable> refuseWrites(Object source, Object holder) throws Exception {
-            return Optional.empty();
+        /** Guards such a part. Any other object is returned as it is. */
+        default Object guard(Object object, Object source) {
+            return object;
         }
 
-        /** Whether the application has a source of this kind with XA, or the settings for Boot to create one. */
-        default boolean isXaMeant() {
-            return true;
+        /** Puts guards into the source itself, if it can. */
+        default boolean guardWithin(Object source, BooleanSupplier isOutsider) {
+            return false;
+        }
+
+        /** Called when Spring looks for what it has bound to the thread, which may be null. */
+        void bindEarly(Object source, Object holder, BooleanSupplier isOutsider);
+
+        /** Called when Spring binds a holder. Returns whether that now enlists, or has the guard that it needs. */
+        boolean guardBinding(Object source, Object holder, BooleanSupplier isOutsider);
+
+        /** Whether the application has the settings for Boot to create a source of this kind with XA. */
+        default boolean hasSettings() {
+            return false;
         }
     }
 
@@ -83,6 +96,10 @@ final class Sources {
     private volatile Set<Object> singletons = Set.of();
     /** The listed beans, and the outsiders that they hold. */
     private volatile Set<Object> listed = Set.of();
+    /** The pools that have their guards within. */
+    private volatile Set<Object> guarded = Set.of();
+    /** The outsiders that were no listed beans when they were first used. */
+    private final Map<Object, Boolean> unlisted = new ConcurrentReferenceHashMap<>(16, ReferenceType.WEAK);
 
     Sources(ConfigurableListableBeanFactory beans, List<Kind> kinds, List<String> listedNames) {
         this.beans = beans;
@@ -144,7 +161,34 @@ final class Sources {
         return outsiders(object, listed::contains);
     }
 
-    /** The same, but a source that is another bean counts as an outsider, and is not looked into. */
+    /** An outsider that does the work for a source while the application runs. */
+    Optional<Object> outsider(Object source) {
+        List<Object> outsiders = outsiders(source);
+        if (outsiders.isEmpty() || hasListedType(source)) {
+            return Optional.empty();
+        }
+        if (!outsiders.stream().allMatch(unlisted::containsKey)) {
+            // A listed bean can be lazy, or can have created the source after the start.
+            refresh();
+            outsiders = outsiders(source);
+            outsiders.forEach(outsider -> unlisted.put(outsider, true));
+        }
+        return outsiders.stream().findFirst();
+    }
+
+    /** Whether it enlists, is listed, or has its guard. */
+    boolean needsNoGuard(Object object) {
+        return enlists(object) || listed.contains(object);
+    }
+
+    void addGuarded(Object source) {
+        Set<Object> all = Holdings.identitySet();
+        all.addAll(guarded);
+        all.add(source);
+        guarded = all;
+    }
+
+    /** The outsiders of a bean. A source that is another bean counts as an outsider, and is not looked into. */
     List<Object> ownOutsiders(Object bean) {
         Object target = Holdings.target(bean);
         return outsiders(bean, it -> listed.contains(it) || (it != target && isBean(it)));
@@ -162,7 +206,7 @@ final class Sources {
     }
 
     /** Whether it may be an instance of a listed bean that is no singleton. */
-    boolean hasListedType(Object source) {
+    private boolean hasListedType(Object source) {
         return listedNames.stream()
                 .filter(name -> beans.containsBean(name) && !beans.isSingleton(name))
                 .map(beans::getType)
@@ -175,8 +219,11 @@ final class Sources {
                 .toList();
     }
 
+    /** Also true behind a guard: no write stays outside the transaction there. */
     private boolean enlists(Object source) {
         return source instanceof TriumvirDataSources
+                || source instanceof Guard.Mark
+                || guarded.contains(source)
                 || kindOf(source).filter(kind -> kind.enlists(source)).isPresent();
     }
 

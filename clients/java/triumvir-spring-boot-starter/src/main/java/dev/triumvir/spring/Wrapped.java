@@ -14,8 +14,4 @@ final class Wrapped {
     boolean contains(Object driver) {
         return drivers.contains(driver);
     }
-
-    boolean isEmpty() {
-        return drivers.isEmpty();
-    }
 }

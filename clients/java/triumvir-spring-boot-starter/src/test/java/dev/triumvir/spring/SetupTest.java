@@ -73,13 +73,15 @@ class SetupTest {
         StandardEnvironment environment = new StandardEnvironment();
         String variables = StandardEnvironment.SYSTEM_ENVIRONMENT_PROPERTY_SOURCE_NAME;
         Map<String, Object> values = Map.of("TRIUMVIR_REPLICAS", "tv1:7401", "TRIUMVIR_TLS", "certs");
-        Map<String, Object> file = Map.of("triumvir.replicas", "tv1:7501", "triumvir.tls", "${TRIUMVIR_TLS}");
         environment.getPropertySources().replace(variables, new SystemEnvironmentPropertySource(variables, values));
-        environment.getPropertySources().addLast(new MapPropertySource("file", file));
+        Map<String, Object> same = Map.of("triumvir.replicas", "tv1:7501", "triumvir.tls", "${TRIUMVIR_TLS}");
+        environment.getPropertySources().addLast(new MapPropertySource("file", same));
         assertThat(Settings.read(environment).replicas()).containsExactly("tv1:7401");
-        assertThat(output.getAll())
-                .contains("TRIUMVIR_REPLICAS overrides triumvir.replicas")
-                .doesNotContain("TRIUMVIR_TLS overrides");
+        assertThat(output.getAll()).doesNotContain(" overrides triumvir");
+
+        environment.getPropertySources().replace("file", new MapPropertySource("file", Map.of("triumvir.tls", "own")));
+        assertThat(Settings.read(environment).tls()).isEqualTo("certs");
+        assertThat(output.getAll()).contains("TRIUMVIR_TLS overrides triumvir.tls");
     }
 
     static class Outsiders {

@@ -11,6 +11,7 @@ import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.sql.Statement;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.Callable;
@@ -42,10 +43,12 @@ import org.springframework.orm.jpa.LocalContainerEntityManagerFactoryBean;
 import org.springframework.orm.jpa.SharedEntityManagerCreator;
 import org.springframework.orm.jpa.vendor.HibernateJpaVendorAdapter;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
+import org.springframework.util.function.ThrowingConsumer;
 
-/** Work without XA is refused, at the start or before it is done, unless the application lists it and names it. */
+/** Work without XA is refused, at the start or before it writes, unless the application lists it and names it. */
 class WithoutXaTest {
     private static final String INSERT = "insert into orders values (?)";
+    private static final String COUNT = "select count(*) from orders";
 
     private final int number = Servers.nextNumber();
 
@@ -90,9 +93,13 @@ class WithoutXaTest {
                 .set("triumvir.non-xa-beans", "reports")
                 .run()) {
             Shop.Transactions transactions = context.getBean(Shop.Transactions.class);
-            assertThatThrownBy(() -> transactions.required(
-                            () -> context.getBean(JdbcTemplate.class).update(INSERT, number)))
-                    .isInstanceOf(InvalidDataAccessApiUsageException.class);
+            JdbcTemplate template = context.getBean(JdbcTemplate.class);
+            transactions.required(() -> template.queryForList(COUNT));
+            assertThatThrownBy(() -> transactions.required(() -> {
+                        new JdbcTemplate(context.getBean("reports", DataSource.class)).queryForList(COUNT);
+                        template.update(INSERT, number);
+                    }))
+                    .hasMessageContaining("read-only");
             assertThat(having(number)).isEmpty();
             transactions.required(
                     () -> new JdbcTemplate(context.getBean("reports", DataSource.class)).update(INSERT, number));
@@ -109,6 +116,24 @@ class WithoutXaTest {
                 .with(Users.class)
                 .set("triumvir.non-xa-beans", "reports")
                 .run()) {
+            context.getBean(Shop.Transactions.class)
+                    .required(() -> context.getBean(JdbcTemplate.class).update(INSERT, number));
+            assertThat(having(number)).containsExactly("orders");
+        }
+    }
+
+    record StockUser(@Qualifier("stock") JdbcTemplate stock) {}
+
+    @Test
+    @Tag("long")
+    void orIfThoseWithXaAreInjectedByName() throws SQLException {
+        Shop.Builder builder = Shop.builder()
+                .unset("spring.datasource")
+                .with(OwnPool.class)
+                .with(Users.class)
+                .set("triumvir.non-xa-beans", "reports");
+        assertThat(refused(builder)).contains("takesAny");
+        try (ConfigurableApplicationContext context = builder.with(StockUser.class).run()) {
             context.getBean(Shop.Transactions.class)
                     .required(() -> context.getBean(JdbcTemplate.class).update(INSERT, number));
             assertThat(having(number)).containsExactly("orders");
@@ -136,16 +161,27 @@ class WithoutXaTest {
 
     @Test
     @Tag("long")
-    void neitherDoesATemplateOverItNorAListedConnectionFactory() {
+    void aListedConnectionFactoryDoesNotReplaceThatOfBoot() {
         Shop.Builder builder = Shop.builder()
                 .with(Shop.Library.CLASSIC)
+                .with(OwnBroker.class)
+                .set("spring.activemq.broker-url", Servers.classic().url())
+                .set("triumvir.non-xa-beans", "audit,jmsListenerContainerFactory");
+        assertThat(refused(builder)).containsExactly("sender");
+    }
+
+    @Test
+    @Tag("long")
+    void aTemplateThatReplacesThatOfBootOnlyReadsInATransaction() throws SQLException {
+        try (Shop shop = Shop.builder()
                 .with(AsAdvised.class)
                 .with(OwnTemplate.class)
-                .with(OwnBroker.class)
-                .with(Shop.Templates.class)
-                .set("spring.activemq.broker-url", Servers.classic().url())
-                .set("triumvir.non-xa-beans", "reports,late,audit,jmsListenerContainerFactory");
-        assertThat(refused(builder)).containsExactlyInAnyOrder("sender", "shop.Templates");
+                .set("triumvir.non-xa-beans", "reports,late,reportsTemplate")
+                .start()) {
+            shop.transactions.required(() -> shop.orders.queryForList(COUNT));
+            PrivatePoolTest.refused(shop, () -> shop.place(number));
+            assertThat(having(number)).isEmpty();
+        }
     }
 
     static class AsAdvised {
@@ -184,6 +220,7 @@ class WithoutXaTest {
             Switch router = new Switch();
             router.target.set(stray);
             for (DataSource source : List.of(stray, new LazyConnectionDataSourceProxy(stray), router)) {
+                shop.transactions.required(() -> new JdbcTemplate(source).queryForList(COUNT));
                 assertThatThrownBy(() -> shop.transactions.required(() -> {
                             shop.stock.update("insert into stock values (?)", number);
                             new JdbcTemplate(source).update(INSERT, number);
@@ -200,6 +237,20 @@ class WithoutXaTest {
             });
             assertThat(having(number)).containsExactly("orders");
             assertThat(TransactionSynchronizationManager.getResourceMap()).isEmpty();
+        }
+    }
+
+    /** Has a connection and a statement that are older than any guard. */
+    static class Early implements AutoCloseable {
+        final DataSource pool = plain();
+        final Connection connection = pool.getConnection();
+        final Statement statement = connection.createStatement();
+
+        Early() throws SQLException {}
+
+        @Override
+        public void close() throws SQLException {
+            connection.close();
         }
     }
 
@@ -220,9 +271,29 @@ class WithoutXaTest {
         }
     }
 
-    static class Lender {
-        final DataSource pool = plain();
+    record Tenant(int number, DataSource pool) {}
+
+    static class Lender implements AutoCloseable {
+        final HikariDataSource pool = hikari();
         final JdbcTemplate template = new JdbcTemplate(pool);
+        final Map<DataSource, String> names = Map.of(pool, "reports");
+        final Map<String, List<Tenant>> tenants = Map.of("first", List.of(new Tenant(1, plain())));
+        final Callable<Connection> opener = plain()::getConnection;
+
+        @Override
+        public void close() {
+            pool.close();
+        }
+    }
+
+    /** As a bean, it cannot be replaced by a copy. */
+    record Fixed(DataSource pool) implements AutoCloseable {
+        @Override
+        public void close() {
+            if (pool instanceof HikariDataSource hikari) {
+                hikari.close();
+            }
+        }
     }
 
     static class Holders {
@@ -239,9 +310,27 @@ class WithoutXaTest {
         }
 
         @Bean
-        Supplier<Object> service() {
+        Supplier<DataSource> service() {
             Map<String, List<DataSource>> pools = Map.of("tenant", List.of(hikari()));
-            return () -> pools;
+            return () -> pools.get("tenant").get(0);
+        }
+
+        @Bean
+        Fixed fixed() {
+            return new Fixed(hikari());
+        }
+
+        @Bean
+        Early early() throws SQLException {
+            return new Early();
+        }
+
+        /** Writes go through XA, and reads to a replica. */
+        @Bean(defaultCandidate = false)
+        DataSource withReplica(DataSource orders) {
+            LazyConnectionDataSourceProxy proxy = new LazyConnectionDataSourceProxy(orders);
+            proxy.setReadOnlyDataSource(plain());
+            return proxy;
         }
 
         @Bean
@@ -297,23 +386,115 @@ class WithoutXaTest {
     }
 
     @Test
-    void whatBeansHoldIsRefusedAtTheStartUnlessItIsListedOrSeenAtRunTime() throws SQLException {
-        Shop.Builder builder = Shop.builder().with(Holders.class);
-        List<String> names = refused(builder);
-        assertThat(names)
-                .containsExactlyInAnyOrder("service", "direct", "behindTemplate", "lender", "unit", "unitWithUrl");
-        try (Shop shop = builder.set("triumvir.non-xa-beans", "template," + String.join(",", names)).start()) {
-            JdbcTemplate overTheDriver = shop.context.getBean("overTheDriver", JdbcTemplate.class);
-            assertThatThrownBy(() -> shop.transactions.required(
-                            () -> overTheDriver.update("insert into stock values (?)", number)))
-                    .hasMessageContaining("READ ONLY");
-            JmsTemplate sender = shop.context.getBean("sender", JmsTemplate.class);
-            assertThatThrownBy(() -> shop.transactions.required(() -> sender.convertAndSend("never", "sent")))
-                    .isInstanceOf(InvalidDataAccessApiUsageException.class);
+    void whatBeansHoldOnlyReadsInATransactionUnlessItIsListed() throws Exception {
+        try (Shop shop = Shop.builder().with(Holders.class).set("triumvir.non-xa-beans", "template").start()) {
+            ConfigurableApplicationContext context = shop.context;
+            Lender lender = context.getBean(Lender.class);
+            Early early = context.getBean(Early.class);
+            DataSource withReplica = context.getBean("withReplica", DataSource.class);
+            for (Callable<Connection> opener : List.<Callable<Connection>>of(
+                    context.getBean(Direct.class)::open,
+                    context.getBean(Direct.class).template.getDataSource()::getConnection,
+                    context.getBean(BehindTemplate.class).opener(),
+                    lender.pool::getConnection,
+                    lender.tenants.get("first").get(0).pool()::getConnection,
+                    lender.opener,
+                    early.pool::getConnection,
+                    context.getBean(Fixed.class).pool()::getConnection,
+                    ((DataSource) context.getBean("service", Supplier.class).get())::getConnection,
+                    () -> {
+                        Connection replica = withReplica.getConnection();
+                        replica.setReadOnly(true);
+                        return replica;
+                    })) {
+                onlyReads(shop, sql -> {
+                    try (Connection connection = opener.call();
+                            Statement statement = connection.createStatement()) {
+                        statement.execute(sql);
+                    }
+                });
+            }
+            onlyReads(shop, sql -> early.connection.createStatement().execute(sql));
+            onlyReads(shop, early.statement::execute);
+            assertThat(lender.template.getDataSource()).isEqualTo(lender.pool);
+            assertThat(lender.names.get(lender.pool)).isEqualTo("reports");
+            assertThat(lender.pool.getHikariPoolMXBean().getActiveConnections()).isZero();
+
+            for (String name : List.of("unit", "unitWithUrl")) {
+                EntityManager entities = SharedEntityManagerCreator.createSharedEntityManager(
+                        context.getBean(name, EntityManagerFactory.class));
+                shop.transactions.required(() -> entities.find(Order.class, number));
+                assertThatThrownBy(() -> shop.transactions.required(() -> entities.persist(new Order(number))))
+                        .hasStackTraceContaining("read-only transaction");
+            }
+            JdbcTemplate overTheDriver = context.getBean("overTheDriver", JdbcTemplate.class);
+            shop.transactions.required(() -> overTheDriver.queryForList("select * from stock"));
+            PrivatePoolTest.refused(shop, () -> overTheDriver.update("insert into stock values (?)", number));
+            assertThatThrownBy(() -> shop.transactions.required(() -> {
+                        new JdbcTemplate(withReplica).update(INSERT, number);
+                        throw new Cancelled();
+                    }))
+                    .isInstanceOf(Cancelled.class);
+            assertThat(having(number)).isEmpty();
+
+            onlyBrowses(shop, context.getBean("sender", JmsTemplate.class));
+            onlyBrowses(shop, new JmsTemplate(Servers.classic().connectionFactory()));
+
             shop.transactions.required(
-                    () -> shop.context.getBean("template", JdbcTemplate.class).update(INSERT, number));
+                    () -> context.getBean("template", JdbcTemplate.class).update(INSERT, number));
             assertThat(having(number)).containsExactly("orders");
         }
+    }
+
+    private static void onlyReads(Shop shop, ThrowingConsumer<String> database) throws SQLException {
+        int number = Servers.nextNumber();
+        String insert = "insert into orders values (" + number + ")";
+        shop.transactions.required(() -> database.accept(COUNT));
+        PrivatePoolTest.refused(shop, () -> database.accept(insert));
+        assertThat(having(number)).isEmpty();
+        database.accept(insert);
+        assertThat(having(number)).containsExactly("orders");
+    }
+
+    private static void onlyBrowses(Shop shop, JmsTemplate template) throws Exception {
+        String queue = "plain" + Servers.nextNumber();
+        template.convertAndSend(queue, "outside");
+        shop.transactions.required(() -> {
+            Boolean hasMessage = template.browse(queue, (session, all) -> all.getEnumeration().hasMoreElements());
+            assertThat(hasMessage).isTrue();
+            shop.transactions.notSupported(() -> template.convertAndSend(queue, "suspended"));
+        });
+        for (Runnable write : List.<Runnable>of(
+                () -> template.convertAndSend(queue, "never"),
+                () -> template.receive(queue),
+                () -> template.browse(queue, (session, browser) -> {
+                    session.createProducer(browser.getQueue()).send(session.createTextMessage("never"));
+                    return null;
+                }))) {
+            assertThatThrownBy(() -> shop.transactions.required(write))
+                    .isInstanceOf(InvalidDataAccessApiUsageException.class);
+        }
+        assertThat(Servers.classic().drain(queue)).containsExactly("outside", "suspended");
+    }
+
+    static class Unguardable {
+        @Bean
+        Fixed fixed() {
+            return new Fixed(plain());
+        }
+
+        @Bean
+        Callable<Connection> opener() {
+            return plain()::getConnection;
+        }
+    }
+
+    @Test
+    @Tag("long")
+    void whatTakesNoGuardIsRefusedAtTheStartUnlessItIsListed() {
+        Shop.Builder builder = Shop.builder().with(Unguardable.class);
+        assertThat(refused(builder)).containsExactlyInAnyOrder("fixed", "opener");
+        builder.set("triumvir.non-xa-beans", "fixed,opener").run().close();
     }
 
     static class GrowingRouter {
@@ -333,7 +514,7 @@ class WithoutXaTest {
 
     @Test
     @Tag("long")
-    void hibernateIsRefusedOnceItsRouterHasAPoolWithoutXa() throws SQLException {
+    void hibernateOnlyReadsOnceItsRouterHasAPoolWithoutXa() throws SQLException {
         try (Shop shop = Shop.builder().with(Shop.Library.HIBERNATE).with(GrowingRouter.class).start()) {
             EntityManager entities = SharedEntityManagerCreator.createSharedEntityManager(
                     shop.context.getBean(EntityManagerFactory.class));
@@ -344,12 +525,13 @@ class WithoutXaTest {
                         router.setTargetDataSources(Map.of("tenant", plain()));
                         router.initialize();
                     }))
-                    .isInstanceOf(InvalidDataAccessApiUsageException.class);
+                    .hasStackTraceContaining("read-only transaction");
             assertThatThrownBy(() -> shop.transactions.required(() -> {
                         entities.persist(new Order(number));
                         entities.flush();
                     }))
-                    .isInstanceOf(InvalidDataAccessApiUsageException.class);
+                    .hasStackTraceContaining("read-only transaction");
+            shop.transactions.required(() -> assertThat(entities.find(Order.class, number)).isNull());
             assertThat(having(number)).isEmpty();
         }
     }
