@@ -190,11 +190,13 @@ fn without_replaced(mut resources: Vec<v1::OutsideStatus>) -> Vec<v1::OutsideSta
         let key = (name.to_owned(), one.application.clone(), one.server.clone());
         (!one.server.is_empty()).then_some(key)
     };
-    let scanned = resources.iter().filter(|one| !one.instances.is_empty());
+    let is_scanned =
+        |one: &v1::OutsideStatus| !one.instances.is_empty() || !one.adapters.is_empty();
+    let scanned = resources.iter().filter(|one| is_scanned(one));
     let scanned: BTreeSet<_> = scanned.filter_map(key).collect();
     resources.retain(|one| {
         let is_settled = one.owed == 0 && one.stuck.is_empty() && one.ended_otherwise.is_empty();
-        let is_left = one.instances.is_empty() && one.error.is_empty();
+        let is_left = !is_scanned(one) && one.error.is_empty();
         !(is_settled && is_left && key(one).is_some_and(|key| scanned.contains(&key)))
     });
     resources
@@ -273,5 +275,11 @@ mod tests {
         ]);
         let names: Vec<_> = listed.iter().map(|one| &one.name).collect();
         assert_eq!(names, ["db@new", "db@owing", "db@other"]);
+        let hosted = v1::OutsideStatus {
+            adapters: vec!["orders".to_owned()],
+            ..resource("db@new", "db1", 0, 0)
+        };
+        let listed = without_replaced(vec![hosted.clone(), resource("db@former", "db1", 0, 0)]);
+        assert_eq!(listed, [hosted]);
     }
 }
