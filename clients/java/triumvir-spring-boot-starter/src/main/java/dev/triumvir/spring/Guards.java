@@ -4,14 +4,13 @@ import java.lang.reflect.InvocationHandler;
 import java.util.ArrayList;
 import java.util.IdentityHashMap;
 import java.util.List;
-import java.util.Map;
 import java.util.function.Predicate;
 
 /** Puts guards in place of the sources without XA that beans hold at the start. */
 final class Guards {
     private final Sources sources;
     /** One for each source, so that its holders still share it. */
-    private final Map<Object, Object> guards = new IdentityHashMap<>();
+    private final IdentityHashMap<Object, Object> guards = new IdentityHashMap<>();
 
     Guards(Sources sources) {
         this.sources = sources;
@@ -20,7 +19,7 @@ final class Guards {
     /** Returns what remains without a guard. */
     List<Object> install(Object bean, List<Object> outsiders) {
         Object root = Holdings.target(bean);
-        Map<Object, Object> substitutes = new IdentityHashMap<>();
+        IdentityHashMap<Object, Object> substitutes = new IdentityHashMap<>();
         outsiders.stream().filter(it -> !isUnit(it)).forEach(it -> substitutes.put(it, guard(it)));
         Predicate<Object> isBorder = it -> sources.isBean(it) || sources.needsNoGuard(it);
         List<Object> found = new ArrayList<>(isUnit(root) ? List.of(root) : List.of());
@@ -51,7 +50,7 @@ final class Guards {
 
     /** Guards a source for one template, and leaves it as it is for its other holders. */
     boolean installFor(Object template, Object source, Predicate<Object> isBorder) {
-        Map<Object, Object> substitutes = new IdentityHashMap<>();
+        IdentityHashMap<Object, Object> substitutes = new IdentityHashMap<>();
         // It does not equal the source, or else Spring would give both the same connection.
         substitutes.put(source, Proxies.of(source, guarding(source), kind(source).type(), Guard.Mark.class));
         return Replacement.apply(Holdings.target(template), substitutes, isBorder).isEmpty();

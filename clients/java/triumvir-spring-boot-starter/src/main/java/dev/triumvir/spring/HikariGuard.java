@@ -4,7 +4,6 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.IdentityHashMap;
 import java.util.List;
-import java.util.Map;
 import java.util.function.Predicate;
 import java.util.function.UnaryOperator;
 import javax.sql.DataSource;
@@ -65,7 +64,7 @@ final class HikariGuard {
                 it -> it == source || it.getClass().getName().equals("com.zaxxer.hikari.HikariConfig");
         Predicate<Object> isBorder = isSettings.or(it -> it instanceof DataSource || it instanceof Connection);
         List<Object> found = Holdings.find(pool, it -> type.isInstance(it) && !isSettings.test(it), isBorder);
-        Map<Object, Object> guards = new IdentityHashMap<>();
+        IdentityHashMap<Object, Object> guards = new IdentityHashMap<>();
         found.forEach(it -> guards.put(it, guard.apply(it)));
         return Replacement.apply(pool, guards, isBorder).isEmpty() ? found.size() : -1;
     }

@@ -152,7 +152,7 @@ final class JdbcGuard {
             String name = method.getName();
             if (name.equals("isWrapperFor") || name.equals("unwrap")) {
                 if (((Class<?>) arguments[0]).isInstance(self)) {
-                    return name.equals("unwrap") ? self : Boolean.TRUE;
+                    return name.equals("unwrap") ? self : true;
                 }
                 if (name.equals("unwrap") && !(target instanceof ResultSet) && !expose()) {
                     throw Guard.refusal(source);

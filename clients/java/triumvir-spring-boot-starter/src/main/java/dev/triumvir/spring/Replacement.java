@@ -23,16 +23,16 @@ final class Replacement {
     private static final Log LOG = LogFactory.getLog(Replacement.class);
 
     private final Object root;
-    private final Map<Object, Object> substitutes;
+    private final IdentityHashMap<Object, Object> substitutes;
 
-    private Replacement(Object root, Map<Object, Object> substitutes) {
+    private Replacement(Object root, IdentityHashMap<Object, Object> substitutes) {
         this.root = root;
         this.substitutes = new IdentityHashMap<>(substitutes);
         this.substitutes.entrySet().removeIf(it -> it.getKey() == it.getValue());
     }
 
     /** Returns the keys of {@code substitutes} that {@code root} still holds afterwards. */
-    static List<Object> apply(Object root, Map<Object, Object> substitutes, Predicate<Object> isBorder) {
+    static List<Object> apply(Object root, IdentityHashMap<Object, Object> substitutes, Predicate<Object> isBorder) {
         Replacement replacement = new Replacement(root, substitutes);
         Predicate<Object> isOld = it -> substitutes.getOrDefault(it, it) != it;
         // A view needs no copy once its collection has changed, and a copy can have holders at several depths.
