@@ -47,9 +47,17 @@ final class AgroalBridge {
     }
 
     private static Connection marked(Connection connection) {
+        var schema = new SchemaReset(connection);
         InvocationHandler handler = (self, method, arguments) -> {
-            if (method.getName().equals("isWrapperFor") && arguments[0] == Next.class) {
+            String name = method.getName();
+            if (name.equals("isWrapperFor") && arguments[0] == Next.class) {
                 return true;
+            }
+            if (name.equals("unwrap") && arguments[0] == SchemaReset.class) {
+                return schema;
+            }
+            if (name.equals("setSchema") || name.equals("setCatalog")) {
+                schema.beforeChange();
             }
             return Proxies.forward(connection, method, arguments);
         };

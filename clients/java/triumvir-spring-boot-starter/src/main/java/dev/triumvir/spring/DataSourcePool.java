@@ -137,7 +137,9 @@ final class DataSourcePool implements ResourceNames.Resource {
     private static boolean isUsable(Connection connection) {
         try {
             boolean wasIdle = ((ConnectionWrapper) connection).getHandler().isIdle(PING_AFTER);
-            return !connection.isClosed() && (!wasIdle || connection.isValid(PING_SECONDS));
+            return !connection.isClosed()
+                    && (!wasIdle || connection.isValid(PING_SECONDS))
+                    && connection.unwrap(SchemaReset.class).reset();
         } catch (SQLException e) {
             return false;
         }

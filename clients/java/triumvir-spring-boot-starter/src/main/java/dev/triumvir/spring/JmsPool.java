@@ -5,7 +5,9 @@ import dev.triumvir.xa.Triumvir;
 import dev.triumvir.xa.TriumvirException;
 import dev.triumvir.xa.TriumvirJms;
 import jakarta.jms.Connection;
+import jakarta.jms.JMSContext;
 import jakarta.jms.JMSException;
+import jakarta.jms.JMSRuntimeException;
 import jakarta.jms.QueueConnection;
 import jakarta.jms.QueueSession;
 import jakarta.jms.TopicConnection;
@@ -28,6 +30,7 @@ final class JmsPool extends JmsPoolXAConnectionFactory implements ResourceNames.
     private final XAConnectionFactory factory;
     private final Map<String, String> addresses;
     private final Runnable close;
+    private final BrokerTimeout timeout;
     private volatile String name;
     private volatile boolean isOpen;
 
@@ -36,6 +39,7 @@ final class JmsPool extends JmsPoolXAConnectionFactory implements ResourceNames.
         this.factory = factory;
         addresses = properties.jms().addresses();
         close = shutdown.add(this::stop);
+        timeout = new BrokerTimeout(properties.pool().acquisitionTimeout());
         setTransactionManager(Narayana.manager());
         setMaxConnections(properties.jms().maxConnections());
         setMaxSessionsPerConnection(properties.jms().maxSessions());
@@ -51,10 +55,10 @@ final class JmsPool extends JmsPoolXAConnectionFactory implements ResourceNames.
     public synchronized void open() {
         if (!isOpen) {
             String address = addresses.get(name);
-            setConnectionFactory(
+            setConnectionFactory(timeout.around(
                     address == null
                             ? TriumvirJms.wrap(triumvir, name, factory)
-                            : TriumvirJms.wrap(triumvir, name, address, factory));
+                            : TriumvirJms.wrap(triumvir, name, address, factory)));
             isOpen = true;
         }
     }
@@ -79,7 +83,7 @@ final class JmsPool extends JmsPoolXAConnectionFactory implements ResourceNames.
         if (!isOpen) {
             open();
         }
-        Connection connection = super.createConnection(user, password);
+        Connection connection = timeout.inTurn(() -> super.createConnection(user, password));
         InvocationHandler handler = (self, method, arguments) -> {
             try {
                 Object result = Proxies.forward(connection, method, arguments);
@@ -89,6 +93,16 @@ final class JmsPool extends JmsPoolXAConnectionFactory implements ResourceNames.
             }
         };
         return (Connection) Proxies.of(connection, handler, QueueConnection.class, TopicConnection.class);
+    }
+
+    /** The other methods that create a context call this one. */
+    @Override
+    public JMSContext createContext(String user, String password, int sessionMode) {
+        try {
+            return timeout.inTurn(() -> super.createContext(user, password, sessionMode));
+        } catch (JMSException e) {
+            throw new JMSRuntimeException(e.getMessage(), e.getErrorCode(), e);
+        }
     }
 
     /** A broker joins no transaction while the cluster is silent. Narayana only logs that reason. */

@@ -9,18 +9,26 @@ import dev.triumvir.junit.internal.Await;
 import dev.triumvir.servers.Broker;
 import dev.triumvir.spring.Shop.Cancelled;
 import jakarta.jms.ConnectionFactory;
+import jakarta.jms.XAConnectionFactory;
 import jakarta.transaction.Status;
+import java.time.Duration;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
+import java.util.stream.Stream;
+import org.apache.activemq.ActiveMQXAConnectionFactory;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Nested;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.TestInstance;
 import org.springframework.beans.factory.annotation.Qualifier;
+import org.springframework.boot.context.properties.bind.Binder;
+import org.springframework.boot.context.properties.source.MapConfigurationPropertySource;
 import org.springframework.dao.InvalidDataAccessApiUsageException;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jms.JmsException;
@@ -32,6 +40,7 @@ import org.springframework.transaction.UnexpectedRollbackException;
 import org.springframework.transaction.annotation.Transactional;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
+import org.springframework.util.function.ThrowingConsumer;
 
 /** JMS beside two databases, with the connection factories that Boot creates. */
 class MessagesTest {
@@ -40,12 +49,23 @@ class MessagesTest {
         Classic() {
             super(Servers.classic(), Shop.Library.CLASSIC, "spring.activemq.broker-url");
         }
+
+        @Override
+        XAConnectionFactory withoutTimeouts(String url) {
+            return new ActiveMQXAConnectionFactory(url + "?wireFormat.maxInactivityDuration=0&jms.closeTimeout=0");
+        }
     }
 
     @Nested
     class Artemis extends Cases {
         Artemis() {
             super(Servers.artemis(), Shop.Library.ARTEMIS, "spring.artemis.broker-url");
+        }
+
+        @Override
+        XAConnectionFactory withoutTimeouts(String url) {
+            return new org.apache.activemq.artemis.jms.client.ActiveMQXAConnectionFactory(
+                    url + "?callTimeout=3600000&clientFailureCheckPeriod=-1&connectionTTL=-1");
         }
 
         @Test
@@ -102,6 +122,9 @@ class MessagesTest {
             this.broker = broker;
             builder = Shop.builder().with(library).set(urlSetting, broker.url());
         }
+
+        /** A factory whose client never gives up by itself. */
+        abstract XAConnectionFactory withoutTimeouts(String url);
 
         @BeforeAll
         void start() {
@@ -207,6 +230,59 @@ class MessagesTest {
                     .isInstanceOf(UnexpectedRollbackException.class);
             shop.transactions.required(() -> jms.convertAndSend("late", "next"));
             assertThat(broker.drain("late")).containsExactly("next");
+        }
+
+        @Test
+        void theTimeoutFreesACallerWhoseBrokerIsFrozen() throws Exception {
+            withPool(Duration.ZERO, pool -> {
+                Runnable send = () -> new JmsTemplate(pool).convertAndSend("frozen", "sent");
+                shop.transactions.required(send);
+                whileFrozen(1, () -> shop.transactions.withinOneSecond(send));
+            });
+        }
+
+        @Test
+        void theAcquisitionTimeoutFreesThoseThatWaitForASessionOrAConnection() throws Exception {
+            withPool(Duration.ofMillis(500), pool -> {
+                Runnable lend = () -> new JmsTemplate(pool).execute(session -> null, true);
+                // The pool then has a connection, but no session.
+                Await.until("a connection", () -> catchThrowable(() -> pool.createConnection().close()) == null);
+                whileFrozen(3, lend, lend, () -> pool.createContext().createProducer());
+                Await.until("a session", () -> catchThrowable(lend::run) == null);
+            });
+        }
+
+        private void withPool(Duration acquisitionTimeout, ThrowingConsumer<JmsPool> test) {
+            TriumvirProperties settings = new Binder(new MapConfigurationPropertySource(
+                            Map.of("triumvir.pool.acquisition-timeout", acquisitionTimeout)))
+                    .bindOrCreate("triumvir", TriumvirProperties.class);
+            Shutdown shutdown = shop.context.getBean(Shutdown.class);
+            try (JmsPool pool = new JmsPool(shop.triumvir(), withoutTimeouts(broker.url()), settings, shutdown)) {
+                pool.setName("frozen" + Servers.nextNumber());
+                pool.open();
+                try {
+                    test.accept(pool);
+                } finally {
+                    pool.withdraw();
+                }
+            }
+        }
+
+        /** Runs one call after the other, each in so many threads at once. All must fail. */
+        private void whileFrozen(int threads, Runnable... calls) {
+            broker.pause();
+            try {
+                for (Runnable call : calls) {
+                    List<CompletableFuture<Void>> callers = Stream.generate(
+                                    () -> CompletableFuture.runAsync(call, task -> new Thread(task).start()))
+                            .limit(threads)
+                            .toList();
+                    Await.until("the callers", () -> callers.stream().allMatch(CompletableFuture::isDone));
+                    assertThat(callers).allMatch(CompletableFuture::isCompletedExceptionally);
+                }
+            } finally {
+                broker.resume();
+            }
         }
     }
 }

@@ -32,6 +32,7 @@ import org.springframework.boot.jms.XAConnectionFactoryWrapper;
 import org.springframework.boot.test.system.CapturedOutput;
 import org.springframework.boot.test.system.OutputCaptureExtension;
 import org.springframework.context.annotation.Bean;
+import org.springframework.jdbc.core.ConnectionCallback;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
 import org.springframework.jms.core.JmsTemplate;
@@ -155,6 +156,32 @@ class PoolsTest {
             try (Connection leaked = shop.orders.getDataSource().getConnection()) {
                 Await.until("the warning", () -> output.getAll().contains("newConnectionsRunTheInitSql"));
                 assertThat(leaked.isClosed()).isFalse();
+            }
+        }
+    }
+
+    @Test
+    void theNextBorrowerGetsTheSchemaAndTheCatalogOfANewConnection() {
+        try (Shop shop = Shop.builder()
+                .set("triumvir.pool.max-size", 1)
+                .set("triumvir.pool.init-sql", "set search_path = public, pg_catalog")
+                .set("triumvir.datasources.stock.init-sql", "select 1")
+                .start()) {
+            String ofOrders = "select current_setting('search_path') || pg_backend_pid()";
+            String ofStock = "select concat(database(), connection_id())";
+            String orders = shop.orders.queryForObject(ofOrders, String.class);
+            String stock = shop.stock.queryForObject(ofStock, String.class);
+            ConnectionCallback<Void> move = connection -> {
+                connection.setSchema("information_schema");
+                connection.setCatalog("information_schema");
+                return null;
+            };
+            Runnable moveBoth = () -> List.of(shop.orders, shop.stock).forEach(jdbc -> jdbc.execute(move));
+
+            for (Runnable borrower : List.of(() -> shop.transactions.required(moveBoth), moveBoth)) {
+                borrower.run();
+                assertThat(shop.orders.queryForObject(ofOrders, String.class)).isEqualTo(orders);
+                assertThat(shop.stock.queryForObject(ofStock, String.class)).isEqualTo(stock);
             }
         }
     }

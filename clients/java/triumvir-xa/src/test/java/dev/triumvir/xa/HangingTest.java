@@ -7,7 +7,9 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.assertj.core.api.Assertions.catchThrowable;
 
 import dev.triumvir.junit.internal.Await;
+import dev.triumvir.servers.Artemis;
 import dev.triumvir.servers.Broker;
+import dev.triumvir.servers.Classic;
 import dev.triumvir.servers.Database;
 import dev.triumvir.servers.MariaDb;
 import dev.triumvir.xa.internal.link.BranchId;
@@ -19,6 +21,7 @@ import java.time.Duration;
 import javax.transaction.xa.XAException;
 import javax.transaction.xa.XAResource;
 import javax.transaction.xa.Xid;
+import org.apache.activemq.ActiveMQXAConnectionFactory;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -134,6 +137,33 @@ class HangingTest extends Scenario {
     }
 
     @Test
+    void theTimeoutNamesTheResourceThatHasTakenTheTime() throws Exception {
+        Triumvir triumvir = start(owner());
+        Faults slow = new Faults();
+        Session orders = connect(triumvir, orders(), slow);
+        Session stock = connect(triumvir, stock());
+        slow.on("prepare", (real, arguments) -> {
+            Await.until("the timeout", () -> orders.sql().isClosed());
+            return XAResource.XA_OK;
+        });
+        awaitHealthy(triumvir);
+        XAResource front = orders.xa().getXAResource();
+        Xid outer = new BranchId("the manager's id", "", "", "", "");
+        front.setTransactionTimeout(1);
+
+        Throwable error = catchThrowable(() -> {
+            front.start(outer, XAResource.TMNOFLAGS);
+            stock.xa().getXAResource().start(outer, XAResource.TMJOIN);
+            front.commit(outer, true);
+        });
+
+        // On a slow machine, the timeout can come before the prepare.
+        if (slow.count("prepare") > 0) {
+            assertThat(error).hasMessageContaining("timed out, at " + orders().name());
+        }
+    }
+
+    @Test
     @Tag("long")
     void atATimeoutWhileTheServerIsFrozen() throws Exception {
         Database server = Shared.create(closing(MariaDb.start()), "stock");
@@ -202,6 +232,41 @@ class HangingTest extends Scenario {
         assertThat(owner.get().outcome()).isEqualTo(COMMITTED);
         recover(survivor(), store);
         assertThat(store.items()).containsExactly("a");
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    @Tag("long")
+    void soItDoesAtAFrozenBroker(boolean isArtemis) throws Exception {
+        Broker broker = closing(isArtemis ? Artemis.start() : Classic.start());
+        // These clients never give up by themselves.
+        XAConnectionFactory factory = isArtemis
+                ? new org.apache.activemq.artemis.jms.client.ActiveMQXAConnectionFactory(
+                        broker.url() + "?callTimeout=3600000&clientFailureCheckPeriod=-1&connectionTTL=-1")
+                : new ActiveMQXAConnectionFactory(broker.url() + "?wireFormat.maxInactivityDuration=0");
+        Triumvir triumvir = start(owner().commitTimeout(Duration.ofSeconds(15)));
+        XASession session = closing(TriumvirJms.wrap(triumvir, "mq" + number, factory).createXAConnection())
+                .createXASession();
+        Session orders = connect(triumvir, orders(), new Faults().on("prepare", (real, arguments) -> {
+            broker.pause();
+            return real.call();
+        }));
+        awaitHealthy(triumvir);
+        var owner = Shared.background(() -> transact(() -> {
+            enlist(session.getXAResource());
+            session.createProducer(session.createQueue("out")).send(session.createTextMessage("a"));
+            orders.put("a");
+        }));
+        try {
+            Await.until("the commit timeout", owner::isDone);
+        } finally {
+            broker.resume();
+        }
+
+        assertThat(owner.get().outcome()).isEqualTo(COMMITTED);
+        TriumvirJms.wrap(start(survivor()), "mq" + number, factory);
+        Await.until("recovery", () -> broker.prepared().isEmpty());
+        assertThat(broker.drain("out")).containsExactly("a");
     }
 
     @ParameterizedTest

@@ -290,8 +290,8 @@ public final class Transaction {
 
     /** The cluster knows nothing of this transaction, so its errors have no id to ask for. */
     private void commitInOnePhase(Branch branch) {
-        passPointOfNoReturn();
         attempt("commit", branch, branch::end);
+        passPointOfNoReturn();
         try {
             branch.commitInOnePhase();
         } catch (XAException | RuntimeException e) {
@@ -353,6 +353,9 @@ public final class Transaction {
 
     /** Runs a step before the decision, and rolls back if it fails. */
     private void attempt(String verb, Branch branch, Log.Step step) {
+        if (isExpired) {
+            throw rollBack(TIMED_OUT, true, null);
+        }
         try {
             branch.use(step);
         } catch (Exception e) {
@@ -361,6 +364,10 @@ public final class Transaction {
             }
             throw rollBack(
                     "cannot " + verb + " at " + branch.name() + ": " + Log.describe(e), Failures.isTransient(e), e);
+        }
+        // A step can succeed because of the timeout, as a prepare does that has waited for a standby.
+        if (isExpired) {
+            throw rollBack(TIMED_OUT + ", at " + branch.name(), true, null);
         }
     }
 

@@ -141,7 +141,7 @@ final class Handle {
             }
             boolean isSetting = switch (name) {
                 case "setAutoCommit" -> !mayHaveLocalWork || !(Boolean) arguments[0];
-                case "setReadOnly", "setTransactionIsolation" -> true;
+                case "setReadOnly", "setTransactionIsolation", "setSchema", "setCatalog" -> true;
                 default -> false;
             };
             if (!isSetting) {

@@ -3,6 +3,7 @@ package dev.triumvir.xa.internal.jms;
 import dev.triumvir.xa.internal.link.Link;
 import dev.triumvir.xa.internal.link.ServerInfo;
 import dev.triumvir.xa.internal.link.Site;
+import dev.triumvir.xa.internal.support.Alarm;
 import dev.triumvir.xa.internal.support.Log;
 import jakarta.jms.Connection;
 import jakarta.jms.ExceptionListener;
@@ -10,10 +11,14 @@ import jakarta.jms.JMSContext;
 import jakarta.jms.JMSException;
 import jakarta.jms.XAConnection;
 import jakarta.jms.XAConnectionFactory;
+import java.time.Duration;
+import java.util.concurrent.Future;
 import javax.transaction.xa.XAResource;
 
 /** A session, with its {@link Connection}, or a {@link JMSContext}. */
 public record JmsLink(XAResource driver, String location, AutoCloseable connection) implements Link {
+    private static final Duration CLOSE_PATIENCE = Duration.ofSeconds(1);
+
     public static Link open(XAConnectionFactory factory, String location) throws JMSException {
         XAConnection connection = factory.createXAConnection();
         try {
@@ -39,21 +44,28 @@ public record JmsLink(XAResource driver, String location, AutoCloseable connecti
         return true;
     }
 
-    /**
-     * A session alone would wait for the end of its branch. A pool learns from the listener that the connection is
-     * gone.
-     */
+    /** A session alone would wait for the end of its branch. */
     @Override
     public void destroy() {
-        ExceptionListener listener = listener();
+        destroy(connection, driver);
+    }
+
+    /**
+     * A client's {@code close} waits for the broker, and for other threads that do. A pool learns from the listener that
+     * the connection is gone. {@code driver} may be null, except for a context.
+     */
+    static void destroy(AutoCloseable connection, XAResource driver) {
+        ExceptionListener listener = listener(connection);
+        Future<?> alarm = Alarm.after(CLOSE_PATIENCE, () -> Transport.cut(connection, driver));
         Log.quietly(connection::close);
+        alarm.cancel(false);
         if (listener != null) {
             Log.quietly(() -> listener.onException(new JMSException(
-                    "Triumvir has closed the connection, because a transaction has timed out or failed")));
+                    "Triumvir has closed the connection, because of a timeout or a failed transaction")));
         }
     }
 
-    private ExceptionListener listener() {
+    private static ExceptionListener listener(AutoCloseable connection) {
         try {
             return connection instanceof JMSContext context
                     ? context.getExceptionListener()

@@ -26,6 +26,7 @@ import jakarta.jms.XATopicSession;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.stream.Stream;
 import javax.transaction.xa.XAResource;
 
 /** Makes the wrappers of one connection factory, and of its connections, sessions and contexts. */
@@ -84,14 +85,20 @@ public final class JmsWrappers {
             }
             ((AutoCloseable) target).close();
         };
-        Class<?>[] types =
-                TYPES.stream().filter(type -> type.isInstance(target)).toArray(Class<?>[]::new);
+        Class<?>[] types = Stream.concat(
+                        TYPES.stream().filter(type -> type.isInstance(target)),
+                        target instanceof XAConnection ? Stream.of(Abortable.class) : Stream.empty())
+                .toArray(Class<?>[]::new);
         return Proxies.of(
                 "Triumvir wrapper of " + resource.name(),
                 (self, method, arguments) -> {
                     String name = method.getName();
                     if (name.equals("getXAResource")) {
                         return member;
+                    }
+                    if (method.getDeclaringClass() == Abortable.class) {
+                        JmsLink.destroy((AutoCloseable) target, null);
+                        return null;
                     }
                     if (name.equals("close")) {
                         closeAfterCommits(members, close);

@@ -80,6 +80,13 @@ public final class Worker {
         }
     }
 
+    /** Runs one task in a new daemon thread. */
+    public static void spawn(String name, Runnable task) {
+        var thread = new Thread(task, "triumvir-" + name);
+        thread.setDaemon(true);
+        thread.start();
+    }
+
     public static void sleep(long millis) {
         await(new CountDownLatch(1), System.nanoTime() + TimeUnit.MILLISECONDS.toNanos(millis));
     }
