@@ -11,8 +11,8 @@ import java.util.concurrent.SynchronousQueue;
 import java.util.concurrent.ThreadPoolExecutor;
 
 /**
- * The timers of transactions, and the threads that call a resource when another one hangs. Each transaction sets several
- * timers, and hardly any fires. So they are not sorted, share no lock, and wake no thread.
+ * The timers of transactions, and the threads that call a resource when another one hangs. Each transaction sets
+ * several timers, and hardly any fires. So they are not sorted, share no lock, and wake no thread.
  */
 public final class Timers {
     /** A timer fires up to so much too late. */
@@ -55,9 +55,9 @@ public final class Timers {
 
     private Duration fire() {
         long now = System.nanoTime();
-        for (Timer timer : pending) {
-            if (now - timer.time >= 0 && pending.remove(timer)) {
-                timer.task.run();
+        for (Timer due : pending.stream().filter(one -> now - one.time >= 0).toList()) {
+            if (pending.remove(due)) {
+                due.task.run();
             }
         }
         return TICK;

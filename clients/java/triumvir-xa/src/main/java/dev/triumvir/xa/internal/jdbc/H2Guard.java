@@ -11,8 +11,8 @@ import java.util.Objects;
 import java.util.regex.Pattern;
 
 /**
- * H2 obeys a COMMIT or ROLLBACK in a branch, and commits before DDL and most settings. The proxies refuse these. Nothing
- * can refuse what gets past them. So the branch commits only if H2's transaction is still the one that it began in.
+ * H2 obeys a COMMIT or ROLLBACK in a branch, and commits before DDL and most settings. The proxies refuse these.
+ * Nothing can refuse what gets past them. So the branch commits only if H2's transaction is still the same.
  */
 final class H2Guard extends Guard {
     private static final Pattern SLASHES = Pattern.compile("(?m)(?<=^|[;\\s])//[^'\\n]*$");

@@ -10,8 +10,8 @@ import java.util.List;
 import java.util.regex.Pattern;
 
 /**
- * PostgreSQL obeys a COMMIT or ROLLBACK in a branch. So the proxies refuse them, at no cost. Before the application gets
- * an object of the driver, a {@link PostgresTap} begins to do the same inside the driver.
+ * PostgreSQL obeys a COMMIT or ROLLBACK in a branch. So the proxies refuse them, at no cost. Before the application
+ * gets an object of the driver, a {@link PostgresTap} begins to do the same inside the driver.
  *
  * <p>If a text is doubtful, or the tap is not possible, the server guards the branch with a cursor: a COMMIT evaluates
  * it and fails, and after a ROLLBACK it cannot be closed.
