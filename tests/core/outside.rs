@@ -265,6 +265,7 @@ async fn limits_and_bad_requests() -> anyhow::Result<()> {
 }
 
 /// Proves: a backup keeps what is owed. What the lost cluster has committed after it is never rolled back.
+/// Ids with the cluster's time are valid at once.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restored_cluster_does_not_guess() -> anyhow::Result<()> {
     let mut system = System::start_with(Setup::clear_text().default_name()).await?;
@@ -275,6 +276,10 @@ async fn a_restored_cluster_does_not_guess() -> anyhow::Result<()> {
     system.run_ok(&save).await?;
     let after = app.commit_at(&["db"]).await?;
     system.lose_all(Left::Backup, &backup).await?;
+    let horizon = ids::txn("horizon", &system.wait_status(&FIRST).await?.horizon)?;
+    let (_, cluster) = app.call(Method::GET, "cluster", Value::Null).await?;
+    let time = cluster["time_millis"].as_u64();
+    ensure!(time > Some(horizon.millis()), "{cluster}: {horizon}");
     ensure!(app.verdict("db", after, true).await? == "lost");
     let close = ["backup", "close", "--because", "all are back"];
     let probe = async || {

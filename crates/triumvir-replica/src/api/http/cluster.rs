@@ -43,7 +43,7 @@ pub(super) async fn describe(
     let cluster = Cluster {
         name: shared.config.cluster.clone(),
         id: id.map(|id| id.to_string()),
-        time_millis: shared.clock.millis(),
+        time_millis: shared.clock.new_txn().millis(),
         copies: own
             .into_iter()
             .flat_map(|own| own.copies)
