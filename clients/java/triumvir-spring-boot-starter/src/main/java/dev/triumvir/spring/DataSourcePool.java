@@ -1,6 +1,8 @@
 package dev.triumvir.spring;
 
 import dev.triumvir.xa.Triumvir;
+import dev.triumvir.xa.internal.jdbc.Pings;
+import dev.triumvir.xa.internal.jdbc.WrappedDataSource;
 import io.agroal.api.AgroalDataSource;
 import io.agroal.api.AgroalDataSourceListener;
 import io.agroal.api.configuration.supplier.AgroalDataSourceConfigurationSupplier;
@@ -10,6 +12,7 @@ import java.lang.reflect.Method;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.function.Predicate;
 import javax.sql.DataSource;
 import javax.sql.XADataSource;
 import org.apache.commons.logging.Log;
@@ -30,6 +33,7 @@ final class DataSourcePool implements ResourceNames.Resource {
     private final Triumvir triumvir;
     private final XADataSource source;
     private final TriumvirProperties.Pool settings;
+    private final Pings pings = new Pings();
     private String name;
     private volatile AgroalDataSource agroal;
 
@@ -61,7 +65,7 @@ final class DataSourcePool implements ResourceNames.Resource {
             return;
         }
         AgroalDataSourceConfigurationSupplier configuration = configuration();
-        XADataSource wrapped = triumvir.wrap(name, source);
+        XADataSource wrapped = ((WrappedDataSource) triumvir.wrap(name, source)).forPool(settings.acquisitionTimeout());
         try {
             agroal = AgroalBridge.pool(wrapped, configuration, new Warnings(name));
         } catch (SQLException e) {
@@ -123,7 +127,7 @@ final class DataSourcePool implements ResourceNames.Resource {
                 .enhancedLeakReport(!settings.leakTimeout().isZero())
                 .reapTimeout(CLOSE_IDLE_AFTER)
                 .validateOnBorrow(true)
-                .connectionValidator(DataSourcePool::isUsable)
+                .connectionValidator(this::isUsable)
                 .exceptionSorter(error -> String.valueOf(error.getSQLState()).startsWith(CONNECTION_EXCEPTION))
                 .recoveryEnable(false)
                 .transactionIntegration(
@@ -134,11 +138,11 @@ final class DataSourcePool implements ResourceNames.Resource {
     }
 
     /** Triumvir closes a connection after a failure, unseen by the pool. The server can have closed an idle one. */
-    private static boolean isUsable(Connection connection) {
+    private boolean isUsable(Connection connection) {
         try {
-            boolean wasIdle = ((ConnectionWrapper) connection).getHandler().isIdle(PING_AFTER);
+            Predicate<Duration> isIdleFor = ((ConnectionWrapper) connection).getHandler()::isIdle;
             return !connection.isClosed()
-                    && (!wasIdle || connection.isValid(PING_SECONDS))
+                    && (!isIdleFor.test(PING_AFTER) || pings.succeeds(isIdleFor, () -> connection.isValid(PING_SECONDS)))
                     && connection.unwrap(SchemaReset.class).reset();
         } catch (SQLException e) {
             return false;

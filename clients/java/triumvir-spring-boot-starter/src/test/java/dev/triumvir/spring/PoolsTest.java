@@ -186,6 +186,27 @@ class PoolsTest {
         }
     }
 
+    @Test
+    void aFrozenDatabaseHoldsNoCallerInALogin() {
+        try (Shop shop = Shop.builder()
+                .set("triumvir.commit-timeout", "1s")
+                .set("triumvir.pool.acquisition-timeout", "500ms")
+                .start()) {
+            TriumvirDataSources tenants = shop.context.getBean(TriumvirDataSources.class);
+            var acme = new JdbcTemplate(
+                    tenants.add("acme", Servers.orders().url("orders"), Servers.orders().user(), null));
+            Servers.orders().pause();
+            try {
+                var caller = CompletableFuture.runAsync(() -> acme.execute("select 1"), task -> new Thread(task).start());
+                Await.until("the timeout", caller::isDone);
+                assertThatThrownBy(caller::join).hasStackTraceContaining("has not answered a login");
+            } finally {
+                Servers.orders().resume();
+            }
+            Await.until("a login", () -> acme.queryForObject("select true", Boolean.class));
+        }
+    }
+
     /** Its first commit of a branch waits for the test. */
     static class SlowCommit {
         final CountDownLatch reached = new CountDownLatch(1);

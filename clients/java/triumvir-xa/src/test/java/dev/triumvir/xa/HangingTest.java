@@ -12,6 +12,7 @@ import dev.triumvir.servers.Broker;
 import dev.triumvir.servers.Classic;
 import dev.triumvir.servers.Database;
 import dev.triumvir.servers.MariaDb;
+import dev.triumvir.xa.internal.jdbc.Pings;
 import dev.triumvir.xa.internal.link.BranchId;
 import jakarta.jms.JMSException;
 import jakarta.jms.XAConnectionFactory;
@@ -267,6 +268,26 @@ class HangingTest extends Scenario {
         TriumvirJms.wrap(start(survivor()), "mq" + number, factory);
         Await.until("recovery", () -> broker.prepared().isEmpty());
         assertThat(broker.drain("out")).containsExactly("a");
+    }
+
+    @Test
+    @Tag("long")
+    void soItDoesAtAPingWithoutATimeoutAndOnlyOneIdleConnectionGetsOne() throws Exception {
+        Database server = Shared.create(closing(MariaDb.start()), "stock");
+        Triumvir triumvir = start(owner().commitTimeout(Duration.ofSeconds(2)));
+        Session stock = connect(triumvir, new Store("frozen" + number, server, "stock"));
+        var pings = new Pings();
+        server.pause();
+        try {
+            var caller = Shared.background(() -> pings.succeeds(time -> true, () -> stock.sql().isValid(0)));
+            Await.until("the commit timeout", caller::isDone);
+            assertThat(caller.get()).isFalse();
+        } finally {
+            server.resume();
+        }
+
+        assertThat(pings.succeeds(time -> true, () -> true)).isFalse();
+        assertThat(pings.succeeds(time -> false, () -> true)).isTrue();
     }
 
     @ParameterizedTest

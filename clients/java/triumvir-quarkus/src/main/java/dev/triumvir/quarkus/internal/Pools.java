@@ -1,6 +1,8 @@
 package dev.triumvir.quarkus.internal;
 
 import dev.triumvir.xa.Triumvir;
+import dev.triumvir.xa.internal.jdbc.Pings;
+import dev.triumvir.xa.internal.jdbc.WrappedDataSource;
 import io.agroal.api.configuration.AgroalConnectionFactoryConfiguration;
 import io.agroal.api.configuration.AgroalConnectionPoolConfiguration;
 import io.agroal.api.configuration.AgroalDataSourceConfiguration;
@@ -16,6 +18,7 @@ import java.sql.SQLException;
 import java.time.Duration;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.Predicate;
 import javax.sql.XAConnection;
 import javax.sql.XADataSource;
 
@@ -58,7 +61,11 @@ public final class Pools {
             String name, AgroalConnectionPoolConfiguration given, AgroalConnectionPoolConfigurationSupplier pool) {
         AgroalConnectionFactoryConfiguration driver = given.connectionFactoryConfiguration();
         String resource = DataSourceUtil.isDefault(name) ? "default" : name;
-        wrapped.computeIfAbsent(name, key -> triumvir.wrap(resource, new DriverConnector(name, driver)));
+        wrapped.computeIfAbsent(name, key -> {
+            var source = (WrappedDataSource) triumvir.wrap(resource, new DriverConnector(name, driver));
+            return source.forPool(given.acquisitionTimeout());
+        });
+        var pings = new Pings();
         // Credentials, properties and the initial SQL are left to the DriverConnector.
         var bridge = new AgroalConnectionFactoryConfigurationSupplier()
                 .connectionProviderClass(Bridge.class)
@@ -74,18 +81,18 @@ public final class Pools {
         pool.connectionFactoryConfiguration(bridge)
                 .recoveryEnable(false)
                 .validateOnBorrow(true)
-                .connectionValidator(connection -> isUsable(connection, given))
+                .connectionValidator(connection -> isUsable(connection, given, pings))
                 .exceptionSorter(error -> String.valueOf(error.getSQLState()).startsWith(CONNECTION_EXCEPTION)
                         || given.exceptionSorter().isFatal(error));
     }
 
     /** Triumvir closes a connection after a failure, unseen by the pool. A busy connection needs no ping. */
-    private static boolean isUsable(Connection connection, AgroalConnectionPoolConfiguration given) {
+    private static boolean isUsable(Connection connection, AgroalConnectionPoolConfiguration given, Pings pings) {
         try {
-            boolean needsPing = given.validateOnBorrow()
-                    || ((ConnectionWrapper) connection).getHandler().isIdle(PING_AFTER);
+            Predicate<Duration> isIdleFor = ((ConnectionWrapper) connection).getHandler()::isIdle;
+            boolean needsPing = given.validateOnBorrow() || isIdleFor.test(PING_AFTER);
             return !connection.isClosed()
-                    && (!needsPing || given.connectionValidator().isValid(connection));
+                    && (!needsPing || pings.succeeds(isIdleFor, () -> given.connectionValidator().isValid(connection)));
         } catch (SQLException e) {
             return false;
         }

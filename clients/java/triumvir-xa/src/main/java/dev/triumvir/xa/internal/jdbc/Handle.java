@@ -133,18 +133,19 @@ final class Handle {
             return List.of();
         }
 
-        /** A pool changes settings just before and after a branch, where the transaction's timer does not reach. */
+        /** A pool pings and changes settings just before and after a branch, where the transaction's timer does not reach. */
         private Object outsideBranch(Method method, Object[] arguments) throws Throwable {
             String name = method.getName();
             if (name.startsWith("exec") || name.startsWith("prepare") || name.equals("unwrap")) {
                 mayHaveLocalWork = true;
             }
-            boolean isSetting = switch (name) {
+            boolean isShort = switch (name) {
                 case "setAutoCommit" -> !mayHaveLocalWork || !(Boolean) arguments[0];
                 case "setReadOnly", "setTransactionIsolation", "setSchema", "setCatalog" -> true;
+                case "isValid" -> (Integer) arguments[0] == 0;
                 default -> false;
             };
-            if (!isSetting) {
+            if (!isShort) {
                 return Proxies.forward(target, method, arguments);
             }
             Timers.Timer timer = member.closeAfterCommitTimeout();

@@ -3,9 +3,16 @@ package dev.triumvir.xa.internal.jdbc;
 import dev.triumvir.xa.Triumvir;
 import dev.triumvir.xa.internal.commit.Coordinator;
 import dev.triumvir.xa.internal.recovery.Resource;
+import dev.triumvir.xa.internal.support.Worker;
 import java.io.PrintWriter;
 import java.sql.SQLException;
 import java.sql.SQLFeatureNotSupportedException;
+import java.sql.SQLTransientConnectionException;
+import java.time.Duration;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import java.util.logging.Logger;
 import javax.sql.XAConnection;
 import javax.sql.XADataSource;
@@ -15,11 +22,28 @@ public final class WrappedDataSource implements XADataSource {
     private final Coordinator coordinator;
     private final Resource resource;
     private final XADataSource source;
+    /** Zero means no limit. */
+    private final Duration loginLimit;
 
     public WrappedDataSource(Coordinator coordinator, Resource resource, XADataSource source) {
+        this(coordinator, resource, source, Duration.ZERO);
+    }
+
+    private WrappedDataSource(Coordinator coordinator, Resource resource, XADataSource source, Duration loginLimit) {
         this.coordinator = coordinator;
         this.resource = resource;
         this.source = source;
+        this.loginLimit = loginLimit;
+    }
+
+    /**
+     * The same data source for a pool whose own timeout does not cover a login. A login that is only slow still gets the
+     * commit timeout. Zero means no limit.
+     */
+    public XADataSource forPool(Duration acquisitionTimeout) {
+        Duration least = acquisitionTimeout.isZero() ? Duration.ZERO : coordinator.settings.commitTimeout();
+        return new WrappedDataSource(
+                coordinator, resource, source, acquisitionTimeout.compareTo(least) > 0 ? acquisitionTimeout : least);
     }
 
     @Override
@@ -27,12 +51,36 @@ public final class WrappedDataSource implements XADataSource {
         if (resource.isRemoved()) {
             throw new SQLException("the data source " + resource.name() + " was removed from Triumvir", "08004");
         }
-        SqlLink link = SqlLink.open(source);
+        SqlLink link = loginLimit.isZero() ? SqlLink.open(source) : openInTime();
         try {
             return WrappedConnection.of(coordinator, resource, link);
         } catch (RuntimeException e) {
             link.destroy();
             throw e;
+        }
+    }
+
+    /** Nothing can stop a driver's login, so it runs in a thread that may be left behind. */
+    private SqlLink openInTime() throws SQLException {
+        var link = new CompletableFuture<SqlLink>();
+        Worker.spawn("login-" + resource.name(), () -> {
+            try {
+                SqlLink opened = SqlLink.open(source);
+                if (!link.complete(opened)) {
+                    opened.close();
+                }
+            } catch (SQLException | RuntimeException | Error e) {
+                link.completeExceptionally(e);
+            }
+        });
+        try {
+            return link.orTimeout(loginLimit.toNanos(), TimeUnit.NANOSECONDS).join();
+        } catch (CompletionException e) {
+            if (e.getCause() instanceof TimeoutException) {
+                throw new SQLTransientConnectionException(
+                        resource.name() + " has not answered a login within " + loginLimit.toMillis() + " ms", "08001");
+            }
+            throw e.getCause() instanceof SQLException cause ? cause : new SQLException(e.getCause());
         }
     }
 
