@@ -22,6 +22,7 @@ public final class Cluster {
     /** So many ids fit into one request. */
     public static final int IDS_MAX = 1000;
 
+    private static final String EXPIRED = "TV0004";
     private static final long SILENCE_POLL_MILLIS = 20;
     private static final Pattern TRACEPARENT = Pattern.compile("[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}");
 
@@ -45,6 +46,7 @@ public final class Cluster {
     private volatile boolean isWatched;
 
     private volatile boolean isClosing;
+    private volatile long lowestMillis;
 
     public Cluster(Replicas replicas, Settings settings) {
         this.replicas = replicas;
@@ -89,6 +91,13 @@ public final class Cluster {
             return Decision.COMMITTED;
         }
         String reason = Exchange.explain(response.document());
+        if (response.document().is("code", EXPIRED)) {
+            readLowestMillis();
+            // Only this request can commit the id, and the cluster keeps a commit until the resources have confirmed it.
+            if (!outside.isEmpty() && !exchange.wasInDoubt()) {
+                return Decision.rolledBack("the id is too old, or from before a restore of the cluster", true);
+            }
+        }
         boolean isDown = response.document().is("code", Exchange.PARTICIPANT_DOWN);
         if (response.status() == 409 || !exchange.isInDoubt()) {
             return Decision.rolledBack(reason, isDown || response.document().is("retry", "new-transaction"));
@@ -134,6 +143,20 @@ public final class Cluster {
             answered();
         }
         return success(response);
+    }
+
+    /** The lowest time for a new id, as far as it is known. After a restore, it is ahead of the cluster's time. */
+    long lowestMillis() {
+        return lowestMillis;
+    }
+
+    /** Takes it from an id that the cluster makes. The cluster stores nothing about such an id. */
+    void readLowestMillis() {
+        Log.quietly(() -> {
+            Response response = new Exchange(replicas, "/v1/transactions", Map.of(), "id", null)
+                    .run(settings.commitTimeout(), () -> true);
+            lowestMillis = Ids.millis(Ids.checked(response.document().text("id")));
+        });
     }
 
     /** Says that all branches of these transactions at the resource have ended. {@code otherwise} may be null. */

@@ -30,6 +30,7 @@ final class Exchange {
     private final String traceparent;
     private int waitMillis;
     private boolean isInDoubt;
+    private boolean wasInDoubt;
 
     /**
      * A GET if the body is null, else a POST.
@@ -59,6 +60,11 @@ final class Exchange {
     /** Whether the request may have been applied. A refusal says nothing about the attempts before it. */
     boolean isInDoubt() {
         return isInDoubt;
+    }
+
+    /** Whether an attempt before the last one may have been applied. */
+    boolean wasInDoubt() {
+        return wasInDoubt;
     }
 
     /**
@@ -128,7 +134,7 @@ final class Exchange {
 
     private Response attempt(Replica replica, int timeoutMillis) throws IOException {
         HttpConnection connection = replica.borrow(timeoutMillis);
-        boolean wasInDoubt = isInDoubt;
+        wasInDoubt = isInDoubt;
         // A replica that crashes, or a gateway with an answer of its own, may have forwarded the request.
         isInDoubt = true;
         Response response;
