@@ -13,6 +13,7 @@ import jakarta.jms.XAConnectionFactory;
 import java.lang.reflect.Method;
 import java.time.Duration;
 import java.util.Arrays;
+import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
@@ -34,7 +35,7 @@ final class BrokerTimeout {
     }
 
     /** An attempt to connect. */
-    private record Attempt(Object[] login, long beganNanos, CompletableFuture<XAConnection> result) {}
+    private record Attempt(List<Object> login, long beganNanos, CompletableFuture<XAConnection> result) {}
 
     private final Duration timeout;
     private final ReentrantLock turn = new ReentrantLock();
@@ -75,17 +76,18 @@ final class BrokerTimeout {
     }
 
     private XAConnection connect(XAConnectionFactory factory, Method method, Object[] login) throws Throwable {
+        List<Object> key = login == null ? List.of() : Arrays.asList(login);
         try {
             if (last != null) {
                 // An attempt that was given up may still hang. A second one would only add a thread.
                 boolean hasFailed = await(last.result().handle((connection, error) -> error != null));
                 // Otherwise each waiting thread would add the time of a failure to the wait of the others.
-                if (hasFailed && last.beganNanos() - arrivedNanos >= 0 && Arrays.equals(last.login(), login)) {
+                if (hasFailed && last.beganNanos() - arrivedNanos >= 0 && last.login().equals(key)) {
                     return await(last.result());
                 }
             }
             var result = new CompletableFuture<XAConnection>();
-            last = new Attempt(login, System.nanoTime(), result);
+            last = new Attempt(key, System.nanoTime(), result);
             Worker.spawn("connect", () -> {
                 try {
                     result.complete((XAConnection) Proxies.forward(factory, method, login));

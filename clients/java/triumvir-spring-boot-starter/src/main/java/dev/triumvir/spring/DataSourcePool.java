@@ -142,7 +142,8 @@ final class DataSourcePool implements ResourceNames.Resource {
         try {
             Predicate<Duration> isIdleFor = ((ConnectionWrapper) connection).getHandler()::isIdle;
             return !connection.isClosed()
-                    && (!isIdleFor.test(PING_AFTER) || pings.succeeds(isIdleFor, () -> connection.isValid(PING_SECONDS)))
+                    && (!isIdleFor.test(PING_AFTER)
+                            || pings.succeeds(isIdleFor, () -> connection.isValid(PING_SECONDS)))
                     && connection.unwrap(SchemaReset.class).reset();
         } catch (SQLException e) {
             return false;

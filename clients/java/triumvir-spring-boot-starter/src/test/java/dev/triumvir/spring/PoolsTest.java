@@ -197,7 +197,8 @@ class PoolsTest {
                     tenants.add("acme", Servers.orders().url("orders"), Servers.orders().user(), null));
             Servers.orders().pause();
             try {
-                var caller = CompletableFuture.runAsync(() -> acme.execute("select 1"), task -> new Thread(task).start());
+                var caller =
+                        CompletableFuture.runAsync(() -> acme.execute("select 1"), task -> new Thread(task).start());
                 Await.until("the timeout", caller::isDone);
                 assertThatThrownBy(caller::join).hasStackTraceContaining("has not answered a login");
             } finally {

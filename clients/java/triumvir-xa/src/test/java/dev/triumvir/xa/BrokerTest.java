@@ -232,6 +232,37 @@ class BrokerTest extends Scenario {
         assertThat(Shared.broker("artemis").drain(out)).containsExactly("a");
     }
 
+    @ParameterizedTest
+    @ValueSource(strings = {"classic", "artemis"})
+    void aLostBranchWaitsUntilAnOperatorHasEndedIt(String kind) throws Exception {
+        Broker broker = Shared.broker(kind);
+        Triumvir triumvir = start(owner());
+        XASession session = session(wrap(triumvir, broker, new Faults().fail("commit", XAException.XAER_RMFAIL)));
+        Session orders = connect(triumvir, orders());
+        transact(() -> {
+            send(session, "a");
+            orders.put("a");
+        });
+        Gateway gateway = gateway();
+        gateway.on(
+                "resolve",
+                request ->
+                        new Gateway.Answer(200, gateway.forward(request).body().replace("\"commit\"", "\"lost\"")));
+        Triumvir survivor = start(survivor(gateway.address()));
+        TriumvirJms.wrap(survivor, name, broker.url(), broker.xaConnectionFactory());
+        Await.until("the report", () -> !status(survivor, name).stuck().isEmpty());
+        BranchId branch = Store.branches(name, broker.prepared()).get(0);
+
+        if (kind.equals("artemis")) {
+            manage(broker, "commitPreparedTransaction", XidImpl.toBase64String(branch));
+        } else {
+            session(broker.xaConnectionFactory()).getXAResource().commit(branch, false);
+        }
+
+        Await.until("the end of the report", () -> status(survivor, name).stuck().isEmpty());
+        assertThat(broker.drain(out)).containsExactly("a");
+    }
+
     /**
      * An operator of Artemis ends a branch of a committed transaction. Returns what the survivor's listener has heard.
      */

@@ -56,9 +56,9 @@ class RestoreTest extends Scenario {
         cluster.run("backup", "save", backup);
         Node former = cluster.leader();
         former.kill();
-        Child.run(
-                command("backup", "restore", backup, "--data", data, "--replica", "4=" + grpc, "--ids-ahead=1h", "--yes"),
-                directory);
+        List<String> restore = command("backup", "restore", backup, "--data", data, "--replica=4=" + grpc);
+        restore.addAll(List.of("--ids-ahead=1h", "--yes"));
+        Child.run(restore, directory);
         former.restart();
         List<String> server = command("server", "--replica=4", "--initial-cluster=4=" + grpc, "--data", data);
         server.addAll(List.of("--http-listen", http, "--metrics-listen", metrics));

@@ -93,7 +93,7 @@ public final class Cluster {
         String reason = Exchange.explain(response.document());
         if (response.document().is("code", EXPIRED)) {
             readLowestMillis();
-            // Only this request can commit the id, and the cluster keeps a commit until the resources have confirmed it.
+            // Only this request can commit the id, and the cluster keeps a commit until it is confirmed.
             if (!outside.isEmpty() && !exchange.wasInDoubt()) {
                 return Decision.rolledBack("the id is too old, or from before a restore of the cluster", true);
             }

@@ -133,7 +133,7 @@ final class Handle {
             return List.of();
         }
 
-        /** A pool pings and changes settings just before and after a branch, where the transaction's timer does not reach. */
+        /** A pool pings and changes settings around a branch, where the transaction's timer does not reach. */
         private Object outsideBranch(Method method, Object[] arguments) throws Throwable {
             String name = method.getName();
             if (name.startsWith("exec") || name.startsWith("prepare") || name.equals("unwrap")) {

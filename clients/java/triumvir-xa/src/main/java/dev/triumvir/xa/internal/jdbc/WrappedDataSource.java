@@ -37,8 +37,8 @@ public final class WrappedDataSource implements XADataSource {
     }
 
     /**
-     * The same data source for a pool whose own timeout does not cover a login. A login that is only slow still gets the
-     * commit timeout. Zero means no limit.
+     * The same data source for a pool whose own timeout does not cover a login. A login that is only slow still gets
+     * the commit timeout. Zero means no limit.
      */
     public XADataSource forPool(Duration acquisitionTimeout) {
         Duration least = acquisitionTimeout.isZero() ? Duration.ZERO : coordinator.settings.commitTimeout();

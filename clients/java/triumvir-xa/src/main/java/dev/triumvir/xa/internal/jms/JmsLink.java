@@ -13,7 +13,9 @@ import jakarta.jms.XAConnection;
 import jakarta.jms.XAConnectionFactory;
 import java.time.Duration;
 import java.util.concurrent.Future;
+import javax.transaction.xa.XAException;
 import javax.transaction.xa.XAResource;
+import javax.transaction.xa.Xid;
 
 /** A session, with its {@link Connection}, or a {@link JMSContext}. */
 public record JmsLink(XAResource driver, String location, AutoCloseable connection) implements Link {
@@ -42,6 +44,14 @@ public record JmsLink(XAResource driver, String location, AutoCloseable connecti
     @Override
     public boolean isBroker() {
         return true;
+    }
+
+    /** Artemis refuses this for a prepared branch. ActiveMQ Classic would roll that back. */
+    @Override
+    public void forgetIfEnded(Xid branch) throws XAException {
+        if (driver.getClass().getName().startsWith("org.apache.activemq.artemis.")) {
+            driver.forget(branch);
+        }
     }
 
     /** A session alone would wait for the end of its branch. */

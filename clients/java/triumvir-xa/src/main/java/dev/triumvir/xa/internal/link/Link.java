@@ -5,6 +5,7 @@ import java.time.Duration;
 import java.util.Optional;
 import javax.transaction.xa.XAException;
 import javax.transaction.xa.XAResource;
+import javax.transaction.xa.Xid;
 
 /** A physical connection to a resource. The defaults are for a resource that does what XA says. */
 public interface Link {
@@ -79,6 +80,9 @@ public interface Link {
 
     /** Limits the wait for the server's answers. */
     default void setNetworkTimeout(Duration timeout) throws SQLException {}
+
+    /** Forgets a branch that an operator has ended, if the server still lists it. It never touches a prepared one. */
+    default void forgetIfEnded(Xid branch) throws XAException {}
 
     /** How an operator ends the branch. The verb is COMMIT or ROLLBACK. */
     default String statement(String verb, BranchId branch) {

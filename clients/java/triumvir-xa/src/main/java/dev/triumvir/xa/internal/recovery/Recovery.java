@@ -28,6 +28,7 @@ import javax.transaction.xa.Xid;
 /** Finishes the prepared branches that any instance has left at one resource. It has its own thread and connection. */
 final class Recovery {
     private static final int STUCK_REPORTED_MAX = 100;
+    private static final Set<String> NEED_OPERATOR = Set.of("lost", "confirmed");
     /** MariaDB hands over a branch a moment after its connection has left the process list. */
     private static final long EVICTED_MILLIS = 50;
     /** Only the leader keeps an introduction, so a new one has none. */
@@ -263,11 +264,14 @@ final class Recovery {
             return;
         }
         verdicts.keySet().retainAll(prepared.keySet());
-        verdicts.forEach((key, verdict) -> {
-            if (verdict.equals("lost") || verdict.equals("confirmed")) {
-                markStuck(key, verdict);
-            }
-        });
+        List<Key> undecided = verdicts.keySet().stream()
+                .filter(key -> NEED_OPERATOR.contains(verdicts.get(key)))
+                .toList();
+        undecided.forEach(key -> markStuck(key, verdicts.get(key)));
+        // The next scan tells which of them an operator has ended.
+        undecided.stream()
+                .flatMap(key -> prepared.get(key).stream())
+                .forEach(one -> Log.quietly(() -> line.run(link -> link.forgetIfEnded(one.xid()))));
         verdicts.values().retainAll(Set.of("commit", "rollback"));
         verdicts.keySet().removeIf(key -> !evictOwners(key));
         if (verdicts.keySet().stream()
