@@ -27,8 +27,11 @@ class RestoreTest extends Scenario {
         assertThat(put("before", orders, stock).outcome()).isEqualTo(COMMITTED);
         String restored = restore(lost);
 
-        gateway.switchTo(restored);
-        Told first = put("first", orders, stock);
+        Told first = transact(() -> {
+            orders.put("first");
+            stock.put("first");
+            gateway.switchTo(restored);
+        });
         assertThat(first.outcome()).isEqualTo(ROLLED_BACK);
         assertThat(first.reason().isTransient()).isTrue();
         assertThat(put("second", orders, stock).outcome()).isEqualTo(COMMITTED);

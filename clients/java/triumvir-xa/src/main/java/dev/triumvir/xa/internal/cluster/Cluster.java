@@ -46,7 +46,7 @@ public final class Cluster {
     private volatile boolean isWatched;
 
     private volatile boolean isClosing;
-    private volatile long lowestMillis;
+    private volatile Runnable whenIdExpires = () -> {};
 
     public Cluster(Replicas replicas, Settings settings) {
         this.replicas = replicas;
@@ -92,7 +92,7 @@ public final class Cluster {
         }
         String reason = Exchange.explain(response.document());
         if (response.document().is("code", EXPIRED)) {
-            readLowestMillis();
+            whenIdExpires.run();
             // Only this request can commit the id, and the cluster keeps a commit until it is confirmed.
             if (!outside.isEmpty() && !exchange.wasInDoubt()) {
                 return Decision.rolledBack("the id is too old, or from before a restore of the cluster", true);
@@ -145,18 +145,9 @@ public final class Cluster {
         return success(response);
     }
 
-    /** The lowest time for a new id, as far as it is known. After a restore, it is ahead of the cluster's time. */
-    long lowestMillis() {
-        return lowestMillis;
-    }
-
-    /** Takes it from an id that the cluster makes. The cluster stores nothing about such an id. */
-    void readLowestMillis() {
-        Log.quietly(() -> {
-            Response response = new Exchange(replicas, "/v1/transactions", Map.of(), "id", null)
-                    .run(settings.commitTimeout(), () -> true);
-            lowestMillis = Ids.millis(Ids.checked(response.document().text("id")));
-        });
+    /** The task runs before {@link #commit} returns for an id that has expired. */
+    public void whenIdExpires(Runnable task) {
+        whenIdExpires = task;
     }
 
     /** Says that all branches of these transactions at the resource have ended. {@code otherwise} may be null. */

@@ -61,6 +61,8 @@ public final class Coordinator {
         this.settings = settings;
         cluster = new Cluster(replicas, settings);
         ids = new Ids(cluster, settings);
+        // After a restore, the time for new ids has jumped ahead.
+        cluster.whenIdExpires(() -> Log.quietly(ids::read));
         confirmations = new Confirmations(cluster);
         sagaCalls = new SagaCalls(replicas, settings);
         ids.worker().start();
