@@ -5,4 +5,7 @@ mod client;
 mod commands;
 mod course;
 mod faults;
+mod leases;
 mod limits;
+mod plans;
+mod policies;

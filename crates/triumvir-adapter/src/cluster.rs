@@ -157,6 +157,13 @@ impl Cluster {
         ended(self.client.decide(txn).await)
     }
 
+    /// Whether `txn` is the attempt of a saga that still has time.
+    pub(crate) async fn is_live_attempt(&self, txn: Option<TxnId>) -> bool {
+        let Some(txn) = txn else { return false };
+        let described = self.client.describe(txn).await;
+        described.is_ok_and(|one| one.attempt_millis > 0 && one.state() == State::NoRecord)
+    }
+
     /// What the cluster has recorded about `txn`.
     ///
     /// # Errors

@@ -2,6 +2,7 @@
 
 mod plan;
 mod step;
+mod work;
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -170,11 +171,54 @@ impl<'a> Sagas<'a> {
     ///
     /// [`Code::SagaConflict`] if it is past its pivot already.
     pub async fn cancel(self, name: &str) -> Result<SagaDescription, Failure> {
-        let request = v1::CancelSagaRequest { name: name.into() };
-        self.change(request, |mut stub, request| async move {
-            stub.cancel(request).await
-        })
+        self.cancel_because(name, "").await
+    }
+
+    /// Like [`Sagas::cancel`], with a reason for the audit log.
+    ///
+    /// # Errors
+    ///
+    /// As [`Sagas::cancel`].
+    pub async fn cancel_because(
+        self,
+        name: &str,
+        because: &str,
+    ) -> Result<SagaDescription, Failure> {
+        let (name, because) = (name.into(), because.into());
+        self.change(
+            v1::CancelSagaRequest { name, because },
+            |mut stub, request| async move { stub.cancel(request).await },
+        )
         .await
+    }
+
+    /// Ends a saga where it is, without any compensation. For operators.
+    ///
+    /// # Errors
+    ///
+    /// [`Code::SagaConflict`] if it has ended otherwise.
+    pub async fn terminate(self, name: &str, because: &str) -> Result<SagaDescription, Failure> {
+        let (name, because) = (name.into(), because.into());
+        self.change(
+            v1::TerminateSagaRequest { name, because },
+            |mut stub, request| async move { stub.terminate(request).await },
+        )
+        .await
+    }
+
+    /// The plans that workers have declared for `kind`, or for all kinds if that is empty. `forget` first withdraws those
+    /// of this kind whose workers are gone.
+    #[doc(hidden)]
+    pub async fn plans(self, kind: &str, forget: bool) -> Result<Vec<v1::DeclaredPlan>, Failure> {
+        let request = v1::SagaPlansRequest {
+            kind: kind.into(),
+            forget,
+        };
+        let send = |mut stub: Stub, request| async move { stub.plans(request).await };
+        let answer = self
+            .call(request, Duration::ZERO, Code::NoAnswer, send)
+            .await;
+        Ok(answer.map_err(CallError::into_read_failure)?.plans)
     }
 
     /// Lets a stuck or failing saga go on now. For operators.

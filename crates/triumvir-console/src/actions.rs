@@ -10,7 +10,7 @@ use triumvir_terminal::view;
 use triumvir_wire::v1::prepared_work_client::PreparedWorkClient;
 use triumvir_wire::{Applied, ids, v1};
 
-use self::saga::Skipped;
+use self::saga::Verb;
 use self::settle::End;
 use crate::cards::{self, Card, Todo, Tone, capital};
 use crate::look::Look;
@@ -30,8 +30,8 @@ pub(crate) enum Action {
     Resume(String),
     /// Removes a participant for good.
     Remove(String),
-    /// Retries a saga, or skips its step.
-    Saga(String, Option<Skipped>),
+    /// Changes the saga with this name.
+    Saga(String, Verb),
 }
 
 /// What the operator has entered.
@@ -103,8 +103,8 @@ struct Form {
     ends: Option<End>,
     /// How a skipped step can count, with the meanings.
     counts_as: Vec<(&'static str, &'static str)>,
-    /// Whether to ask for its result.
-    result: bool,
+    /// The label of a field for JSON, if there is one.
+    result: Option<&'static str>,
     button: String,
     /// The page for those who change their mind.
     back: String,
@@ -125,10 +125,16 @@ impl Action {
             "skip" | "skip-undo" => {
                 let (saga, step) = what.split_once('/')?;
                 let (step, undo) = (name(step)?, verb == "skip-undo");
-                Some(Self::Saga(name(saga)?, Some(Skipped { step, undo })))
+                Some(Self::Saga(name(saga)?, Verb::Skip { step, undo }))
+            }
+            "signal" => {
+                let (saga, wait) = what.split_once('/')?;
+                Some(Self::Saga(name(saga)?, Verb::Signal(name(wait)?)))
             }
             _ if what.contains('/') => None,
-            "retry" => Some(Self::Saga(name(what)?, None)),
+            "retry" => Some(Self::Saga(name(what)?, Verb::Retry)),
+            "cancel" => Some(Self::Saga(name(what)?, Verb::Cancel)),
+            "terminate" => Some(Self::Saga(name(what)?, Verb::Terminate)),
             "drain" => Some(Self::Drain(name(what)?)),
             "resume" => Some(Self::Resume(name(what)?)),
             "remove" => Some(Self::Remove(name(what)?)),
@@ -159,7 +165,7 @@ impl Action {
             Self::Drain(name) => drain(look, name),
             Self::Resume(name) => resume(name),
             Self::Remove(name) => remove(source, look, name).await,
-            Self::Saga(name, skipped) => saga::page(source, look, name, skipped.as_ref()).await,
+            Self::Saga(name, verb) => saga::page(source, look, name, verb).await,
         };
         let nothing = Entered::default();
         let entered = match &refused {
@@ -240,7 +246,7 @@ impl Action {
                 settled.map_err(|status| Failure::from_status(&status))?;
                 Ok(())
             }
-            Self::Saga(name, skipped) => saga::act(&client, name, skipped.as_ref(), entered).await,
+            Self::Saga(name, verb) => saga::act(&client, name, verb, entered).await,
             Self::Drain(name) | Self::Resume(name) => {
                 let drained = matches!(self, Self::Drain(_));
                 client.drain_participant(name, drained).await?;

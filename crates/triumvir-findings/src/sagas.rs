@@ -21,7 +21,8 @@ pub(crate) fn add(facts: &Facts, findings: &mut Vec<Finding>) {
                 &format!("{list} {quoted} --stuck` says why. Then run `triumvir saga retry` or `triumvir saga skip`"),
             ));
         }
-        if kind.unclaimed_millis > UNCLAIMED_MILLIS {
+        findings.extend(about_plans(kind));
+        if kind.unclaimed_millis > UNCLAIMED_MILLIS && kind.blocked.is_empty() {
             findings.push(critical(
                 "sagas-unclaimed",
                 name,
@@ -36,16 +37,39 @@ pub(crate) fn add(facts: &Facts, findings: &mut Vec<Finding>) {
             findings.push(warning(
                 "sagas-failing",
                 name,
-                &format!(
-                    "{} failing. The step is retried until it succeeds",
-                    are(kind.failing)
-                ),
+                &format!("{} failing. The step is retried", are(kind.failing)),
                 &format!("a step of the kind {name} has failed five times in a row"),
                 &format!("{list} {quoted} --failing` shows the error. Repair its cause"),
             ));
         }
     }
     findings.extend(near_limit(facts));
+}
+
+fn about_plans(kind: &SagaKind) -> impl Iterator<Item = Finding> {
+    let (name, quoted) = (&kind.name, argument(&kind.name));
+    let blocked = (!kind.blocked.is_empty()).then(|| Finding {
+        critical: kind.unclaimed_millis > UNCLAIMED_MILLIS,
+        ..warning(
+            "sagas-plans",
+            name,
+            &format!("new sagas of the kind {name} wait, because they can get the plan of no running worker"),
+            &kind.blocked,
+            &format!(
+                "`triumvir saga plans --kind {quoted}` shows the plans. Let each service list all steps, under a higher version. After a rollback, add `--forget`"
+            ),
+        )
+    });
+    let unheard = (kind.unheard > 0).then(|| {
+        warning(
+            "sagas-unheard",
+            name,
+            &format!("{} of the kind {name} got a signal for which there is no wait", count(kind.unheard, "saga", "sagas")),
+            "the signal came before any worker, and its name is probably misspelt",
+            &format!("`triumvir saga list --kind {quoted}` names it. Send the signal again under the right name"),
+        )
+    });
+    blocked.into_iter().chain(unheard)
 }
 
 /// The asker has not learnt how many sagas there are, for this reason.

@@ -9,6 +9,7 @@ mod losses;
 mod lost;
 mod outside;
 mod registry;
+mod saga_doubts;
 mod sagas;
 
 use std::collections::{BTreeMap, VecDeque};

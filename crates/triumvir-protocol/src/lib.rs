@@ -82,6 +82,7 @@ mod rules;
 mod terms;
 
 pub mod invariants;
+#[doc(hidden)]
 pub mod sagas;
 
 pub use ballot::{Accepted, Ballot, Decision};

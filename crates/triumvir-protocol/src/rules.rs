@@ -214,6 +214,8 @@ rules! {
     early_signal_lost,
     /// S12: a second signal replaces the first.
     last_signal_wins,
+    /// S12: a signal that came before the plan is dropped if that has no such wait.
+    unheard_signal_lost,
     /// S13: a second start begins an open saga anew.
     start_again,
     /// S13: a start with another input finds the saga.
@@ -232,6 +234,24 @@ rules! {
     resume_before_close,
     /// S16: a restore drops an attempt that is known to commit.
     restore_drops_commit,
+    /// S17: a new saga gets a plan although a higher version is declared.
+    lower_version_wins,
+    /// S17: a new saga gets a plan that lacks a step of another one.
+    shorter_plan_wins,
+    /// S18: only the compensations in a saga's own plan run.
+    late_undo_ignored,
+    /// S19: a call that is given up counts as refused.
+    given_up_is_refused,
+    /// S19: a call is compensated while a worker that has lost its lease may still make it.
+    undo_before_quiet,
+    /// S19: a saga is undone although its pivot may have happened.
+    pivot_given_up,
+    /// S20: a local step is given up without asking its database.
+    local_given_up_unasked,
+    /// S21: every attempt has the same lease.
+    fixed_lease,
+    /// S22: a saga is terminated without aborting its attempt.
+    terminate_unfenced,
 }
 
 #[cfg(feature = "mutants")]

@@ -1,7 +1,7 @@
 //! Sagas in words, for `triumvir saga`, `triumvir cluster status` and the console.
 
 use triumvir_client::{Client, Failure};
-use triumvir_wire::sagas::{SagaView, StepView};
+use triumvir_wire::sagas::{FailedView, SagaView, StepView};
 use triumvir_wire::v1::{ListSagasRequest, SagaKind};
 
 use crate::view;
@@ -62,23 +62,33 @@ pub fn headline(saga: &SagaView) -> String {
 /// What is wrong, each with a label, the most important first.
 pub fn reasons(saga: &SagaView) -> impl Iterator<Item = (&'static str, &str)> {
     let error = saga.error.as_ref().filter(|_| saga.error != saga.stuck);
+    let cause = match saga.state {
+        "terminated" => "terminated because",
+        _ => "cause of undo",
+    };
     let all = [
         ("stuck", saga.stuck.as_ref()),
         ("last error", error),
-        ("cause of undo", saga.cause.as_ref()),
+        (cause, saga.cause.as_ref()),
     ];
+    let unheard = saga
+        .unheard
+        .iter()
+        .map(|wait| ("unheard signal", Some(wait)));
     all.into_iter()
+        .chain(unheard)
         .filter_map(|(label, text)| Some((label, text?.as_str())))
 }
 
 /// What the saga waits for, and what to do.
 pub fn advice(saga: &SagaView) -> &'static str {
     match state(saga) {
-        "done" | "undone" if saga.details.is_none() => {
+        "done" | "undone" | "terminated" if saga.details.is_none() => {
             "It ended long ago, so only its outcome is known."
         }
         "done" => "All its steps are done.",
         "undone" => "No compensation is left to run.",
+        "terminated" => "An operator has ended it. The steps that were done are not compensated.",
         "starting" => "It runs if the transaction that starts it commits.",
         "stuck" if saga.restored && steps(saga).is_empty() => {
             "Run a worker, so that it gets its steps. After `triumvir backup close`, skip those that your data shows. Then retry it."
@@ -95,10 +105,13 @@ pub fn advice(saga: &SagaView) -> &'static str {
             "A worker has claimed the step, and its transaction has not ended."
         }
         "failing" if saga.due_millis.is_some() => {
-            "The step is retried until it succeeds. Repair the cause of its error."
+            "The step is retried, as often as its policy allows. Repair the cause of its error."
         }
         _ if saga.step.is_none() => {
-            "No worker has claimed it yet. If this lasts, check the name of its kind, and start a worker."
+            "No worker has claimed it yet. If this lasts, check the name of its kind, start a worker, and look at `triumvir saga plans`."
+        }
+        _ if saga.due_millis.is_some() => {
+            "The compensation waits until the time of the call's last attempt is over."
         }
         _ => "No worker has claimed the step. If this lasts, start a worker whose code has it.",
     }
@@ -114,6 +127,20 @@ pub fn is_at_call(saga: &SagaView) -> bool {
 /// Whether the current step can be skipped as refused.
 pub fn may_refuse(saga: &SagaView) -> bool {
     !saga.undo && !steps(saga)[..position(saga)].iter().any(|step| step.pivot)
+}
+
+/// Whether a cancel would be accepted, and would be new.
+#[doc(hidden)]
+pub fn may_cancel(saga: &SagaView) -> bool {
+    saga.ended_millis.is_none() && saga.cause.is_none() && may_refuse(saga)
+}
+
+/// `attempt 2 at undo charge, by shop-7`.
+#[doc(hidden)]
+pub fn attempt(failed: &FailedView) -> String {
+    let by = failed.worker.as_ref().map(|name| format!(", by {name}"));
+    let (step, by) = (directed(&failed.step, failed.undo), by.unwrap_or_default());
+    format!("attempt {} at {step}{by}", failed.number)
 }
 
 /// Its times in milliseconds since 1970, each with a label.
@@ -154,7 +181,7 @@ pub struct Line {
     pub step: String,
     /// How it has ended, or the saga's [`state`], or `to do`.
     pub state: &'static str,
-    /// Its kind, its failures, and whether it was skipped.
+    /// Its kind, its failures, and who has run or skipped it.
     pub note: String,
     /// When it has ended.
     pub at_millis: Option<u64>,
@@ -168,35 +195,46 @@ pub fn timeline(saga: &SagaView) -> Vec<Line> {
     let past = events.map(|event| Line {
         step: directed(&event.step, event.kind == "undone"),
         state: event.kind,
-        note: note(saga, &event.step, event.failures, event.skipped),
+        note: note(
+            saga,
+            &event.step,
+            event.failures,
+            event.skipped,
+            event.worker.as_deref(),
+        ),
         at_millis: Some(event.at_millis),
         transaction: event.transaction.clone(),
     });
     let Some(current) = &saga.step else {
         return past.collect();
     };
-    let open = |step: &str, failures| Line {
+    let open = |step: &str, failures, worker| Line {
         step: directed(step, saga.undo),
-        state: "to do",
-        note: note(saga, step, failures, false),
+        state: if saga.ended_millis.is_some() {
+            "not run"
+        } else {
+            "to do"
+        },
+        note: note(saga, step, failures, false, worker),
         at_millis: None,
         transaction: None,
     };
     let now = Line {
         state: state(saga),
         transaction: saga.transaction.clone(),
-        ..open(current, saga.failures)
+        ..open(current, saga.failures, saga.worker.as_deref())
     };
     let (before, from) = steps(saga).split_at(position(saga));
     let later: Vec<_> = match saga.undo {
         true => before.iter().rev().filter(|step| step.undo).collect(),
         false => from.iter().skip(1).collect(),
     };
-    let later = later.into_iter().map(|step| open(&step.name, 0));
+    let later = later.into_iter().map(|step| open(&step.name, 0, None));
     past.chain([now]).chain(later).collect()
 }
 
-fn note(saga: &SagaView, step: &str, failures: u32, skipped: bool) -> String {
+fn note(saga: &SagaView, step: &str, failures: u32, skipped: bool, worker: Option<&str>) -> String {
+    let by = worker.map(|name| format!("by {name}"));
     let step = steps(saga).iter().find(|one| one.name == step);
     let failed = format!("{failures} failure{}", if failures == 1 { "" } else { "s" });
     let words = [
@@ -204,6 +242,7 @@ fn note(saga: &SagaView, step: &str, failures: u32, skipped: bool) -> String {
         step.filter(|step| step.pivot).map(|_| "pivot"),
         (failures > 0).then_some(&*failed),
         skipped.then_some("skipped by an operator"),
+        by.as_deref(),
     ];
     words.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }

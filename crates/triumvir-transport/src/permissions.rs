@@ -46,15 +46,19 @@ const TABLE: &[(&str, &[Role])] = &[
     ("/triumvir.v1.Outside/List", &[Operator]),
     ("/triumvir.v1.Outside/Forget", &[Operator]),
 
-    // A client only for the kinds in its certificate: `saga.KIND`, and for the last three `worker.KIND`.
+    // A client only for the kinds in its certificate: `saga.KIND`, and for the last five `worker.KIND`.
     ("/triumvir.v1.Sagas/List", &[Operator]),
     ("/triumvir.v1.Sagas/Resolve", &[Operator]),
+    ("/triumvir.v1.Sagas/Terminate", &[Operator]),
+    ("/triumvir.v1.Sagas/Plans", &[Operator]),
     ("/triumvir.v1.Sagas/Start", &[Client, Operator]),
     ("/triumvir.v1.Sagas/Describe", &[Client, Operator]),
     ("/triumvir.v1.Sagas/Signal", &[Client, Operator]),
     ("/triumvir.v1.Sagas/Cancel", &[Client, Operator]),
     ("/triumvir.v1.Sagas/Claim", &[Client, Operator]),
     ("/triumvir.v1.Sagas/Commit", &[Client, Operator]),
+    ("/triumvir.v1.Sagas/Renew", &[Client, Operator]),
+    ("/triumvir.v1.Sagas/Advance", &[Client, Operator]),
     ("/triumvir.v1.Sagas/Abort", &[Client, Operator]),
 
     // Each participant only under its own name.
@@ -134,7 +138,9 @@ const TABLE: &[(&str, &[Role])] = &[
     ("POST /v1/sagas/{kind}/{key}/cancel", &[Client, Operator]),
     ("POST /v1/sagas/{kind}/{key}/retry", &[Operator]),
     ("POST /v1/sagas/{kind}/{key}/skip", &[Operator]),
+    ("POST /v1/sagas/{kind}/{key}/terminate", &[Operator]),
     ("POST /v1/claims/{kind}", &[Client, Operator]),
+    ("POST /v1/claims/{kind}/renew", &[Client, Operator]),
     ("GET /v1/cluster", EVERYBODY),
     ("GET /v1/openapi.json", EVERYBODY),
     ("GET /metrics", EVERYBODY),

@@ -17,6 +17,7 @@ mod memory_budget;
 pub mod message;
 pub mod outside;
 mod random_state;
+#[doc(hidden)]
 pub mod sagas;
 pub mod status;
 pub mod stored;

@@ -4,7 +4,12 @@ mod check;
 mod convert;
 mod describe;
 mod view;
+mod worker;
 
-pub use check::{TIMEOUT_DEFAULT, WAIT_MAX, Worker, name, plain, release, skip, value, word};
-pub use describe::{attempt, buried, description, kind, summary};
-pub use view::{AttemptView, EventView, KindView, SagaDetails, SagaView, StepView, state_word};
+pub use check::{WAIT_MAX, because, name, plain, release, skip, traceback, value, word};
+pub use describe::{attempt, buried, description, kind, objection, summary};
+pub use view::{
+    AttemptView, EventView, FailedView, KindView, PlanView, SagaDetails, SagaView, StepView,
+    state_word,
+};
+pub use worker::{Code as StepCode, TIMEOUT_DEFAULT, Worker, claimant};

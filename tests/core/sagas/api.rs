@@ -10,7 +10,7 @@ use triumvir_tests::{System, wait};
 use crate::core::outside::Application;
 
 /// No attempt with this timeout is taken back on a slow machine.
-const PATIENT: u64 = 300_000;
+pub(crate) const PATIENT: u64 = 300_000;
 
 pub(crate) struct Orders(pub(crate) Application);
 
@@ -94,16 +94,31 @@ impl Orders {
     }
 
     pub(crate) async fn try_claim(&self, steps: &[Value]) -> anyhow::Result<Option<Value>> {
-        let answer = self
-            .0
-            .post("claims/order?wait=300ms", json!({ "steps": steps }))
-            .await?;
+        let answer = self.ask(&json!({ "steps": steps })).await?;
         Ok(Some(answer).filter(|answer| !answer["id"].is_null()))
+    }
+
+    /// The answer to one claim.
+    pub(crate) async fn ask(&self, claim: &Value) -> anyhow::Result<Value> {
+        self.0.post("claims/order?wait=300ms", claim.clone()).await
     }
 
     /// Waits for an attempt, which must be at `wanted`: a step's name, or `undo NAME`.
     pub(crate) async fn claim(&self, steps: &[Value], wanted: &str) -> anyhow::Result<Value> {
-        let attempt = wait(wanted, async || Ok(self.try_claim(steps).await?.ok_or(()))).await?;
+        self.claim_as(&json!({ "steps": steps }), wanted).await
+    }
+
+    /// The same with the whole body of a claim.
+    pub(crate) async fn claim_as(&self, claim: &Value, wanted: &str) -> anyhow::Result<Value> {
+        let probe = async || {
+            let answer = self.ask(claim).await?;
+            Ok(if answer["id"].is_null() {
+                Err(answer)
+            } else {
+                Ok(answer)
+            })
+        };
+        let attempt = wait(wanted, probe).await?;
         let undone = wanted.strip_prefix("undo ");
         ensure!(
             attempt["step"] == undone.unwrap_or(wanted) && attempt["undo"] == undone.is_some(),
@@ -125,7 +140,16 @@ impl Orders {
         wanted: &str,
         parts: Value,
     ) -> anyhow::Result<Value> {
-        let attempt = self.claim(steps, wanted).await?;
+        self.run_as(&json!({ "steps": steps }), wanted, parts).await
+    }
+
+    pub(crate) async fn run_as(
+        &self,
+        claim: &Value,
+        wanted: &str,
+        parts: Value,
+    ) -> anyhow::Result<Value> {
+        let attempt = self.claim_as(claim, wanted).await?;
         let status = self.commit(&attempt, parts).await?;
         ensure!(status == 200, "{wanted}: {status}");
         Ok(attempt)

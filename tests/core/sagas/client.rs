@@ -1,5 +1,7 @@
 //! Sagas with the Rust client, over gRPC with certificates.
 
+use std::time::Duration;
+
 use anyhow::{Context as _, ensure};
 use serde_json::json;
 use triumvir_client::{Client, Code, Credentials, SagaPlan, SagaState, SagaStep, StepError, add};
@@ -104,6 +106,48 @@ async fn a_certificate_limits_the_kinds() -> anyhow::Result<()> {
     let saga = web.describe("order/1").await?;
     ensure!(
         saga.state() == SagaState::Running && saga.error.contains("not-permitted"),
+        "{saga:?}"
+    );
+    Ok(())
+}
+
+/// Proves: a worker keeps its lease through a step that outlasts it. A call that hangs is dropped, given up and compensated.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_worker_keeps_its_lease_and_drops_a_hanging_call() -> anyhow::Result<()> {
+    let system = System::start().await?;
+    let (sagas, lease) = (system.client.sagas(), Duration::from_secs(4));
+    let steps = [
+        SagaStep::call("slow").timeout(DEADLINE),
+        SagaStep::call("hang")
+            .undo()
+            .attempts(1)
+            .timeout(Duration::from_secs(1)),
+    ];
+    let plan = SagaPlan::new("order", steps)
+        .version(1)
+        .worker("w")
+        .lease(lease);
+    let worker = sagas.work(&plan, |step| async move {
+        match (&*step.step, step.undo) {
+            ("slow", _) => tokio::time::sleep(lease * 3 / 2).await,
+            (_, false) => std::future::pending().await,
+            (_, true) => assert!(step.given_up && step.step_key.is_some()),
+        }
+        Ok(json!(null))
+    });
+    sagas.start("order/1", 1).await?;
+    let saga = tokio::select! {
+        failure = worker => return Err(failure.into()),
+        saga = sagas.wait("order/1", DEADLINE) => saga?,
+    };
+    let mut failed = saga
+        .failed
+        .iter()
+        .filter(|one| !one.undo)
+        .map(|one| (&*one.step, &*one.worker));
+    ensure!(failed.next() == Some(("hang", "w")), "{saga:?}");
+    ensure!(
+        saga.state() == SagaState::Undone && saga.timeline.len() == 3,
         "{saga:?}"
     );
     Ok(())

@@ -20,7 +20,7 @@ async fn shell(system: &System, status: i32, line: &str) -> anyhow::Result<Strin
 }
 
 /// For each: the words after `triumvir saga`, the exit status, and a part of the output.
-async fn check(system: &System, cases: &[(&str, i32, &str)]) -> anyhow::Result<()> {
+pub(super) async fn check(system: &System, cases: &[(&str, i32, &str)]) -> anyhow::Result<()> {
     for (line, status, words) in cases {
         let said = shell(system, *status, &format!("triumvir saga {line}")).await?;
         ensure!(said.contains(words), "{line}: {said}");

@@ -35,6 +35,10 @@ async fn limits_and_bad_requests() -> anyhow::Result<()> {
         (Method::POST, "claims/order", json!({"steps": []}), 400, "one step"),
         (Method::POST, "claims/order", json!({"steps": many}), 400, "32"),
         (Method::POST, "claims/order", json!({"steps": [step("a"), call("a")]}), 400, "two steps"),
+        (Method::POST, "claims/order", json!({"steps": [{"name": "a", "kind": "elsewhere"}]}), 400, "needs a version"),
+        (Method::POST, "claims/order", json!({"steps": [{"name": "a", "attempts": 0}]}), 400, "`attempts`"),
+        (Method::POST, "claims/order", json!({"steps": [step("a")], "lease_millis": 2}), 400, "lease"),
+        (Method::POST, "sagas/order/1/terminate", json!({}), 400, "`because`"),
         (Method::POST, &unbound, json!({"parts": add(1), "step": {}}), 409, "no saga"),
     ];
     for (method, path, body, wanted, words) in bad {
@@ -60,4 +64,26 @@ async fn limits_and_bad_requests() -> anyhow::Result<()> {
     orders.run(&plan, "charge", json!([])).await?;
     orders.start("2").await?;
     check_counters(&system, 0).await
+}
+
+/// Proves: at the limit of open sagas, a step can still start a successor, so that its own saga ends.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_successor_starts_at_the_limit() -> anyhow::Result<()> {
+    let system =
+        System::start_with(Setup::clear_text().replicas_with(&["--sagas-max", "1"])).await?;
+    let (orders, plan) = (Orders::at(&system, &FIRST)?, [step("renew")]);
+    orders.start("1").await?;
+    let attempt = orders.claim(&plan, "renew").await?;
+    ensure!(orders.put("3", json!({})).await?.0 == 429);
+    ensure!(
+        orders
+            .put("2", json!({"transaction": attempt["id"]}))
+            .await?
+            .0
+            == 200
+    );
+    ensure!(orders.commit(&attempt, add(1)).await? == 200);
+    orders.wait_for("1", "state", "done").await?;
+    ensure!(orders.claim(&plan, "renew").await?["saga"] == "order/2");
+    check_counters(&system, 1).await
 }

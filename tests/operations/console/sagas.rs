@@ -8,7 +8,7 @@ use serde_json::json;
 use triumvir_tests::{FIRST, Setup, System};
 
 use super::Browser;
-use crate::core::sagas::api::{Orders, step};
+use crate::core::sagas::api::{Orders, id, step};
 
 const NAME: &str = "order/z/../<b>é ?#%";
 const SEGMENT: &str = "order%2Fz%2F%2E%2E%2F%3Cb%3E%C3%A9%20%3F%23%25";
@@ -76,4 +76,77 @@ async fn a_stuck_saga_is_retried_and_skipped() -> anyhow::Result<()> {
     ensure!(orders.claim(&plan, "ship").await?["results"]["pack"] == 7);
     browser.wait(cluster, &skip, &["It has moved on"]).await?;
     browser.wait(cluster, "audit", &["as done: by hand"]).await
+}
+
+/// Proves: the page shows each failed attempt with its worker and traceback, as text. A saga is signalled, cancelled and
+/// terminated there, and a signal needs a value.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_saga_is_signalled_cancelled_and_terminated() -> anyhow::Result<()> {
+    let mut system = System::start_with(Setup::clear_text()).await?;
+    let (orders, browser) = (Orders::at(&system, &FIRST)?, Browser::open(&system).await?);
+    let claim = json!({"worker": "<b>7", "steps": [step("pack"), {"name": "paid", "kind": "wait"}, step("ship")]});
+    orders.start("1").await?;
+    let abort = format!(
+        "transactions/{}/abort",
+        id(&orders.claim_as(&claim, "pack").await?)?
+    );
+    let failure = json!({"step": {"error": "no box"}, "traceback": "in <module>\n  line 7"});
+    orders.0.post(&abort, failure).await?;
+    orders.run_as(&claim, "pack", json!([])).await?;
+    let shown = [
+        "Attempt 1 at pack, by",
+        "line 7",
+        "signal/order%2F1/paid",
+        "cancel/order%2F1",
+    ];
+    let page = browser
+        .read_with(&mut system.cluster, "saga/order%2F1", &shown)
+        .await?;
+    ensure!(
+        !page.contains("<b>7") && !page.contains("<module>"),
+        "{page}"
+    );
+    browser.check_screens(["saga/order%2F1".to_owned()].into_iter())?;
+    for (path, field, text, status, state) in [
+        (
+            "signal/order%2F1/paid",
+            "result",
+            "",
+            StatusCode::CONFLICT,
+            "waiting",
+        ),
+        (
+            "signal/order%2F1/paid",
+            "result",
+            "true",
+            StatusCode::SEE_OTHER,
+            "running",
+        ),
+        (
+            "cancel/order%2F1",
+            "because",
+            "asked",
+            StatusCode::SEE_OTHER,
+            "undoing",
+        ),
+        (
+            "terminate/order%2F1",
+            "because",
+            "by hand",
+            StatusCode::SEE_OTHER,
+            "terminated",
+        ),
+    ] {
+        let request = browser.client.post(format!("{}{path}", browser.url));
+        let answer = request.form(&[(field, text)]).send().await?;
+        ensure!(answer.status() == status, "{}", answer.text().await?);
+        ensure!(orders.get("1").await?["state"] == state);
+    }
+    browser
+        .wait(
+            &mut system.cluster,
+            "audit",
+            &["Cancel saga order/1: asked"],
+        )
+        .await
 }

@@ -151,6 +151,9 @@ async fn sweep_once<D: Database>(
             let left = patience.saturating_sub(orphan.age.min(led.unwrap_or_default()));
             patient = left.is_zero();
             due = if patient { due } else { due.min(left) };
+        } else if patient && orphan.ours && !orphan.from_request && !frame.is_drained() {
+            // The step's own timeout applies.
+            patient = !frame.cluster.is_live_attempt(orphan.id).await;
         }
         let verdict = match orphan.id.is_some_and(|txn| frame.is_voting(txn)) {
             true => Verdict::Wait("the cluster's decision"),

@@ -25,7 +25,9 @@ impl Sagas<'_> {
             SagaStep::wait("approved").within(TIMEOUT),
             SagaStep::step("ship").pivot().timeout(TIMEOUT),
         ];
-        let (sagas, plan) = (self.target.client.sagas(), SagaPlan::new(&self.kind, steps));
+        // The default name has the id of the process, so a seed of the simulator would not repeat exactly.
+        let plan = SagaPlan::new(&self.kind, steps).worker("chaos");
+        let sagas = self.target.client.sagas();
         while let Some(claimed) = stop
             .run_until_cancelled(sagas.claim(&plan, CLAIM_WAIT))
             .await

@@ -21,8 +21,8 @@ BY is the identity in the caller's certificate. A participant is added or replac
 process that starts with its certificate. Without certificates, the cluster does not know
 who calls, and does not record aborts, because applications also abort transactions.
 
-The cluster records each action before it begins. So an action in the list may have been
-refused.
+An action on a saga is listed only if it was accepted. The cluster records each other action
+before it begins, so that one may have been refused.
 
 Examples:
   triumvir cluster audit

@@ -7,12 +7,14 @@ use triumvir_wire::v1::{self, saga_step::Kind};
 
 use super::millis;
 
-/// A kind of sagas, as a worker's code has it. A saga keeps the plan of the first worker that claims it.
+/// A kind of sagas, as a worker's code has it. docs/use/saga-plans.md says which plan a new saga gets.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct SagaPlan {
     pub(super) kind: String,
     pub(super) wire: v1::SagaPlan,
+    pub(super) worker: String,
+    pub(super) lease: Duration,
 }
 
 /// One step of a [`SagaPlan`].
@@ -28,8 +30,10 @@ impl SagaPlan {
             kind: kind.into(),
             wire: v1::SagaPlan {
                 steps,
-                within_millis: None,
+                ..v1::SagaPlan::default()
             },
+            worker: process_name(),
+            lease: Duration::from_secs(2),
         }
     }
 
@@ -38,6 +42,38 @@ impl SagaPlan {
         self.wire.within_millis = Some(millis(time));
         self
     }
+
+    /// New sagas get the plan with the highest version. It counts from 1.
+    pub fn version(mut self, version: u32) -> Self {
+        self.wire.version = version;
+        self
+    }
+
+    /// The name that operators see beside each attempt. Default: the host's name and the id of the process.
+    pub fn worker(mut self, name: &str) -> Self {
+        self.worker = name.into();
+        self
+    }
+
+    /// After so long without a sign of life from [`Sagas::work`](super::Sagas::work), another worker gets its step.
+    /// Default: 2 seconds.
+    pub fn lease(mut self, time: Duration) -> Self {
+        self.lease = time;
+        self
+    }
+}
+
+fn process_name() -> String {
+    let host = std::fs::read_to_string("/proc/sys/kernel/hostname");
+    let host = host
+        .or_else(|_| std::env::var("HOSTNAME"))
+        .unwrap_or_default();
+    let host: String = host
+        .chars()
+        .filter(char::is_ascii_graphic)
+        .take(100)
+        .collect();
+    format!("{host}:{}", std::process::id())
 }
 
 impl SagaStep {
@@ -54,6 +90,11 @@ impl SagaStep {
     /// A wait for the signal with this name.
     pub fn wait(name: &str) -> Self {
         Self::new(name, Kind::Wait)
+    }
+
+    /// A step that another service declares. It has no options, and its plan needs a [version](SagaPlan::version).
+    pub fn elsewhere(name: &str) -> Self {
+        Self::new(name, Kind::Elsewhere)
     }
 
     fn new(name: &str, kind: Kind) -> Self {
@@ -85,6 +126,30 @@ impl SagaStep {
     /// How long a first attempt may take. Default: 10 seconds.
     pub fn timeout(mut self, time: Duration) -> Self {
         self.0.timeout_millis = millis(time);
+        self
+    }
+
+    /// The step is given up after so many failures. A call is then compensated.
+    pub fn attempts(mut self, attempts: u32) -> Self {
+        self.0.retry.get_or_insert_default().attempts = Some(attempts);
+        self
+    }
+
+    /// The step is given up if its next attempt would be due later than this after its first.
+    pub fn deadline(mut self, time: Duration) -> Self {
+        self.0.retry.get_or_insert_default().deadline_millis = Some(millis(time));
+        self
+    }
+
+    /// The pause after the first failure. It doubles with each further one. Default: 0.1 seconds.
+    pub fn pause(mut self, time: Duration) -> Self {
+        self.0.retry.get_or_insert_default().pause_millis = Some(millis(time));
+        self
+    }
+
+    /// The longest pause. Default: 5 minutes.
+    pub fn pause_max(mut self, time: Duration) -> Self {
+        self.0.retry.get_or_insert_default().pause_max_millis = Some(millis(time));
         self
     }
 

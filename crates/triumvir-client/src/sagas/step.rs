@@ -16,9 +16,6 @@ use crate::call::CallError;
 use crate::stub::unreadable;
 use crate::{Attempt, Client, CommitError, Committed, Outcome, OutcomeReport, commit};
 
-/// How long a claim of [`Sagas::work`] waits.
-const CLAIM_WAIT: Duration = Duration::from_secs(20);
-
 /// One attempt at a saga's step. It is also an [`Attempt`], which collects the parts. A call has none.
 #[derive(Clone, Debug)]
 pub struct StepAttempt {
@@ -38,6 +35,12 @@ pub struct StepAttempt {
     pub key: String,
     /// The cluster takes the attempt back after this time.
     pub timeout: Duration,
+    /// Of a compensation: the key that its step had.
+    pub step_key: Option<String>,
+    /// Of a compensation: its call was given up, so it has no result, and may or may not have had its effect.
+    pub given_up: bool,
+    /// Zero if the cluster has granted none.
+    pub(super) lease: Duration,
 }
 
 /// Why a step does not commit. `?` makes every error a [`StepError::Failed`].
@@ -58,42 +61,8 @@ impl<E: Display> From<E> for StepError {
 }
 
 impl Sagas<'_> {
-    /// Runs one attempt after the other, and commits each with the result of `work`. Spawn as many workers as you need.
-    /// It outlasts outages, and returns only if the cluster refuses the plan or the certificate. You may drop it at any time.
-    pub async fn work<F>(self, plan: &SagaPlan, mut work: impl FnMut(StepAttempt) -> F) -> Failure
-    where
-        F: Future<Output = Result<Value, StepError>>,
-    {
-        loop {
-            match self.claim(plan, CLAIM_WAIT).await {
-                Ok(Some(step)) => {
-                    let failed = match work(step.clone()).await {
-                        Ok(result) => step
-                            .commit(result)
-                            .await
-                            .err()
-                            .map(|error| error.to_string()),
-                        Err(why) => step.abort(why).await.err().map(|error| error.to_string()),
-                    };
-                    if let Some(error) = failed {
-                        tracing::info!(
-                            step.saga,
-                            step.step,
-                            error,
-                            "the attempt has not ended as asked"
-                        );
-                    }
-                }
-                Ok(None) => {}
-                Err(failure) if failure.is_retryable() => {
-                    tracing::warn!(%failure, "cannot claim a step")
-                }
-                Err(failure) => return failure,
-            }
-        }
-    }
-
-    /// Waits for an attempt at a step of `plan`, a minute at most.
+    /// Waits for an attempt at a step of `plan`, a minute at most. It has no lease, so a crash holds its saga until the
+    /// attempt's timeout.
     ///
     /// # Errors
     ///
@@ -103,18 +72,26 @@ impl Sagas<'_> {
         plan: &SagaPlan,
         wait: Duration,
     ) -> Result<Option<StepAttempt>, Failure> {
+        let claimed = self.send_claim(plan.claim(Duration::ZERO), wait).await?;
+        match claimed.attempt {
+            Some(wire) => self.read_attempt(wire).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    pub(super) async fn send_claim(
+        self,
+        mut request: v1::ClaimRequest,
+        wait: Duration,
+    ) -> Result<v1::ClaimResponse, Failure> {
         let wait = wait.min(WAIT_MAX);
-        let request = v1::ClaimRequest {
-            kind: plan.kind.clone(),
-            plan: Some(plan.wire.clone()),
-            wait_millis: millis(wait),
-            nonce: 0,
-        };
+        request.wait_millis = millis(wait);
         let send = |mut stub: Stub, request| async move { stub.claim(request).await };
         let claimed = self.call(request, wait, Code::NoAnswer, send).await;
-        let Some(wire) = claimed.map_err(CallError::into_read_failure)?.attempt else {
-            return Ok(None);
-        };
+        claimed.map_err(CallError::into_read_failure)
+    }
+
+    pub(super) async fn read_attempt(self, wire: v1::SagaAttempt) -> Result<StepAttempt, Failure> {
         let txn = ids::txn("txn", &wire.txn).map_err(|error| unreadable(&error))?;
         let json = |text: &str| {
             serde_json::from_str(text)
@@ -124,7 +101,7 @@ impl Sagas<'_> {
             .results
             .into_iter()
             .map(|one| Ok((one.name, json(&one.value)?)));
-        Ok(Some(StepAttempt {
+        Ok(StepAttempt {
             client: self.0.clone(),
             attempt: Attempt::new(
                 txn,
@@ -138,7 +115,24 @@ impl Sagas<'_> {
             undo: wire.undo,
             key: wire.key,
             timeout: Duration::from_millis(wire.timeout_millis),
-        }))
+            step_key: wire.undo.then_some(wire.step_key),
+            given_up: wire.given_up,
+            lease: Duration::from_millis(wire.lease_millis),
+        })
+    }
+}
+
+impl SagaPlan {
+    /// A new claim.
+    pub(super) fn claim(&self, lease: Duration) -> v1::ClaimRequest {
+        v1::ClaimRequest {
+            kind: self.kind.clone(),
+            plan: Some(self.wire.clone()),
+            worker: self.worker.clone(),
+            claim: rand::random::<u128>().to_string(),
+            lease_millis: millis(lease),
+            ..v1::ClaimRequest::default()
+        }
     }
 }
 
@@ -157,13 +151,26 @@ impl StepAttempt {
     ///
     /// See [`CommitError`]. Never redo the work: the cluster hands out the next attempt if one is needed.
     pub async fn commit(&self, result: impl Display) -> Result<Committed, CommitError> {
-        let result = result.to_string();
-        let committed = self.send_commit(result).await;
+        self.advance(result.to_string(), None, &mut None).await
+    }
+
+    /// With a `claim`, `next` can become the attempt at the saga's next step.
+    pub(super) async fn advance(
+        &self,
+        result: String,
+        claim: Option<v1::ClaimRequest>,
+        next: &mut Option<v1::SagaAttempt>,
+    ) -> Result<Committed, CommitError> {
+        let committed = self.send_commit(result, claim, next).await;
         let why = match &committed {
             Err(CommitError::Aborted { cause, .. }) if cause.applied() == Applied::Unknown => {
                 StepError::Stuck(cause.to_string())
             }
             Err(CommitError::Aborted { cause, .. }) => cause.into(),
+            Err(CommitError::Refused(failure)) if failure.code == Code::RequestTooLarge => {
+                let _ = self.fail_for_good(&failure.detail).await;
+                return committed;
+            }
             Err(CommitError::Refused(failure)) => {
                 if failure.code == Code::ParticipantAway {
                     self.client
@@ -181,7 +188,12 @@ impl StepAttempt {
         committed
     }
 
-    async fn send_commit(&self, result: String) -> Result<Committed, CommitError> {
+    async fn send_commit(
+        &self,
+        result: String,
+        claim: Option<v1::ClaimRequest>,
+        next: &mut Option<v1::SagaAttempt>,
+    ) -> Result<Committed, CommitError> {
         if let Some(down) = self.blocked() {
             return Err(down.into());
         }
@@ -200,12 +212,26 @@ impl StepAttempt {
             outside: Vec::new(),
             result,
         };
-        let send = |mut stub: Stub, request| async move { stub.commit(request).await };
-        let answer = self
-            .client
-            .sagas()
-            .call(request, Duration::ZERO, Code::OutcomeUnknown, send)
-            .await;
+        let sagas = self.client.sagas();
+        let answer = if claim.is_some() {
+            let request = v1::AdvanceRequest {
+                commit: Some(request),
+                next: claim,
+            };
+            let send = |mut stub: Stub, request| async move { stub.advance(request).await };
+            let answer = sagas
+                .call(request, Duration::ZERO, Code::OutcomeUnknown, send)
+                .await;
+            answer.map(|advanced| {
+                *next = advanced.next;
+                advanced.commit.unwrap_or_default()
+            })
+        } else {
+            let send = |mut stub: Stub, request| async move { stub.commit(request).await };
+            sagas
+                .call(request, Duration::ZERO, Code::OutcomeUnknown, send)
+                .await
+        };
         let response = answer.map_err(|error| match error.maybe_applied {
             true => CommitError::unknown(txn, error.last),
             false => CommitError::Refused(error.last),
@@ -238,17 +264,37 @@ impl StepAttempt {
     ///
     /// The cluster did not answer. It takes the attempt back after its timeout.
     pub async fn abort(&self, why: StepError) -> Result<OutcomeReport, Failure> {
-        let why = Some(match why {
+        self.release(match why {
             StepError::Refused(why) => Why::Refused(why),
             StepError::Failed(why) => Why::Error(why),
             StepError::Stuck(why) => Why::Stuck(why),
-        });
+        })
+        .await
+    }
+
+    /// Like [`StepAttempt::abort`], for an error that no retry can cure. The saga is stuck until an operator decides, or
+    /// until it is cancelled. What the step's function returns afterwards has no effect.
+    ///
+    /// # Errors
+    ///
+    /// As [`StepAttempt::abort`].
+    pub async fn fail_for_good(&self, why: impl Display) -> Result<OutcomeReport, Failure> {
+        let why = why.to_string();
+        match self.release(Why::Fatal(why.clone())).await {
+            // The replica is of an earlier version.
+            Err(failure) if failure.code == Code::Malformed => self.release(Why::Stuck(why)).await,
+            answer => answer,
+        }
+    }
+
+    async fn release(&self, why: Why) -> Result<OutcomeReport, Failure> {
         let request = v1::AbortStepRequest {
             request: Some(v1::AbortRequest {
                 txn: ids::txn_bytes(self.txn()),
                 participants: self.participants(),
             }),
-            release: Some(v1::SagaRelease { why }),
+            release: Some(v1::SagaRelease { why: Some(why) }),
+            traceback: String::new(),
         };
         let send = |mut stub: Stub, request| async move { stub.abort(request).await };
         let answer = self

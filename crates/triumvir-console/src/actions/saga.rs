@@ -1,4 +1,4 @@
-//! Retries or skips the step of a saga.
+//! What an operator can do with a saga.
 
 use triumvir_client::Client;
 use triumvir_terminal::sagas as say;
@@ -12,11 +12,14 @@ use crate::pages::saga;
 use crate::source::Source;
 use crate::words::segment;
 
-/// What is skipped. It is in the page's address, so that an old page cannot skip a later step.
+/// A step is named in the page's address, so that an old page cannot act on a later one.
 #[derive(Clone, Debug)]
-pub(crate) struct Skipped {
-    pub(super) step: String,
-    pub(super) undo: bool,
+pub(crate) enum Verb {
+    Retry,
+    Skip { step: String, undo: bool },
+    Signal(String),
+    Cancel,
+    Terminate,
 }
 
 pub(super) fn path(name: &str) -> String {
@@ -27,17 +30,20 @@ pub(super) async fn page(
     source: &Source,
     look: &Look,
     name: &str,
-    skipped: Option<&Skipped>,
+    verb: &Verb,
 ) -> (Card, Option<Form>) {
     let saga = match saga::describe(&source.patient_client(), look, name).await {
         Ok(saga) => saga,
         Err(card) => return (*card, None),
     };
-    let (card, form) = match skipped {
-        None if saga.ended_millis.is_none() => retry(&saga),
-        Some(Skipped { step, undo }) if saga.step.as_ref() == Some(step) && saga.undo == *undo => {
-            skip(&saga, step)
-        }
+    let is_open = saga.ended_millis.is_none();
+    let is_at = |step| is_open && saga.step.as_ref() == Some(step);
+    let (card, form) = match verb {
+        Verb::Retry if is_open => retry(&saga),
+        Verb::Skip { step, undo } if is_at(step) && saga.undo == *undo => skip(&saga, step),
+        Verb::Signal(wait) if is_at(wait) && !saga.undo => signal(&saga, wait),
+        Verb::Cancel if say::may_cancel(&saga) => cancel(&saga),
+        Verb::Terminate if is_open => terminate(&saga),
         _ => {
             return (
                 saga::card(&saga).says("It has moved on.", "So this is no longer possible."),
@@ -98,43 +104,107 @@ fn skip(saga: &SagaView, step: &str) -> (Card, Form) {
         lose: vec!["It never runs again, and nothing checks your choice against your data. A skip cannot be taken back.".to_owned()],
         because: true,
         counts_as,
-        result: !saga.undo,
+        result: (!saga.undo).then_some("Its result as JSON, if other steps read it"),
         button: "Skip it".to_owned(),
         ..Form::default()
     };
     (card.says("Look at your data first.", rest), form)
 }
 
+fn signal(saga: &SagaView, wait: &str) -> (Card, Form) {
+    let card = Card::new(
+        Tone::Wait,
+        format!("Send the signal {wait} to {}?", saga.name),
+    );
+    let form = Form {
+        lose: vec![
+            "The first signal wins, so a later one of the application has no effect.".to_owned(),
+        ],
+        result: Some("Its value as JSON, such as true"),
+        button: "Send it".to_owned(),
+        ..Form::default()
+    };
+    (
+        card.says(
+            "",
+            "The saga goes on at once, and later steps read the value.",
+        ),
+        form,
+    )
+}
+
+fn cancel(saga: &SagaView) -> (Card, Form) {
+    let card = Card::new(Tone::Wait, format!("Cancel {}?", saga.name));
+    let form = Form {
+        lose: vec![
+            "The steps that were done are compensated. A cancel cannot be taken back.".to_owned(),
+        ],
+        because: true,
+        button: "Cancel the saga".to_owned(),
+        ..Form::default()
+    };
+    let rest = "An attempt that is out ends first, and may take the saga past its pivot.";
+    (card.says("", rest), form)
+}
+
+fn terminate(saga: &SagaView) -> (Card, Form) {
+    let card = Card::new(Tone::Bad, format!("Terminate {}?", saga.name));
+    let form = Form {
+        lose: vec![
+            "The saga stays half done: no further step runs, and no compensation.".to_owned(),
+            "A call or a local step that has begun may still take effect.".to_owned(),
+        ],
+        because: true,
+        button: "Terminate it".to_owned(),
+        ..Form::default()
+    };
+    (
+        card.says(
+            "You then repair its data yourself.",
+            "To undo it, cancel it instead.",
+        ),
+        form,
+    )
+}
+
 pub(super) async fn act(
     client: &Client,
     name: &str,
-    skipped: Option<&Skipped>,
+    verb: &Verb,
     entered: &Entered,
 ) -> Result<(), NotDone> {
-    let Some(Skipped { step, undo }) = skipped.cloned() else {
-        client.sagas().retry(name).await?;
-        return Ok(());
-    };
-    let result = entered.result.trim().to_owned();
-    let refused = match entered.ends.as_str() {
-        "done" => false,
-        "refused" if result.is_empty() => true,
-        "refused" => return Err("a refused step has no result".to_owned().into()),
-        _ => return Err("choose how it counts".to_owned().into()),
-    };
-    let because = entered.because.trim().to_owned();
-    client
-        .sagas()
-        .skip(
-            name,
-            SagaSkip {
-                step,
-                undo,
+    let (sagas, result, because) = (
+        client.sagas(),
+        entered.result.trim(),
+        entered.because.trim(),
+    );
+    match verb {
+        Verb::Retry => sagas.retry(name).await?,
+        Verb::Signal(_) if result.is_empty() => {
+            return Err("enter the signal's value, or null if it has none"
+                .to_owned()
+                .into());
+        }
+        Verb::Signal(wait) => sagas.signal(name, wait, result).await?,
+        Verb::Cancel if because.is_empty() => return Err("say why".to_owned().into()),
+        Verb::Cancel => sagas.cancel_because(name, because).await?,
+        Verb::Terminate => sagas.terminate(name, because).await?,
+        Verb::Skip { step, undo } => {
+            let refused = match entered.ends.as_str() {
+                "done" => false,
+                "refused" if result.is_empty() => true,
+                "refused" => return Err("a refused step has no result".to_owned().into()),
+                _ => return Err("choose how it counts".to_owned().into()),
+            };
+            let skip = SagaSkip {
+                step: step.clone(),
+                undo: *undo,
                 refused,
-                result,
-                because,
-            },
-        )
-        .await?;
+                result: result.to_owned(),
+                because: because.to_owned(),
+            };
+            sagas.skip(name, skip).await?
+        }
+    };
     Ok(())
 }

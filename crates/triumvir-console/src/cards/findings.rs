@@ -96,7 +96,9 @@ fn link(finding: &Finding) -> Option<(String, String)> {
         }
         "sagas-stuck" => ("sagas?show=stuck".to_owned(), "Stuck sagas"),
         "sagas-failing" => ("sagas?show=failing".to_owned(), "Failing sagas"),
-        "sagas-unclaimed" => (format!("sagas?kind={subject}"), "Sagas of this kind"),
+        "sagas-unclaimed" | "sagas-plans" | "sagas-unheard" => {
+            (format!("sagas?kind={subject}"), "Sagas of this kind")
+        }
         "sagas-near-limit" => ("sagas?show=open".to_owned(), "Open sagas"),
         _ => {
             let (_, rest) = finding.remedy.split_once("`triumvir describe ")?;

@@ -9,7 +9,7 @@ use super::Tone;
 pub(crate) fn tone(state: &str) -> Tone {
     match state {
         "stuck" => Tone::Bad,
-        "failing" | "undoing" | "refused" => Tone::Wait,
+        "failing" | "undoing" | "refused" | "given-up" | "terminated" => Tone::Wait,
         "done" => Tone::Good,
         _ => Tone::None,
     }

@@ -97,6 +97,18 @@ runs! {
     restored_with_an_outside_resource: restores(TwoPhase, 1), SKIPPED, OWED;
     restored_without_participants: restores(TwoPhase, 0), SKIPPED, OWED;
     restored_with_compensations: restores_with_compensations(), UNDONE, SKIPPED;
+    with_leases: leases(), RIVALS;
+    with_blocked_renewals: blocked_renewals(), UNDONE;
+    with_calls_that_are_given_up: given_up(&["reserve", "charge", "ship"]), UNDONE, GIVEN_UP;
+    with_a_last_call_that_is_given_up: given_up(&["reserve", "pay"]), SKIPPED;
+    with_local_steps: local_steps(), UNDONE, CLOSED, RECALLED;
+    restored_with_local_steps: restored_local_steps(), UNDONE;
+    with_a_new_step: rolling_deploy(0), UNDONE;
+    with_a_new_version: rolling_deploy(1), UNDONE;
+    with_late_compensations: late_compensations(), UNDONE;
+    with_steps_elsewhere: services(), UNDONE, EARLY, GIVEN_UP;
+    with_misspelt_signals: misspelt_signals();
+    with_terminations: terminations(), TERMINATED;
 }
 
 macro_rules! mutants {
@@ -138,4 +150,23 @@ mutants! {
     s16_restored_saga_runs: restored_saga_runs, restores_with_compensations(), ORDER;
     s16_resume_before_close: resume_before_close, restores(ThreePhase, 2), ORDER;
     s16_restore_drops_commit: restore_drops_commit, restores(TwoPhase, 0), ORDER;
+    s12_unheard_signal_lost: unheard_signal_lost, misspelt_signals(), HEARD;
+    s17_lower_version_wins: lower_version_wins, rolling_deploy(1), OUTCOME;
+    s17_shorter_plan_wins: shorter_plan_wins, rolling_deploy(0), OUTCOME;
+    s18_late_undo_ignored: late_undo_ignored, late_compensations(), OUTCOME;
+    s19_given_up_is_refused: given_up_is_refused, given_up(&["charge", "ship"]), OUTCOME;
+    s19_undo_before_quiet: undo_before_quiet, given_up(&["charge", "ship"]), OUTCOME;
+    s19_pivot_given_up: pivot_given_up, given_up(&["reserve", "pay"]), PIVOT;
+    s20_local_given_up_unasked: local_given_up_unasked, local_steps(), OUTCOME;
+    s21_fixed_lease: fixed_lease, blocked_renewals(), ATTEMPTS;
+    s22_terminate_unfenced: terminate_unfenced, terminations(), STOPS;
+}
+
+#[test]
+fn s20_refusal_unmarked() {
+    let run = Run {
+        refusal_unmarked: true,
+        ..local_steps()
+    };
+    caught("s20_refusal_unmarked", &run, OUTCOME);
 }

@@ -4,17 +4,13 @@ use super::{Coordinator, Phase};
 use crate::{Decisions, RecordState, TxnId};
 
 impl Coordinator {
-    /// The attempts whose time has passed without a commit request. A vote has its own timeout.
+    /// The attempts whose time has passed without a commit request.
     pub fn overdue_attempts(&self, decisions: &Decisions, now: u64) -> Vec<TxnId> {
         let sagas = decisions.sagas();
         let is_overdue = |txn: &TxnId| {
             let attempt = sagas.attempted(*txn).and_then(|saga| saga.attempt.as_ref());
-            let votes = self
-                .phase(*txn)
-                .is_some_and(|phase| phase != Phase::Aborted);
             attempt.is_some_and(|attempt| attempt.until <= now)
-                && decisions.record_state(*txn) == RecordState::Absent
-                && (!votes || self.rules.release_during_vote())
+                && self.may_take_back(decisions, *txn)
         };
         sagas
             .attempts()
@@ -22,5 +18,13 @@ impl Coordinator {
             .copied()
             .filter(is_overdue)
             .collect()
+    }
+
+    /// Whether the attempt `txn` is still in its worker's hands. A vote has its own timeout.
+    #[doc(hidden)]
+    pub fn may_take_back(&self, decisions: &Decisions, txn: TxnId) -> bool {
+        let votes = self.phase(txn).is_some_and(|phase| phase != Phase::Aborted);
+        decisions.record_state(txn) == RecordState::Absent
+            && (!votes || self.rules.release_during_vote())
     }
 }

@@ -5,10 +5,8 @@ use std::sync::Arc;
 
 use super::{Decisions, Effect, Ended, RecordState};
 use crate::coordinator::record_decides;
-use crate::sagas::{
-    Binding, NO_VALUE, Refusal, Release, Saga, SagaName, SagaRecord, Sagas, StepKind,
-};
-use crate::{AbortReason, Decision, Digest, Horizon, ParticipantId, Record, TxnId};
+use crate::sagas::{Binding, NO_VALUE, Refusal, Release, Saga, SagaName, SagaRecord, Sagas, Task};
+use crate::{AbortReason, AuditEntry, Decision, Digest, Horizon, TxnId};
 
 /// The digest of a transaction without parts. It is no hash, so no content has it.
 const NO_PARTS: Digest = Digest([0xff; 32]);
@@ -32,8 +30,12 @@ impl Decisions {
 
     pub(super) fn apply_saga(&mut self, now: u64, record: SagaRecord) -> Effect {
         self.sagas.now = now;
+        Effect::Saga(self.apply_about_saga(now, record))
+    }
+
+    fn apply_about_saga(&mut self, now: u64, record: SagaRecord) -> Applied {
         let rules = self.rules;
-        Effect::Saga(match record {
+        match record {
             SagaRecord::Start { name, input, txn } => self.apply_start(&name, input, txn),
             SagaRecord::Claim { txn, .. } if !self.is_absent(txn) || self.sagas.is_bound(txn) => {
                 Err(Refusal::TransactionOver)
@@ -43,12 +45,24 @@ impl Decisions {
                 txn,
                 offer,
                 timeout,
-            } => self.apply_to(&name, |saga| {
-                saga.claim(rules, txn, &offer, timeout, now);
-                Ok(())
-            }),
+                by,
+            } => {
+                let declared = self
+                    .sagas
+                    .declared()
+                    .get(name.kind())
+                    .cloned()
+                    .unwrap_or_default();
+                self.apply_to(&name, |saga| {
+                    if saga.learn(rules, &declared, &offer, by.is_some()) {
+                        saga.settle(rules, &declared, now);
+                        saga.claim(rules, txn, &offer, (timeout, by), now);
+                    }
+                    Ok(())
+                })
+            }
             SagaRecord::Result { txn, digest, value } => self.apply_result(txn, digest, value),
-            SagaRecord::Release(txn, how) => self.apply_release(txn, &how),
+            SagaRecord::Release(txn, how, traceback) => self.apply_release(txn, &how, traceback),
             SagaRecord::Tick => {
                 self.apply_tick(now);
                 Ok(None)
@@ -67,14 +81,56 @@ impl Decisions {
             SagaRecord::Skip(name, skip) => {
                 self.apply_to(&name, |saga| saga.skip(rules, skip, now))
             }
-        })
+            SagaRecord::Terminate(name, because) => self.apply_terminate(&name, &because),
+            SagaRecord::Declare { kind, plan, keep } => {
+                self.sagas.declare(kind, plan, Some(keep));
+                Ok(None)
+            }
+            SagaRecord::Withdraw(kind, plan) => {
+                self.sagas.declare(kind, plan, None);
+                Ok(None)
+            }
+            SagaRecord::Audited { by, action, record } => {
+                let ended = self.apply_about_saga(now, *record)?;
+                let entry = AuditEntry::new(now, &by, &action);
+                super::keep_last(&mut self.audit, Self::AUDIT_MAX, entry);
+                Ok(ended)
+            }
+        }
+    }
+
+    fn apply_terminate(&mut self, name: &SagaName, because: &str) -> Applied {
+        let (saga, now) = (self.sagas.get(name), self.sagas.now);
+        if saga.is_some_and(|saga| saga.terminated) {
+            return Ok(None);
+        }
+        let out = saga.and_then(|saga| Some(saga.attempt.as_ref()?.binding.txn));
+        if out.is_some_and(|txn| !self.is_absent(txn)) {
+            return Err(Refusal::Undecided);
+        }
+        self.apply_to(name, |saga| saga.terminate(because, now))?;
+        if let Some(txn) = out.filter(|_| !self.rules.terminate_unfenced()) {
+            self.apply_abort(txn, None, AbortReason::Decided);
+        }
+        Ok(out)
+    }
+
+    /// What the saga of the attempt `txn` will need from a worker if that commits now.
+    #[doc(hidden)]
+    pub fn need_after(&self, txn: TxnId, now: u64) -> Option<(SagaName, Task)> {
+        let name = self.sagas.attempts().get(&txn)?;
+        let mut saga = self.sagas.get(name)?.clone();
+        saga.attempt = None;
+        saga.finish(Some(txn), NO_VALUE.into(), now);
+        saga.settle(self.rules, self.sagas.declared_for(name.kind()), now);
+        Some((name.clone(), saga.need()??))
     }
 
     fn is_absent(&self, txn: TxnId) -> bool {
         self.record_state(txn) == RecordState::Absent
     }
 
-    fn is_known_to_commit(&self, txn: TxnId) -> bool {
+    pub(super) fn is_known_to_commit(&self, txn: TxnId) -> bool {
         match self.record_state(txn) {
             RecordState::Open(open) => record_decides(open.terms.mode, &open.voters),
             RecordState::Ended(ended) => ended.outcome == Decision::Commit,
@@ -97,6 +153,7 @@ impl Decisions {
             Some(Some(start)) if self.is_absent(start.txn) => Err(Refusal::Unknown),
             Some(Some(_)) => Err(Refusal::Undecided),
             None if self.sagas.tombstone(name).is_some() => Err(Refusal::Ended),
+            _ if self.sagas.get(name).is_some_and(|saga| saga.terminated) => Err(Refusal::Ended),
             _ => self
                 .change_saga(name, change)
                 .ok_or(Refusal::Unknown)?
@@ -104,14 +161,18 @@ impl Decisions {
         }
     }
 
-    fn change_saga<T>(
+    pub(super) fn change_saga<T>(
         &mut self,
         name: &SagaName,
         change: impl FnOnce(&mut Saga) -> T,
     ) -> Option<T> {
         let mut saga = self.sagas.get(name)?.clone();
         let result = change(&mut saga);
-        saga.settle(self.rules, self.sagas.now);
+        saga.settle(
+            self.rules,
+            self.sagas.declared_for(name.kind()),
+            self.sagas.now,
+        );
         self.sagas.put(name, Some(saga));
         Some(result)
     }
@@ -180,7 +241,9 @@ impl Decisions {
         {
             Some(_) if has_parts => Ok(()),
             Some(_) => Err(Refusal::TransactionOver),
-            None if has_parts && saga.is_at(StepKind::Call) => Err(Refusal::CallWithParts),
+            None if has_parts && saga.current().is_some_and(|step| step.kind.acts_alone()) => {
+                Err(Refusal::CallWithParts)
+            }
             None if !saga.back && !saga.has_room_for(value) => Err(Refusal::TooLarge),
             None => Ok(()),
         }
@@ -196,12 +259,16 @@ impl Decisions {
             return Err(Refusal::TransactionOver);
         }
         if let Err(refusal) = self.check_result(txn, digest.is_some(), &value) {
-            return match refusal {
-                Refusal::TooLarge | Refusal::CallWithParts => {
-                    self.apply_release(txn, &Release::Stuck(refusal.to_string().into()))
-                }
-                _ => Err(refusal),
+            let attempt = self
+                .sagas
+                .attempted(txn)
+                .and_then(|saga| saga.attempt.as_ref());
+            let how = match refusal {
+                Refusal::TooLarge if attempt.is_some_and(|one| one.by.is_some()) => Release::Fatal,
+                Refusal::TooLarge | Refusal::CallWithParts => Release::Stuck,
+                _ => return Err(refusal),
             };
+            return self.apply_release(txn, &how(refusal.to_string().into()), None);
         }
         if let Some(name) = self.sagas.attempts().get(&txn).cloned() {
             self.change_saga(&name, |saga| {
@@ -228,7 +295,7 @@ impl Decisions {
         Ok(Some(txn))
     }
 
-    fn apply_release(&mut self, txn: TxnId, how: &Release) -> Applied {
+    fn apply_release(&mut self, txn: TxnId, how: &Release, traceback: Option<Arc<str>>) -> Applied {
         if !self.sagas.is_bound(txn) {
             // The attempt was taken back before its worker could say this.
             if let Release::Stuck(why) = how
@@ -242,7 +309,7 @@ impl Decisions {
         if !self.is_absent(txn) && !self.rules.release_open() {
             return Err(Refusal::TransactionOver);
         }
-        self.release_sagas(txn, how);
+        self.release_sagas(txn, how, traceback);
         if !self.rules.release_unfenced() {
             self.apply_abort(txn, None, AbortReason::Decided);
         }
@@ -279,11 +346,11 @@ impl Decisions {
             self.on_bound_ended(txn, Ended::committed(digest));
         } else if !has_result && !self.rules.commit_without_result() {
             let why = "the commit request had no step, or its leader was lost";
-            let _ = self.apply_release(txn, &Release::Error(why.into()));
+            let _ = self.apply_release(txn, &Release::Error(why.into()), None);
         }
     }
 
-    fn bound_sagas(&self, txn: TxnId) -> Vec<SagaName> {
+    pub(super) fn bound_sagas(&self, txn: TxnId) -> Vec<SagaName> {
         let started = self.sagas.starts().get(&txn).into_iter().flatten();
         started
             .chain(self.sagas.attempts().get(&txn))
@@ -292,8 +359,9 @@ impl Decisions {
     }
 
     /// `txn` will never commit.
-    fn release_sagas(&mut self, txn: TxnId, how: &Release) {
+    fn release_sagas(&mut self, txn: TxnId, how: &Release, mut traceback: Option<Arc<str>>) {
         let (rules, now) = (self.rules, self.sagas.now);
+        let has_room = self.sagas.has_room_for_failures();
         for name in self.bound_sagas(txn) {
             if self
                 .sagas
@@ -303,10 +371,15 @@ impl Decisions {
                 self.sagas.put(&name, None);
                 continue;
             }
-            self.change_saga(&name, |saga| saga.release(rules, txn, how, now));
+            self.change_saga(&name, |saga| {
+                let worker = saga.worker().cloned();
+                saga.remember(how, traceback.take(), has_room, now);
+                saga.release(rules, txn, how, now);
+                saga.credit(txn, worker);
+            });
             self.sagas.count(name.kind(), |counts| match how {
                 Release::Refused(_) => counts.refused += 1,
-                Release::Error(_) | Release::Stuck(_) => counts.failed += 1,
+                _ => counts.failed += 1,
             });
         }
     }
@@ -323,7 +396,7 @@ impl Decisions {
                 }
                 _ => "the transaction was aborted".to_owned(),
             };
-            return self.release_sagas(txn, &Release::Error(why.into()));
+            return self.release_sagas(txn, &Release::Error(why.into()), None);
         }
         for name in self.bound_sagas(txn) {
             self.change_saga(&name, |saga| {
@@ -351,6 +424,7 @@ impl Decisions {
                     .count(name.kind(), |counts| counts.committed += 1);
             }
             self.change_saga(&name, |saga| {
+                let worker = saga.worker().cloned();
                 match saga.attempt.take().map(|attempt| attempt.result) {
                     None => (saga.starting, saga.due) = (None, now),
                     Some(Some((_, value))) => saga.finish(Some(txn), value, now),
@@ -358,6 +432,7 @@ impl Decisions {
                         saga.release(rules, txn, &Release::Error("no result".into()), now)
                     }
                 }
+                saga.credit(txn, worker);
             });
         }
     }
@@ -385,108 +460,12 @@ impl Decisions {
             if self.record_state(txn) == RecordState::Forgotten
                 && !self.rules.attempt_outlives_horizon()
             {
-                self.release_sagas(txn, &Release::Error("the attempt's id has expired".into()));
-            }
-        }
-    }
-
-    /// The branch of `txn` at `place` may not have ended as decided.
-    pub(super) fn doubt_sagas(&mut self, txn: TxnId, place: &str, how: &str) {
-        self.stop_sagas(
-            txn,
-            &format!("transaction {txn} has a heuristic outcome at {place}: {how}"),
-        );
-    }
-
-    /// Makes the open sagas of `txn` stuck, even if they have gone on.
-    fn stop_sagas(&mut self, txn: TxnId, why: &str) {
-        if self.rules.never_stuck() {
-            return;
-        }
-        for name in self.sagas_of(txn) {
-            self.change_saga(&name, |saga| saga.stuck = Some(Record::cut(why).into()));
-        }
-    }
-
-    /// The open sagas that `txn` starts, or of which it is or was an attempt.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn sagas_of(&self, txn: TxnId) -> Vec<SagaName> {
-        let mut names = self.bound_sagas(txn);
-        if names.is_empty() {
-            let has_run = |saga: &Saga| {
-                saga.error
-                    .as_ref()
-                    .is_some_and(|(failed, _)| *failed == txn)
-                    || saga.moves.iter().any(|one| one.txn == Some(txn))
-            };
-            let found = self
-                .sagas
-                .all()
-                .iter()
-                .find(|(_, saga)| saga.ended.is_none() && has_run(saga));
-            names.extend(found.map(|(name, _)| name.clone()));
-        }
-        names
-    }
-
-    /// The same for a participant.
-    pub(super) fn doubt_sagas_at(&mut self, txn: TxnId, participant: ParticipantId, how: &str) {
-        let name = self
-            .registry
-            .get(&participant)
-            .map(|known| known.name.clone());
-        self.doubt_sagas(txn, &name.unwrap_or_default(), how);
-    }
-
-    /// A commit ends without the confirmations of removed participants.
-    pub(super) fn doubt_sagas_at_removed(&mut self, txn: TxnId, voters: &[ParticipantId]) {
-        if self.sagas.is_bound(txn) {
-            for removed in self.removed_among(voters) {
-                self.doubt_sagas_at(
+                self.release_sagas(
                     txn,
-                    removed,
-                    "it was removed, perhaps before it had committed",
+                    &Release::Error("the attempt's id has expired".into()),
+                    None,
                 );
             }
-        }
-    }
-
-    /// The lost cluster may have moved every open saga on.
-    pub(super) fn lose_sagas(&mut self) {
-        let open = self
-            .sagas
-            .all()
-            .iter()
-            .filter(|(_, saga)| saga.ended.is_none());
-        let open: Vec<_> = open.map(|(name, _)| name.clone()).collect();
-        let behind: Arc<str> = "the cluster was restored: later steps may have run".into();
-        let runs = self.rules.restored_saga_runs();
-        for name in open {
-            // An operator cannot see a commit that an outside resource still owes.
-            let bound = self.sagas.get(&name).and_then(Saga::binding);
-            let stays = bound.is_some_and(|bound| self.is_known_to_commit(bound.txn))
-                && !self.rules.restore_drops_commit();
-            self.change_saga(&name, |saga| {
-                let starting = saga.starting.take_if(|_| !stays);
-                let mut why = match (starting, saga.attempt.take_if(|_| !stays)) {
-                    (Some(Binding { txn, .. }), _) => {
-                        format!("{behind}. Or it never started, if {txn} has not committed").into()
-                    }
-                    (_, Some(attempt)) => format!(
-                        "{behind}. The last known attempt is {}",
-                        attempt.binding.txn
-                    )
-                    .into(),
-                    (None, None) => behind.clone(),
-                };
-                if let Some(before) = &saga.stuck {
-                    why = Record::cut(&format!("{why}. Before that, {before}")).into();
-                }
-                if !runs {
-                    (saga.stuck, saga.restored) = (Some(why), true);
-                }
-            });
         }
     }
 }

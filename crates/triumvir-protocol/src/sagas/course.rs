@@ -3,33 +3,34 @@
 use std::sync::Arc;
 
 use super::{
-    Attempt, Binding, CALL_RETRIED_FOR, Move, MoveKind, NO_VALUE, Offer, Refusal, Release,
-    STEPS_MAX, Saga, Skip, StepKind,
+    Attempt, Binding, Claimant, Declared, Move, MoveKind, NO_VALUE, Offer, Refusal, STEPS_MAX,
+    Saga, Skip, Step, StepKind,
 };
 use crate::{Rules, TxnId};
 
-/// The pause after a first failure. It doubles up to five minutes.
-const BACKOFF_MIN: u64 = 100;
-const BACKOFF_MAX: u64 = 300_000;
 /// How often the time for an attempt doubles. With a fixed time, an overloaded system takes every attempt back.
 const TIMEOUT_DOUBLINGS: u32 = 3;
 
 impl Saga {
     /// Does all that needs no worker.
-    pub(crate) fn settle(&mut self, rules: Rules, now: u64) {
+    pub(crate) fn settle(&mut self, rules: Rules, declared: &Declared, now: u64) {
         if self.retry_at.is_some_and(|at| at <= now) {
             (self.retry_at, self.due) = (None, now);
         }
-        while self.ended.is_none() && self.binding().is_none() && self.advance(rules, now) {}
+        while self.ended.is_none() && self.binding().is_none() && self.advance(rules, declared, now)
+        {
+        }
     }
 
     /// Makes one change, and returns whether another may follow.
-    fn advance(&mut self, rules: Rules, now: u64) -> bool {
-        while self.back && self.current().is_some_and(|step| !step.undo) {
-            self.at -= 1;
-        }
+    fn advance(&mut self, rules: Rules, declared: &Declared, now: u64) -> bool {
+        self.find_compensation(rules, declared);
         if self.stuck.is_some() {
-            return false;
+            let is_cancelled = self.cause.is_some() && self.stuck == self.given_up;
+            if !is_cancelled || !self.may_give_up(rules, declared) {
+                return false;
+            }
+            (self.stuck, self.retry_at) = (None, None);
         }
         if self.is_past_pivot() && !rules.undo_after_pivot() {
             self.cause = None;
@@ -37,20 +38,25 @@ impl Saga {
             self.cause = Some("the time limit has passed".into());
         }
         let turns = self.cause.is_some() && !self.back;
+        if turns && self.called.is_some() && self.is_at(StepKind::Local) && self.given_up.is_none()
+        {
+            (self.given_up, self.retry_at) = (self.cause.clone(), None);
+        }
+        if self.give_up(rules, declared, now) {
+            return true;
+        }
         if turns && (self.called.is_none() || rules.undo_during_call()) {
             self.back = true;
             self.enter(now);
             return true;
         }
         let Some(step) = self.current().cloned() else {
-            self.ended = (self.back || self.plan.is_some()).then_some(now);
+            if self.back || self.plan.is_some() {
+                self.end(now);
+            }
             return false;
         };
-        if self
-            .called
-            .is_some_and(|at| now.saturating_sub(at) >= CALL_RETRIED_FOR)
-            && !rules.call_for_ever()
-        {
+        if self.key_expires().is_some_and(|at| at <= now) && !rules.call_for_ever() {
             self.stuck =
                 Some("the call has had no answer for 12 hours, and its key may expire".into());
         }
@@ -75,13 +81,46 @@ impl Saga {
         true
     }
 
+    /// On the way back, passes the steps for which neither the plan nor any worker has a compensation.
+    fn find_compensation(&mut self, rules: Rules, declared: &Declared) {
+        while let Some(step) = self.current().filter(|step| self.back && !step.undo) {
+            match declared.compensated(step) {
+                Some(own) if !rules.late_undo_ignored() => self.redefine(Step {
+                    kind: own.kind,
+                    undo: true,
+                    ..step.clone()
+                }),
+                _ => self.at -= 1,
+            }
+        }
+    }
+
+    /// Replaces the current step.
+    fn redefine(&mut self, step: Step) {
+        if let (Some(at), Some(plan)) = (self.position(), &mut self.plan) {
+            Arc::make_mut(plan).steps[at] = step;
+        }
+    }
+
+    fn end(&mut self, now: u64) {
+        (self.ended, self.retry_at) = (Some(now), None);
+        self.trim_failed();
+    }
+
     /// Another step is the current one.
     fn enter(&mut self, now: u64) {
         (self.failures, self.error, self.retry_at, self.called) = (0, None, None, None);
+        (self.began, self.lapses, self.quiet, self.given_up) = (None, 0, None, None);
         self.due = now;
     }
 
-    fn note(&mut self, kind: MoveKind, txn: Option<TxnId>, result: Option<Arc<str>>, now: u64) {
+    pub(super) fn note(
+        &mut self,
+        kind: MoveKind,
+        txn: Option<TxnId>,
+        result: Option<Arc<str>>,
+        now: u64,
+    ) {
         self.moves.reserve_exact(1);
         self.moves.push(Move {
             step: self.at,
@@ -91,6 +130,7 @@ impl Saga {
             failures: self.failures,
             result,
             skipped: false,
+            worker: None,
         });
         self.enter(now);
     }
@@ -111,7 +151,7 @@ impl Saga {
         }
     }
 
-    fn refuse(&mut self, rules: Rules, txn: Option<TxnId>, why: &str, now: u64) {
+    pub(super) fn refuse(&mut self, rules: Rules, txn: Option<TxnId>, why: &str, now: u64) {
         if !self.back && !self.is_past_pivot() {
             self.cause.get_or_insert_with(|| why.into());
             self.note(MoveKind::Refused, txn, None, now);
@@ -129,49 +169,75 @@ impl Saga {
         }
     }
 
-    /// The attempt `txn` will never commit.
-    pub(crate) fn release(&mut self, rules: Rules, txn: TxnId, how: &Release, now: u64) {
-        self.attempt = None;
-        match how {
-            Release::Refused(why) => self.refuse(rules, Some(txn), why, now),
-            Release::Error(why) if rules.error_undoes() => self.refuse(rules, Some(txn), why, now),
-            Release::Error(why) | Release::Stuck(why) => {
-                if matches!(how, Release::Stuck(_)) && !rules.never_stuck() {
-                    self.stuck.get_or_insert_with(|| why.clone());
-                }
-                self.retry_at = Some(now + BACKOFF_MAX.min(BACKOFF_MIN << self.failures.min(12)));
-                self.failures = self.failures.saturating_add(1);
-                self.error = Some((txn, why.clone()));
-            }
+    /// Names `worker` in the move that its attempt `txn` has made, if there is one.
+    pub(crate) fn credit(&mut self, txn: TxnId, worker: Option<Arc<str>>) {
+        if let Some(last) = self.moves.last_mut().filter(|last| last.txn == Some(txn)) {
+            last.worker = worker;
         }
     }
 
-    /// Takes the plan, if the saga has none. Binds `txn`, if the worker has the code that is due.
+    /// Takes what the saga lacks of `offer`: its plan, or what its current step is. `keeps_signals` is false below feature
+    /// level 8. Returns whether the claim may go on.
+    pub(crate) fn learn(
+        &mut self,
+        rules: Rules,
+        declared: &Declared,
+        offer: &Offer,
+        keeps_signals: bool,
+    ) -> bool {
+        match offer {
+            Offer::Plan(plan) => {
+                let replaces = rules.plan_replaced() && self.need().is_some();
+                if self.need() != Some(None) && !replaces
+                    || declared.objection(rules, plan).is_some()
+                {
+                    return false;
+                }
+                if !keeps_signals || rules.unheard_signal_lost() {
+                    self.signals.retain(|(wait, _)| plan.wait(wait).is_some());
+                }
+                self.plan = Some(declared.complete(plan));
+            }
+            Offer::Step(step) => {
+                let unknown = Step::new(&step.name, StepKind::Elsewhere).task(false);
+                if self.need() == Some(Some(unknown)) {
+                    self.redefine(step.clone());
+                }
+            }
+            Offer::Task(_) => {}
+        }
+        true
+    }
+
+    /// Binds `txn`, if the worker has the code that is due.
     pub(crate) fn claim(
         &mut self,
         rules: Rules,
         txn: TxnId,
         offer: &Offer,
-        timeout: u64,
+        (timeout, mut by): (u64, Option<Claimant>),
         now: u64,
     ) {
-        if let Offer::Plan(plan) = offer {
-            let replaces = rules.plan_replaced() && self.need().is_some();
-            if self.need() != Some(None) && !replaces {
-                return;
-            }
-            self.signals.retain(|(wait, _)| plan.wait(wait).is_some());
-            self.plan = Some(plan.clone());
-        }
-        self.settle(rules, now);
         let Some(Some(task)) = self.need() else {
             return;
         };
-        if matches!(offer, Offer::Task(offered) if *offered != task) && !rules.claim_any_step() {
+        let has_code = match offer {
+            Offer::Plan(_) => true,
+            Offer::Task(offered) => *offered == task,
+            Offer::Step(step) => step.task(false) == task,
+        };
+        if (!has_code || task.kind == StepKind::Elsewhere) && !rules.claim_any_step() {
             return;
         }
-        if task.kind == StepKind::Call {
+        if task.kind.acts_alone() {
             self.called.get_or_insert(now);
+        }
+        if let Some(by) = &mut by {
+            self.began.get_or_insert(now);
+            // Code that blocks its worker's renewals gets its time in the end.
+            let lapses = if rules.fixed_lease() { 0 } else { self.lapses };
+            let growth = 2 * lapses.saturating_sub(1).min(8);
+            by.lease = by.lease.map(|lease| lease << growth);
         }
         let doublings = if rules.fixed_timeout() {
             0
@@ -185,6 +251,8 @@ impl Saga {
             },
             until: now.saturating_add(timeout << doublings),
             result: None,
+            began: by.as_ref().map_or(0, |_| now),
+            by,
         }));
     }
 
@@ -194,20 +262,20 @@ impl Saga {
         wait: Arc<str>,
         value: Arc<str>,
     ) -> Result<(), Refusal> {
+        let position = match &self.plan {
+            Some(plan) => Some(plan.wait(&wait).ok_or(Refusal::NoSuchWait)?),
+            None => None,
+        };
         if let Some((_, first)) = self.signals.iter_mut().find(|(name, _)| *name == wait) {
             if rules.last_signal_wins() {
                 *first = value;
             }
             return Ok(());
         }
-        let position = match &self.plan {
-            Some(plan) => Some(plan.wait(&wait).ok_or(Refusal::NoSuchWait)?),
-            None => None,
-        };
         if self.back || position.is_some_and(|position| position < self.at) {
             return Err(Refusal::WaitOver);
         }
-        if self.signals.len() >= STEPS_MAX {
+        if self.plan.is_none() && self.signals.len() >= STEPS_MAX {
             return Err(Refusal::NoSuchWait);
         }
         if !self.has_room_for(&value) {
@@ -232,17 +300,36 @@ impl Saga {
 
     pub(crate) fn retry(&mut self, now: u64) {
         // The lost cluster may have handed the call out.
-        let may_be_called = std::mem::take(&mut self.restored) && self.is_at(StepKind::Call);
-        if self.stuck.take().is_some() && (may_be_called || self.called.is_some()) {
-            self.called = Some(now);
+        let may_be_called = std::mem::take(&mut self.restored)
+            && self
+                .current()
+                .is_some_and(|step| step.kind.acts_alone() || step.kind == StepKind::Elsewhere);
+        if self.stuck.take().is_some() {
+            (self.began, self.given_up) = (None, None);
+            if self.is_at(StepKind::Local) {
+                self.called = self.called.or(may_be_called.then_some(self.started));
+            } else if may_be_called || self.called.is_some() {
+                self.called = Some(now);
+            }
         }
         (self.retry_at, self.due) = (None, now);
     }
 
+    /// Drops the attempt that is out. The caller aborts it.
+    pub(crate) fn terminate(&mut self, because: &str, now: u64) -> Result<(), Refusal> {
+        if self.ended.is_some() {
+            return Err(Refusal::Ended);
+        }
+        self.cause = Some(because.into());
+        (self.attempt, self.stuck, self.restored) = (None, None, false);
+        self.terminated = true;
+        self.end(now);
+        Ok(())
+    }
+
     pub(crate) fn skip(&mut self, rules: Rules, skip: Skip, now: u64) -> Result<(), Refusal> {
-        let is_current = |step: &super::Step| {
-            step.name == skip.step && self.back == skip.undo || rules.skip_any_step()
-        };
+        let is_current =
+            |step: &Step| step.name == skip.step && self.back == skip.undo || rules.skip_any_step();
         if !self.current().is_some_and(is_current) {
             return self
                 .has_skipped(&skip)

@@ -7,14 +7,18 @@
 //! JSON texts that the core does not read.
 
 mod course;
+mod declared;
+mod failure;
 mod plan;
 mod record;
 mod saga;
 mod table;
 
+pub use declared::Declared;
+pub use failure::{FailedAttempt, Policy};
 pub use plan::{Plan, Step, StepKind, Task};
-pub use record::{Offer, Refusal, Release, SagaRecord, Skip};
-pub use saga::{Attempt, Binding, Move, MoveKind, Saga, SagaName, SagaState};
+pub use record::{Claimant, Offer, Refusal, Release, SagaRecord, Skip};
+pub use saga::{Attempt, Binding, Move, MoveKind, Saga, SagaName, SagaState, hash};
 pub use table::{Counts, Kind, Sagas, Tombstone};
 
 /// The most bytes that a saga's input, results and signals have together.

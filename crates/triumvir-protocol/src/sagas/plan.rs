@@ -1,14 +1,18 @@
-//! The steps of a saga. Workers supply the plan, and a saga keeps the first one that it gets.
+//! The steps of a saga. Workers supply the plan, and a saga keeps the one that it gets.
 
 use std::sync::Arc;
 
 /// What a saga does.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Plan {
     /// In order, with distinct names.
     pub steps: Vec<Step>,
     /// The saga is undone if it has not passed its pivot so long after its start.
     pub within: Option<u64>,
+    /// 0 if it has none.
+    pub version: u32,
+    /// Steps that the worker still has, but that new sagas do not get. A saga's own plan has none.
+    pub retired: Vec<Step>,
 }
 
 /// One step of a plan.
@@ -37,6 +41,17 @@ pub enum StepKind {
     Call,
     /// A wait for a signal or a time.
     Wait,
+    /// An ordinary commit in one database, with a marker that makes it happen once.
+    Local,
+    /// Another worker says what it is, when the saga reaches it.
+    Elsewhere,
+}
+
+impl StepKind {
+    /// Whether an attempt can have had its effect although its id is aborted.
+    pub fn acts_alone(self) -> bool {
+        matches!(self, Self::Call | Self::Local)
+    }
 }
 
 /// A piece of a worker's code.
@@ -74,9 +89,26 @@ impl Step {
 }
 
 impl Plan {
-    /// The position of the wait with this name.
+    /// The position of the step with this name, if that is a wait or may turn out to be one.
     pub fn wait(&self, name: &str) -> Option<usize> {
-        let is_it = |step: &Step| step.kind == StepKind::Wait && *step.name == *name;
+        let is_it = |step: &Step| {
+            matches!(step.kind, StepKind::Wait | StepKind::Elsewhere) && *step.name == *name
+        };
         self.steps.iter().position(is_it)
+    }
+
+    /// The step with this name, even if it is retired.
+    pub fn step(&self, name: &str) -> Option<&Step> {
+        let mut all = self.steps.iter().chain(&self.retired);
+        all.find(|step| *step.name == *name)
+    }
+
+    /// The first step of `other` that this plan has neither in the same order nor retired.
+    pub fn skips<'a>(&self, other: &'a Self) -> Option<&'a Step> {
+        let mut own = self.steps.iter();
+        other.steps.iter().find(|step| {
+            let is_it = |one: &Step| one.name == step.name;
+            !self.retired.iter().any(is_it) && !own.any(is_it)
+        })
     }
 }

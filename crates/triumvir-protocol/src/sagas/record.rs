@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Plan, SagaName, Task};
+use super::{Plan, Policy, SagaName, Step, Task};
 use crate::{Digest, TxnId};
 
 /// One change of the sagas.
@@ -27,6 +27,8 @@ pub enum SagaRecord {
         offer: Offer,
         /// How long a first attempt may take.
         timeout: u64,
+        /// Since feature level 8.
+        by: Option<Claimant>,
     },
     /// A worker asks to commit. Only the first such record counts.
     Result {
@@ -37,8 +39,8 @@ pub enum SagaRecord {
         /// The step's result.
         value: Arc<str>,
     },
-    /// Aborts an attempt that has no record.
-    Release(TxnId, Release),
+    /// Aborts an attempt that has no record. It can have a traceback.
+    Release(TxnId, Release, Option<Arc<str>>),
     /// Only says what time it is. Sagas whose time has come go on, and old ones are forgotten.
     Tick,
     /// Stores the result of a wait, even before the saga is there.
@@ -56,6 +58,39 @@ pub enum SagaRecord {
     Retry(SagaName),
     /// An operator ends the current step without running it.
     Skip(SagaName, Skip),
+    /// An operator ends the saga where it is, for this reason. Since feature level 8, as all that follow.
+    Terminate(SagaName, Arc<str>),
+    /// A worker has this plan for a kind of sagas.
+    Declare {
+        /// The kind.
+        kind: Arc<str>,
+        /// The plan.
+        plan: Arc<Plan>,
+        /// It goes on counting when its workers are gone.
+        keep: bool,
+    },
+    /// This plan of this kind no longer counts.
+    Withdraw(Arc<str>, Arc<Plan>),
+    /// A record, and an entry for the audit log that is made only if the record is accepted.
+    Audited {
+        /// Who has asked.
+        by: Arc<str>,
+        /// For what.
+        action: Arc<str>,
+        /// The record.
+        record: Box<SagaRecord>,
+    },
+}
+
+/// Who gets an attempt, and on what terms.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Claimant {
+    /// The worker's name, for operators. It can be empty.
+    pub worker: Arc<str>,
+    /// The leader takes the attempt back if the worker is silent for so long.
+    pub lease: Option<u64>,
+    /// What follows if the attempt fails.
+    pub policy: Policy,
 }
 
 /// What a worker has for a saga.
@@ -65,6 +100,8 @@ pub enum Offer {
     Plan(Arc<Plan>),
     /// This code.
     Task(Task),
+    /// For a step that the saga's plan has as elsewhere: what it is, and its code.
+    Step(Step),
 }
 
 /// Why an attempt does not commit. Each text is for people.
@@ -76,6 +113,22 @@ pub enum Release {
     Error(Arc<str>),
     /// Some of its work may have been committed outside the transaction: an operator must look.
     Stuck(Arc<str>),
+    /// A retry cannot help. The saga is stuck, but a cancel gives the step up. Since feature level 8.
+    Fatal(Arc<str>),
+    /// Like an error, but the worker has not renewed its lease, and may still be at work. Since feature level 8.
+    Lapsed(Arc<str>),
+}
+
+impl Release {
+    /// Its text.
+    pub fn why(&self) -> &Arc<str> {
+        let (Self::Refused(why)
+        | Self::Error(why)
+        | Self::Stuck(why)
+        | Self::Fatal(why)
+        | Self::Lapsed(why)) = self;
+        why
+    }
 }
 
 /// An operator's word on a step.
@@ -128,7 +181,7 @@ pub enum Refusal {
     #[error("input, results and signals would have more than 16 KiB together")]
     TooLarge,
     /// A call is repeated, so it must not be taken for a transaction.
-    #[error("a call has no parts")]
+    #[error("a call has no parts, and neither has a local step")]
     CallWithParts,
     /// An attempt of the lost cluster may still commit.
     #[error("a step from before the restore may still commit: run `triumvir backup close` first")]

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use sha2::{Digest as _, Sha256};
 
-use super::{CALL_RETRIED_FOR, DATA_MAX, NO_VALUE, Plan, Step, StepKind, Task};
+use super::{
+    CALL_RETRIED_FOR, Claimant, DATA_MAX, FailedAttempt, NO_VALUE, Plan, Step, StepKind, Task,
+};
 use crate::{Digest, TxnId};
 
 /// A saga's kind and business key: `order/42`.
@@ -54,8 +56,18 @@ pub struct Saga {
     pub retry_at: Option<u64>,
     /// Since when the current step has been due.
     pub due: u64,
-    /// When the current call was first handed out.
+    /// When the current call or local step was first handed out.
     pub called: Option<u64>,
+    /// From when the deadline of the current step counts.
+    pub began: Option<u64>,
+    /// How many attempts at the current step have lost their lease.
+    pub lapses: u32,
+    /// When the time of the last of them is over.
+    pub quiet: Option<u64>,
+    /// Why the current step is not to be retried.
+    pub given_up: Option<Arc<str>>,
+    /// Some of its failed attempts, at all steps, oldest first.
+    pub failed: Vec<FailedAttempt>,
     /// Why it is undone, or will be.
     pub cause: Option<Arc<str>>,
     /// Why it needs an operator.
@@ -64,6 +76,8 @@ pub struct Saga {
     pub restored: bool,
     /// When it ended.
     pub ended: Option<u64>,
+    /// An operator has ended it where it was.
+    pub terminated: bool,
 }
 
 /// A transaction on which a saga depends.
@@ -84,6 +98,10 @@ pub struct Attempt {
     pub until: u64,
     /// The only content that may commit, and the step's result then.
     pub result: Option<(Digest, Arc<str>)>,
+    /// Who has it. `None` below feature level 8.
+    pub by: Option<Claimant>,
+    /// When it was handed out, if `by` is known.
+    pub began: u64,
 }
 
 /// The end of a step or of a compensation.
@@ -103,6 +121,8 @@ pub struct Move {
     pub result: Option<Arc<str>>,
     /// Whether an operator has skipped it.
     pub skipped: bool,
+    /// The worker of the last attempt, if it has a name.
+    pub worker: Option<Arc<str>>,
 }
 
 /// How a step has ended.
@@ -114,6 +134,8 @@ pub enum MoveKind {
     Refused,
     /// Its compensation is done.
     Undone,
+    /// A call was given up, and may have had its effect.
+    GivenUp,
 }
 
 /// A summary of [`Saga`].
@@ -133,6 +155,8 @@ pub enum SagaState {
     Done,
     /// All steps that were done are compensated.
     Undone,
+    /// An operator has ended it, perhaps half done.
+    Terminated,
 }
 
 impl Saga {
@@ -142,6 +166,9 @@ impl Saga {
             Self {
                 starting: Some(_), ..
             } => SagaState::Starting,
+            Self {
+                terminated: true, ..
+            } => SagaState::Terminated,
             Self {
                 ended: Some(_),
                 back: true,
@@ -162,8 +189,11 @@ impl Saga {
 
     /// The step that is done or undone next.
     pub fn current(&self) -> Option<&Step> {
-        self.steps()
-            .get(self.at.checked_sub(usize::from(self.back))?)
+        self.steps().get(self.position()?)
+    }
+
+    pub(super) fn position(&self) -> Option<usize> {
+        self.at.checked_sub(usize::from(self.back))
     }
 
     /// Whether the current step is of this kind.
@@ -217,11 +247,36 @@ impl Saga {
         if self.ended.is_some() || self.stuck.is_some() || self.binding().is_some() {
             return None;
         }
-        let call = self.called.map(|at| at.saturating_add(CALL_RETRIED_FOR));
+        let call = self.key_expires();
         [self.retry_at, call, self.time_limit(), self.wait_until()]
             .into_iter()
             .flatten()
             .min()
+    }
+
+    /// When the provider of the current call may forget its key. A marker stays for as long as it is needed.
+    pub(super) fn key_expires(&self) -> Option<u64> {
+        let called = self.called.filter(|_| !self.is_at(StepKind::Local))?;
+        Some(called.saturating_add(CALL_RETRIED_FOR))
+    }
+
+    /// It may still need the markers that its attempts have written since this time.
+    pub(super) fn needs_markers_since(&self) -> Option<u64> {
+        match self.restored {
+            _ if self.ended.is_some() => None,
+            true => Some(self.started),
+            false => self.called.filter(|_| self.is_at(StepKind::Local)),
+        }
+    }
+
+    /// The signals that came before its plan, and for which that has no wait.
+    pub fn unheard(&self) -> impl Iterator<Item = &Arc<str>> {
+        let names = self.signals.iter().map(|(wait, _)| wait);
+        names.filter(|wait| {
+            self.plan
+                .as_ref()
+                .is_some_and(|plan| plan.wait(wait).is_none())
+        })
     }
 
     /// When its time limit passes, if that still counts.
@@ -272,6 +327,17 @@ impl Saga {
         all.filter(|value| *value != NO_VALUE).map(str::len).sum()
     }
 
+    /// The name of the worker that has the attempt.
+    pub fn worker(&self) -> Option<&Arc<str>> {
+        let by = self.attempt.as_ref()?.by.as_ref()?;
+        Some(&by.worker).filter(|name| !name.is_empty())
+    }
+
+    /// The lease of the attempt that is out.
+    pub fn lease(&self) -> Option<u64> {
+        self.attempt.as_ref()?.by.as_ref()?.lease
+    }
+
     /// Whether one more value fits.
     pub fn has_room_for(&self, value: &str) -> bool {
         value == NO_VALUE || self.data_bytes() + value.len() <= DATA_MAX
@@ -279,13 +345,24 @@ impl Saga {
 
     /// The idempotency key of the current step or compensation: the same for all its attempts, in every version.
     pub fn key(&self, name: &SagaName) -> u128 {
+        self.key_of(name, self.back)
+    }
+
+    /// The key of the current step, or with `undo` that of its compensation.
+    pub fn key_of(&self, name: &SagaName, undo: bool) -> u128 {
         let step = self.current().map_or("", |step| &step.name);
-        hash(&format!("{}/{step}/{}/{name}", self.started, self.back))
+        hash(&format!("{}/{step}/{undo}/{name}", self.started))
+    }
+
+    /// Whether the current compensation is that of a call which was given up.
+    pub fn undoes_unknown(&self) -> bool {
+        let is_it = |one: &Move| one.kind == MoveKind::GivenUp && Some(one.step) == self.position();
+        self.back && self.moves.iter().any(is_it)
     }
 }
 
 /// The first half of SHA-256.
-pub(super) fn hash(text: &str) -> u128 {
+pub fn hash(text: &str) -> u128 {
     let digest = Sha256::digest(text);
     digest
         .iter()

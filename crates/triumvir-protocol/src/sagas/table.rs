@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::saga::hash;
-use super::{Plan, Saga, SagaName, SagaState, Task};
+use super::{Declared, Plan, Saga, SagaName, SagaState, Task};
 use crate::TxnId;
 
 /// How many ended sagas stay whole.
@@ -13,6 +13,10 @@ const WHOLE_MAX: usize = 10_000;
 const TOMBSTONES_MAX: usize = 1_000_000;
 /// For how long an ended saga is known: a week.
 const KEPT_FOR: u64 = 7 * 24 * 3600 * 1000;
+/// How many bytes the failed attempts of all open sagas may have. Beyond that, each keeps only its last one.
+const FAILED_BYTES_MAX: usize = 32 << 20;
+/// For how long a marker is kept after its local step: a week.
+const MARKERS_KEPT_FOR: u64 = 7 * 24 * 3600 * 1000;
 
 /// What the log says about sagas. A copy shares the sagas themselves.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -32,6 +36,9 @@ pub struct Sagas {
     /// The keys of `tombstones`, oldest first.
     buried: VecDeque<u128>,
     open_bytes: usize,
+    failed_bytes: usize,
+    /// By kind. No entry is empty.
+    declared: BTreeMap<Arc<str>, Arc<Declared>>,
 }
 
 /// The sagas of one kind. It is dropped with the last whole one.
@@ -43,6 +50,10 @@ pub struct Kind {
     pub failing: usize,
     /// The sagas that wait for a worker, by their [need](Saga::need), oldest first. No entry is empty.
     pub queues: BTreeMap<Option<Task>, BTreeSet<(u64, SagaName)>>,
+    /// How many open ones have [unheard](Saga::unheard) signals.
+    pub unheard: usize,
+    /// Those that need the markers of local steps, and since when.
+    pub marked: BTreeSet<(u64, SagaName)>,
     /// What has happened so far.
     pub counts: Counts,
 }
@@ -54,6 +65,8 @@ pub struct Counts {
     pub done: u64,
     /// Sagas that were undone.
     pub undone: u64,
+    /// Sagas that were terminated.
+    pub terminated: u64,
     /// Attempts that have committed.
     pub committed: u64,
     /// Attempts that were refused.
@@ -71,6 +84,8 @@ pub struct Tombstone {
     pub ended: u64,
     /// Whether it was undone.
     pub undone: bool,
+    /// Whether it was terminated.
+    pub terminated: bool,
 }
 
 impl Tombstone {
@@ -134,6 +149,39 @@ impl Sagas {
     /// The plans in use, in ascending order.
     pub fn plans(&self) -> impl Iterator<Item = &Arc<Plan>> {
         self.plans.keys()
+    }
+
+    /// The plans that workers have declared, by kind.
+    pub fn declared(&self) -> &BTreeMap<Arc<str>, Arc<Declared>> {
+        &self.declared
+    }
+
+    /// Those of one kind.
+    pub fn declared_for(&self, kind: &str) -> &Declared {
+        static NONE: Declared = Declared(BTreeMap::new());
+        self.declared.get(kind).map_or(&NONE, Arc::as_ref)
+    }
+
+    /// Adds a plan, or with `None` removes it. `keep` is never taken back.
+    pub fn declare(&mut self, kind: Arc<str>, plan: Arc<Plan>, keep: Option<bool>) {
+        update(&mut self.declared, kind, |declared| {
+            let plans = &mut Arc::make_mut(declared).0;
+            match keep {
+                Some(keep) => *plans.entry(plan).or_default() |= keep,
+                None => _ = plans.remove(&plan),
+            }
+        });
+    }
+
+    /// No saga of this kind needs a marker from before this time.
+    pub fn markers_expired_before(&self, kind: &str, now: u64) -> u64 {
+        let oldest = self.kinds.get(kind).and_then(|kind| kind.marked.first());
+        let since = oldest.map_or(now, |(since, _)| now.min(*since));
+        since.saturating_sub(MARKERS_KEPT_FOR)
+    }
+
+    pub(crate) fn has_room_for_failures(&self) -> bool {
+        self.failed_bytes < FAILED_BYTES_MAX
     }
 
     /// The attempts that are out.
@@ -240,9 +288,10 @@ impl Sagas {
         self.index(&name, &new, true);
         if new.ended.is_some() && old.is_none_or(|old| old.ended.is_none()) {
             self.ended.push_back(name.clone());
-            self.count(name.kind(), |counts| match new.back {
-                true => counts.undone += 1,
-                false => counts.done += 1,
+            self.count(name.kind(), |counts| match new.state() {
+                SagaState::Terminated => counts.terminated += 1,
+                SagaState::Undone => counts.undone += 1,
+                _ => counts.done += 1,
             });
         }
         self.all.insert(name, Arc::new(new));
@@ -256,13 +305,25 @@ impl Sagas {
         let change = |sum: &mut usize, by: usize| *sum = if add { *sum + by } else { *sum - by };
         let kind = self.kinds.entry(name.kind().into()).or_default();
         update(&mut kind.states, saga.state(), |count| change(count, 1));
-        change(
-            &mut kind.failing,
-            usize::from(saga.failures >= Kind::FAILING && saga.stuck.is_none()),
-        );
+        if saga.ended.is_none() {
+            let is_failing = saga.failures >= Kind::FAILING && saga.stuck.is_none();
+            change(&mut kind.failing, is_failing.into());
+            change(&mut kind.unheard, saga.unheard().next().is_some().into());
+            change(&mut self.open_bytes, saga.data_bytes());
+            change(&mut self.failed_bytes, saga.failed_bytes());
+        }
+        if let Some(since) = saga.needs_markers_since() {
+            toggle(&mut kind.marked, (since, name.clone()), add);
+        }
         if let Some(need) = saga.need() {
+            // A retry queues behind what has waited meanwhile, so that failing sagas cannot keep all workers busy.
+            let since = if saga.failures > 0 {
+                saga.due
+            } else {
+                saga.started
+            };
             update(&mut kind.queues, need, |queue| {
-                toggle(queue, (saga.started, name.clone()), add)
+                toggle(queue, (since, name.clone()), add)
             });
         }
         if let Some(plan) = &saga.plan {
@@ -281,9 +342,6 @@ impl Sagas {
             Some(attempt) => _ = self.attempts.remove(&attempt.binding.txn),
             None => {}
         }
-        if saga.ended.is_none() {
-            change(&mut self.open_bytes, saga.data_bytes());
-        }
     }
 
     fn bury_oldest(&mut self) {
@@ -294,6 +352,7 @@ impl Sagas {
                 input: hash(&saga.input) as u64,
                 ended: saga.ended.unwrap_or_default(),
                 undone: saga.back,
+                terminated: saga.terminated,
             };
             self.put(&name, None);
             self.bury(hash(&name.0), tombstone);

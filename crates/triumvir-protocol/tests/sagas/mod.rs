@@ -1,5 +1,6 @@
 //! The table of sagas under records in any order, and exact times. The model checks the rules.
 
+mod policies;
 mod random;
 mod stuck;
 mod times;
@@ -23,8 +24,14 @@ fn rebuilt(table: &Sagas) -> Sagas {
         .kinds()
         .iter()
         .map(|(name, kind)| (name.clone(), kind.counts));
-    let Ok(table) = Sagas::restore::<Infallible>(table.now(), sagas, table.tombstones(), counts);
-    table
+    let Ok(mut rebuilt) =
+        Sagas::restore::<Infallible>(table.now(), sagas, table.tombstones(), counts);
+    for (kind, declared) in table.declared() {
+        for (plan, keep) in &declared.0 {
+            rebuilt.declare(kind.clone(), plan.clone(), Some(*keep));
+        }
+    }
+    rebuilt
 }
 
 fn name(key: usize) -> SagaName {
@@ -40,6 +47,7 @@ fn start(key: usize, input: &str) -> SagaRecord {
 struct Log {
     state: Decisions,
     plan: Arc<Plan>,
+    by: Option<Claimant>,
     now: u64,
     /// The last claim.
     txn: TxnId,
@@ -50,7 +58,12 @@ impl Log {
         let (state, txn, steps) = (Decisions::default(), TxnId::default(), steps.into());
         let mut log = Self {
             state,
-            plan: Arc::new(Plan { steps, within }),
+            plan: Arc::new(Plan {
+                steps,
+                within,
+                ..Plan::default()
+            }),
+            by: None,
             now: 0,
             txn,
         };
@@ -84,6 +97,7 @@ impl Log {
             txn: self.txn,
             offer,
             timeout: TIMEOUT,
+            by: self.by.clone(),
         });
         Some(self.saga().attempt.as_ref()?.until - self.now)
     }
@@ -97,7 +111,7 @@ impl Log {
     }
 
     fn release(&mut self, how: fn(Arc<str>) -> Release) {
-        self.apply(SagaRecord::Release(self.txn, how("why".into())));
+        self.apply(SagaRecord::Release(self.txn, how("why".into()), None));
     }
 }
 

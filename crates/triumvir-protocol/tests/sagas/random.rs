@@ -67,6 +67,8 @@ impl Dice {
                 StepKind::Step,
                 StepKind::Call,
                 StepKind::Wait,
+                StepKind::Local,
+                StepKind::Elsewhere,
             ]),
             undo: !self.rng.chance(3),
             pivot: self.rng.chance(6),
@@ -77,6 +79,38 @@ impl Dice {
         Plan {
             steps,
             within: self.pick(&[None, Some(HOUR), Some(u64::MAX)]),
+            version: self.pick(&[0, 0, 1]),
+            retired: Vec::new(),
+        }
+    }
+
+    fn claim(&mut self, name: SagaName) -> SagaRecord {
+        let saga = self.state.sagas().get(&name);
+        let task = saga.and_then(|saga| Some(saga.current()?.task(saga.back)));
+        let offer = match (task.filter(|_| !self.rng.chance(8)), self.plan()) {
+            (Some(task), mut plan) if task.kind == StepKind::Elsewhere => {
+                plan.steps.retain(|step| step.name == task.step);
+                plan.steps.pop().map_or(Offer::Task(task), Offer::Step)
+            }
+            (Some(task), _) => Offer::Task(task),
+            (None, plan) => Offer::Plan(plan.into()),
+        };
+        let by = Claimant {
+            worker: "w".into(),
+            lease: Some(2000),
+            policy: Policy {
+                attempts: self.pick(&[None, Some(1), Some(2)]),
+                deadline: self.pick(&[None, Some(300)]),
+                pause: self.pick(&[None, Some(HOUR)]),
+                pause_max: None,
+            },
+        };
+        SagaRecord::Claim {
+            name,
+            txn: self.recent(),
+            offer,
+            timeout: TIMEOUT,
+            by: (!self.rng.chance(4)).then_some(by),
         }
     }
 
@@ -89,29 +123,21 @@ impl Dice {
                 input: value,
                 txn: self.rng.chance(2).then(|| self.txn()),
             },
-            3..10 => {
-                let task = self
-                    .state
-                    .sagas()
-                    .get(&name)
-                    .and_then(|saga| Some(saga.current()?.task(saga.back)));
-                let task = task.filter(|_| !self.rng.chance(8));
-                let offer = task.map_or_else(|| Offer::Plan(self.plan().into()), Offer::Task);
-                SagaRecord::Claim {
-                    name,
-                    txn: self.recent(),
-                    offer,
-                    timeout: TIMEOUT,
-                }
-            }
+            3..10 => self.claim(name),
             10..16 => SagaRecord::Result {
                 txn: self.txn(),
                 digest: self.rng.chance(2).then(|| self.digest()),
                 value,
             },
             16..18 => {
-                let how = self.pick(&[Release::Refused, Release::Error, Release::Stuck]);
-                SagaRecord::Release(self.txn(), how("why".into()))
+                let how = self.pick(&[
+                    Release::Refused,
+                    Release::Error,
+                    Release::Stuck,
+                    Release::Fatal,
+                    Release::Lapsed,
+                ]);
+                SagaRecord::Release(self.txn(), how("why".into()), Some(value))
             }
             18 => SagaRecord::Signal {
                 name,
@@ -119,6 +145,26 @@ impl Dice {
                 value,
             },
             19 if self.rng.chance(2) => SagaRecord::Cancel(name),
+            20 if self.rng.chance(8) => SagaRecord::Terminate(name, "why".into()),
+            21 if self.rng.chance(2) => {
+                let kind = name.kind().into();
+                match self
+                    .state
+                    .sagas()
+                    .declared_for(name.kind())
+                    .0
+                    .keys()
+                    .next()
+                    .cloned()
+                {
+                    Some(plan) => SagaRecord::Withdraw(kind, plan),
+                    None => SagaRecord::Declare {
+                        kind,
+                        plan: self.plan().into(),
+                        keep: false,
+                    },
+                }
+            }
             19..22 => SagaRecord::Retry(name),
             _ => {
                 let (undo, result) = (self.rng.chance(2), self.pick(&[None, Some(value)]));
@@ -264,5 +310,5 @@ fn run(seed: u64) -> BTreeSet<SagaState> {
 fn no_order_of_records_breaks_the_table_or_strands_a_saga() {
     let run = |seed| catch_unwind(|| run(seed)).unwrap_or_else(|_| panic!("seed {seed}"));
     let reached: BTreeSet<_> = (0..500).flat_map(run).collect();
-    assert_eq!(reached.len(), 7, "not every state: {reached:?}");
+    assert_eq!(reached.len(), 8, "not every state: {reached:?}");
 }

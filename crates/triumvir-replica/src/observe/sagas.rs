@@ -70,6 +70,13 @@ fn count(name: &Arc<str>, before: Counts, now: Counts) {
         (ENDED, "outcome", "done", before.done, now.done),
         (ENDED, "outcome", "undone", before.undone, now.undone),
         (
+            ENDED,
+            "outcome",
+            "terminated",
+            before.terminated,
+            now.terminated,
+        ),
+        (
             ATTEMPTS,
             "result",
             "committed",

@@ -272,24 +272,29 @@ impl Proposals {
 
 fn data_bytes(record: &Record) -> usize {
     match record {
-        Record::Saga(
-            _,
-            SagaRecord::Start { input: value, .. }
-            | SagaRecord::Result { value, .. }
-            | SagaRecord::Signal { value, .. },
-        ) => value.len(),
-        Record::Saga(
-            _,
-            SagaRecord::Claim {
-                offer: Offer::Plan(plan),
-                ..
-            },
-        ) => {
+        Record::Saga(_, record) => saga_bytes(record),
+        _ => 0,
+    }
+}
+
+fn saga_bytes(record: &SagaRecord) -> usize {
+    match record {
+        SagaRecord::Start { input: value, .. }
+        | SagaRecord::Result { value, .. }
+        | SagaRecord::Signal { value, .. }
+        | SagaRecord::Release(_, _, Some(value)) => value.len(),
+        SagaRecord::Claim {
+            offer: Offer::Plan(plan),
+            ..
+        }
+        | SagaRecord::Declare { plan, .. }
+        | SagaRecord::Withdraw(_, plan) => {
             let bytes =
                 |step: &Step| step.name.len() + step.otherwise.as_deref().map_or(0, str::len);
-            plan.steps.iter().map(bytes).sum()
+            plan.steps.iter().chain(&plan.retired).map(bytes).sum()
         }
-        Record::Saga(_, SagaRecord::Skip(_, skip)) => skip.result.as_deref().map_or(0, str::len),
+        SagaRecord::Skip(_, skip) => skip.result.as_deref().map_or(0, str::len),
+        SagaRecord::Audited { action, record, .. } => action.len() + saga_bytes(record),
         _ => 0,
     }
 }

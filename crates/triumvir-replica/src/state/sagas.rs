@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 use tokio::time::Instant;
-use triumvir_protocol::sagas::{Release, SagaName, SagaRecord};
+use triumvir_protocol::sagas::{Claimant, Release, SagaName, SagaRecord};
 use triumvir_protocol::{Digest, TxnId};
 use triumvir_transport::Origin;
 use triumvir_wire::sagas::Worker;
@@ -17,23 +17,55 @@ pub(crate) type Answer<T> = oneshot::Sender<Result<T, Failure>>;
 /// One call. Its content is checked already.
 #[derive(Debug)]
 pub(crate) enum SagaCall {
-    /// Start, Signal, Cancel, Retry or Skip.
-    Change(SagaName, SagaRecord, Answer<v1::SagaDescription>),
+    Change(Change, Answer<v1::SagaDescription>),
     /// Answered when the saga has ended, or at that time.
     Describe(SagaName, Instant, Answer<v1::SagaDescription>),
     List(v1::ListSagasRequest, Answer<v1::ListSagasResponse>),
+    /// With an operator's action, it first withdraws the plans whose workers are gone.
+    Plans(Arc<str>, Option<Action>, Answer<v1::SagaPlansResponse>),
     Claim(WorkerCall),
+    /// The attempts of this kind. The answer has those that are lost.
+    Renew(Arc<str>, Vec<TxnId>, Answer<Vec<TxnId>>),
     Result(ResultCall),
     /// Answered when the record is applied, whatever it has done.
-    Release(TxnId, Release, Origin, Answer<()>),
+    Release(ReleaseCall),
+}
+
+/// Start, Signal, Cancel, Retry, Skip or Terminate.
+#[derive(Clone, Debug)]
+pub(crate) struct Change {
+    pub(crate) name: SagaName,
+    pub(crate) record: SagaRecord,
+    pub(crate) audit: Option<Action>,
+}
+
+/// What the audit log says if a record is accepted.
+#[derive(Clone, Debug)]
+pub(crate) struct Action {
+    pub(crate) by: Arc<str>,
+    pub(crate) action: Arc<str>,
+}
+
+/// A worker gives up its attempt.
+#[derive(Debug)]
+pub(crate) struct ReleaseCall {
+    pub(crate) txn: TxnId,
+    pub(crate) how: Release,
+    pub(crate) traceback: Option<Arc<str>>,
+    pub(crate) origin: Origin,
+    pub(crate) reply: Answer<()>,
 }
 
 /// A worker that waits for an attempt.
 #[derive(Debug)]
 pub(crate) struct WorkerCall {
     pub(crate) worker: Arc<Worker>,
-    /// The same when a replica retries the call.
+    /// Its name and lease.
+    pub(crate) by: Claimant,
+    /// The same when the call is retried.
     pub(crate) nonce: u64,
+    /// It wants only the step that follows this attempt.
+    pub(crate) after: Option<TxnId>,
     pub(crate) until: Instant,
     pub(crate) reply: Answer<v1::ClaimResponse>,
 }
@@ -54,8 +86,16 @@ impl SagaCall {
     /// The transaction that the call names.
     pub(crate) fn txn(&self) -> Option<TxnId> {
         match self {
-            Self::Change(_, SagaRecord::Start { txn, .. }, _) => *txn,
-            Self::Result(ResultCall { txn, .. }) | Self::Release(txn, ..) => Some(*txn),
+            Self::Change(
+                Change {
+                    record: SagaRecord::Start { txn, .. },
+                    ..
+                },
+                _,
+            ) => *txn,
+            Self::Result(ResultCall { txn, .. }) | Self::Release(ReleaseCall { txn, .. }) => {
+                Some(*txn)
+            }
             _ => None,
         }
     }

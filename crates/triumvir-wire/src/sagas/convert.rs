@@ -1,6 +1,6 @@
 //! The messages about sagas that are both sent and stored.
 
-use triumvir_protocol::sagas::{MoveKind, Plan, Release, Skip, Step, StepKind};
+use triumvir_protocol::sagas::{Claimant, MoveKind, Plan, Policy, Release, Skip, Step, StepKind};
 
 use crate::v1::saga_release::Why;
 use crate::v1::{saga_event, saga_step};
@@ -8,22 +8,31 @@ use crate::{WireError, v1};
 
 impl From<&Plan> for v1::SagaPlan {
     fn from(plan: &Plan) -> Self {
+        let retired = plan.retired.iter().map(|step| v1::SagaStep {
+            retired: true,
+            ..step.into()
+        });
         Self {
-            steps: plan.steps.iter().map(Into::into).collect(),
+            steps: plan.steps.iter().map(Into::into).chain(retired).collect(),
             within_millis: plan.within,
+            version: plan.version,
         }
     }
 }
 
-/// Leaves out the retired steps.
 impl TryFrom<&v1::SagaPlan> for Plan {
     type Error = WireError;
 
     fn try_from(plan: &v1::SagaPlan) -> Result<Self, WireError> {
-        let steps = plan.steps.iter().filter(|step| !step.retired);
+        let steps = |retired| {
+            let steps = plan.steps.iter().filter(|step| step.retired == retired);
+            steps.map(Step::try_from).collect::<Result<_, _>>()
+        };
         Ok(Self {
-            steps: steps.map(Step::try_from).collect::<Result<_, _>>()?,
+            steps: steps(false)?,
             within: plan.within_millis,
+            version: plan.version,
+            retired: steps(true)?,
         })
     }
 }
@@ -34,6 +43,8 @@ impl From<&Step> for v1::SagaStep {
             StepKind::Step => saga_step::Kind::Step,
             StepKind::Call => saga_step::Kind::Call,
             StepKind::Wait => saga_step::Kind::Wait,
+            StepKind::Local => saga_step::Kind::Local,
+            StepKind::Elsewhere => saga_step::Kind::Elsewhere,
         };
         Self {
             name: step.name.to_string(),
@@ -55,6 +66,8 @@ impl TryFrom<&v1::SagaStep> for Step {
             Ok(saga_step::Kind::Step) => StepKind::Step,
             Ok(saga_step::Kind::Call) => StepKind::Call,
             Ok(saga_step::Kind::Wait) => StepKind::Wait,
+            Ok(saga_step::Kind::Local) => StepKind::Local,
+            Ok(saga_step::Kind::Elsewhere) => StepKind::Elsewhere,
             Err(_) => {
                 return Err(WireError::Unknown {
                     field: "step.kind",
@@ -73,12 +86,56 @@ impl TryFrom<&v1::SagaStep> for Step {
     }
 }
 
+impl From<v1::RetryPolicy> for Policy {
+    fn from(policy: v1::RetryPolicy) -> Self {
+        Self {
+            attempts: policy.attempts,
+            deadline: policy.deadline_millis,
+            pause: policy.pause_millis,
+            pause_max: policy.pause_max_millis,
+        }
+    }
+}
+
+impl From<&Claimant> for v1::StoredClaimant {
+    fn from(
+        Claimant {
+            worker,
+            lease,
+            policy,
+        }: &Claimant,
+    ) -> Self {
+        Self {
+            worker: worker.to_string(),
+            lease: *lease,
+            policy: (*policy != Policy::default()).then_some(v1::RetryPolicy {
+                attempts: policy.attempts,
+                deadline_millis: policy.deadline,
+                pause_millis: policy.pause,
+                pause_max_millis: policy.pause_max,
+            }),
+        }
+    }
+}
+
+impl From<v1::StoredClaimant> for Claimant {
+    fn from(stored: v1::StoredClaimant) -> Self {
+        Self {
+            worker: stored.worker.into(),
+            lease: stored.lease,
+            policy: stored.policy.unwrap_or_default().into(),
+        }
+    }
+}
+
 impl From<&Release> for v1::SagaRelease {
     fn from(release: &Release) -> Self {
         let why = match release {
             Release::Refused(why) => Why::Refused(why.to_string()),
             Release::Error(why) => Why::Error(why.to_string()),
             Release::Stuck(why) => Why::Stuck(why.to_string()),
+            Release::Fatal(why) => Why::Fatal(why.to_string()),
+            Release::Lapsed(why) => Why::Lapsed(why.to_string()),
         };
         Self { why: Some(why) }
     }
@@ -92,6 +149,8 @@ impl TryFrom<v1::SagaRelease> for Release {
             Some(Why::Refused(why)) => Ok(Self::Refused(why.into())),
             Some(Why::Error(why)) => Ok(Self::Error(why.into())),
             Some(Why::Stuck(why)) => Ok(Self::Stuck(why.into())),
+            Some(Why::Fatal(why)) => Ok(Self::Fatal(why.into())),
+            Some(Why::Lapsed(why)) => Ok(Self::Lapsed(why.into())),
             None => Err(WireError::Missing { field: "release" }),
         }
     }
@@ -126,6 +185,7 @@ impl From<MoveKind> for saga_event::Kind {
             MoveKind::Done => Self::Done,
             MoveKind::Refused => Self::Refused,
             MoveKind::Undone => Self::Undone,
+            MoveKind::GivenUp => Self::GivenUp,
         }
     }
 }
@@ -136,6 +196,7 @@ impl From<saga_event::Kind> for MoveKind {
             saga_event::Kind::Done => Self::Done,
             saga_event::Kind::Refused => Self::Refused,
             saga_event::Kind::Undone => Self::Undone,
+            saga_event::Kind::GivenUp => Self::GivenUp,
         }
     }
 }

@@ -1,6 +1,8 @@
 //! What callers are told about sagas.
 
-use triumvir_protocol::sagas::{Kind, Move, Saga, SagaName, SagaState, Sagas, Tombstone};
+use triumvir_protocol::sagas::{
+    FailedAttempt, Kind, Move, Plan, Saga, SagaName, SagaState, Sagas, StepKind, Tombstone,
+};
 
 use crate::{ids, v1};
 
@@ -14,11 +16,12 @@ pub fn summary(name: &SagaName, saga: &Saga) -> v1::SagaDescription {
         SagaState::Stuck => v1::SagaState::Stuck,
         SagaState::Done => v1::SagaState::Done,
         SagaState::Undone => v1::SagaState::Undone,
+        SagaState::Terminated => v1::SagaState::Terminated,
     };
     let due = saga
         .retry_at
         .or(saga.wait_until())
-        .filter(|_| saga.stuck.is_none());
+        .filter(|_| saga.stuck.is_none() && saga.ended.is_none());
     v1::SagaDescription {
         name: name.to_string(),
         state: state.into(),
@@ -39,11 +42,16 @@ pub fn summary(name: &SagaName, saga: &Saga) -> v1::SagaDescription {
             .binding()
             .map(|bound| ids::txn_bytes(bound.txn))
             .unwrap_or_default(),
-        key: saga.current().map(|_| key(name, saga)).unwrap_or_default(),
+        key: saga
+            .current()
+            .map(|_| uuid(saga.key(name)))
+            .unwrap_or_default(),
         started_millis: saga.started,
         ended_millis: saga.ended.unwrap_or_default(),
         due_millis: due.unwrap_or_default(),
         restored: saga.restored,
+        worker: saga.worker().map(ToString::to_string).unwrap_or_default(),
+        unheard: saga.unheard().map(ToString::to_string).collect(),
         ..v1::SagaDescription::default()
     }
 }
@@ -58,6 +66,20 @@ pub fn description(name: &SagaName, saga: &Saga) -> v1::SagaDescription {
             txn: one.txn.map(ids::txn_bytes).unwrap_or_default(),
             failures: one.failures,
             skipped: one.skipped,
+            worker: one.worker.as_deref().unwrap_or_default().into(),
+        })
+    };
+    let failed = |one: &FailedAttempt| {
+        Some(v1::FailedAttempt {
+            step: saga.steps().get(one.step)?.name.to_string(),
+            undo: one.undo,
+            number: one.number,
+            txn: ids::txn_bytes(one.txn),
+            worker: one.worker.to_string(),
+            began_millis: one.began,
+            ended_millis: one.ended,
+            error: one.error.to_string(),
+            traceback: one.traceback.as_deref().unwrap_or_default().into(),
         })
     };
     v1::SagaDescription {
@@ -70,13 +92,16 @@ pub fn description(name: &SagaName, saga: &Saga) -> v1::SagaDescription {
             .collect(),
         plan: saga.plan.as_deref().map(Into::into),
         timeline: saga.moves.iter().filter_map(event).collect(),
+        failed: saga.failed.iter().filter_map(failed).collect(),
         ..summary(name, saga)
     }
 }
 
 /// A saga that ended long ago.
 pub fn buried(name: &SagaName, tombstone: &Tombstone) -> v1::SagaDescription {
-    let state = if tombstone.undone {
+    let state = if tombstone.terminated {
+        v1::SagaState::Terminated
+    } else if tombstone.undone {
         v1::SagaState::Undone
     } else {
         v1::SagaState::Done
@@ -91,8 +116,16 @@ pub fn buried(name: &SagaName, tombstone: &Tombstone) -> v1::SagaDescription {
 }
 
 /// The attempt that is out, for its worker.
-pub fn attempt(name: &SagaName, saga: &Saga, now: u64) -> Option<v1::SagaAttempt> {
+pub fn attempt(sagas: &Sagas, name: &SagaName, now: u64) -> Option<v1::SagaAttempt> {
+    let saga = sagas.get(name)?;
     let attempt = saga.attempt.as_ref()?;
+    let local = saga.is_at(StepKind::Local).then(|| v1::LocalAttempt {
+        at_millis: attempt.began,
+        refusal_undoes: !saga.back && !saga.is_past_pivot(),
+        close: saga.given_up.as_deref().map(Into::into),
+        expired_before_millis: sagas.markers_expired_before(name.kind(), now),
+    });
+    let step_key = saga.back.then(|| uuid(saga.key_of(name, false)));
     Some(v1::SagaAttempt {
         txn: ids::txn_bytes(attempt.binding.txn),
         saga: name.to_string(),
@@ -100,10 +133,30 @@ pub fn attempt(name: &SagaName, saga: &Saga, now: u64) -> Option<v1::SagaAttempt
         undo: saga.back,
         input: saga.input.to_string(),
         results: results(saga),
-        key: key(name, saga),
+        key: uuid(saga.key(name)),
         timeout_millis: attempt.until.saturating_sub(now).max(1),
         failures: saga.failures,
+        lease_millis: saga.lease().unwrap_or_default(),
+        step_key: step_key.unwrap_or_default(),
+        given_up: saga.undoes_unknown(),
+        local,
     })
+}
+
+/// Why new sagas do not get `plan` while `other` is declared.
+pub fn objection(plan: &Plan, other: &Plan) -> String {
+    let names: Vec<_> = other.steps.iter().map(|step| &*step.name).collect();
+    let names = names.join(", ");
+    match plan.skips(other).filter(|_| other.version == plan.version) {
+        None => format!(
+            "version {} is declared, with the steps {names}",
+            other.version
+        ),
+        Some(step) => format!(
+            "another plan without a higher version has the steps {names}, and this one lacks {} at that place",
+            step.name
+        ),
+    }
 }
 
 /// The numbers of one kind.
@@ -122,7 +175,10 @@ pub fn kind(sagas: &Sagas, name: &str, kind: &Kind, now: u64) -> v1::SagaKind {
         stuck: count(SagaState::Stuck),
         done: kind.counts.done,
         undone: kind.counts.undone,
+        terminated: kind.counts.terminated,
         failing: kind.failing as u64,
+        unheard: kind.unheard as u64,
+        blocked: String::new(),
         unclaimed_millis: next
             .map(|saga| now.saturating_sub(saga.due))
             .max()
@@ -137,8 +193,8 @@ fn results(saga: &Saga) -> Vec<v1::SagaValue> {
 }
 
 /// Some APIs take only UUIDs of version 4.
-fn key(name: &SagaName, saga: &Saga) -> String {
-    uuid::Builder::from_random_bytes(saga.key(name).to_be_bytes())
+fn uuid(key: u128) -> String {
+    uuid::Builder::from_random_bytes(key.to_be_bytes())
         .into_uuid()
         .to_string()
 }

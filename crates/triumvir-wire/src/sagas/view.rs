@@ -27,6 +27,8 @@ pub struct SagaView {
     pub started_millis: Option<u64>,
     pub ended_millis: Option<u64>,
     pub due_millis: Option<u64>,
+    pub worker: Option<String>,
+    pub unheard: Vec<String>,
     /// `None` in a list, and for a saga that ended long ago.
     #[serde(flatten)]
     pub details: Option<SagaDetails>,
@@ -40,14 +42,42 @@ pub struct SagaDetails {
     pub signals: Values,
     pub steps: Vec<StepView>,
     pub within_millis: Option<u64>,
+    pub version: Option<u32>,
     pub timeline: Vec<EventView>,
+    pub failed: Vec<FailedView>,
+}
+
+/// See [`v1::FailedAttempt`].
+#[derive(Clone, Debug, Serialize)]
+pub struct FailedView {
+    pub step: String,
+    pub undo: bool,
+    pub number: u32,
+    pub transaction: Option<String>,
+    pub worker: Option<String>,
+    pub began_millis: u64,
+    pub ended_millis: u64,
+    pub error: String,
+    pub traceback: Option<String>,
+}
+
+/// See [`v1::DeclaredPlan`].
+#[derive(Clone, Debug, Serialize)]
+pub struct PlanView {
+    pub kind: String,
+    pub version: Option<u32>,
+    pub steps: Vec<StepView>,
+    pub retired: Vec<String>,
+    pub objection: Option<String>,
+    pub running: bool,
+    pub worker: Option<String>,
 }
 
 /// See [`v1::SagaStep`].
 #[derive(Clone, Debug, Serialize)]
 pub struct StepView {
     pub name: String,
-    /// `step`, `call` or `wait`.
+    /// `step`, `local`, `call`, `wait` or `elsewhere`.
     pub kind: &'static str,
     pub undo: bool,
     pub pivot: bool,
@@ -58,12 +88,13 @@ pub struct StepView {
 #[derive(Clone, Debug, Serialize)]
 pub struct EventView {
     pub step: String,
-    /// `done`, `refused` or `undone`.
+    /// `done`, `refused`, `given-up` or `undone`.
     pub kind: &'static str,
     pub at_millis: u64,
     pub transaction: Option<String>,
     pub failures: u32,
     pub skipped: bool,
+    pub worker: Option<String>,
 }
 
 /// See [`v1::SagaAttempt`].
@@ -78,6 +109,22 @@ pub struct AttemptView {
     pub key: String,
     pub timeout_millis: u64,
     pub failures: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lease_millis: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub step_key: Option<String>,
+    pub given_up: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub local: Option<LocalView>,
+}
+
+/// See [`v1::LocalAttempt`].
+#[derive(Clone, Debug, Serialize)]
+pub struct LocalView {
+    pub at_millis: u64,
+    pub refusal_undoes: bool,
+    pub close: Option<String>,
+    pub expired_before_millis: u64,
 }
 
 /// See [`v1::SagaKind`].
@@ -93,6 +140,9 @@ pub struct KindView {
     pub undone: u64,
     pub failing: u64,
     pub unclaimed_millis: u64,
+    pub terminated: u64,
+    pub unheard: u64,
+    pub blocked: Option<String>,
 }
 
 /// The stable word for a state.
@@ -106,6 +156,7 @@ pub fn state_word(state: v1::SagaState) -> &'static str {
         v1::SagaState::Stuck => "stuck",
         v1::SagaState::Done => "done",
         v1::SagaState::Undone => "undone",
+        v1::SagaState::Terminated => "terminated",
     }
 }
 
@@ -118,7 +169,9 @@ impl From<v1::SagaDescription> for SagaView {
             signals: values(wire.signals),
             steps: plan.steps.into_iter().map(step).collect(),
             within_millis: plan.within_millis,
+            version: set(plan.version),
             timeline: wire.timeline.into_iter().map(event).collect(),
+            failed: wire.failed.into_iter().map(failed).collect(),
         });
         Self {
             name: wire.name,
@@ -135,6 +188,8 @@ impl From<v1::SagaDescription> for SagaView {
             started_millis: set(wire.started_millis),
             ended_millis: set(wire.ended_millis),
             due_millis: set(wire.due_millis),
+            worker: set(wire.worker),
+            unheard: wire.unheard,
             details,
         }
     }
@@ -152,6 +207,15 @@ impl From<v1::SagaAttempt> for AttemptView {
             key: wire.key,
             timeout_millis: wire.timeout_millis,
             failures: wire.failures,
+            lease_millis: set(wire.lease_millis),
+            step_key: set(wire.step_key),
+            given_up: wire.given_up,
+            local: wire.local.map(|local| LocalView {
+                at_millis: local.at_millis,
+                refusal_undoes: local.refusal_undoes,
+                close: local.close,
+                expired_before_millis: local.expired_before_millis,
+            }),
         }
     }
 }
@@ -169,7 +233,41 @@ impl From<v1::SagaKind> for KindView {
             undone: wire.undone,
             failing: wire.failing,
             unclaimed_millis: wire.unclaimed_millis,
+            terminated: wire.terminated,
+            unheard: wire.unheard,
+            blocked: set(wire.blocked),
         }
+    }
+}
+
+impl From<v1::DeclaredPlan> for PlanView {
+    fn from(wire: v1::DeclaredPlan) -> Self {
+        let plan = wire.plan.unwrap_or_default();
+        let (retired, steps): (Vec<_>, Vec<_>) =
+            plan.steps.into_iter().partition(|one| one.retired);
+        Self {
+            kind: wire.kind,
+            version: set(plan.version),
+            steps: steps.into_iter().map(step).collect(),
+            retired: retired.into_iter().map(|one| one.name).collect(),
+            objection: set(wire.objection),
+            running: wire.running,
+            worker: set(wire.worker),
+        }
+    }
+}
+
+fn failed(wire: v1::FailedAttempt) -> FailedView {
+    FailedView {
+        step: wire.step,
+        undo: wire.undo,
+        number: wire.number,
+        transaction: id(&wire.txn),
+        worker: set(wire.worker),
+        began_millis: wire.began_millis,
+        ended_millis: wire.ended_millis,
+        error: wire.error,
+        traceback: set(wire.traceback),
     }
 }
 
@@ -179,6 +277,8 @@ fn step(wire: v1::SagaStep) -> StepView {
             v1::saga_step::Kind::Step => "step",
             v1::saga_step::Kind::Call => "call",
             v1::saga_step::Kind::Wait => "wait",
+            v1::saga_step::Kind::Local => "local",
+            v1::saga_step::Kind::Elsewhere => "elsewhere",
         },
         name: wire.name,
         undo: wire.undo,
@@ -193,12 +293,14 @@ fn event(wire: v1::SagaEvent) -> EventView {
             v1::saga_event::Kind::Done => "done",
             v1::saga_event::Kind::Refused => "refused",
             v1::saga_event::Kind::Undone => "undone",
+            v1::saga_event::Kind::GivenUp => "given-up",
         },
         step: wire.step,
         at_millis: wire.at_millis,
         transaction: id(&wire.txn),
         failures: wire.failures,
         skipped: wire.skipped,
+        worker: set(wire.worker),
     }
 }
 

@@ -6,10 +6,11 @@ use triumvir_protocol::Record;
 use triumvir_protocol::sagas::{Offer, Plan, SagaName, SagaRecord, Step};
 
 use super::set;
-use crate::v1::saga_record::{Claim, Empty, Kind, claim};
+use crate::v1::saga_record::{Audit, Claim, Empty, Kind, claim};
 use crate::{WireError, ids, v1};
 
 pub(super) fn wire(now_millis: u64, record: &SagaRecord) -> v1::SagaRecord {
+    let mut traceback = None;
     let (name, txn, kind) = match record {
         SagaRecord::Start { name, input, txn } => {
             (Some(name), *txn, Kind::Start(input.to_string()))
@@ -19,51 +20,78 @@ pub(super) fn wire(now_millis: u64, record: &SagaRecord) -> v1::SagaRecord {
             txn,
             offer,
             timeout,
+            by,
         } => {
-            let offer = Some(match offer {
-                Offer::Plan(plan) => claim::Offer::Plan((&**plan).into()),
-                Offer::Task(task) => claim::Offer::Task(
-                    (&Step {
-                        undo: task.undo,
-                        ..Step::new(&task.step, task.kind)
-                    })
-                        .into(),
-                ),
-            });
-            (
-                Some(name),
-                Some(*txn),
-                Kind::Claim(Claim {
-                    timeout_millis: *timeout,
-                    offer,
-                }),
-            )
+            let claim = Claim {
+                timeout_millis: *timeout,
+                offer: Some(offer_wire(offer)),
+                by: by.as_ref().map(Into::into),
+            };
+            (Some(name), Some(*txn), Kind::Claim(claim))
         }
         SagaRecord::Result { txn, digest, value } => {
             let (digest, value) = (digest.map(ids::digest_bytes), value.to_string());
-            (
-                None,
-                Some(*txn),
-                Kind::Result(v1::StoredStepResult { digest, value }),
-            )
+            let result = v1::StoredStepResult { digest, value };
+            (None, Some(*txn), Kind::Result(result))
         }
-        SagaRecord::Release(txn, how) => (None, Some(*txn), Kind::Release(how.into())),
+        SagaRecord::Release(txn, how, at) => {
+            traceback = at.as_deref().map(Into::into);
+            (None, Some(*txn), Kind::Release(how.into()))
+        }
         SagaRecord::Tick => (None, None, Kind::Tick(Empty {})),
-        SagaRecord::Signal { name, wait, value } => (
-            Some(name),
-            None,
-            Kind::Signal(v1::SagaValue::new(wait, value)),
-        ),
+        SagaRecord::Signal { name, wait, value } => {
+            let signal = v1::SagaValue::new(wait, value);
+            (Some(name), None, Kind::Signal(signal))
+        }
         SagaRecord::Cancel(name) => (Some(name), None, Kind::Cancel(Empty {})),
         SagaRecord::Retry(name) => (Some(name), None, Kind::Retry(Empty {})),
         SagaRecord::Skip(name, skip) => (Some(name), None, Kind::Skip(skip.into())),
+        SagaRecord::Terminate(name, why) => (Some(name), None, Kind::Terminate(why.to_string())),
+        SagaRecord::Declare { kind, plan, keep } => {
+            (None, None, Kind::Declare(plan_wire(kind, plan, *keep)))
+        }
+        SagaRecord::Withdraw(kind, plan) => {
+            (None, None, Kind::Withdraw(plan_wire(kind, plan, false)))
+        }
+        SagaRecord::Audited { by, action, record } => {
+            let (by, action) = (by.to_string(), action.to_string());
+            return v1::SagaRecord {
+                audit: Some(Audit { by, action }),
+                ..wire(now_millis, record)
+            };
+        }
     };
     v1::SagaRecord {
         now_millis,
         name: name.map(ToString::to_string).unwrap_or_default(),
         txn: txn.map(ids::txn_bytes).unwrap_or_default(),
         kind: Some(kind),
+        traceback,
+        audit: None,
     }
+}
+
+fn offer_wire(offer: &Offer) -> claim::Offer {
+    match offer {
+        Offer::Plan(plan) => claim::Offer::Plan((&**plan).into()),
+        Offer::Task(task) => claim::Offer::Task(v1::SagaStep {
+            undo: task.undo,
+            ..(&Step::new(&task.step, task.kind)).into()
+        }),
+        Offer::Step(step) => claim::Offer::Step(step.into()),
+    }
+}
+
+pub(super) fn plan_wire(kind: &str, plan: &Plan, keep: bool) -> v1::StoredPlan {
+    v1::StoredPlan {
+        kind: kind.into(),
+        plan: Some(plan.into()),
+        keep,
+    }
+}
+
+pub(super) fn plan(stored: &v1::StoredPlan) -> Result<Arc<Plan>, WireError> {
+    Plan::try_from(set("declared.plan", stored.plan.as_ref())?).map(Arc::new)
 }
 
 pub(super) fn read(stored: v1::SagaRecord) -> Result<Record, WireError> {
@@ -83,8 +111,10 @@ pub(super) fn read(stored: v1::SagaRecord) -> Result<Record, WireError> {
             offer: match set("claim.offer", claim.offer)? {
                 claim::Offer::Plan(plan) => Offer::Plan(Arc::new(Plan::try_from(&plan)?)),
                 claim::Offer::Task(task) => Offer::Task(Step::try_from(&task)?.task(task.undo)),
+                claim::Offer::Step(step) => Offer::Step(Step::try_from(&step)?),
             },
             timeout: claim.timeout_millis,
+            by: claim.by.map(Into::into),
         },
         Kind::Result(result) => SagaRecord::Result {
             txn: set("saga.txn", txn)?,
@@ -94,7 +124,10 @@ pub(super) fn read(stored: v1::SagaRecord) -> Result<Record, WireError> {
                 .transpose()?,
             value: result.value.into(),
         },
-        Kind::Release(how) => SagaRecord::Release(set("saga.txn", txn)?, how.try_into()?),
+        Kind::Release(how) => {
+            let traceback = stored.traceback.map(Into::into);
+            SagaRecord::Release(set("saga.txn", txn)?, how.try_into()?, traceback)
+        }
         Kind::Tick(_) => SagaRecord::Tick,
         Kind::Signal(signal) => SagaRecord::Signal {
             name,
@@ -104,6 +137,21 @@ pub(super) fn read(stored: v1::SagaRecord) -> Result<Record, WireError> {
         Kind::Cancel(_) => SagaRecord::Cancel(name),
         Kind::Retry(_) => SagaRecord::Retry(name),
         Kind::Skip(skip) => SagaRecord::Skip(name, skip.into()),
+        Kind::Terminate(why) => SagaRecord::Terminate(name, why.into()),
+        Kind::Declare(one) => SagaRecord::Declare {
+            plan: plan(&one)?,
+            kind: one.kind.into(),
+            keep: one.keep,
+        },
+        Kind::Withdraw(one) => SagaRecord::Withdraw(one.kind.as_str().into(), plan(&one)?),
+    };
+    let record = match stored.audit {
+        None => record,
+        Some(Audit { by, action }) => SagaRecord::Audited {
+            by: by.into(),
+            action: action.into(),
+            record: record.into(),
+        },
     };
     Ok(Record::Saga(stored.now_millis, record))
 }

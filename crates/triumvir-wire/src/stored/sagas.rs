@@ -5,10 +5,10 @@ use std::sync::Arc;
 use bytes::{Buf as _, BufMut as _};
 use prost::Message as _;
 use triumvir_protocol::sagas::{
-    Attempt, Binding, Counts, Move, Plan, Saga, SagaName, Sagas, Tombstone,
+    Attempt, Binding, Counts, FailedAttempt, Move, Plan, Saga, SagaName, Sagas, Tombstone,
 };
 
-use super::{StoredError, set};
+use super::{StoredError, saga_records, set};
 use crate::v1::{stored_saga as stored, stored_sagas};
 use crate::{WireError, ids, v1};
 
@@ -38,7 +38,7 @@ pub(super) fn wire(table: &Sagas) -> Option<v1::StoredSagas> {
         tombstones.put_u128(name);
         tombstones.put_u64(tombstone.input);
         tombstones.put_u64(tombstone.ended);
-        tombstones.put_u8(tombstone.undone.into());
+        tombstones.put_u8(u8::from(tombstone.undone) | u8::from(tombstone.terminated) << 1);
     }
     let counts = table
         .kinds()
@@ -50,13 +50,19 @@ pub(super) fn wire(table: &Sagas) -> Option<v1::StoredSagas> {
             committed: kind.counts.committed,
             refused: kind.counts.refused,
             failed: kind.counts.failed,
+            terminated: kind.counts.terminated,
         });
+    let declared = table.declared().iter().flat_map(|(kind, declared)| {
+        let plans = declared.0.iter();
+        plans.map(|(plan, keep)| saga_records::plan_wire(kind, plan, *keep))
+    });
     (*table != Sagas::default()).then(|| v1::StoredSagas {
         now_millis: table.now(),
         plans: plans.iter().map(|plan| plan.as_ref().into()).collect(),
         sagas: sagas.into(),
         tombstones: tombstones.into(),
         counts: counts.collect(),
+        declared: declared.collect(),
     })
 }
 
@@ -86,12 +92,14 @@ pub(super) fn read(mut stored: v1::StoredSagas) -> Result<Sagas, StoredError> {
     }
     let tombstones = tombstones.map(|mut bytes| {
         let (name, input, ended) = (bytes.get_u128(), bytes.get_u64(), bytes.get_u64());
+        let how = bytes.get_u8();
         (
             name,
             Tombstone {
                 input,
                 ended,
-                undone: bytes.get_u8() == 1,
+                undone: how & 1 != 0,
+                terminated: how & 2 != 0,
             },
         )
     });
@@ -102,17 +110,22 @@ pub(super) fn read(mut stored: v1::StoredSagas) -> Result<Sagas, StoredError> {
             committed: one.committed,
             refused: one.refused,
             failed: one.failed,
+            terminated: one.terminated,
         };
         (one.kind.into(), counts)
     });
-    Sagas::restore(stored.now_millis, sagas, tombstones, counts)
+    let mut table = Sagas::restore::<StoredError>(stored.now_millis, sagas, tombstones, counts)?;
+    for one in &stored.declared {
+        table.declare(
+            one.kind.as_str().into(),
+            saga_records::plan(one)?,
+            Some(one.keep),
+        );
+    }
+    Ok(table)
 }
 
 fn saga_wire(name: &SagaName, saga: &Saga, plan: Option<usize>) -> v1::StoredSaga {
-    let binding = |Binding { txn, committed }| stored::Binding {
-        txn: ids::txn_bytes(txn),
-        committed,
-    };
     let moves = saga.moves.iter().map(|one| stored::Move {
         step: one.step as u32,
         kind: v1::saga_event::Kind::from(one.kind).into(),
@@ -121,17 +134,7 @@ fn saga_wire(name: &SagaName, saga: &Saga, plan: Option<usize>) -> v1::StoredSag
         failures: one.failures,
         result: one.result.as_deref().map(Into::into),
         skipped: one.skipped,
-    });
-    let attempt = saga.attempt.as_ref().map(|attempt| stored::Attempt {
-        binding: Some(binding(attempt.binding)),
-        until: attempt.until,
-        result: attempt
-            .result
-            .as_ref()
-            .map(|(digest, value)| v1::StoredStepResult {
-                digest: Some(ids::digest_bytes(*digest)),
-                value: value.to_string(),
-            }),
+        worker: one.worker.as_deref().map(Into::into),
     });
     let error = saga
         .error
@@ -142,7 +145,7 @@ fn saga_wire(name: &SagaName, saga: &Saga, plan: Option<usize>) -> v1::StoredSag
         name: name.to_string(),
         input: saga.input.to_string(),
         started: saga.started,
-        starting: saga.starting.map(binding),
+        starting: saga.starting.map(binding_wire),
         plan: plan.map(|at| at as u32),
         at: saga.at as u32,
         back: saga.back,
@@ -152,7 +155,7 @@ fn saga_wire(name: &SagaName, saga: &Saga, plan: Option<usize>) -> v1::StoredSag
             .iter()
             .map(|(wait, value)| v1::SagaValue::new(wait, value))
             .collect(),
-        attempt,
+        attempt: saga.attempt.as_deref().map(attempt_wire),
         failures: saga.failures,
         failed,
         error,
@@ -163,7 +166,62 @@ fn saga_wire(name: &SagaName, saga: &Saga, plan: Option<usize>) -> v1::StoredSag
         stuck: saga.stuck.as_deref().map(Into::into),
         restored: saga.restored,
         ended: saga.ended,
+        began: saga.began,
+        lapses: saga.lapses,
+        quiet: saga.quiet,
+        given_up: saga.given_up.as_deref().map(Into::into),
+        failed_attempts: saga.failed.iter().map(failed_wire).collect(),
+        terminated: saga.terminated,
     }
+}
+
+fn binding_wire(Binding { txn, committed }: Binding) -> stored::Binding {
+    stored::Binding {
+        txn: ids::txn_bytes(txn),
+        committed,
+    }
+}
+
+fn attempt_wire(attempt: &Attempt) -> stored::Attempt {
+    let result = attempt.result.as_ref();
+    stored::Attempt {
+        binding: Some(binding_wire(attempt.binding)),
+        until: attempt.until,
+        result: result.map(|(digest, value)| v1::StoredStepResult {
+            digest: Some(ids::digest_bytes(*digest)),
+            value: value.to_string(),
+        }),
+        by: attempt.by.as_ref().map(Into::into),
+        began: attempt.began,
+    }
+}
+
+fn failed_wire(one: &FailedAttempt) -> stored::Failed {
+    stored::Failed {
+        step: one.step as u32,
+        undo: one.undo,
+        number: one.number,
+        txn: ids::txn_bytes(one.txn),
+        worker: one.worker.to_string(),
+        began: one.began,
+        ended: one.ended,
+        error: one.error.to_string(),
+        traceback: one.traceback.as_deref().map(Into::into),
+    }
+}
+
+fn failed(one: stored::Failed) -> Result<FailedAttempt, WireError> {
+    Ok(FailedAttempt {
+        step: one.step as usize,
+        undo: one.undo,
+        number: one.number,
+        txn: ids::txn("failed.txn", &one.txn)?,
+        worker: one.worker.into(),
+        began: one.began,
+        ended: one.ended,
+        error: one.error.into(),
+        traceback: one.traceback.map(Into::into),
+    })
 }
 
 fn saga(stored: v1::StoredSaga, plans: &[Arc<Plan>]) -> Result<(SagaName, Saga), WireError> {
@@ -178,6 +236,7 @@ fn saga(stored: v1::StoredSaga, plans: &[Arc<Plan>]) -> Result<(SagaName, Saga),
             failures: one.failures,
             result: one.result.map(Into::into),
             skipped: one.skipped,
+            worker: one.worker.map(Into::into),
         });
     }
     let saga = Saga {
@@ -204,6 +263,16 @@ fn saga(stored: v1::StoredSaga, plans: &[Arc<Plan>]) -> Result<(SagaName, Saga),
         stuck: stored.stuck.map(Into::into),
         restored: stored.restored,
         ended: stored.ended,
+        began: stored.began,
+        lapses: stored.lapses,
+        quiet: stored.quiet,
+        given_up: stored.given_up.map(Into::into),
+        failed: stored
+            .failed_attempts
+            .into_iter()
+            .map(failed)
+            .collect::<Result<_, _>>()?,
+        terminated: stored.terminated,
     };
     Ok((SagaName(stored.name.into()), saga))
 }
@@ -224,5 +293,7 @@ fn attempt(stored: stored::Attempt) -> Result<Attempt, WireError> {
         binding: binding(set("attempt.binding", stored.binding)?)?,
         until: stored.until,
         result: stored.result.map(result).transpose()?,
+        by: stored.by.map(Into::into),
+        began: stored.began,
     })
 }

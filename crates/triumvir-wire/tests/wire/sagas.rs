@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use triumvir_protocol::sagas::{
-    Offer, Plan, Refusal, Release, SagaName, SagaRecord, Skip, Step, StepKind,
+    Claimant, Offer, Plan, Policy, Refusal, Release, SagaName, SagaRecord, Skip, Step, StepKind,
 };
 use triumvir_protocol::{Decisions, Digest, Effect, Horizon, Record, Rules, TxnId};
 use triumvir_wire::stored::{decode_decisions, decode_records, encode_decisions, encode_records};
@@ -45,12 +45,14 @@ fn records() -> Vec<SagaRecord> {
     let plan = Arc::new(Plan {
         steps: vec![charge.clone(), nap, ship.clone()],
         within: Some(60_000),
+        ..Plan::default()
     });
     let claim = |key, id, offer| SagaRecord::Claim {
         name: name(key),
         txn: txn(id),
         offer,
         timeout: 10,
+        by: None,
     };
     let result = |id, digest| SagaRecord::Result {
         txn: txn(id),
@@ -72,16 +74,16 @@ fn records() -> Vec<SagaRecord> {
             value: "1".into(),
         },
         claim(1, 1, Offer::Plan(plan.clone())),
-        SagaRecord::Release(txn(1), Release::Error("late".into())),
+        SagaRecord::Release(txn(1), Release::Error("late".into()), None),
         SagaRecord::Tick,
         claim(1, 2, Offer::Task(charge.task(false))),
         result(2, None),
         claim(1, 3, Offer::Task(ship.task(false))),
         result(3, Some(Digest([3; 32]))),
         SagaRecord::Cancel(name(1)),
-        SagaRecord::Release(txn(3), Release::Refused("no".into())),
+        SagaRecord::Release(txn(3), Release::Refused("no".into()), None),
         claim(1, 4, Offer::Task(charge.task(true))),
-        SagaRecord::Release(txn(4), Release::Stuck("half".into())),
+        SagaRecord::Release(txn(4), Release::Stuck("half".into()), None),
         SagaRecord::Retry(name(1)),
         SagaRecord::Skip(name(1), skip),
         start(3, "3", None),
@@ -89,10 +91,86 @@ fn records() -> Vec<SagaRecord> {
     ]
 }
 
-/// The records that feature level 7 has brought, and the state after them. Every state on the way is read back.
+fn records_with_terms() -> Vec<SagaRecord> {
+    let txn = TxnId::at_millis;
+    let charge = Step {
+        undo: true,
+        ..Step::new("charge", StepKind::Call)
+    };
+    let book = Step::new("book", StepKind::Local);
+    let plan = Arc::new(Plan {
+        steps: vec![book.clone(), Step::new("charge", StepKind::Elsewhere)],
+        within: None,
+        version: 2,
+        retired: vec![Step::new("mail", StepKind::Step)],
+    });
+    let policy = Policy {
+        attempts: Some(1),
+        deadline: Some(2),
+        pause: Some(3),
+        pause_max: Some(4),
+    };
+    let claim = |key, id, offer| SagaRecord::Claim {
+        name: name(key),
+        txn: txn(id),
+        offer,
+        timeout: 60_000,
+        by: Some(Claimant {
+            worker: "shop:7".into(),
+            lease: Some(2000),
+            policy,
+        }),
+    };
+    let declare = |kind: &str| SagaRecord::Declare {
+        kind: kind.into(),
+        plan: plan.clone(),
+        keep: true,
+    };
+    vec![
+        declare("order"),
+        declare("bill"),
+        SagaRecord::Withdraw("bill".into(), plan.clone()),
+        start(1, "{}", None),
+        claim(1, 1, Offer::Plan(plan.clone())),
+        SagaRecord::Result {
+            txn: txn(1),
+            digest: None,
+            value: "7".into(),
+        },
+        claim(1, 2, Offer::Step(charge)),
+        SagaRecord::Release(
+            txn(2),
+            Release::Fatal("no JSON".into()),
+            Some("line 1\nline 2".into()),
+        ),
+        SagaRecord::Cancel(name(1)),
+        start(2, "2", None),
+        claim(2, 3, Offer::Plan(plan.clone())),
+        SagaRecord::Release(txn(3), Release::Lapsed("silent".into()), None),
+        claim(2, 4, Offer::Task(book.task(false))),
+        start(3, "3", None),
+        SagaRecord::Audited {
+            by: "ann".into(),
+            action: "terminate".into(),
+            record: SagaRecord::Terminate(name(3), "by hand".into()).into(),
+        },
+    ]
+}
+
+/// The records that feature level 7 has brought, and the state after them.
 pub(crate) fn level_7() -> (Vec<Record>, Decisions) {
+    applied(records())
+}
+
+/// The same for level 8.
+pub(crate) fn level_8() -> (Vec<Record>, Decisions) {
+    applied(records_with_terms())
+}
+
+/// Every state on the way is read back.
+fn applied(records: Vec<SagaRecord>) -> (Vec<Record>, Decisions) {
     let records: Vec<_> = (1..)
-        .zip(records())
+        .zip(records)
         .map(|(at, record)| Record::Saga(at * 1000, record))
         .collect();
     let mut state = Decisions::default();
@@ -108,10 +186,11 @@ pub(crate) fn level_7() -> (Vec<Record>, Decisions) {
 
 #[test]
 fn sagas_are_read_back() {
-    let (records, mut state) = level_7();
-    assert_eq!(decode_records(&*encode_records(&records)).unwrap(), records);
-    state.restore_after_loss(Horizon(TxnId::at_millis(10)));
-    read_back(&state);
+    for (records, mut state) in [level_7(), level_8()] {
+        assert_eq!(decode_records(&*encode_records(&records)).unwrap(), records);
+        state.restore_after_loss(Horizon(TxnId::at_millis(10)));
+        read_back(&state);
+    }
 }
 
 #[test]

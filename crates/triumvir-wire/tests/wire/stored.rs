@@ -12,7 +12,7 @@ use triumvir_wire::stored::{
     encode_records,
 };
 
-use crate::sagas::level_7;
+use crate::sagas::{level_7, level_8};
 
 fn terms(mode: Mode) -> Terms {
     Terms::from_parts(mode, Digest([7; 32]), [1, 2].map(ParticipantId)).unwrap()
@@ -334,6 +334,8 @@ fn the_formats_are_fixed() {
         format!("level-6-state {}", hex(encode_decisions(&outside().1))),
         format!("level-7 {}", hex(encode_records(&level_7().0))),
         format!("level-7-state {}", hex(encode_decisions(&level_7().1))),
+        format!("level-8 {}", hex(encode_records(&level_8().0))),
+        format!("level-8-state {}", hex(encode_decisions(&level_8().1))),
     ];
     lines.extend(
         branches()

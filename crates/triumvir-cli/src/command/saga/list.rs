@@ -128,6 +128,7 @@ impl Listing {
             "stuck",
             "done",
             "undone",
+            "terminated",
             "unclaimed for",
         ]);
         for kind in &self.kinds {
@@ -138,6 +139,7 @@ impl Listing {
                 kind.stuck,
                 kind.done,
                 kind.undone,
+                kind.terminated,
             ];
             let mut row = vec![kind.name.clone()];
             row.extend(numbers.map(view::grouped));

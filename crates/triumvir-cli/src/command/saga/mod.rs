@@ -2,7 +2,8 @@
 
 mod arguments;
 mod list;
-mod retry;
+mod many;
+mod plans;
 mod show;
 
 use std::path::PathBuf;
@@ -15,6 +16,7 @@ use triumvir_wire::sagas::SagaView;
 use triumvir_wire::v1::{SagaDescription, SagaSkip};
 
 use self::arguments::{json, json_or_file, name, word};
+use self::many::{Selection, Verb};
 use super::members::quoted;
 use crate::exit::Exit;
 use crate::failure::Failure;
@@ -35,8 +37,27 @@ Example:
   triumvir saga signal order/42 approved --value '{\"by\": \"ann\"}'";
 
 const CANCEL_HELP: &str = "\
-An attempt that is out ends first, and may take the saga past its pivot. A stuck saga stays stuck.
-`triumvir saga show --wait` tells the outcome.";
+An attempt that is out ends first, and may take the saga past its pivot. A saga that may be half done stays
+stuck. `triumvir saga show --wait` tells the outcome.
+
+Examples:
+  triumvir saga cancel order/42
+  triumvir saga cancel --open --kind order --at approved --because 'the sale is over' --yes";
+
+const RETRY_HELP: &str = "\
+If the step of a stuck saga has happened already, it happens twice: use `triumvir saga skip` then.
+
+Examples:
+  triumvir saga retry order/42
+  triumvir saga retry --failing --kind order --yes
+  triumvir saga retry --restored --yes";
+
+const TERMINATE_HELP: &str = "\
+The steps that were done stay, and no compensation runs. A call or a local step that has begun may
+still take effect. To undo a saga, use `triumvir saga cancel`.
+
+Example:
+  triumvir saga terminate order/42 --because 'repaired by hand'";
 
 const SKIP_HELP: &str = "\
 Nothing checks this against your data, so look there first. After a restore of the cluster, the
@@ -80,12 +101,29 @@ pub(crate) enum SagaCommand {
         #[arg(long, conflicts_with = "value")]
         file: Option<PathBuf>,
     },
-    /// Undo a saga, unless it is past its pivot
+    /// Undo sagas, unless they are past their pivot
     #[command(after_help = CANCEL_HELP)]
-    Cancel(Named),
-    /// Run the current step of a stuck or failing saga now
-    #[command(after_help = retry::HELP)]
-    Retry(retry::Args),
+    Cancel {
+        #[command(flatten)]
+        sagas: Selection,
+        /// Why, for the audit log
+        #[arg(long, value_name = "TEXT", default_value = "no reason was given")]
+        because: String,
+    },
+    /// End sagas where they are, perhaps half done
+    #[command(after_help = TERMINATE_HELP)]
+    Terminate {
+        #[command(flatten)]
+        sagas: Selection,
+        /// Why, for the audit log
+        #[arg(long, value_name = "TEXT")]
+        because: String,
+    },
+    /// Run the current step of stuck or failing sagas now
+    #[command(after_help = RETRY_HELP)]
+    Retry(Selection),
+    /// Show the plans that workers have declared, and which ones new sagas get
+    Plans(plans::Args),
     /// End the current step of a saga without running it
     #[command(after_help = SKIP_HELP)]
     Skip(SkipArgs),
@@ -103,7 +141,7 @@ pub(crate) struct Awaited {
     /// The saga, such as order/42
     #[arg(value_name = "KIND/KEY", value_parser = name)]
     name: String,
-    /// Wait so long for its end. The exit status is then 0 if it is done, 3 if it is undone, and 4 if it is still open
+    /// Wait so long for its end. The exit status is then 0 if it is done, 3 if it is undone or terminated, and 4 if it is still open
     #[arg(long, value_name = "TIME", value_parser = time)]
     wait: Option<Duration>,
 }
@@ -167,14 +205,30 @@ pub(crate) async fn run(
                 .signal(&saga.name, &signal, json_or_file(value, file)?)
                 .await
         }
-        SagaCommand::Cancel(saga) => sagas.cancel(&saga.name).await,
-        SagaCommand::Retry(args) => match &args.name {
-            Some(name) => sagas.retry(name).await,
-            None => return retry::many(&args, client, output).await,
-        },
+        SagaCommand::Cancel { sagas, because } => {
+            return act(&sagas, Verb::Cancel(&because), client, output).await;
+        }
+        SagaCommand::Terminate { sagas, because } => {
+            return act(&sagas, Verb::Terminate(&because), client, output).await;
+        }
+        SagaCommand::Retry(sagas) => return act(&sagas, Verb::Retry, client, output).await,
+        SagaCommand::Plans(args) => return plans::run(args, client, output).await,
         SagaCommand::Skip(args) => sagas.skip(&args.saga.name, args.skip()?).await,
     };
     show(changed.map_err(Failure::from)?, None, client, output).await
+}
+
+async fn act(
+    sagas: &Selection,
+    verb: Verb<'_>,
+    client: &Client,
+    output: &Output,
+) -> anyhow::Result<ExitCode> {
+    let Some(name) = &sagas.name else {
+        return many::run(sagas, verb, client, output).await;
+    };
+    let changed = verb.send(client, name).await.map_err(Failure::from)?;
+    show(changed, None, client, output).await
 }
 
 async fn show(
@@ -195,7 +249,7 @@ async fn show(
     output.show(&saga, || show::text(&saga, output))?;
     let failure = match (wait, saga.state) {
         (None, _) | (_, "done") => return Ok(Exit::Ok.into()),
-        (_, "undone") => Failure::new(Exit::Aborted, headline(&saga)),
+        (_, "undone" | "terminated") => Failure::new(Exit::Aborted, headline(&saga)),
         _ => Failure::new(
             Exit::Unknown,
             format!("{} has not ended in time", saga.name),

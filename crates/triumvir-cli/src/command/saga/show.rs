@@ -25,6 +25,7 @@ pub(super) fn text(saga: &SagaView, output: &Output) -> String {
     if !table.is_empty() {
         parts.push(fixed(table, &[0, 1, 3]).trim_fmt());
     }
+    parts.extend(failed_attempts(saga));
     parts.push(format!(
         "{}{}",
         sagas::advice(saga),
@@ -37,6 +38,28 @@ pub(super) fn instant(millis: u64) -> String {
     view::instant(millis.saturating_mul(1000))
 }
 
+/// A traceback that repeats the one before it is left out.
+fn failed_attempts(saga: &SagaView) -> Option<String> {
+    let (mut lines, mut last) = (Vec::new(), None);
+    for one in &saga.details.as_ref()?.failed {
+        let (when, error) = (instant(one.ended_millis), view::plain(&one.error));
+        lines.push(format!(
+            "{}, failed at {when}: {error}",
+            sagas::attempt(one)
+        ));
+        let traceback = one.traceback.as_deref();
+        if std::mem::replace(&mut last, traceback) != traceback {
+            lines.extend(
+                traceback
+                    .into_iter()
+                    .flat_map(str::lines)
+                    .map(|line| format!("    {line}")),
+            );
+        }
+    }
+    (!lines.is_empty()).then(|| lines.join("\n"))
+}
+
 fn facts(saga: &SagaView) -> Vec<(String, String)> {
     let mut facts = Vec::new();
     let mut add = |label: &str, text: &str| facts.push((label.to_owned(), view::plain(text)));
@@ -46,6 +69,9 @@ fn facts(saga: &SagaView) -> Vec<(String, String)> {
         (Some(key), _) if sagas::is_at_call(saga) => add("idempotency key", key),
         (_, Some(txn)) if saga.state == "starting" => add("transaction", txn),
         _ => {}
+    }
+    if let Some(version) = saga.details.as_ref().and_then(|details| details.version) {
+        add("version", &version.to_string());
     }
     sagas::data(saga)
         .iter()
@@ -79,7 +105,11 @@ fn commands(saga: &SagaView) -> Vec<(String, String)> {
         }
         ("stuck", None) => vec![command("to go on", "retry", "")],
         ("failing", _) if saga.due_millis.is_some() => vec![command("to run it now", "retry", "")],
-        ("waiting", Some(wait)) => vec![command("to send it", "signal", &format!(" {wait}"))],
+        ("waiting", Some(wait)) => vec![command(
+            "to send it",
+            "signal",
+            &format!(" {wait} --value JSON"),
+        )],
         _ => Vec::new(),
     }
 }

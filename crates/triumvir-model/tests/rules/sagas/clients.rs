@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use triumvir_protocol::sagas::{NO_VALUE, Offer, Release, SagaRecord, Skip, Step, StepKind, Task};
+use triumvir_protocol::sagas::{
+    NO_VALUE, Offer, Plan, Release, SagaRecord, Skip, Step, StepKind, Task,
+};
 
 use super::run::Event::{self, *};
-use super::run::{Run, Slow, TIMEOUT};
+use super::run::{LEASE, Run, Slow, TIMEOUT};
 use super::state::{Client, State, Work, id, name};
 use super::world::pivot;
 
@@ -17,7 +19,7 @@ impl State {
         let how = how("failed".into());
         self.txns[txn].client = Client::Gone;
         self.world.may_undo |= matches!(how, Release::Refused(_));
-        self.record(SagaRecord::Release(id(txn), how));
+        self.record(SagaRecord::Release(id(txn), how, None));
     }
 
     fn call(&mut self, txn: usize, accepts: bool) {
@@ -27,6 +29,17 @@ impl State {
             }
             _ => self.release(txn, Release::Refused),
         }
+    }
+
+    fn signal(&mut self, wait: &str, value: &str) -> Option<()> {
+        let (name, wait, value) = (name(), wait.into(), value.into());
+        self.record(SagaRecord::Signal { name, wait, value })
+            .then_some(())
+    }
+
+    pub(super) fn declare(&mut self, plan: &Arc<Plan>) {
+        let (kind, plan, keep) = (name().kind().into(), plan.clone(), false);
+        self.record(SagaRecord::Declare { kind, plan, keep });
     }
 
     fn current(&self) -> Option<Task> {
@@ -78,22 +91,31 @@ impl State {
 impl Run {
     fn claim(&self, state: &mut State, offer: &Offer) -> Option<()> {
         let txn = state.next_id();
+        if let (Offer::Plan(plan), Some(_)) = (offer, &self.by) {
+            state.declare(plan);
+        }
         state.record(SagaRecord::Claim {
             name: name(),
             txn,
             offer: offer.clone(),
             timeout: TIMEOUT,
+            by: self.by.clone(),
         });
         if let Some(saga) = state.log.sagas().attempted(txn) {
             let (task, key) = (state.current()?, saga.key(&name()));
-            let time = saga.attempt.as_ref()?.until - state.now;
+            let (until, closes) = (saga.attempt.as_ref()?.until, saga.given_up.is_some());
+            let (time, is_short) = (until - state.now, saga.lease() < Some(2 * LEASE));
+            let until = (self.by.is_some() && task.kind == StepKind::Call).then_some(until);
             let client = match task.kind {
                 _ if self.slow == Some(Slow::Worker) && time < 2 * TIMEOUT => Client::Gone,
-                StepKind::Call => Client::Calls,
+                _ if self.slow == Some(Slow::Renewal) && is_short => Client::Gone,
+                StepKind::Call | StepKind::Local => Client::Calls,
                 _ => Client::Commits,
             };
             state.world.lacks_code |= matches!(offer, Offer::Task(own) if *own != task);
             state.begin(Work::Attempt(task, key), client);
+            let begun = state.txns.last_mut()?;
+            (begun.closes, begun.until) = (closes, until);
         }
         Some(())
     }
@@ -101,7 +123,7 @@ impl Run {
     fn commit(&self, state: &mut State, txn: usize) {
         state.txns[txn].client = Client::Gone;
         match state.txns[txn].task().map(|task| task.kind) {
-            Some(StepKind::Call) => {
+            Some(StepKind::Call | StepKind::Local) => {
                 let (txn, digest, value) = (id(txn), None, NO_VALUE.into());
                 state.record(SagaRecord::Result { txn, digest, value });
                 return;
@@ -121,15 +143,19 @@ impl Run {
         state.world.must_undo |= state.attempts(&pivot(&self.plan)) == 0;
     }
 
-    pub(super) fn at_client(&self, state: &mut State, event: Event) -> Option<()> {
+    pub(super) fn at_worker(&self, state: &mut State, event: Event) -> Option<()> {
         match event {
             Claims => {
-                let need = state.saga()?.need()?;
-                self.claim(
-                    state,
-                    &need.map_or(Offer::Plan(self.plan.clone()), Offer::Task),
-                )?;
+                let offer = match state.saga()?.need()? {
+                    None => Offer::Plan(self.offered.as_ref().unwrap_or(&self.plan).clone()),
+                    Some(task) if task.kind == StepKind::Elsewhere => {
+                        Offer::Step(self.plan.step(&task.step)?.clone())
+                    }
+                    Some(task) => Offer::Task(task),
+                };
+                self.claim(state, &offer)?;
             }
+            ClaimsWithOutdatedPlan => self.claim(state, &Offer::Plan(self.outdated.clone()?))?,
             ClaimsWithOtherCode => {
                 self.claim(
                     state,
@@ -141,31 +167,49 @@ impl Run {
                 Arc::make_mut(&mut plan).steps.rotate_left(1);
                 self.claim(state, &Offer::Plan(plan))?;
             }
-            Calls { txn } => state.call(txn, true),
+            Calls { txn } => state.call(txn, !state.txns[txn].closes),
             Commits { txn } => self.commit(state, txn),
             CommitsWithoutResult { txn } => self.request(state, txn),
             Refuses { txn } => match state.txns[txn].task()? {
-                task if task.kind == StepKind::Step => state.release(txn, Release::Refused),
+                task if task.kind == StepKind::Step || self.refusal_unmarked => {
+                    state.release(txn, Release::Refused)
+                }
                 task if !task.undo && state.txns[txn].client == Client::Calls => {
                     state.call(txn, false)
                 }
                 _ => return None,
             },
             Fails { txn } => state.release(txn, Release::Error),
+            FailsForGood { txn } => state.release(txn, Release::Fatal),
             Autocommits { txn } if state.log.sagas().is_bound(id(txn)) => {
                 state.world.append(state.txns[txn].task()?);
                 state.release(txn, Release::Stuck);
             }
+            _ => return None,
+        }
+        Some(())
+    }
+
+    pub(super) fn at_client(&self, state: &mut State, event: Event) -> Option<()> {
+        match event {
             Start { input } => state.start(input, false)?,
             StartInTransaction { input } => state.start(input, true)?,
             Signal { value } => {
-                let signal = SagaRecord::Signal {
-                    name: name(),
-                    wait: WAIT.into(),
-                    value: value.into(),
-                };
-                state.record(signal).then_some(())?;
+                state.signal(WAIT, value)?;
                 state.world.signal.get_or_insert(value);
+            }
+            MisspeltSignal => {
+                state.signal("aproved", "1")?;
+                state.world.is_misspelt = true;
+            }
+            Terminate => {
+                state
+                    .record(SagaRecord::Terminate(name(), "seen".into()))
+                    .then_some(())?;
+                state
+                    .world
+                    .terminated_at
+                    .get_or_insert(state.world.lists[0].len());
             }
             Cancel => {
                 state.record(SagaRecord::Cancel(name())).then_some(())?;

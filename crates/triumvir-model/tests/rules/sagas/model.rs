@@ -2,12 +2,12 @@
 //! shipped code.
 
 use stateright::{Model, Property};
-use triumvir_protocol::sagas::SagaRecord;
+use triumvir_protocol::sagas::{SagaRecord, StepKind};
 use triumvir_protocol::{Decision, Horizon, Record, RecordState};
 
 use super::properties;
 use super::run::Event::{self, *};
-use super::run::{DAY, Run};
+use super::run::{DAY, Run, Slow};
 use super::state::{Client, State, id};
 
 const WORKERS: usize = 2;
@@ -40,7 +40,10 @@ impl Run {
         events.extend(saga.timer().is_some_and(is_due).then_some(Tick));
         events.extend(is_stuck.then_some(OperatorResumes));
         if events.is_empty() {
-            events.extend(saga.attempt.as_ref().map(|_| AttemptTimesOut));
+            events.extend(saga.attempt.as_ref().map(|_| match self.slow {
+                Some(Slow::Renewal) => LeaseLapses,
+                _ => AttemptTimesOut,
+            }));
             events.extend(saga.timer().map(|_| DayPasses));
             events.extend(saga.starting.map(|_| HorizonPasses));
         }
@@ -51,6 +54,12 @@ impl Run {
         let mut events = vec![AttemptTimesOut, DayPasses, HorizonPasses, LeaderChanges];
         events.extend([Backup, Restore, ClaimsWithOtherCode, ClaimsWithOtherPlan]);
         events.extend([Cancel, OperatorDoesTheStep, SkipIsRetried]);
+        events.extend([
+            LeaseLapses,
+            ClaimsWithOutdatedPlan,
+            MisspeltSignal,
+            Terminate,
+        ]);
         for input in ["1", "2"] {
             events.extend([
                 Start { input },
@@ -62,6 +71,7 @@ impl Run {
             if one.client != Client::Gone {
                 events.extend([
                     Refuses { txn },
+                    FailsForGood { txn },
                     Autocommits { txn },
                     CommitsWithoutResult { txn },
                 ]);
@@ -108,9 +118,17 @@ impl Run {
                 state.record(SagaRecord::Tick);
             }
             AttemptTimesOut => state.time_out()?,
+            LeaseLapses => state.lapse()?,
             DayPasses if !will_call => {
                 state.now += DAY;
-                state.world.keys.clear();
+                if self
+                    .plan
+                    .steps
+                    .iter()
+                    .all(|step| step.kind != StepKind::Local)
+                {
+                    state.world.keys.clear();
+                }
                 if self.plan.within.is_some() {
                     self.expect_undo(state);
                 }
@@ -138,6 +156,9 @@ impl Model for Run {
 
     fn init_states(&self) -> Vec<State> {
         let mut state = State::new(self.rules);
+        if self.by.is_some() {
+            state.declare(&self.plan);
+        }
         if self.is_started {
             state.start("1", false);
         }
@@ -154,8 +175,14 @@ impl Model for Run {
     fn next_state(&self, last: &State, event: Event) -> Option<State> {
         let mut state = last.clone();
         self.in_commit(&mut state, event)
+            .or_else(|| self.at_worker(&mut state, event))
             .or_else(|| self.at_client(&mut state, event))
             .or_else(|| self.at_cluster(&mut state, event))?;
+        for txn in &mut state.txns {
+            if txn.client == Client::Calls && txn.until.is_some_and(|until| until <= state.now) {
+                txn.client = Client::Gone;
+            }
+        }
         self.hurry(last, &mut state);
         (state != *last).then_some(())?;
         state.disturbances +=
@@ -167,6 +194,7 @@ impl Model for Run {
         properties::always()
             .into_iter()
             .chain(properties::sometimes())
+            .chain(properties::sometimes_with_terms())
             .collect()
     }
 }

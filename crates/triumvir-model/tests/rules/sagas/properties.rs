@@ -1,7 +1,7 @@
 //! What must be true of the world, and what a run must reach so that this means something.
 
 use stateright::{Model as _, Property};
-use triumvir_protocol::sagas::{Saga, SagaState};
+use triumvir_protocol::sagas::{MoveKind, Saga, SagaState};
 use triumvir_protocol::{AbortReason, Record};
 
 use super::clients::WAIT;
@@ -18,6 +18,8 @@ pub(super) const SIGNAL: &str = "a wait returns the first signal";
 pub(super) const CODE: &str = "a worker has the code for its attempt";
 pub(super) const GOES_ON: &str = "an open saga can go on";
 pub(super) const ATTEMPTS: &str = "a disturbance costs one attempt at most";
+pub(super) const HEARD: &str = "a signal that was accepted does not vanish";
+pub(super) const STOPS: &str = "no transaction commits after its saga is terminated";
 
 pub(super) const DONE: &str = "a saga is done";
 pub(super) const UNDONE: &str = "a saga is undone by a compensation";
@@ -31,6 +33,9 @@ pub(super) const EARLY: &str = "a signal comes before the first step";
 pub(super) const SKIPPED: &str = "a saga ends after a skip";
 pub(super) const DAMAGED: &str = "a saga is stuck after a heuristic outcome";
 pub(super) const REPLACED: &str = "a start takes the place of an undecided one";
+pub(super) const GIVEN_UP: &str = "a call that was given up had its effect, and is compensated";
+pub(super) const CLOSED: &str = "a local step is closed while a paused worker has it";
+pub(super) const TERMINATED: &str = "a saga is terminated while a worker has its step";
 
 impl State {
     fn is(&self, state: SagaState) -> bool {
@@ -38,7 +43,7 @@ impl State {
     }
 
     fn has_ended(&self) -> bool {
-        self.is(SagaState::Done) || self.is(SagaState::Undone)
+        self.saga().is_some_and(|saga| saga.ended.is_some())
     }
 
     fn held(&self) -> impl Iterator<Item = &Txn> {
@@ -59,8 +64,12 @@ pub(super) fn always() -> Vec<Property<Run>> {
             let world = &state.world;
             let has_run_out =
                 run.plan.wait(WAIT).is_some() && state.now >= DAY && world.signal.is_none();
+            let most = run.by.as_ref().and_then(|by| by.policy.attempts);
+            let mut tasks = state.txns.iter().filter_map(Txn::task);
+            let is_spent =
+                most.is_some_and(|most| tasks.any(|task| state.attempts(task) >= most as usize));
             match state.is(SagaState::Undone) || world.has_compensated() {
-                true => world.may_undo || has_run_out,
+                true => world.may_undo || has_run_out || is_spent,
                 false => !(world.must_undo && state.is(SagaState::Done)),
             }
         }),
@@ -76,6 +85,18 @@ pub(super) fn always() -> Vec<Property<Run>> {
             let mut results = state.saga().into_iter().flat_map(Saga::results);
             results.all(|(step, value)| step != WAIT || Some(value) == state.world.signal)
         }),
+        always(HEARD, |_, state| {
+            !state.world.is_misspelt
+                || state
+                    .saga()
+                    .is_some_and(|saga| saga.signal("aproved").is_some())
+        }),
+        always(STOPS, |_, state| {
+            let world = &state.world;
+            world
+                .terminated_at
+                .is_none_or(|steps| world.lists.iter().all(|list| list.len() == steps))
+        }),
         always(CODE, |_, state| !state.world.lacks_code),
         always(GOES_ON, |run, state| {
             let changes = |event| run.next_state(state, event).is_some();
@@ -84,7 +105,12 @@ pub(super) fn always() -> Vec<Property<Run>> {
                 || run.course(state).into_iter().any(changes)
         }),
         always(ATTEMPTS, |run, state| {
-            let max = 1 + state.disturbances + usize::from(run.slow == Some(Slow::Worker));
+            let wasted = match run.slow {
+                Some(Slow::Worker) => 1,
+                Some(Slow::Renewal) => 2,
+                _ => 0,
+            };
+            let max = 1 + state.disturbances + wasted;
             state
                 .txns
                 .last()
@@ -152,6 +178,26 @@ pub(super) fn sometimes() -> Vec<Property<Run>> {
         sometimes(REPLACED, |_, state| {
             let is_aborted = state.log.ended().contains_key(&id(0));
             is_aborted && state.is(SagaState::Starting) && state.txns[0].client == Client::Commits
+        }),
+    ]
+}
+
+/// What the runs of feature level 8 must reach.
+pub(super) fn sometimes_with_terms() -> Vec<Property<Run>> {
+    let sometimes = Property::<Run>::sometimes;
+    vec![
+        sometimes(GIVEN_UP, |_, state| {
+            let mut moves = state.saga().into_iter().flat_map(|saga| &saga.moves);
+            let is_refunded = state.world.lists[0]
+                .iter()
+                .any(|task| task.undo && task.kind.acts_alone());
+            is_refunded && moves.any(|one| one.kind == MoveKind::GivenUp)
+        }),
+        sometimes(CLOSED, |_, state| {
+            state.held().any(|txn| txn.closes) && state.held().any(|txn| !txn.closes)
+        }),
+        sometimes(TERMINATED, |_, state| {
+            state.is(SagaState::Terminated) && state.held().next().is_some()
         }),
     ]
 }

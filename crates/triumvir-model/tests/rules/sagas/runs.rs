@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use triumvir_protocol::sagas::{Plan, Step, StepKind};
+use triumvir_protocol::sagas::{Claimant, Plan, Policy, Step, StepKind};
 use triumvir_protocol::{Mode, Rules};
 
 use super::clients::WAIT;
-use super::run::{DAY, Event, Run, Slow};
+use super::run::{DAY, Event, LEASE, Run, Slow};
 
 macro_rules! any_of {
     ($($event:ident)|*) => {
@@ -16,12 +16,13 @@ macro_rules! any_of {
 
 fn step(name: &str) -> Step {
     let kind = match name {
-        "charge" => StepKind::Call,
+        "charge" | "pay" => StepKind::Call,
+        "book" | "file" => StepKind::Local,
         WAIT => StepKind::Wait,
         _ => StepKind::Step,
     };
     Step {
-        undo: ["reserve", "charge", "pack"].contains(&name),
+        undo: ["reserve", "charge", "pack", "book"].contains(&name),
         pivot: name == "ship",
         within: (name == WAIT).then_some(DAY),
         ..Step::new(name, kind)
@@ -34,8 +35,12 @@ fn run(steps: &[&str], disturbances: usize, allows: fn(&Event) -> bool) -> Run {
         rules: Rules::default(),
         plan: Arc::new(Plan {
             steps,
-            within: None,
+            ..Plan::default()
         }),
+        offered: None,
+        outdated: None,
+        by: None,
+        refusal_unmarked: false,
         mode: Mode::ThreePhase,
         participants: 2,
         is_atomic: false,
@@ -176,5 +181,108 @@ pub(super) fn restores_with_compensations() -> Run {
         &["reserve", "charge", "ship"],
         3,
         any_of!(Backup | Restore | Refuses | Cancel),
+    )
+}
+
+/// Workers declare their plans, have leases, and give a step up after so many `attempts`.
+fn with_terms(attempts: Option<u32>, run: Run) -> Run {
+    let by = Some(Claimant {
+        worker: "w".into(),
+        lease: Some(LEASE),
+        policy: Policy {
+            attempts,
+            ..Policy::default()
+        },
+    });
+    Run { by, ..run }
+}
+
+/// The run's plan after `change`.
+fn changed(run: &Run, change: impl FnOnce(&mut Plan)) -> Option<Arc<Plan>> {
+    let mut plan = Plan::clone(&run.plan);
+    change(&mut plan);
+    Some(plan.into())
+}
+
+pub(super) fn leases() -> Run {
+    with_terms(
+        Some(2),
+        run(
+            &["reserve"],
+            2,
+            any_of!(LeaseLapses | LeaderChanges | Cancel),
+        ),
+    )
+}
+
+pub(super) fn blocked_renewals() -> Run {
+    with_terms(None, overload(Slow::Renewal))
+}
+
+pub(super) fn given_up(steps: &[&str]) -> Run {
+    let allows: fn(&Event) -> bool =
+        any_of!(Fails | FailsForGood | LeaseLapses | AttemptTimesOut | Cancel);
+    with_terms(Some(2), atomic(steps, 3, allows))
+}
+
+pub(super) fn local_steps() -> Run {
+    let allows: fn(&Event) -> bool =
+        any_of!(Fails | FailsForGood | LeaseLapses | Refuses | Cancel | DayPasses);
+    with_terms(Some(2), atomic(&["book", "file"], 3, allows))
+}
+
+pub(super) fn restored_local_steps() -> Run {
+    with_terms(
+        None,
+        atomic(&["book", "file"], 3, any_of!(Backup | Restore | Cancel)),
+    )
+}
+
+/// The step `check` is new, and so is this version.
+pub(super) fn rolling_deploy(version: u32) -> Run {
+    let allows: fn(&Event) -> bool = any_of!(ClaimsWithOutdatedPlan | LeaderChanges | Cancel);
+    let mut run = with_terms(None, atomic(&["reserve", "check", "ship"], 3, allows));
+    run.outdated = changed(&run, |plan| drop(plan.steps.remove(1)));
+    Arc::make_mut(&mut run.plan).version = version;
+    run
+}
+
+pub(super) fn late_compensations() -> Run {
+    let mut run = with_terms(
+        None,
+        atomic(&["reserve", "charge", "ship"], 2, any_of!(Refuses | Cancel)),
+    );
+    run.offered = changed(&run, |plan| {
+        plan.steps.iter_mut().for_each(|step| step.undo = false)
+    });
+    run
+}
+
+/// The first worker knows only the names of the steps.
+pub(super) fn services() -> Run {
+    let allows: fn(&Event) -> bool = any_of!(Signal | Refuses | Cancel | Fails);
+    let mut run = with_terms(
+        Some(1),
+        atomic(&["charge", WAIT, "ship", "mail"], 3, allows),
+    );
+    run.offered = changed(&run, |plan| {
+        for step in &mut plan.steps {
+            *step = Step::new(&step.name, StepKind::Elsewhere);
+        }
+    });
+    run
+}
+
+pub(super) fn misspelt_signals() -> Run {
+    with_terms(
+        None,
+        atomic(&["reserve", WAIT], 2, any_of!(Signal | MisspeltSignal)),
+    )
+}
+
+pub(super) fn terminations() -> Run {
+    with_terms(
+        None,
+        run(&["reserve", "ship"], 2, any_of!(Terminate | LeaderChanges)),
     )
 }

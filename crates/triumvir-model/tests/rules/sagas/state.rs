@@ -29,6 +29,10 @@ pub(super) struct State {
 pub(super) struct Txn {
     pub(super) work: Work,
     pub(super) client: Client,
+    /// It only closes a local step.
+    pub(super) closes: bool,
+    /// From this time on, its worker does not make its call any more.
+    pub(super) until: Option<u64>,
     pub(super) branches: [Branch; 2],
     /// The last request to each store, until it answers.
     pub(super) sent: [Option<Heard>; 2],
@@ -120,6 +124,8 @@ impl State {
         self.txns.push(Txn {
             work,
             client,
+            closes: false,
+            until: None,
             branches,
             sent,
         });
@@ -175,7 +181,7 @@ impl State {
         }
         for (txn, milestone) in out.milestones {
             if let Milestone::Decided(_, Some(AbortCause::No(..))) = milestone {
-                let release = SagaRecord::Release(txn, Release::Refused("no".into()));
+                let release = SagaRecord::Release(txn, Release::Refused("no".into()), None);
                 self.proposed.push_back(Record::Saga(self.now, release));
             }
         }
@@ -186,11 +192,28 @@ impl State {
         self.lead(|leader, log, out| *leader = Coordinator::new(rules, LIMITS, log, out));
     }
 
+    /// The leader hears nothing of the current attempt's worker, which may only be paused.
+    pub(super) fn lapse(&mut self) -> Option<()> {
+        let saga = self.saga().filter(|saga| saga.lease().is_some())?;
+        let txn = saga.binding()?.txn;
+        self.leader.may_take_back(&self.log, txn).then_some(())?;
+        self.record(SagaRecord::Release(
+            txn,
+            Release::Lapsed("failed".into()),
+            None,
+        ));
+        Some(())
+    }
+
     /// The time of the current attempt passes.
     pub(super) fn time_out(&mut self) -> Option<()> {
         self.now = self.now.max(self.saga()?.attempt.as_ref()?.until);
         for txn in self.leader.overdue_attempts(&self.log, self.now) {
-            self.record(SagaRecord::Release(txn, Release::Error("failed".into())));
+            self.record(SagaRecord::Release(
+                txn,
+                Release::Error("failed".into()),
+                None,
+            ));
         }
         Some(())
     }

@@ -22,6 +22,10 @@ pub(super) struct World {
     pub(super) lacks_code: bool,
     /// The second store has rolled a commit back.
     pub(super) is_damaged: bool,
+    /// A signal with a wrong name was accepted.
+    pub(super) is_misspelt: bool,
+    /// How many steps had happened when the saga was terminated.
+    pub(super) terminated_at: Option<usize>,
     /// The operator's last skip.
     pub(super) skip: Option<Skip>,
 }
@@ -33,9 +37,15 @@ impl World {
         }
     }
 
-    /// Calls the provider, which answers a known key as before. Returns whether it accepts.
+    /// Calls the provider, which answers a known key as before, and refunds only what it has charged. The markers of a local
+    /// step are such keys, too. Returns whether it accepts.
     pub(super) fn call(&mut self, key: u128, task: &Task, accepts: bool) -> bool {
-        if accepts && !self.keys.contains_key(&key) {
+        let there = Task {
+            undo: false,
+            ..task.clone()
+        };
+        let is_void = task.undo && task.kind == StepKind::Call && self.shows(&there) == 0;
+        if accepts && !is_void && !self.keys.contains_key(&key) {
             self.append(task);
         }
         *self.keys.entry(key).or_insert(accepts)

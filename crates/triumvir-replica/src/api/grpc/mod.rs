@@ -22,6 +22,8 @@ mod outside;
 mod participant_removal;
 mod participants;
 mod registration;
+mod saga_service;
+mod saga_workers;
 mod sagas;
 mod server;
 mod transactions;

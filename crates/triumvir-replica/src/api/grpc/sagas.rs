@@ -1,25 +1,23 @@
-//! The gRPC service `Sagas`.
+//! What applications and operators ask about sagas.
 
 use std::future::Future;
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 use tonic::transport::Channel;
-use tonic::{Request, Response, Status};
+use tonic::{Response, Status};
 use triumvir_protocol::sagas::{SagaName, SagaRecord};
-use triumvir_wire::sagas::{self, WAIT_MAX, Worker};
+use triumvir_transport::Role;
+use triumvir_wire::sagas::{self, WAIT_MAX};
 use triumvir_wire::v1::sagas_client::SagasClient;
-use triumvir_wire::v1::sagas_server::Sagas;
-use triumvir_wire::versions::SAGA_LEVEL;
+use triumvir_wire::versions::{PLAN_LEVEL, SAGA_LEVEL};
 use triumvir_wire::{Code, Failure, ids, limits, v1};
 
 use super::TransactionsService;
 use super::commit::check_not_ahead;
 use super::forward::{Call, Leader};
-use super::transactions::by_operator;
 use crate::state::input::Input;
-use crate::state::sagas::{Answer, SagaCall, WorkerCall, permit};
+use crate::state::sagas::{Action, Answer, Change, SagaCall, permit};
 
 /// How long a call waits for the feature level. A new cluster has it within this time.
 const LEVEL_WAIT: Duration = Duration::from_secs(3);
@@ -38,7 +36,7 @@ macro_rules! forward {
         |leader: Leader| {
             let request = leader.request($request);
             async move {
-                client(&leader)
+                super::sagas::client(&leader)
                     .$method(request)
                     .await
                     .map(Response::into_inner)
@@ -46,6 +44,7 @@ macro_rules! forward {
         }
     };
 }
+pub(super) use forward;
 
 impl TransactionsService {
     /// How long a call may take that waits for `wait_millis`, unless it has a deadline of its own.
@@ -64,9 +63,17 @@ impl TransactionsService {
             input: sagas::value("input", &request.input)?,
             txn,
         };
-        let call = by_operator(call, || format!("start saga {name}"));
-        self.change(call, name, record, forward!(start, request.clone()))
-            .await
+        let audit = is_operator(&call).then(|| action(&call, format!("start saga {name}")));
+        self.change(
+            call,
+            Change {
+                name,
+                record,
+                audit,
+            },
+            forward!(start, request.clone()),
+        )
+        .await
     }
 
     pub(crate) async fn signal_saga(
@@ -76,14 +83,23 @@ impl TransactionsService {
     ) -> Described {
         let name = permitted(&call, &request.name)?;
         let wait = sagas::word("a signal's name", &request.signal)?;
-        let call = by_operator(call, || format!("signal {wait} to saga {name}"));
+        let audit =
+            is_operator(&call).then(|| action(&call, format!("signal {wait} to saga {name}")));
         let record = SagaRecord::Signal {
             name: name.clone(),
             wait,
             value: sagas::value("value", &request.value)?,
         };
-        self.change(call, name, record, forward!(signal, request.clone()))
-            .await
+        self.change(
+            call,
+            Change {
+                name,
+                record,
+                audit,
+            },
+            forward!(signal, request.clone()),
+        )
+        .await
     }
 
     pub(crate) async fn cancel_saga(
@@ -92,11 +108,21 @@ impl TransactionsService {
         request: v1::CancelSagaRequest,
     ) -> Described {
         let name = permitted(&call, &request.name)?;
-        let call = by_operator(call, || format!("cancel saga {name}"));
+        let audit = match sagas::because("a cancel", &request.because) {
+            Ok(because) => Some(format!("cancel saga {name}: {because}")),
+            Err(_) => is_operator(&call).then(|| format!("cancel saga {name}")),
+        };
+        let (record, audit) = (
+            SagaRecord::Cancel(name.clone()),
+            audit.map(|text| action(&call, text)),
+        );
         self.change(
             call,
-            name.clone(),
-            SagaRecord::Cancel(name),
+            Change {
+                name,
+                record,
+                audit,
+            },
             forward!(cancel, request.clone()),
         )
         .await
@@ -108,7 +134,7 @@ impl TransactionsService {
         request: v1::ResolveSagaRequest,
     ) -> Described {
         let name = sagas::name(&request.name)?;
-        let (action, record) = match request.skip.as_ref().map(sagas::skip).transpose()? {
+        let (text, record) = match request.skip.as_ref().map(sagas::skip).transpose()? {
             None => (
                 format!("retry saga {name}"),
                 SagaRecord::Retry(name.clone()),
@@ -124,35 +150,71 @@ impl TransactionsService {
                 } else {
                     "refused"
                 };
-                let action = format!(
+                let text = format!(
                     "skip {what} {} of saga {name} as {how}: {}",
                     skip.step, skip.because
                 );
-                (action, SagaRecord::Skip(name.clone(), skip))
+                (text, SagaRecord::Skip(name.clone(), skip))
             }
         };
+        let audit = Some(action(&call, text));
         self.change(
-            call.audited(action),
-            name,
-            record,
+            call,
+            Change {
+                name,
+                record,
+                audit,
+            },
             forward!(resolve, request.clone()),
         )
         .await
     }
 
-    async fn change<R>(
+    pub(crate) async fn terminate_saga(
         &self,
         call: Call,
-        name: SagaName,
-        record: SagaRecord,
-        remote: impl Fn(Leader) -> R,
-    ) -> Described
+        request: v1::TerminateSagaRequest,
+    ) -> Described {
+        let name = sagas::name(&request.name)?;
+        let because = sagas::because("to terminate a saga", &request.because)?;
+        self.await_level(PLAN_LEVEL, "terminations").await?;
+        let audit = Some(action(&call, format!("terminate saga {name}: {because}")));
+        let record = SagaRecord::Terminate(name.clone(), because);
+        self.change(
+            call,
+            Change {
+                name,
+                record,
+                audit,
+            },
+            forward!(terminate, request.clone()),
+        )
+        .await
+    }
+
+    pub(crate) async fn saga_plans(
+        &self,
+        call: Call,
+        request: v1::SagaPlansRequest,
+    ) -> Result<v1::SagaPlansResponse, Failure> {
+        let kind = match request.kind.as_str() {
+            "" if !request.forget => "".into(),
+            kind => sagas::word("a saga's kind", kind)?,
+        };
+        self.await_level(PLAN_LEVEL, "declared plans").await?;
+        let text = format!("forget the plans of the sagas {kind} whose workers are gone");
+        let forget = request.forget.then(|| action(&call, text));
+        let local = || self.ask_sagas(|reply| SagaCall::Plans(kind.clone(), forget.clone(), reply));
+        call.at_leader(&self.shared, local, forward!(plans, request.clone()))
+            .await
+    }
+
+    async fn change<R>(&self, call: Call, change: Change, remote: impl Fn(Leader) -> R) -> Described
     where
         R: Future<Output = Result<v1::SagaDescription, Status>>,
     {
         self.await_saga_level().await?;
-        let local =
-            || self.ask_sagas(|reply| SagaCall::Change(name.clone(), record.clone(), reply));
+        let local = || self.ask_sagas(|reply| SagaCall::Change(change.clone(), reply));
         call.at_leader(&self.shared, local, remote).await
     }
 
@@ -192,78 +254,6 @@ impl TransactionsService {
         call.at_leader(&self.shared, local, remote).await
     }
 
-    pub(crate) async fn claim(
-        &self,
-        call: Call,
-        request: v1::ClaimRequest,
-    ) -> Result<v1::ClaimResponse, Failure> {
-        let worker = Arc::new(Worker::try_from(&request)?);
-        permit(&call.origin, "worker", &worker.kind)?;
-        self.await_saga_level().await?;
-        let nonce = if call.is_forwarded() {
-            request.nonce
-        } else {
-            rand::random()
-        };
-        let until = end_of_wait(&call, request.wait_millis);
-        let local = || {
-            self.ask_sagas(|reply| {
-                SagaCall::Claim(WorkerCall {
-                    worker: worker.clone(),
-                    nonce,
-                    until,
-                    reply,
-                })
-            })
-        };
-        let rest = || v1::ClaimRequest {
-            nonce,
-            wait_millis: millis_until(until),
-            ..request.clone()
-        };
-        self.unless_draining(call.at_leader(&self.shared, local, forward!(claim, rest())))
-            .await
-    }
-
-    pub(crate) async fn commit_step(
-        &self,
-        call: Call,
-        request: v1::CommitStepRequest,
-    ) -> Result<v1::CommitResponse, Failure> {
-        let result = sagas::value("result", &request.result)?;
-        let (commit, outside) = self.check_outside(&call, request.request, &request.outside)?;
-        self.await_saga_level().await?;
-        self.commit_with(call, commit, &outside, Some(&result))
-            .await
-    }
-
-    pub(crate) async fn abort_step(
-        &self,
-        call: Call,
-        request: v1::AbortStepRequest,
-    ) -> Result<v1::OutcomeResponse, Failure> {
-        let abort = &request.request.clone().unwrap_or_default();
-        let (txn, how) = (
-            self.txn(&abort.txn)?,
-            &sagas::release(request.release.clone())?,
-        );
-        self.await_saga_level().await?;
-        let local = || async {
-            match self
-                .ask_sagas(|reply| SagaCall::Release(txn, how.clone(), call.origin.clone(), reply))
-                .await?
-            {
-                Ok(()) => {
-                    self.abort_here(txn, &call.origin, &abort.participants)
-                        .await
-                }
-                Err(failure) => Some(Err(failure)),
-            }
-        };
-        call.at_leader(&self.shared, local, forward!(abort, request.clone()))
-            .await
-    }
-
     pub(super) async fn ask_sagas<T>(
         &self,
         call: impl FnOnce(Answer<T>) -> SagaCall,
@@ -274,7 +264,7 @@ impl TransactionsService {
     }
 
     /// A replica that stops does not wait for calls that may take a minute.
-    async fn unless_draining<T>(
+    pub(super) async fn unless_draining<T>(
         &self,
         answer: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, Failure> {
@@ -285,24 +275,39 @@ impl TransactionsService {
         }
     }
 
-    async fn await_saga_level(&self) -> Result<(), Failure> {
-        if self.shared.view.borrow().feature_level >= SAGA_LEVEL {
+    pub(super) async fn await_saga_level(&self) -> Result<(), Failure> {
+        self.await_level(SAGA_LEVEL, "sagas").await
+    }
+
+    /// `what` is a plural.
+    pub(super) async fn await_level(&self, level: u32, what: &str) -> Result<(), Failure> {
+        if self.shared.view.borrow().feature_level >= level {
             return Ok(());
         }
         self.shared.level_wanted.notify_one();
         let mut view = self.shared.view.clone();
-        if let Ok(Ok(_)) = timeout(
-            LEVEL_WAIT,
-            view.wait_for(|view| view.feature_level >= SAGA_LEVEL),
-        )
-        .await
-        {
+        let raised = view.wait_for(|view| view.feature_level >= level);
+        if let Ok(Ok(_)) = timeout(LEVEL_WAIT, raised).await {
             return Ok(());
         }
         let detail = format!(
-            "sagas need feature level {SAGA_LEVEL}: all replicas must be upgraded, and answer once"
+            "{what} need feature level {level}: all replicas must be upgraded, and answer once"
         );
         Err(Failure::new(Code::NoLeader, detail))
+    }
+}
+
+/// For applications, these calls are part of their normal work.
+fn is_operator(call: &Call) -> bool {
+    call.origin
+        .identity()
+        .is_some_and(|identity| identity.role() == Role::Operator)
+}
+
+fn action(call: &Call, text: String) -> Action {
+    Action {
+        by: call.origin.uri().into(),
+        action: sagas::plain(&text),
     }
 }
 
@@ -312,89 +317,12 @@ fn permitted(call: &Call, name: &str) -> Result<SagaName, Failure> {
     Ok(name)
 }
 
-fn end_of_wait(call: &Call, wait_millis: u64) -> Instant {
+pub(super) fn end_of_wait(call: &Call, wait_millis: u64) -> Instant {
     let now = Instant::now();
     let most = call.deadline().saturating_duration_since(now + WAIT_MARGIN);
     now + Duration::from_millis(wait_millis).min(WAIT_MAX).min(most)
 }
 
-fn millis_until(until: Instant) -> u64 {
+pub(super) fn millis_until(until: Instant) -> u64 {
     until.saturating_duration_since(Instant::now()).as_millis() as u64
-}
-
-#[tonic::async_trait]
-impl Sagas for TransactionsService {
-    async fn start(
-        &self,
-        request: Request<v1::StartSagaRequest>,
-    ) -> Result<Response<v1::SagaDescription>, Status> {
-        let call = self.call(&request, Code::SagaUnanswered);
-        self.answer(self.start_saga(call, request.into_inner()).await)
-    }
-
-    async fn describe(
-        &self,
-        request: Request<v1::DescribeSagaRequest>,
-    ) -> Result<Response<v1::SagaDescription>, Status> {
-        let time = self.time_with_wait(request.get_ref().wait_millis);
-        let call = Call::new(request.metadata(), time, Code::NoAnswer);
-        self.answer(self.describe_saga(call, request.into_inner()).await)
-    }
-
-    async fn list(
-        &self,
-        request: Request<v1::ListSagasRequest>,
-    ) -> Result<Response<v1::ListSagasResponse>, Status> {
-        let call = self.call(&request, Code::NoAnswer);
-        self.answer(self.list_sagas(call, request.into_inner()).await)
-    }
-
-    async fn signal(
-        &self,
-        request: Request<v1::SignalSagaRequest>,
-    ) -> Result<Response<v1::SagaDescription>, Status> {
-        let call = self.call(&request, Code::SagaUnanswered);
-        self.answer(self.signal_saga(call, request.into_inner()).await)
-    }
-
-    async fn cancel(
-        &self,
-        request: Request<v1::CancelSagaRequest>,
-    ) -> Result<Response<v1::SagaDescription>, Status> {
-        let call = self.call(&request, Code::SagaUnanswered);
-        self.answer(self.cancel_saga(call, request.into_inner()).await)
-    }
-
-    async fn resolve(
-        &self,
-        request: Request<v1::ResolveSagaRequest>,
-    ) -> Result<Response<v1::SagaDescription>, Status> {
-        let call = self.call(&request, Code::SagaUnanswered);
-        self.answer(self.resolve_saga(call, request.into_inner()).await)
-    }
-
-    async fn claim(
-        &self,
-        request: Request<v1::ClaimRequest>,
-    ) -> Result<Response<v1::ClaimResponse>, Status> {
-        let time = self.time_with_wait(request.get_ref().wait_millis);
-        let call = Call::new(request.metadata(), time, Code::NoAnswer);
-        self.answer(self.claim(call, request.into_inner()).await)
-    }
-
-    async fn commit(
-        &self,
-        request: Request<v1::CommitStepRequest>,
-    ) -> Result<Response<v1::CommitResponse>, Status> {
-        let call = self.call(&request, Code::OutcomeUnknown);
-        self.answer(self.commit_step(call, request.into_inner()).await)
-    }
-
-    async fn abort(
-        &self,
-        request: Request<v1::AbortStepRequest>,
-    ) -> Result<Response<v1::OutcomeResponse>, Status> {
-        let call = self.call(&request, Code::OutcomeUnknown);
-        self.answer(self.abort_step(call, request.into_inner()).await)
-    }
 }

@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use triumvir_protocol::TxnId;
 use triumvir_wire::document::branch::Branch;
+use triumvir_wire::sagas::AttemptView;
 use triumvir_wire::{Code, Failure, ids, message, v1};
 
 use super::problem::{Problem, Retry};
@@ -70,6 +71,9 @@ pub(super) struct Committed {
     applying: Vec<String>,
     /// The results of each participant's part.
     results: BTreeMap<String, Option<Box<RawValue>>>,
+    /// The next attempt of a saga's worker.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<AttemptView>,
     /// As in [`Begun`].
     leader: bool,
 }
@@ -169,6 +173,7 @@ impl Ended {
 /// The response to a commit.
 pub(super) fn committed(
     response: v1::CommitResponse,
+    next: Option<v1::SagaAttempt>,
     leader: bool,
 ) -> Result<Json<Committed>, Problem> {
     check_ended_as_decided(&response.ended_otherwise)?;
@@ -192,6 +197,7 @@ pub(super) fn committed(
         outcome: "committed",
         applying: response.applying,
         results: response.results.into_iter().map(json).collect(),
+        next: next.map(Into::into),
         leader,
     };
     Ok(Json(status, committed))

@@ -2,6 +2,7 @@
 //! probes.
 
 mod answers;
+mod claims;
 mod cluster;
 mod holds;
 mod host;

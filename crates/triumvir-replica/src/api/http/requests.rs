@@ -16,6 +16,7 @@ use triumvir_wire::v1::saga_release::Why;
 use triumvir_wire::{Code, Failure, ids, v1};
 use uuid::Uuid;
 
+use super::claims::Claim;
 use super::problem::{Problem, Retry};
 
 /// The body of `POST /v1/transactions`.
@@ -35,6 +36,7 @@ pub(super) struct Begin {
 pub(super) struct Abort {
     pub(super) participants: Vec<String>,
     pub(super) step: Option<Release>,
+    pub(super) traceback: Option<String>,
 }
 
 /// Why an attempt of a saga is aborted.
@@ -44,6 +46,7 @@ pub(super) enum Release {
     Refused(String),
     Error(String),
     Stuck(String),
+    Fatal(String),
 }
 
 impl From<Release> for v1::SagaRelease {
@@ -52,6 +55,7 @@ impl From<Release> for v1::SagaRelease {
             Release::Refused(why) => Why::Refused(why),
             Release::Error(why) => Why::Error(why),
             Release::Stuck(why) => Why::Stuck(why),
+            Release::Fatal(why) => Why::Fatal(why),
         };
         Self { why: Some(why) }
     }
@@ -94,7 +98,11 @@ struct Commit<'a> {
 #[serde(default, deny_unknown_fields)]
 struct Step {
     result: Box<RawValue>,
+    next: Option<Fields<Claim>>,
 }
+
+/// The result of a step, and the claim of the next one.
+type StepEnd = (String, Option<v1::ClaimRequest>);
 
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -177,11 +185,11 @@ pub(super) fn event_id(text: &str) -> Result<TxnId, Problem> {
     }
 }
 
-/// Converts a commit to the gRPC request, the names of its outside resources, and the result of its step.
+/// Converts a commit to the gRPC request, the names of its outside resources, and what it says about its step.
 pub(super) fn commit(
     txn: TxnId,
     body: &[u8],
-) -> Result<(v1::CommitRequest, Vec<String>, Option<String>), Problem> {
+) -> Result<(v1::CommitRequest, Vec<String>, Option<StepEnd>), Problem> {
     let read: Commit<'_> =
         serde_json::from_slice(body).map_err(|error| Problem::malformed(error.to_string()))?;
     let first_attempt = read.first_attempt.as_deref();
@@ -214,7 +222,12 @@ pub(super) fn commit(
     Ok((
         request,
         read.outside,
-        read.step.map(|step| step.0.result.get().into()),
+        read.step.map(|Fields(step)| {
+            (
+                step.result.get().into(),
+                step.next.map(|next| next.0.into()),
+            )
+        }),
     ))
 }
 

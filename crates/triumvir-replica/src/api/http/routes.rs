@@ -15,7 +15,7 @@ use triumvir_transport::Origin;
 use super::problem::{self, Problem};
 use super::server::HttpCaller;
 use super::transactions::{self, Api};
-use super::{cluster, holds, host, outside, sagas, watch};
+use super::{claims, cluster, holds, host, outside, sagas, watch};
 use crate::observe::health;
 use crate::state::handle::Shared;
 
@@ -74,7 +74,9 @@ fn api_routes(shared: Arc<Shared>) -> Router {
         .route("/v1/sagas/{kind}/{key}/cancel", post(sagas::cancel))
         .route("/v1/sagas/{kind}/{key}/retry", post(sagas::retry))
         .route("/v1/sagas/{kind}/{key}/skip", post(sagas::skip))
-        .route("/v1/claims/{kind}", post(sagas::claim))
+        .route("/v1/sagas/{kind}/{key}/terminate", post(sagas::terminate))
+        .route("/v1/claims/{kind}", post(claims::claim))
+        .route("/v1/claims/{kind}/renew", post(claims::renew))
         .with_state(Api::new(shared))
 }
 

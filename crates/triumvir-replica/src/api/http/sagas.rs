@@ -1,4 +1,4 @@
-//! Sagas over HTTP. Each call is the gRPC call of the same name, in JSON. Attempts end in `transactions.rs`.
+//! Sagas over HTTP. Each call is the gRPC call of the same name, in JSON. Workers call `claims.rs`.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use axum::body::Body;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use triumvir_transport::Origin;
-use triumvir_wire::sagas::{self, AttemptView, KindView, SagaView};
+use triumvir_wire::sagas::{self, KindView, SagaView};
 use triumvir_wire::{Code, ids, v1};
 
 use super::answers::Json;
@@ -19,16 +19,13 @@ use super::requests::{self, Fields};
 use super::transactions::Api;
 use crate::api::grpc::Call;
 
-/// How long a claim waits, unless it says otherwise.
-const CLAIM_WAIT: Duration = Duration::from_secs(20);
-
-type Segments = Result<Path<Named>, PathRejection>;
+pub(super) type Segments = Result<Path<Named>, PathRejection>;
 type Described = Result<Json<Saga>, Problem>;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Named {
-    kind: String,
+    pub(super) kind: String,
     key: String,
     signal: String,
 }
@@ -37,7 +34,7 @@ pub(super) struct Named {
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Wait {
     #[serde(with = "humantime_serde")]
-    wait: Option<Duration>,
+    pub(super) wait: Option<Duration>,
 }
 
 #[derive(Default, Deserialize)]
@@ -63,6 +60,12 @@ struct Start {
 #[serde(deny_unknown_fields)]
 struct Empty {}
 
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Reason {
+    because: String,
+}
+
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Skip {
@@ -83,48 +86,10 @@ enum SkippedAs {
     Refused,
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Plan {
-    steps: Vec<Fields<Step>>,
-    within_millis: Option<u64>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-struct Step {
-    name: String,
-    kind: StepKind,
-    undo: bool,
-    pivot: bool,
-    retired: bool,
-    timeout_millis: Option<u64>,
-    within_millis: Option<u64>,
-    #[serde(deserialize_with = "even_null")]
-    otherwise: Option<Box<RawValue>>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum StepKind {
-    #[default]
-    Step,
-    Call,
-    Wait,
-}
-
 #[derive(Serialize)]
 pub(super) struct Saga {
     #[serde(flatten)]
     saga: SagaView,
-    /// Whether the answering replica leads.
-    leader: bool,
-}
-
-#[derive(Serialize)]
-pub(super) struct Claimed {
-    #[serde(flatten)]
-    attempt: Option<AttemptView>,
     /// Whether the answering replica leads.
     leader: bool,
 }
@@ -238,14 +203,34 @@ pub(super) async fn cancel(
     headers: HeaderMap,
     body: Body,
 ) -> Described {
-    let Fields(Empty {}) = required(&api.body(&headers, body).await?)?;
+    let Fields(Reason { because }) = required(&api.body(&headers, body).await?)?;
     let request = v1::CancelSagaRequest {
         name: named(path)?.saga(),
+        because,
     };
     let call = api.call(origin, Code::SagaUnanswered);
     Ok(described(
         &api,
         api.service.cancel_saga(call, request).await?,
+    ))
+}
+
+pub(super) async fn terminate(
+    State(api): State<Api>,
+    Extension(origin): Extension<Origin>,
+    path: Segments,
+    headers: HeaderMap,
+    body: Body,
+) -> Described {
+    let Fields(Reason { because }) = required(&api.body(&headers, body).await?)?;
+    let request = v1::TerminateSagaRequest {
+        name: named(path)?.saga(),
+        because,
+    };
+    let call = api.call(origin, Code::SagaUnanswered);
+    Ok(described(
+        &api,
+        api.service.terminate_saga(call, request).await?,
     ))
 }
 
@@ -294,61 +279,8 @@ pub(super) async fn skip(
     ))
 }
 
-pub(super) async fn claim(
-    State(api): State<Api>,
-    Extension(origin): Extension<Origin>,
-    path: Segments,
-    query: Result<Query<Wait>, QueryRejection>,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<Json<Claimed>, Problem> {
-    let Fields::<Plan>(asked) = required(&api.body(&headers, body).await?)?;
-    let plan = Some(v1::SagaPlan {
-        steps: asked.steps.into_iter().map(step).collect(),
-        within_millis: asked.within_millis,
-    });
-    let (call, wait_millis) = waiting(&api, origin, parameters(query)?.wait.unwrap_or(CLAIM_WAIT));
-    let request = v1::ClaimRequest {
-        kind: named(path)?.kind,
-        plan,
-        wait_millis,
-        nonce: 0,
-    };
-    let attempt = api
-        .service
-        .claim(call, request)
-        .await?
-        .attempt
-        .map(Into::into);
-    Ok(Json(
-        StatusCode::OK,
-        Claimed {
-            attempt,
-            leader: api.leads(),
-        },
-    ))
-}
-
-fn step(Fields(step): Fields<Step>) -> v1::SagaStep {
-    let kind = match step.kind {
-        StepKind::Step => v1::saga_step::Kind::Step,
-        StepKind::Call => v1::saga_step::Kind::Call,
-        StepKind::Wait => v1::saga_step::Kind::Wait,
-    };
-    v1::SagaStep {
-        name: step.name,
-        kind: kind.into(),
-        undo: step.undo,
-        pivot: step.pivot,
-        within_millis: step.within_millis,
-        otherwise: step.otherwise.map(|value| value.get().into()),
-        timeout_millis: step.timeout_millis.unwrap_or_default(),
-        retired: step.retired,
-    }
-}
-
 /// A call that waits, and its milliseconds. It ends before the connection counts as idle.
-fn waiting(api: &Api, origin: Origin, wait: Duration) -> (Call, u64) {
+pub(super) fn waiting(api: &Api, origin: Origin, wait: Duration) -> (Call, u64) {
     let most = sagas::WAIT_MAX.min(api.shared.config.http_idle_timeout / 3 * 2);
     let millis = wait.min(most).as_millis() as u64;
     (
@@ -363,30 +295,25 @@ impl Named {
     }
 }
 
-fn named(path: Segments) -> Result<Named, Problem> {
+pub(super) fn named(path: Segments) -> Result<Named, Problem> {
     let Path(named) = path.map_err(|error| Problem::malformed(error.body_text()))?;
     sagas::word("a saga's kind", &named.kind)?;
     Ok(named)
 }
 
-fn parameters<T>(query: Result<Query<T>, QueryRejection>) -> Result<T, Problem> {
+pub(super) fn parameters<T>(query: Result<Query<T>, QueryRejection>) -> Result<T, Problem> {
     let Query(asked) = query.map_err(|error| Problem::malformed(error.body_text()))?;
     Ok(asked)
 }
 
 /// Every POST needs a body. A saga's name can be guessed, and a browser lets any web site send a POST without one.
-fn required<T: for<'a> Deserialize<'a>>(body: &[u8]) -> Result<T, Problem> {
+pub(super) fn required<T: for<'a> Deserialize<'a>>(body: &[u8]) -> Result<T, Problem> {
     if body.is_empty() {
         return Err(Problem::malformed(
             "the request needs a JSON body, at least {}",
         ));
     }
     serde_json::from_slice(body).map_err(|error| Problem::malformed(error.to_string()))
-}
-
-/// `null` is a value, too.
-fn even_null<'a, D: Deserializer<'a>>(json: D) -> Result<Option<Box<RawValue>>, D::Error> {
-    Deserialize::deserialize(json).map(Some)
 }
 
 fn described(api: &Api, saga: v1::SagaDescription) -> Json<Saga> {

@@ -184,25 +184,37 @@ pub(super) async fn commit(
 ) -> Result<impl IntoResponse, Problem> {
     let txn = requests::txn("id", &id)?;
     let body = api.body(&headers, body).await?;
-    let (mut request, outside, result) = requests::commit(txn, &body)?;
+    let (mut request, outside, step) = requests::commit(txn, &body)?;
     let trace_parent = headers
         .get("traceparent")
         .and_then(|value| value.to_str().ok());
     request.trace_parent = trace_parent.unwrap_or_default().to_owned();
     let call = api.call(origin, Code::OutcomeUnknown);
     let request = Some(request);
-    let response = if let Some(result) = result {
-        let request = v1::CommitStepRequest {
-            request,
-            outside,
-            result,
-        };
-        api.service.commit_step(call, request).await?
-    } else {
+    let Some((result, next)) = step else {
         let request = v1::OutsideCommitRequest { request, outside };
-        api.service.commit_outside(call, request).await?
+        let response = api.service.commit_outside(call, request).await?;
+        return answers::committed(response, None, api.leads());
     };
-    answers::committed(response, api.leads())
+    let commit = v1::CommitStepRequest {
+        request,
+        outside,
+        result,
+    };
+    if next.is_none() {
+        let response = api.service.commit_step(call, commit).await?;
+        return answers::committed(response, None, api.leads());
+    }
+    let commit = Some(commit);
+    let response = api
+        .service
+        .advance_saga(call, v1::AdvanceRequest { commit, next })
+        .await?;
+    answers::committed(
+        response.commit.unwrap_or_default(),
+        response.next,
+        api.leads(),
+    )
 }
 
 pub(super) async fn abort(
@@ -226,6 +238,7 @@ pub(super) async fn abort(
     let request = v1::AbortStepRequest {
         request: Some(request),
         release: Some(release.into()),
+        traceback: asked.traceback.unwrap_or_default(),
     };
     answers::aborted(api.service.abort_step(call, request).await?)
 }

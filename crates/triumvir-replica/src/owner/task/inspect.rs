@@ -8,7 +8,7 @@ use triumvir_findings::{Facts, NO_SESSION};
 use triumvir_protocol::{
     AbortCause, Decision, ParticipantId, Phase, RecordState, Registration, TxnId,
 };
-use triumvir_wire::{ids, message, sagas, v1};
+use triumvir_wire::{ids, message, v1};
 
 use super::Owner;
 use crate::observe::history::BranchProgress;
@@ -98,6 +98,8 @@ impl Owner {
             }
         };
         let outcome = self.outcome(txn);
+        let saga = self.decisions.sagas().attempted(txn);
+        let until = saga.and_then(|saga| Some(saga.attempt.as_ref()?.until));
         v1::TransactionDescription {
             txn: ids::txn_bytes(txn),
             state: self.state(txn, self.phase(txn)).into(),
@@ -107,6 +109,7 @@ impl Owner {
             timeline: timeline(&self.directory, &entry),
             digest: digest.map(ids::digest_bytes).unwrap_or_default(),
             age_millis: self.clock.millis().saturating_sub(txn.millis()),
+            attempt_millis: until.map_or(0, |until| until.saturating_sub(self.clock.millis())),
         }
     }
 
@@ -296,8 +299,11 @@ impl Owner {
     /// What the findings need beside the status.
     fn facts(&mut self) -> Facts {
         let outside = self.list_outside();
-        let (table, now) = (self.decisions.sagas(), self.clock.millis());
-        let (kinds, refusing) = (table.kinds().iter(), self.refusals.lasting(Instant::now()));
+        let sagas = {
+            let (parts, cx) = &self.parts();
+            parts.sagas.kinds(cx)
+        };
+        let refusing = self.refusals.lasting(Instant::now());
         Facts {
             reported: self.sessions.findings(&self.decisions),
             heuristic: heuristic::open(&self.decisions),
@@ -305,9 +311,7 @@ impl Owner {
                 .map(|(id, code)| (self.directory.name(id), code.to_owned()))
                 .collect(),
             outside,
-            sagas: kinds
-                .map(|(name, kind)| sagas::kind(table, name, kind, now))
-                .collect(),
+            sagas,
             sagas_max: self.config.sagas_max as u64,
         }
     }

@@ -1,26 +1,36 @@
 //! The leader's side of sagas: it proposes their records, and answers when these are applied. docs/internals/sagas.md has
 //! the rules.
 
+mod leases;
+mod plans;
 mod readers;
 mod refusals;
 mod workers;
 
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use triumvir_protocol::sagas::{Refusal, Release, SagaName, SagaRecord, StepKind};
 use triumvir_protocol::{AbortCause, Decision, Record, RecordState, Reply, TxnId};
 use triumvir_transport::Origin;
-use triumvir_wire::{Code, Failure, v1};
+use triumvir_wire::versions::PLAN_LEVEL;
+use triumvir_wire::{Code, Failure, sagas, v1};
 
+use self::leases::Leases;
+use self::plans::Plans;
 use self::readers::Readers;
 use self::workers::{Assigned, Workers};
 use super::abort_notices::AbortNotices;
+use super::audit;
 use crate::owner::context::Context;
 use crate::state::input::{Answered, Parts};
-use crate::state::sagas::{Answer, ResultCall, SagaCall, permit};
+use crate::state::sagas::{
+    Action, Answer, Change, ReleaseCall, ResultCall, SagaCall, WorkerCall, permit,
+};
 
 /// How many workers may wait for an attempt, and how many callers for an end.
 const WAITERS_MAX: usize = 10_000;
+const LAPSED: &str = "the worker has not renewed its lease: it has died, is paused or blocked, or cannot reach the cluster";
 
 /// The state of one leadership.
 #[derive(Default)]
@@ -34,6 +44,8 @@ pub(crate) struct Sagas {
     /// How many Tick records are there.
     ticking: usize,
     workers: Workers,
+    plans: Plans,
+    leases: Leases,
     readers: Readers,
 }
 
@@ -44,6 +56,8 @@ enum Proposed {
     TakenBack(TxnId),
     Change(SagaName, Answer<v1::SagaDescription>),
     Claim(Assigned),
+    /// A plan is declared or withdrawn. An operator may wait for the list of its kind.
+    Plan(plans::Key, Option<Answer<v1::SagaPlansResponse>>),
     Result(ResultCall, Result<(), Refusal>),
     Release(Answer<()>),
 }
@@ -58,25 +72,128 @@ impl Sagas {
         match call {
             // A dropped reply tells the caller that this replica does not lead.
             _ if !cx.leads() => {}
-            SagaCall::Change(name, record, reply) => match self.admit(cx, &name, &record) {
-                Ok(()) => self.propose(cx, record, Proposed::Change(name, reply)),
+            SagaCall::Change(change, reply) => match self.admit(cx, &change) {
+                Ok(()) => self.on_change(cx, notices, change, reply),
                 Err(failure) => drop(reply.send(Err(failure))),
             },
             SagaCall::Describe(name, until, reply) => self.readers.on_call(cx, name, until, reply),
-            SagaCall::List(request, reply) => drop(reply.send(Ok(readers::list(cx, &request)))),
-            SagaCall::Claim(call) => self.workers.on_call(cx, call),
+            SagaCall::List(request, reply) => {
+                drop(reply.send(Ok(readers::list(cx, &request, self.kinds(cx)))));
+            }
+            SagaCall::Plans(kind, forget, reply) => self.on_plans(cx, &kind, forget, reply),
+            SagaCall::Claim(call) => self.on_claim(cx, call),
+            SagaCall::Renew(kind, txns, reply) => {
+                drop(reply.send(Ok(self.leases.renew(cx, &kind, txns))));
+            }
             SagaCall::Result(call) => match self.admit_worker(cx, call.txn, &call.origin) {
                 Ok(()) => self.on_result(cx, notices, call),
                 Err(failure) => drop(call.reply.send(Err(failure))),
             },
-            SagaCall::Release(txn, how, origin, reply) => match self
-                .admit_worker(cx, txn, &origin)
-                .and_then(|()| admit_late(cx, txn, &how, &origin))
+            SagaCall::Release(call) => match self
+                .admit_worker(cx, call.txn, &call.origin)
+                .and_then(|()| admit_late(cx, call.txn, &call.how, &call.origin))
             {
-                Ok(()) => self.propose(cx, SagaRecord::Release(txn, how), Proposed::Release(reply)),
-                Err(failure) => drop(reply.send(Err(failure))),
+                Ok(()) => self.on_release(cx, call),
+                Err(failure) => drop(call.reply.send(Err(failure))),
             },
         }
+    }
+
+    /// The numbers of each kind.
+    pub(crate) fn kinds(&self, cx: &Context<'_>) -> Vec<v1::SagaKind> {
+        let (table, now) = (cx.decisions.sagas(), cx.clock.millis());
+        let kinds = table.kinds().iter().map(|(name, kind)| v1::SagaKind {
+            blocked: self.plans.blocked(cx, name).unwrap_or_default(),
+            ..sagas::kind(table, name, kind, now)
+        });
+        kinds.collect()
+    }
+
+    fn on_change(
+        &mut self,
+        cx: &mut Context<'_>,
+        notices: &mut AbortNotices,
+        Change {
+            name,
+            record,
+            audit,
+        }: Change,
+        reply: Answer<v1::SagaDescription>,
+    ) {
+        let out = cx
+            .decisions
+            .sagas()
+            .get(&name)
+            .and_then(|saga| saga.attempt.as_ref());
+        if let (SagaRecord::Terminate(..), Some(attempt)) = (&record, out) {
+            tell_databases(cx, notices, attempt.binding.txn);
+        }
+        let record = audited(cx, record, audit);
+        self.propose(cx, record, Proposed::Change(name, reply));
+    }
+
+    fn on_plans(
+        &mut self,
+        cx: &mut Context<'_>,
+        kind: &Arc<str>,
+        forget: Option<Action>,
+        reply: Answer<v1::SagaPlansResponse>,
+    ) {
+        let mut gone = self.plans.gone(cx, kind);
+        let Some(last) = gone.pop().filter(|_| forget.is_some()) else {
+            return drop(reply.send(Ok(self.plans.list(cx, kind))));
+        };
+        let withdraw = |(kind, plan)| SagaRecord::Withdraw(kind, plan);
+        for key in gone {
+            self.propose_plan(cx, key.clone(), withdraw(key), None);
+        }
+        let record = audited(cx, withdraw(last.clone()), forget);
+        self.propose_plan(cx, last, record, Some(reply));
+    }
+
+    fn propose_plan(
+        &mut self,
+        cx: &mut Context<'_>,
+        key: plans::Key,
+        record: SagaRecord,
+        reply: Option<Answer<v1::SagaPlansResponse>>,
+    ) {
+        self.plans.changing.insert(key.clone());
+        self.propose(cx, record, Proposed::Plan(key, reply));
+    }
+
+    fn on_claim(&mut self, cx: &mut Context<'_>, call: WorkerCall) {
+        if let Err(failure) = self.note_worker(cx, &call.worker, &call.by.worker) {
+            return drop(call.reply.send(Err(failure)));
+        }
+        let kind = call.worker.kind.clone();
+        if let Some(again) = self.workers.on_call(cx, call) {
+            self.leases.renew(cx, &kind, vec![again]);
+        }
+    }
+
+    /// Declares the plan of a worker that claims, before any saga gets it.
+    fn note_worker(
+        &mut self,
+        cx: &mut Context<'_>,
+        worker: &sagas::Worker,
+        name: &Arc<str>,
+    ) -> Result<(), Failure> {
+        if has_plan_level(cx)
+            && let Some((key, record)) = self.plans.on_claim(cx, worker, name)?
+        {
+            self.propose_plan(cx, key, record, None);
+        }
+        Ok(())
+    }
+
+    fn on_release(&mut self, cx: &mut Context<'_>, call: ReleaseCall) {
+        let record = match call.how {
+            how if has_plan_level(cx) => SagaRecord::Release(call.txn, how, call.traceback),
+            Release::Fatal(why) => SagaRecord::Release(call.txn, Release::Stuck(why), None),
+            how => SagaRecord::Release(call.txn, how, None),
+        };
+        self.propose(cx, record, Proposed::Release(call.reply));
     }
 
     fn propose(&mut self, cx: &mut Context<'_>, record: SagaRecord, waiting: Proposed) {
@@ -88,8 +205,7 @@ impl Sagas {
     fn admit(
         &mut self,
         cx: &Context<'_>,
-        name: &SagaName,
-        record: &SagaRecord,
+        Change { name, record, .. }: &Change,
     ) -> Result<(), Failure> {
         if cx.shutdown.is_draining() {
             return Err(Code::Draining.into());
@@ -103,12 +219,21 @@ impl Sagas {
                 || sagas.tombstone(name).is_some()
                 || self.starting.contains(name)
         };
-        if matches!(record, SagaRecord::Start { .. }) && !is_known() {
-            refusals::check_room(cx, name, self.starting.len())?;
-            self.starting.insert(name.clone());
-            if matches!(record, SagaRecord::Start { txn: None, .. }) {
-                self.workers.expected.push((name.clone(), None));
+        let lacks_plan = || sagas.get(name).is_some_and(|saga| saga.plan.is_none());
+        match record {
+            SagaRecord::Start { txn, .. } if !is_known() => {
+                refusals::check_room(cx, name, *txn, self.starting.len())?;
+                self.starting.insert(name.clone());
+                if txn.is_none() {
+                    self.workers.expect_start(name.clone());
+                }
             }
+            SagaRecord::Signal { wait, .. }
+                if lacks_plan() && self.plans.lack_wait(cx, name.kind(), wait) =>
+            {
+                return Err(refusals::failure(name, Refusal::NoSuchWait));
+            }
+            _ => {}
         }
         Ok(())
     }
@@ -162,6 +287,12 @@ impl Sagas {
                     );
                 }
             }
+            Some(Proposed::Plan(key, reply)) => {
+                self.plans.changing.remove(&key);
+                if let Some(reply) = reply {
+                    let _ = reply.send(Ok(self.plans.list(cx, &key.0)));
+                }
+            }
             Some(Proposed::Result(call, checked)) => answer_result(cx, call, checked),
             Some(Proposed::Release(reply)) => drop(reply.send(Ok(()))),
         }
@@ -169,7 +300,11 @@ impl Sagas {
 
     fn take_back(&mut self, cx: &mut Context<'_>, txn: TxnId, how: Release) {
         self.releasing.insert(txn);
-        self.propose(cx, SagaRecord::Release(txn, how), Proposed::TakenBack(txn));
+        self.propose(
+            cx,
+            SagaRecord::Release(txn, how, None),
+            Proposed::TakenBack(txn),
+        );
     }
 
     /// Abort is certain. A NO needs no record, but the saga does.
@@ -186,17 +321,9 @@ impl Sagas {
         }
     }
 
-    /// The record that commits `txn` is proposed. The claim of its saga's next step can share that round of Raft.
+    /// See [`Workers::expect_next_step`].
     pub(crate) fn expect_next_step(&mut self, cx: &Context<'_>, txn: TxnId) {
-        let sagas = cx.decisions.sagas();
-        if let Some(name) = sagas.attempts().get(&txn)
-            && let Some(saga) = sagas.get(name).filter(|saga| !saga.back)
-            && let Some(next) = saga.steps().get(saga.at + 1)
-        {
-            self.workers
-                .expected
-                .push((name.clone(), Some(next.task(false))));
-        }
+        self.workers.expect_next_step(cx, txn);
     }
 
     /// Puts the time into the log. Call this before proposing a record without a time that may move a saga.
@@ -220,11 +347,10 @@ impl Sagas {
                 self.tick(cx);
             }
         }
-        self.workers.expected.clear();
-        self.workers.answer_impatient();
+        self.workers.end_round(cx);
     }
 
-    /// Ends the waits and the attempts whose time has passed.
+    /// Ends the waits and the attempts whose time has passed, and withdraws the plans whose workers are gone.
     pub(crate) fn on_tick(
         &mut self,
         cx: &mut Context<'_>,
@@ -232,26 +358,68 @@ impl Sagas {
         may_move: bool,
     ) {
         self.readers.sweep(cx);
-        self.workers.sweep();
+        self.workers.sweep(cx);
         let Some(coordinator) = cx.coordinator.filter(|_| may_move) else {
             return;
         };
-        for txn in coordinator.overdue_attempts(cx.decisions, cx.clock.millis()) {
+        let overdue = coordinator.overdue_attempts(cx.decisions, cx.clock.millis());
+        let overdue = overdue.into_iter().map(|txn| {
+            (
+                txn,
+                Release::Error("the worker did not answer in time".into()),
+            )
+        });
+        let mut lapsed = self.leases.on_tick(cx);
+        lapsed.retain(|txn| coordinator.may_take_back(cx.decisions, *txn));
+        let lapsed = lapsed
+            .into_iter()
+            .map(|txn| (txn, Release::Lapsed(LAPSED.into())));
+        for (txn, how) in overdue.chain(lapsed) {
             if !self.releasing.contains(&txn) {
-                if cx
-                    .decisions
-                    .sagas()
-                    .attempted(txn)
-                    .is_some_and(|saga| saga.is_at(StepKind::Step))
-                {
+                let saga = cx.decisions.sagas().attempted(txn);
+                if saga.is_some_and(|saga| saga.is_at(StepKind::Step)) {
                     tell_databases(cx, notices, txn);
                 }
-                self.take_back(
-                    cx,
-                    txn,
-                    Release::Error("the worker did not answer in time".into()),
-                );
+                self.take_back(cx, txn, how);
             }
+        }
+        self.review_plans(cx);
+    }
+
+    fn review_plans(&mut self, cx: &mut Context<'_>) {
+        let idle = self
+            .workers
+            .idle()
+            .map(|call| (call.worker.clone(), call.by.worker.clone()));
+        for (worker, name) in idle.collect::<Vec<_>>() {
+            // Its next claim hears the refusal.
+            let _ = self.note_worker(cx, &worker, &name);
+        }
+        self.workers
+            .busy()
+            .for_each(|worker| self.plans.on_busy(worker));
+        for (key, record) in self.plans.on_tick(cx) {
+            self.propose_plan(cx, key, record, None);
+        }
+    }
+}
+
+fn has_plan_level(cx: &Context<'_>) -> bool {
+    cx.decisions.feature_level() >= PLAN_LEVEL
+}
+
+/// Adds an operator's action to its record. Below [`PLAN_LEVEL`], the audit log has it whether or not it is accepted.
+fn audited(cx: &mut Context<'_>, record: SagaRecord, action: Option<Action>) -> SagaRecord {
+    match action.filter(|one| !audit::is_repeated(cx, &one.by, &one.action)) {
+        None => record,
+        Some(Action { by, action }) if has_plan_level(cx) => SagaRecord::Audited {
+            by,
+            action,
+            record: record.into(),
+        },
+        Some(Action { by, action }) => {
+            audit::record_action(cx, &by, &action);
+            record
         }
     }
 }

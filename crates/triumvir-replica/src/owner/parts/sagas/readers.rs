@@ -85,8 +85,12 @@ pub(super) fn describe(cx: &Context<'_>, name: &SagaName) -> Result<v1::SagaDesc
     found.ok_or_else(|| refusals::failure(name, Refusal::Unknown))
 }
 
-pub(super) fn list(cx: &Context<'_>, request: &v1::ListSagasRequest) -> v1::ListSagasResponse {
-    let (table, now) = (cx.decisions.sagas(), cx.clock.millis());
+pub(super) fn list(
+    cx: &Context<'_>,
+    request: &v1::ListSagasRequest,
+    kinds: Vec<v1::SagaKind>,
+) -> v1::ListSagasResponse {
+    let table = cx.decisions.sagas();
     let limit = match request.limit as usize {
         0 => LIST_DEFAULT,
         limit => limit.min(LIST_MAX),
@@ -107,11 +111,7 @@ pub(super) fn list(cx: &Context<'_>, request: &v1::ListSagasRequest) -> v1::List
             .map(|(name, saga)| sagas::summary(name, saga))
             .collect(),
         more: found.next().is_some(),
-        kinds: table
-            .kinds()
-            .iter()
-            .map(|(name, kind)| sagas::kind(table, name, kind, now))
-            .collect(),
+        kinds,
         open_max: cx.config.sagas_max as u64,
     }
 }

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use triumvir_protocol::sagas::{Refusal, Release, SagaName};
-use triumvir_protocol::{AbortCause, NoReason, ParticipantId};
+use triumvir_protocol::{AbortCause, NoReason, ParticipantId, TxnId};
 use triumvir_wire::document::prepared::NOT_PREPARED;
 use triumvir_wire::sagas::plain;
 use triumvir_wire::{Code, Failure};
@@ -16,19 +16,22 @@ const KINDS_MAX: usize = 256;
 /// How many bytes of data the open sagas may have.
 const BYTES_MAX: usize = 128 << 20;
 
-/// Refuses a new saga at a limit. `starting` more are proposed already.
+/// Refuses a new saga at a limit. `starting` more are proposed already. A start in a step has twice the room, because the
+/// sagas that fill it might otherwise never end.
 pub(super) fn check_room(
     cx: &Context<'_>,
     name: &SagaName,
+    txn: Option<TxnId>,
     starting: usize,
 ) -> Result<(), Failure> {
     let (sagas, max) = (cx.decisions.sagas(), cx.config.sagas_max);
+    let factor = 1 + usize::from(txn.is_some_and(|txn| sagas.attempted(txn).is_some()));
     let in_use = sagas.kinds().iter().filter(|(_, kind)| kind.open() > 0);
-    let detail = if sagas.open() + starting >= max {
+    let detail = if sagas.open() + starting >= max.saturating_mul(factor) {
         format!("{max} are open, which is `sagas_max`")
-    } else if sagas.open_bytes() >= BYTES_MAX {
+    } else if sagas.open_bytes() >= BYTES_MAX * factor {
         format!("their inputs and results have {} MiB", BYTES_MAX >> 20)
-    } else if !sagas.kinds().contains_key(name.kind()) && in_use.count() >= KINDS_MAX {
+    } else if !sagas.kinds().contains_key(name.kind()) && in_use.count() >= KINDS_MAX * factor {
         format!("they are of {KINDS_MAX} kinds")
     } else {
         return Ok(());

@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 use triumvir_protocol::TxnId;
-use triumvir_protocol::sagas::{Offer, SagaName, SagaRecord, Sagas, Task};
-use triumvir_wire::sagas::{TIMEOUT_DEFAULT, Worker, attempt};
+use triumvir_protocol::sagas::{Claimant, Offer, SagaName, SagaRecord, StepKind, Task};
+use triumvir_wire::sagas::{StepCode, TIMEOUT_DEFAULT, Worker, attempt};
 use triumvir_wire::{Code, v1};
 
-use super::WAITERS_MAX;
+use super::plans::why_not;
+use super::{WAITERS_MAX, has_plan_level};
 use crate::owner::context::Context;
 use crate::state::sagas::WorkerCall;
 
@@ -20,13 +21,23 @@ const NONCE: u128 = (1 << 62) - 1;
 pub(super) struct Workers {
     /// By their code, in the order in which they came.
     idle: BTreeMap<Arc<Worker>, VecDeque<WorkerCall>>,
+    /// Those that want the step after this attempt. A client may send its commit to several replicas, and read any answer,
+    /// so each copy stays here until the step's claim is applied.
+    following: BTreeMap<TxnId, Vec<WorkerCall>>,
     /// One of them came with no time left.
     has_impatient: bool,
     /// The sagas for which a claim is proposed.
     reserved: BTreeSet<SagaName>,
     /// What sagas will need after the records of this round. A claim after a wrong guess binds nothing.
-    pub(super) expected: Vec<(SagaName, Option<Task>)>,
+    expected: Vec<(SagaName, Option<Task>)>,
+    /// The same for those that follow, with their calls.
+    followed: Vec<(Found, WorkerCall)>,
+    /// Who has got which attempt from this leader.
+    holding: BTreeMap<TxnId, Arc<Worker>>,
 }
+
+/// A saga, and what a worker has for it.
+type Found = (SagaName, Offer, Option<StepCode>);
 
 /// A worker whose claim is proposed.
 pub(super) struct Assigned {
@@ -36,18 +47,41 @@ pub(super) struct Assigned {
 }
 
 impl Workers {
-    pub(super) fn on_call(&mut self, cx: &Context<'_>, call: WorkerCall) {
-        let mut attempts = cx.decisions.sagas().attempts().iter();
-        let own = attempts.find(|(txn, name)| {
+    /// Returns the attempt that an earlier try of this claim has got, if there is one.
+    pub(super) fn on_call(&mut self, cx: &Context<'_>, call: WorkerCall) -> Option<TxnId> {
+        let attempts = cx.decisions.sagas().attempts();
+        let own = attempts.iter().find(|(txn, name)| {
             **txn == with_nonce(**txn, call.nonce) && *name.kind() == *call.worker.kind
         });
-        if let Some((_, name)) = own {
-            answer(cx, call, name);
+        if let Some((txn, name)) = own {
+            self.holding.insert(*txn, call.worker.clone());
+            answer(cx, call, Some(name));
+            return Some(*txn);
+        }
+        if let Some(after) = call.after {
+            // A call that is dropped here gets no attempt.
+            if attempts
+                .get(&after)
+                .is_some_and(|name| *name.kind() == *call.worker.kind)
+            {
+                self.following.entry(after).or_default().push(call);
+            }
         } else if self.idle.values().map(VecDeque::len).sum::<usize>() >= WAITERS_MAX {
             let _ = call.reply.send(Err(Code::Busy.into()));
         } else {
+            // Nobody would read the answer to an earlier try.
+            if let Some(earlier) = self.take_idle(&call) {
+                answer(cx, earlier, None);
+            }
             self.wait(call);
         }
+        None
+    }
+
+    /// Takes the idle call that is another try of `call`.
+    fn take_idle(&mut self, call: &WorkerCall) -> Option<WorkerCall> {
+        let calls = self.idle.get_mut(&call.worker)?;
+        calls.remove(calls.iter().position(|one| one.nonce == call.nonce)?)
     }
 
     fn wait(&mut self, call: WorkerCall) {
@@ -58,64 +92,116 @@ impl Workers {
             .push_back(call);
     }
 
+    /// The saga that is started in this round will need a plan.
+    pub(super) fn expect_start(&mut self, name: SagaName) {
+        self.expected.push((name, None));
+    }
+
+    /// The record that commits `txn` is proposed. The claim of its saga's next step can share that round of Raft.
+    pub(super) fn expect_next_step(&mut self, cx: &Context<'_>, txn: TxnId) {
+        let mut copies = self.following.remove(&txn).unwrap_or_default();
+        let Some((name, task)) = cx.decisions.need_after(txn, cx.clock.millis()) else {
+            return;
+        };
+        let found = copies
+            .last()
+            .and_then(|call| offer(cx, &call.worker, &name, Some(&task)));
+        let Some(found) = found else {
+            return self.expected.push((name, Some(task)));
+        };
+        let is_claimed =
+            self.reserved.contains(&name) || self.followed.iter().any(|(one, _)| one.0 == name);
+        if let Some(call) = copies.pop_if(|_| !is_claimed) {
+            self.followed.push((found, call));
+        }
+        self.following.insert(txn, copies);
+    }
+
     /// The claims to propose.
     pub(super) fn assign(&mut self, cx: &Context<'_>) -> Vec<(SagaRecord, Assigned)> {
-        let (sagas, mut claims) = (cx.decisions.sagas(), Vec::new());
+        let mut claims = Vec::new();
+        for (found, call) in self.followed.drain(..) {
+            if self.reserved.insert(found.0.clone()) {
+                claims.push(claim(cx, found, call));
+            }
+        }
         for (worker, calls) in &mut self.idle {
             while !calls.is_empty()
-                && let Some((name, offer, timeout)) = oldest(sagas, worker, &self.reserved)
-                    .or_else(|| expected(&self.expected, worker, &self.reserved))
+                && let Some(found) = oldest(cx, worker, &self.reserved)
+                    .or_else(|| expected(cx, &self.expected, worker, &self.reserved))
             {
-                let Some(call) = calls.pop_front().filter(|call| !call.reply.is_closed()) else {
-                    continue;
-                };
-                let txn = with_nonce(cx.clock.new_txn(), call.nonce);
-                self.reserved.insert(name.clone());
-                let record = SagaRecord::Claim {
-                    name: name.clone(),
-                    txn,
-                    offer,
-                    timeout,
-                };
-                claims.push((record, Assigned { call, name, txn }));
+                if let Some(call) = calls.pop_front().filter(|call| !call.reply.is_closed()) {
+                    self.reserved.insert(found.0.clone());
+                    claims.push(claim(cx, found, call));
+                }
             }
         }
         claims
     }
 
-    /// A claim was applied. Returns its attempt if the worker is gone.
+    /// A claim was applied. Returns its attempt if the worker is gone, and has no lease that would lapse.
     pub(super) fn on_applied(
         &mut self,
         cx: &Context<'_>,
         Assigned { call, name, txn }: Assigned,
     ) -> Option<TxnId> {
         self.reserved.remove(&name);
-        if cx.decisions.sagas().attempts().get(&txn) == Some(&name) {
-            return (!answer(cx, call, &name)).then_some(txn);
+        let copies = call.after.and_then(|after| self.following.remove(&after));
+        let Some(saga) = cx.decisions.sagas().attempted(txn) else {
+            // The saga has only got its plan, or something else has moved it.
+            if call.after.is_none() {
+                self.wait(call);
+            }
+            return None;
+        };
+        self.holding.insert(txn, call.worker.clone());
+        let mut copies = copies.unwrap_or_default();
+        copies.retain(|copy| copy.nonce == call.nonce);
+        copies.extend(self.take_idle(&call));
+        let mut is_heard = false;
+        for call in copies.into_iter().chain([call]) {
+            is_heard |= answer(cx, call, Some(&name));
         }
-        // The saga has only got its plan, or something else has moved it.
-        self.wait(call);
-        None
+        (!is_heard && saga.lease().is_none()).then_some(txn)
     }
 
-    pub(super) fn answer_impatient(&mut self) {
+    /// The round's records are proposed.
+    pub(super) fn end_round(&mut self, cx: &Context<'_>) {
+        self.expected.clear();
+        self.followed.clear();
         if std::mem::take(&mut self.has_impatient) {
-            self.sweep();
+            self.sweep(cx);
         }
     }
 
     /// Tells those whose time has passed that nothing is due.
-    pub(super) fn sweep(&mut self) {
-        let now = Instant::now();
+    pub(super) fn sweep(&mut self, cx: &Context<'_>) {
+        let (attempts, now) = (cx.decisions.sagas().attempts(), Instant::now());
+        let is_over = |call: &WorkerCall| call.until <= now || call.reply.is_closed();
+        self.following.retain(|_, copies| {
+            copies.retain(|call| !is_over(call));
+            !copies.is_empty()
+        });
+        self.holding.retain(|txn, _| attempts.contains_key(txn));
         self.idle.retain(|_, calls| {
             for call in std::mem::take(calls) {
-                match call.until <= now || call.reply.is_closed() {
-                    true => drop(call.reply.send(Ok(v1::ClaimResponse::default()))),
+                match is_over(&call) {
+                    true => _ = answer(cx, call, None),
                     false => calls.push_back(call),
                 }
             }
             !calls.is_empty()
         });
+    }
+
+    /// One waiting call for each code.
+    pub(super) fn idle(&self) -> impl Iterator<Item = &WorkerCall> {
+        self.idle.values().filter_map(VecDeque::back)
+    }
+
+    /// The code of those that have an attempt.
+    pub(super) fn busy(&self) -> impl Iterator<Item = &Arc<Worker>> {
+        self.holding.values()
     }
 }
 
@@ -123,61 +209,77 @@ fn with_nonce(txn: TxnId, nonce: u64) -> TxnId {
     TxnId::from_u128(txn.as_u128() & !NONCE | u128::from(nonce) & NONCE)
 }
 
-/// Returns whether the worker still waits.
-fn answer(cx: &Context<'_>, call: WorkerCall, name: &SagaName) -> bool {
-    let saga = cx.decisions.sagas().get(name);
-    let attempt = saga.and_then(|saga| attempt(name, saga, cx.clock.millis()));
-    call.reply.send(Ok(v1::ClaimResponse { attempt })).is_ok()
+fn claim(cx: &Context<'_>, (name, offer, code): Found, call: WorkerCall) -> (SagaRecord, Assigned) {
+    let txn = with_nonce(cx.clock.new_txn(), call.nonce);
+    let record = SagaRecord::Claim {
+        name: name.clone(),
+        txn,
+        offer,
+        timeout: code.map_or(TIMEOUT_DEFAULT, |code| code.timeout),
+        by: has_plan_level(cx).then(|| Claimant {
+            policy: code.map(|code| code.policy).unwrap_or_default(),
+            ..call.by.clone()
+        }),
+    };
+    (record, Assigned { call, name, txn })
 }
 
-/// The oldest saga that needs what `worker` has, with the time for a first attempt.
-fn oldest(
-    sagas: &Sagas,
-    worker: &Worker,
-    reserved: &BTreeSet<SagaName>,
-) -> Option<(SagaName, Offer, u64)> {
-    let firsts = sagas
-        .kinds()
-        .get(&worker.kind)?
-        .queues
-        .iter()
-        .filter_map(|(need, queue)| {
-            let (offer, timeout) = offer(worker, need.as_ref())?;
-            Some((
-                queue.iter().find(|(_, name)| !reserved.contains(name))?,
-                offer,
-                timeout,
-            ))
-        });
-    let ((_, name), offer, timeout) = firsts.min_by_key(|(first, ..)| *first)?;
-    Some((name.clone(), offer, timeout))
+/// Answers with the attempt of the saga `name`, or with none. Returns whether the worker still waits.
+fn answer(cx: &Context<'_>, call: WorkerCall, name: Option<&SagaName>) -> bool {
+    let (sagas, Worker { kind, plan, .. }) = (cx.decisions.sagas(), &*call.worker);
+    let notice = why_not(cx, kind, plan)
+        .map(|why| format!("new sagas do not get this worker's plan: {why}"));
+    let response = v1::ClaimResponse {
+        attempt: name.and_then(|name| attempt(sagas, name, cx.clock.millis())),
+        notice: notice.unwrap_or_default(),
+    };
+    call.reply.send(Ok(response)).is_ok()
+}
+
+/// The oldest saga that needs what `worker` has.
+fn oldest(cx: &Context<'_>, worker: &Worker, reserved: &BTreeSet<SagaName>) -> Option<Found> {
+    let queues = &cx.decisions.sagas().kinds().get(&worker.kind)?.queues;
+    let firsts = queues.iter().filter_map(|(need, queue)| {
+        let first = queue.iter().find(|(_, name)| !reserved.contains(name))?;
+        Some((first, offer(cx, worker, &first.1, need.as_ref())?))
+    });
+    firsts
+        .min_by_key(|(first, _)| *first)
+        .map(|(_, found)| found)
 }
 
 /// Like [`oldest`], among the sagas that are about to need something.
 fn expected(
+    cx: &Context<'_>,
     all: &[(SagaName, Option<Task>)],
     worker: &Worker,
     reserved: &BTreeSet<SagaName>,
-) -> Option<(SagaName, Offer, u64)> {
+) -> Option<Found> {
     let mut own = all
         .iter()
         .filter(|(name, _)| *name.kind() == *worker.kind && !reserved.contains(name));
-    own.find_map(|(name, need)| {
-        offer(worker, need.as_ref()).map(|(offer, timeout)| (name.clone(), offer, timeout))
-    })
+    own.find_map(|(name, need)| offer(cx, worker, name, need.as_ref()))
 }
 
 /// What `worker` has for a saga that needs this code, or a plan.
-fn offer(worker: &Worker, need: Option<&Task>) -> Option<(Offer, u64)> {
-    Some(match need {
-        Some(task) => (Offer::Task(task.clone()), *worker.tasks.get(task)?),
-        None => {
-            let plan = worker.plan.clone()?;
-            let first = plan
-                .steps
-                .iter()
-                .find_map(|step| worker.tasks.get(&step.task(false)));
-            (Offer::Plan(plan), first.copied().unwrap_or(TIMEOUT_DEFAULT))
+fn offer(cx: &Context<'_>, worker: &Worker, name: &SagaName, need: Option<&Task>) -> Option<Found> {
+    let (plan, code) = (&worker.plan, |task: &Task| worker.tasks.get(task).copied());
+    let (offer, code) = match need {
+        Some(task) if task.kind == StepKind::Elsewhere => {
+            let step = plan
+                .step(&task.step)
+                .filter(|step| step.kind != task.kind)?;
+            (Offer::Step(step.clone()), code(&step.task(false)))
         }
-    })
+        Some(task) => (Offer::Task(task.clone()), Some(code(task)?)),
+        None => {
+            let declared = cx.decisions.sagas().declared_for(&worker.kind);
+            if plan.steps.is_empty() || declared.objection(cx.rules, plan).is_some() {
+                return None;
+            }
+            let first = plan.steps.iter().find_map(|step| code(&step.task(false)));
+            (Offer::Plan(plan.clone()), first)
+        }
+    };
+    Some((name.clone(), offer, code))
 }

@@ -1,0 +1,170 @@
+//! `triumvir saga retry`, `cancel` and `terminate`, which act on one saga or on many.
+
+use std::process::ExitCode;
+
+use futures::{StreamExt as _, stream};
+use serde_json::json;
+use triumvir_client::{Applied, Client, Code};
+use triumvir_terminal::sagas::number;
+use triumvir_wire::sagas::SagaView;
+use triumvir_wire::v1::{ListSagasRequest, SagaDescription};
+
+use super::arguments::{name, word};
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::output::Output;
+
+/// How many requests are sent at a time.
+const AT_ONCE: usize = 32;
+
+/// Which sagas are meant.
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("which").required(true))]
+pub(crate) struct Selection {
+    /// The saga, such as order/42
+    #[arg(value_name = "KIND/KEY", value_parser = name, group = "which")]
+    pub(super) name: Option<String>,
+    /// All sagas that a restore of the cluster has made stuck
+    #[arg(long, group = "which")]
+    restored: bool,
+    /// All other stuck sagas
+    #[arg(long, group = "which")]
+    stuck: bool,
+    /// All sagas whose last attempt has failed, and that are not stuck
+    #[arg(long, group = "which")]
+    failing: bool,
+    /// All open sagas of a kind that are not stuck
+    #[arg(long, group = "which", requires = "kind")]
+    open: bool,
+    /// Only those of this kind
+    #[arg(long, value_parser = word, conflicts_with = "name")]
+    kind: Option<String>,
+    /// Only those that are at this step, or at its compensation
+    #[arg(long, value_name = "STEP", value_parser = word, conflicts_with = "name")]
+    at: Option<String>,
+    /// Do it. Without this, they are only counted
+    #[arg(long, conflicts_with = "name")]
+    yes: bool,
+}
+
+/// What is done, with the operator's reason.
+#[derive(Clone, Copy)]
+pub(super) enum Verb<'a> {
+    Retry,
+    Cancel(&'a str),
+    Terminate(&'a str),
+}
+
+impl Verb<'_> {
+    pub(super) async fn send(
+        self,
+        client: &Client,
+        name: &str,
+    ) -> Result<SagaDescription, triumvir_client::Failure> {
+        match self {
+            Self::Retry => client.sagas().retry(name).await,
+            Self::Cancel(because) => client.sagas().cancel_because(name, because).await,
+            Self::Terminate(because) => client.sagas().terminate(name, because).await,
+        }
+    }
+
+    /// The verb, its participle, and what to consider first.
+    fn words(self) -> [&'static str; 3] {
+        match self {
+            Self::Retry => [
+                "retry",
+                "retried",
+                "first skip the steps that have happened, or they happen twice",
+            ],
+            Self::Cancel(_) => [
+                "cancel",
+                "cancelled",
+                "their compensations then run. Those past their pivot go on",
+            ],
+            Self::Terminate(_) => [
+                "terminate",
+                "terminated",
+                "they then stay half done: no compensation runs",
+            ],
+        }
+    }
+}
+
+impl Selection {
+    /// The sagas, and a remark on the stuck ones that are left out.
+    async fn find(&self, client: &Client) -> Result<(Vec<SagaView>, String), Failure> {
+        let request = ListSagasRequest {
+            kind: self.kind.clone().unwrap_or_default(),
+            stuck: self.stuck || self.restored,
+            failing: self.failing,
+            limit: u32::MAX,
+            ..ListSagasRequest::default()
+        };
+        let wants_stuck = request.stuck;
+        let mut all = super::list::fetch(client, request).await?.sagas;
+        all.retain(|saga| saga.state != "starting" && (self.at.is_none() || saga.step == self.at));
+        let is_meant =
+            |saga: &SagaView| saga.stuck.is_some() == wants_stuck && saga.restored == self.restored;
+        let (chosen, others): (Vec<_>, Vec<_>) = all.into_iter().partition(is_meant);
+        let mut remark = String::new();
+        for (restored, flag) in [(false, "--stuck"), (true, "--restored")] {
+            if let left @ 1.. = others
+                .iter()
+                .filter(|saga| saga.restored == restored)
+                .count()
+            {
+                remark += &format!("; {flag} selects {left} more");
+            }
+        }
+        Ok((chosen, remark))
+    }
+}
+
+pub(super) async fn run(
+    selection: &Selection,
+    verb: Verb<'_>,
+    client: &Client,
+    output: &Output,
+) -> anyhow::Result<ExitCode> {
+    let (chosen, remark) = selection.find(client).await?;
+    let ([word, done, caution], all) = (verb.words(), number(chosen.len() as u64));
+    if !selection.yes && !chosen.is_empty() {
+        let failure = Failure::usage(format!("nothing was done: --yes would {word} {all}"));
+        let is_harmless = matches!(verb, Verb::Retry) && (selection.failing || selection.open);
+        return Err(if is_harmless {
+            failure
+        } else {
+            failure.next(caution)
+        }
+        .into());
+    }
+    let requests = stream::iter(&chosen).map(|saga| verb.send(client, &saga.name));
+    let mut answers = requests.buffer_unordered(AT_ONCE);
+    let (mut accepted, mut refused) = (0, 0);
+    while let Some(answer) = answers.next().await {
+        match answer {
+            Ok(_) => accepted += 1,
+            // It has ended or passed its pivot.
+            Err(failure) if failure.code == Code::SagaConflict && !matches!(verb, Verb::Retry) => {
+                refused += 1
+            }
+            Err(failure) if accepted == 0 => return Err(Failure::from(failure).into()),
+            Err(failure) => {
+                let next = format!(
+                    "at least {accepted} of {all} were {done}; run the command again for the rest"
+                );
+                return Err(Failure::from(failure.with_applied(Applied::Unknown))
+                    .next(next)
+                    .into());
+            }
+        }
+    }
+    let mut counts = json!({ done: accepted });
+    let mut text = format!("{done} {}", number(accepted));
+    if refused > 0 {
+        counts["too_late"] = refused.into();
+        text += &format!("; for {}, it was too late", number(refused));
+    }
+    output.show(&counts, || format!("{text}{remark}"))?;
+    Ok(Exit::Ok.into())
+}

@@ -1,0 +1,115 @@
+//! A worker that runs one attempt after the other, and keeps their leases.
+
+use std::time::Duration;
+
+use serde_json::Value;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use triumvir_protocol::TxnId;
+use triumvir_wire::{Code, Failure, ids, v1};
+
+use super::{SagaPlan, Sagas, StepAttempt, StepError, Stub};
+use crate::Client;
+
+/// How long a claim waits.
+const CLAIM_WAIT: Duration = Duration::from_secs(20);
+
+impl Sagas<'_> {
+    /// Runs one attempt after the other, and commits each with the result of `work`. Spawn as many workers as you need.
+    /// It outlasts outages, and returns only if the cluster refuses the plan or the certificate. You may drop it at any time.
+    /// The future of `work` is dropped when the cluster has taken its attempt back.
+    pub async fn work<F>(self, plan: &SagaPlan, mut work: impl FnMut(StepAttempt) -> F) -> Failure
+    where
+        F: Future<Output = Result<Value, StepError>>,
+    {
+        let (mut claim, mut notice) = (plan.claim(plan.lease), String::new());
+        loop {
+            let claimed = match self.send_claim(claim.clone(), CLAIM_WAIT).await {
+                Ok(claimed) => claimed,
+                Err(failure) if failure.is_retryable() => {
+                    tracing::warn!(%failure, "cannot claim a step");
+                    continue;
+                }
+                Err(failure) => return failure,
+            };
+            if claimed.notice != notice && !claimed.notice.is_empty() {
+                tracing::warn!(plan.kind, "{}", claimed.notice);
+            }
+            (claim, notice) = (plan.claim(plan.lease), claimed.notice);
+            let mut next = claimed.attempt;
+            while let Some(wire) = next {
+                next = match self.read_attempt(wire).await {
+                    Ok(step) => self.perform(plan, &step, work(step.clone())).await,
+                    Err(failure) => return failure,
+                };
+            }
+        }
+    }
+
+    /// Returns the attempt at the saga's next step, if this worker has got it.
+    async fn perform(
+        self,
+        plan: &SagaPlan,
+        step: &StepAttempt,
+        work: impl Future<Output = Result<Value, StepError>>,
+    ) -> Option<v1::SagaAttempt> {
+        let has_lease = !step.lease.is_zero();
+        // It has a task of its own, because `work` may block this one.
+        let mut renewing = JoinSet::new();
+        if has_lease {
+            renewing.spawn(renew(
+                self.0.clone(),
+                plan.kind.clone(),
+                step.txn(),
+                plan.lease / 4,
+            ));
+        }
+        let done = tokio::select! {
+            biased;
+            done = timeout(step.timeout, work) => done.ok(),
+            Some(_) = renewing.join_next() => None,
+        };
+        let done = done.unwrap_or_else(|| {
+            tracing::warn!(
+                step.saga,
+                step.step,
+                "the attempt's time or lease is over, so its work is dropped"
+            );
+            Err(StepError::Failed("the step did not end in time".to_owned()))
+        });
+        let mut next = None;
+        let failed = match done {
+            Ok(result) => {
+                let claim = has_lease.then(|| plan.claim(plan.lease));
+                let committed = step.advance(result.to_string(), claim, &mut next).await;
+                committed.err().map(|error| error.to_string())
+            }
+            Err(why) => step.abort(why).await.err().map(|error| error.to_string()),
+        };
+        if let Some(error) = failed {
+            tracing::info!(
+                step.saga,
+                step.step,
+                error,
+                "the attempt has not ended as asked"
+            );
+        }
+        next
+    }
+}
+
+/// Returns when the attempt is lost.
+async fn renew(client: Client, kind: String, txn: TxnId, every: Duration) {
+    let txns = vec![ids::txn_bytes(txn)];
+    let request = v1::RenewRequest { kind, txns };
+    loop {
+        sleep(every).await;
+        let send = |mut stub: Stub, request| async move { stub.renew(request).await };
+        let renewed = client
+            .sagas()
+            .call(request.clone(), Duration::ZERO, Code::NoAnswer, send);
+        if renewed.await.is_ok_and(|answer| !answer.lost.is_empty()) {
+            return;
+        }
+    }
+}

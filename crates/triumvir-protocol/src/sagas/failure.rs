@@ -1,0 +1,188 @@
+//! What a failed attempt means for its saga: when the step is retried, and when it is given up.
+
+use std::sync::Arc;
+
+use super::{Declared, MoveKind, Release, Saga, StepKind};
+use crate::{Record, Rules, TxnId};
+
+/// The pause after a first failure, and the longest one, unless a policy says otherwise.
+const PAUSE: u64 = 100;
+const PAUSE_MAX: u64 = 300_000;
+/// A saga remembers its first failed attempt and the latest ones, so many in all.
+const FAILED_MAX: usize = 10;
+
+/// How a step is retried.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct Policy {
+    /// The step is given up after so many failures.
+    pub attempts: Option<u32>,
+    /// No attempt is due later than this after the first.
+    pub deadline: Option<u64>,
+    /// The pause after the first failure. It doubles.
+    pub pause: Option<u64>,
+    /// The longest pause.
+    pub pause_max: Option<u64>,
+}
+
+/// What operators see of an attempt that has failed.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct FailedAttempt {
+    /// The step's position in the plan.
+    pub step: usize,
+    /// Whether it was the compensation.
+    pub undo: bool,
+    /// It counts from 1 at each step.
+    pub number: u32,
+    /// Its id.
+    pub txn: TxnId,
+    /// Who had it. It can be empty.
+    pub worker: Arc<str>,
+    /// When it was handed out.
+    pub began: u64,
+    /// When it failed.
+    pub ended: u64,
+    /// Why.
+    pub error: Arc<str>,
+    /// Where.
+    pub traceback: Option<Arc<str>>,
+}
+
+impl Policy {
+    fn pause(&self, failures: u32) -> u64 {
+        let first = self.pause.unwrap_or(PAUSE);
+        let most = self.pause_max.unwrap_or(PAUSE_MAX.max(first));
+        most.min(first.saturating_mul(1 << failures.min(32)))
+    }
+
+    /// `next` is the time from the first attempt to the next one.
+    fn is_spent(&self, failures: u32, next: u64) -> bool {
+        self.attempts.is_some_and(|most| failures >= most)
+            || self.deadline.is_some_and(|most| next > most)
+    }
+}
+
+impl Saga {
+    /// Remembers that the attempt which is out fails. Without `has_room`, it takes the place of all earlier ones.
+    pub(crate) fn remember(
+        &mut self,
+        how: &Release,
+        traceback: Option<Arc<str>>,
+        has_room: bool,
+        now: u64,
+    ) {
+        let Some(attempt) = &self.attempt else { return };
+        let Some(by) = attempt.by.as_ref() else {
+            return;
+        };
+        if matches!(how, Release::Refused(_)) {
+            return;
+        }
+        if !has_room {
+            self.failed.clear();
+        } else if self.failed.len() >= FAILED_MAX {
+            self.failed.remove(1);
+        }
+        self.failed.reserve_exact(1);
+        self.failed.push(FailedAttempt {
+            step: self.position().unwrap_or_default(),
+            undo: self.back,
+            number: self.failures.saturating_add(1),
+            txn: attempt.binding.txn,
+            worker: by.worker.clone(),
+            began: attempt.began,
+            ended: now,
+            error: how.why().clone(),
+            traceback: traceback.filter(|_| has_room),
+        });
+    }
+
+    /// The bytes of its failed attempts.
+    pub(super) fn failed_bytes(&self) -> usize {
+        let bytes = |one: &FailedAttempt| {
+            size_of::<FailedAttempt>()
+                + one.error.len()
+                + one.traceback.as_deref().map_or(0, str::len)
+        };
+        self.failed.iter().map(bytes).sum()
+    }
+
+    /// An ended saga keeps only its last traceback.
+    pub(super) fn trim_failed(&mut self) {
+        let traced = self.failed.iter_mut().filter(|one| one.traceback.is_some());
+        traced.rev().skip(1).for_each(|one| one.traceback = None);
+    }
+
+    /// The attempt `txn` will never commit.
+    pub(crate) fn release(&mut self, rules: Rules, txn: TxnId, how: &Release, now: u64) {
+        let (attempt, why) = (self.attempt.take(), how.why());
+        let by = attempt.as_ref().and_then(|attempt| attempt.by.as_ref());
+        let policy = by.map(|by| by.policy).unwrap_or_default();
+        match how {
+            Release::Refused(_) => return self.refuse(rules, Some(txn), why, now),
+            Release::Error(_) if rules.error_undoes() => {
+                return self.refuse(rules, Some(txn), why, now);
+            }
+            Release::Error(_) => {}
+            Release::Lapsed(_) => {
+                self.lapses = self.lapses.saturating_add(1);
+                self.quiet = self.quiet.max(attempt.map(|attempt| attempt.until));
+            }
+            Release::Stuck(_) if rules.never_stuck() => {}
+            Release::Stuck(_) => _ = self.stuck.get_or_insert_with(|| why.clone()),
+            Release::Fatal(_) => {
+                self.stuck.get_or_insert_with(|| why.clone());
+                // If even the attempt that was to close a local step fails like this, a cancel cannot help.
+                self.given_up = self.given_up.is_none().then(|| why.clone());
+            }
+        }
+        let next = now.saturating_add(policy.pause(self.failures));
+        self.retry_at = Some(next);
+        self.failures = self.failures.saturating_add(1);
+        self.error = Some((txn, why.clone()));
+        let since_first = next.saturating_sub(self.began.unwrap_or(now));
+        let goes_on = !self.back && self.stuck.is_none() && self.given_up.is_none();
+        if goes_on && policy.is_spent(self.failures, since_first) {
+            let (step, number) = (self.current().map_or("", |step| &step.name), self.failures);
+            let why = format!("{step} was given up after attempt {number}: {why}");
+            (self.given_up, self.retry_at) = (Some(Record::cut(&why).into()), None);
+        }
+    }
+
+    /// Whether the saga can be undone without an answer of the current step.
+    pub(super) fn may_give_up(&self, rules: Rules, declared: &Declared) -> bool {
+        let is_last = self.at + 1 == self.steps().len();
+        let may_be_final = self.current().is_some_and(|step| {
+            let has_undo = step.undo || declared.compensated(step).is_some();
+            step.kind == StepKind::Call && (step.pivot || is_last && !has_undo)
+        });
+        !self.back && !self.is_past_pivot() && (!may_be_final || rules.pivot_given_up())
+    }
+
+    /// Acts on the wish to give up the current step. Returns whether the saga has moved.
+    pub(super) fn give_up(&mut self, rules: Rules, declared: &Declared, now: u64) -> bool {
+        let Some(why) = self.given_up.clone() else {
+            return false;
+        };
+        let txn = self.error.as_ref().map(|(txn, _)| *txn);
+        if !self.may_give_up(rules, declared) {
+            self.stuck = Some(why);
+            return false;
+        }
+        if self.is_at(StepKind::Local) && !rules.local_given_up_unasked() {
+            // The next attempt only closes the step.
+            return false;
+        }
+        if !self.is_at(StepKind::Call) || rules.given_up_is_refused() {
+            self.refuse(rules, txn, &why, now);
+            return true;
+        }
+        // A worker that has lost its lease may only be paused, and still make the call.
+        let quiet = self
+            .quiet
+            .filter(|at| *at > now && !rules.undo_before_quiet());
+        self.cause.get_or_insert(why);
+        self.note(MoveKind::GivenUp, txn, None, now);
+        (self.at, self.back, self.retry_at) = (self.at + 1, true, quiet);
+        true
+    }
+}

@@ -1,0 +1,117 @@
+//! The gRPC service `Sagas`.
+
+use tonic::{Request, Response, Status};
+use triumvir_wire::v1::sagas_server::Sagas;
+use triumvir_wire::{Code, v1};
+
+use super::TransactionsService;
+use super::forward::Call;
+
+#[tonic::async_trait]
+impl Sagas for TransactionsService {
+    async fn start(
+        &self,
+        request: Request<v1::StartSagaRequest>,
+    ) -> Result<Response<v1::SagaDescription>, Status> {
+        let call = self.call(&request, Code::SagaUnanswered);
+        self.answer(self.start_saga(call, request.into_inner()).await)
+    }
+
+    async fn describe(
+        &self,
+        request: Request<v1::DescribeSagaRequest>,
+    ) -> Result<Response<v1::SagaDescription>, Status> {
+        let time = self.time_with_wait(request.get_ref().wait_millis);
+        let call = Call::new(request.metadata(), time, Code::NoAnswer);
+        self.answer(self.describe_saga(call, request.into_inner()).await)
+    }
+
+    async fn list(
+        &self,
+        request: Request<v1::ListSagasRequest>,
+    ) -> Result<Response<v1::ListSagasResponse>, Status> {
+        let call = self.call(&request, Code::NoAnswer);
+        self.answer(self.list_sagas(call, request.into_inner()).await)
+    }
+
+    async fn signal(
+        &self,
+        request: Request<v1::SignalSagaRequest>,
+    ) -> Result<Response<v1::SagaDescription>, Status> {
+        let call = self.call(&request, Code::SagaUnanswered);
+        self.answer(self.signal_saga(call, request.into_inner()).await)
+    }
+
+    async fn cancel(
+        &self,
+        request: Request<v1::CancelSagaRequest>,
+    ) -> Result<Response<v1::SagaDescription>, Status> {
+        let call = self.call(&request, Code::SagaUnanswered);
+        self.answer(self.cancel_saga(call, request.into_inner()).await)
+    }
+
+    async fn resolve(
+        &self,
+        request: Request<v1::ResolveSagaRequest>,
+    ) -> Result<Response<v1::SagaDescription>, Status> {
+        let call = self.call(&request, Code::SagaUnanswered);
+        self.answer(self.resolve_saga(call, request.into_inner()).await)
+    }
+
+    async fn terminate(
+        &self,
+        request: Request<v1::TerminateSagaRequest>,
+    ) -> Result<Response<v1::SagaDescription>, Status> {
+        let call = self.call(&request, Code::SagaUnanswered);
+        self.answer(self.terminate_saga(call, request.into_inner()).await)
+    }
+
+    async fn plans(
+        &self,
+        request: Request<v1::SagaPlansRequest>,
+    ) -> Result<Response<v1::SagaPlansResponse>, Status> {
+        let call = self.call(&request, Code::SagaUnanswered);
+        self.answer(self.saga_plans(call, request.into_inner()).await)
+    }
+
+    async fn advance(
+        &self,
+        request: Request<v1::AdvanceRequest>,
+    ) -> Result<Response<v1::AdvanceResponse>, Status> {
+        let call = self.call(&request, Code::OutcomeUnknown);
+        self.answer(self.advance_saga(call, request.into_inner()).await)
+    }
+
+    async fn renew(
+        &self,
+        request: Request<v1::RenewRequest>,
+    ) -> Result<Response<v1::RenewResponse>, Status> {
+        let call = self.call(&request, Code::NoAnswer);
+        self.answer(self.renew_leases(call, request.into_inner()).await)
+    }
+
+    async fn claim(
+        &self,
+        request: Request<v1::ClaimRequest>,
+    ) -> Result<Response<v1::ClaimResponse>, Status> {
+        let time = self.time_with_wait(request.get_ref().wait_millis);
+        let call = Call::new(request.metadata(), time, Code::NoAnswer);
+        self.answer(self.claim(call, request.into_inner()).await)
+    }
+
+    async fn commit(
+        &self,
+        request: Request<v1::CommitStepRequest>,
+    ) -> Result<Response<v1::CommitResponse>, Status> {
+        let call = self.call(&request, Code::OutcomeUnknown);
+        self.answer(self.commit_step(call, request.into_inner()).await)
+    }
+
+    async fn abort(
+        &self,
+        request: Request<v1::AbortStepRequest>,
+    ) -> Result<Response<v1::OutcomeResponse>, Status> {
+        let call = self.call(&request, Code::OutcomeUnknown);
+        self.answer(self.abort_step(call, request.into_inner()).await)
+    }
+}

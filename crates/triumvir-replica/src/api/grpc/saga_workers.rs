@@ -1,0 +1,200 @@
+//! What the workers of sagas ask: they claim attempts, renew them, and end them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use tonic::Response;
+use triumvir_protocol::TxnId;
+use triumvir_protocol::sagas::Claimant;
+use triumvir_wire::sagas::{self, Worker};
+use triumvir_wire::versions::PLAN_LEVEL;
+use triumvir_wire::{Code, Failure, ids, v1};
+
+use super::TransactionsService;
+use super::forward::{Call, Leader};
+use super::sagas::{end_of_wait, forward, millis_until};
+use crate::state::sagas::{ReleaseCall, SagaCall, WorkerCall, permit};
+
+/// If a commit has not moved its saga within this time, its worker gets no next step.
+const NEXT_WAIT: Duration = Duration::from_secs(1);
+const RENEWED_MAX: usize = 10_000;
+
+/// A claim with valid content.
+struct Claim {
+    worker: Arc<Worker>,
+    by: Claimant,
+    nonce: u64,
+}
+
+impl TransactionsService {
+    async fn check_claim(&self, call: &Call, request: &v1::ClaimRequest) -> Result<Claim, Failure> {
+        let (worker, by) = (Worker::try_from(request)?, sagas::claimant(request)?);
+        permit(&call.origin, "worker", &worker.kind)?;
+        self.await_saga_level().await?;
+        if worker.needs_plan_level() {
+            self.await_level(PLAN_LEVEL, "versions, retry policies and local steps")
+                .await?;
+        }
+        let nonce = match request.claim.as_str() {
+            _ if call.is_forwarded() => request.nonce,
+            "" => rand::random(),
+            text => triumvir_protocol::sagas::hash(text) as u64,
+        };
+        let worker = worker.into();
+        Ok(Claim { worker, by, nonce })
+    }
+
+    async fn claim_here(
+        &self,
+        claim: &Claim,
+        after: Option<TxnId>,
+        until: Instant,
+    ) -> Option<Result<v1::ClaimResponse, Failure>> {
+        let call = |reply| {
+            SagaCall::Claim(WorkerCall {
+                worker: claim.worker.clone(),
+                by: claim.by.clone(),
+                nonce: claim.nonce,
+                after,
+                until,
+                reply,
+            })
+        };
+        self.ask_sagas(call).await
+    }
+
+    pub(crate) async fn claim(
+        &self,
+        call: Call,
+        request: v1::ClaimRequest,
+    ) -> Result<v1::ClaimResponse, Failure> {
+        let claim = self.check_claim(&call, &request).await?;
+        let until = end_of_wait(&call, request.wait_millis);
+        let local = || self.claim_here(&claim, None, until);
+        let rest = || v1::ClaimRequest {
+            nonce: claim.nonce,
+            wait_millis: millis_until(until),
+            ..request.clone()
+        };
+        self.unless_draining(call.at_leader(&self.shared, local, forward!(claim, rest())))
+            .await
+    }
+
+    pub(crate) async fn renew_leases(
+        &self,
+        call: Call,
+        request: v1::RenewRequest,
+    ) -> Result<v1::RenewResponse, Failure> {
+        let kind = sagas::word("a saga's kind", &request.kind)?;
+        permit(&call.origin, "worker", &kind)?;
+        if request.txns.len() > RENEWED_MAX {
+            let detail = format!("more than {RENEWED_MAX} attempts");
+            return Err(Failure::new(Code::Malformed, detail));
+        }
+        let txns = request.txns.iter().map(|txn| ids::txn("txns", txn));
+        let txns = txns.collect::<Result<Vec<_>, _>>()?;
+        let local = || async {
+            let renew = |reply| SagaCall::Renew(kind.clone(), txns.clone(), reply);
+            Some(self.ask_sagas(renew).await?.map(|lost| v1::RenewResponse {
+                lost: lost.into_iter().map(ids::txn_bytes).collect(),
+            }))
+        };
+        call.at_leader(&self.shared, local, forward!(renew, request.clone()))
+            .await
+    }
+
+    pub(crate) async fn commit_step(
+        &self,
+        call: Call,
+        request: v1::CommitStepRequest,
+    ) -> Result<v1::CommitResponse, Failure> {
+        let result = sagas::value("result", &request.result)?;
+        let (commit, outside) = self.check_outside(&call, request.request, &request.outside)?;
+        self.await_saga_level().await?;
+        self.commit_with(call, commit, &outside, Some(&result))
+            .await
+    }
+
+    pub(crate) async fn advance_saga(
+        &self,
+        call: Call,
+        mut request: v1::AdvanceRequest,
+    ) -> Result<v1::AdvanceResponse, Failure> {
+        let commit = request.commit.clone().unwrap_or_default();
+        let next = request.next.get_or_insert_default();
+        let claim = self.check_claim(&call, next).await?;
+        next.nonce = claim.nonce;
+        // The saga of outside resources moves only after their confirmations, which follow this answer.
+        if !commit.outside.is_empty() || self.shared.view.borrow().feature_level < PLAN_LEVEL {
+            let commit = Some(self.commit_step(call, commit).await?);
+            return Ok(v1::AdvanceResponse { commit, next: None });
+        }
+        let txn = self.txn(commit.request.as_ref().map_or(&[], |one| &one.txn))?;
+        let local = || async { Some(self.advance_here(&call, txn, commit.clone(), &claim).await) };
+        call.at_leader(&self.shared, local, forward!(advance, request.clone()))
+            .await
+    }
+
+    async fn advance_here(
+        &self,
+        call: &Call,
+        txn: TxnId,
+        commit: v1::CommitStepRequest,
+        claim: &Claim,
+    ) -> Result<v1::AdvanceResponse, Failure> {
+        let next = async {
+            let until = Instant::now() + NEXT_WAIT;
+            let claimed = tokio::time::timeout_at(
+                until + NEXT_WAIT,
+                self.claim_here(claim, Some(txn), until),
+            );
+            claimed.await.ok()??.ok()?.attempt
+        };
+        // The claim reaches the owner first. It is dropped if the attempt does not commit.
+        let mut next = std::pin::pin!(futures::future::maybe_done(next));
+        let _ = futures::poll!(next.as_mut());
+        let commit = self.commit_step(call.clone(), commit).await?;
+        let outcome = commit.outcome.as_ref().map(v1::Outcome::decision);
+        if outcome == Some(v1::Decision::Commit) {
+            next.as_mut().await;
+        }
+        Ok(v1::AdvanceResponse {
+            commit: Some(commit),
+            next: next.take_output().flatten(),
+        })
+    }
+
+    pub(crate) async fn abort_step(
+        &self,
+        call: Call,
+        request: v1::AbortStepRequest,
+    ) -> Result<v1::OutcomeResponse, Failure> {
+        let abort = &request.request.clone().unwrap_or_default();
+        let (txn, how) = (
+            self.txn(&abort.txn)?,
+            &sagas::release(request.release.clone())?,
+        );
+        self.await_saga_level().await?;
+        let release = |reply| {
+            SagaCall::Release(ReleaseCall {
+                txn,
+                how: how.clone(),
+                traceback: sagas::traceback(&request.traceback),
+                origin: call.origin.clone(),
+                reply,
+            })
+        };
+        let local = || async {
+            match self.ask_sagas(&release).await? {
+                Ok(()) => {
+                    self.abort_here(txn, &call.origin, &abort.participants)
+                        .await
+                }
+                Err(failure) => Some(Err(failure)),
+            }
+        };
+        call.at_leader(&self.shared, local, forward!(abort, request.clone()))
+            .await
+    }
+}

@@ -1,0 +1,247 @@
+//! Which plans have workers, and so which ones the log declares. docs/use/saga-plans.md has the rules.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use triumvir_protocol::sagas::{Declared, Plan, SagaRecord, Step};
+use triumvir_wire::sagas::{Worker, objection};
+use triumvir_wire::{Code, Failure, v1};
+
+use crate::owner::context::Context;
+
+/// A plan whose workers have been silent for so long has none.
+const GONE: Duration = Duration::from_secs(2);
+/// How long such a plan still counts if it has run beside another one: its workers may only be restarting.
+const RESTARTS: Duration = Duration::from_secs(30);
+/// How long it counts if it is in the way of no other.
+const UNUSED: Duration = Duration::from_secs(24 * 3600);
+/// How many plans may be declared, of all kinds.
+const PLANS_MAX: usize = 4096;
+
+/// A kind of sagas, and one of its plans.
+pub(super) type Key = (Arc<str>, Arc<Plan>);
+
+#[derive(Default)]
+pub(super) struct Plans {
+    /// The first tick of this leadership.
+    since: Option<Instant>,
+    seen: BTreeMap<Key, Seen>,
+    /// Those about which a record is proposed.
+    pub(super) changing: BTreeSet<Key>,
+}
+
+/// What this leader has seen of the workers with one plan.
+struct Seen {
+    /// From when to when they have claimed.
+    first: Instant,
+    last: Instant,
+    /// When one has claimed, or has had an attempt.
+    alive: Instant,
+    worker: Arc<str>,
+}
+
+impl Plans {
+    /// A worker claims. Returns the record that declares its plan, if one is needed.
+    pub(super) fn on_claim(
+        &mut self,
+        cx: &Context<'_>,
+        worker: &Worker,
+        name: &Arc<str>,
+    ) -> Result<Option<(Key, SagaRecord)>, Failure> {
+        let (key, now) = ((worker.kind.clone(), worker.plan.clone()), Instant::now());
+        let sagas = cx.decisions.sagas();
+        let is_new = !sagas.declared_for(&key.0).0.contains_key(&key.1);
+        let count = || {
+            sagas
+                .declared()
+                .values()
+                .map(|one| one.0.len())
+                .sum::<usize>()
+        };
+        if is_new && count() + self.changing.len() >= PLANS_MAX {
+            let detail = format!(
+                "{PLANS_MAX} plans are declared: withdraw old ones with `triumvir saga plans --forget`"
+            );
+            return Err(Failure::new(Code::TooManySagas, detail));
+        }
+        let seen = Seen {
+            first: self.seen.get(&key).map_or(now, |seen| seen.first),
+            last: now,
+            alive: now,
+            worker: name.clone(),
+        };
+        self.seen.insert(key.clone(), seen);
+        Ok((is_new && !self.changing.contains(&key)).then(|| declare(key, false)))
+    }
+
+    /// A worker has an attempt.
+    pub(super) fn on_busy(&mut self, worker: &Worker) {
+        let key = (worker.kind.clone(), worker.plan.clone());
+        if let Some(seen) = self.seen.get_mut(&key) {
+            seen.alive = Instant::now();
+        }
+    }
+
+    fn seen(&self, kind: &Arc<str>, plan: &Arc<Plan>) -> Option<&Seen> {
+        self.seen.get(&(kind.clone(), plan.clone()))
+    }
+
+    /// For how long no worker is known to have had this plan.
+    fn silence(&self, kind: &Arc<str>, plan: &Arc<Plan>) -> Duration {
+        let alive = self.seen(kind, plan).map(|seen| seen.alive).or(self.since);
+        alive.map(|at| at.elapsed()).unwrap_or_default()
+    }
+
+    fn runs(&self, kind: &Arc<str>, plan: &Arc<Plan>) -> bool {
+        self.seen(kind, plan)
+            .is_some_and(|seen| seen.alive.elapsed() < GONE)
+    }
+
+    /// The declared plans of `kind` that have workers.
+    fn running<'a>(
+        &'a self,
+        cx: &'a Context<'_>,
+        kind: &'a Arc<str>,
+    ) -> impl Iterator<Item = &'a Arc<Plan>> {
+        let declared = cx.decisions.sagas().declared_for(kind).0.keys();
+        declared.filter(move |plan| self.runs(kind, plan))
+    }
+
+    /// Whether workers with these two plans have run at the same time.
+    fn have_met(&self, kind: &Arc<str>, one: &Arc<Plan>, other: &Arc<Plan>) -> bool {
+        let both = self.seen(kind, one).zip(self.seen(kind, other));
+        both.is_some_and(|(one, other)| one.last > other.first && other.last > one.first)
+    }
+
+    /// The records that are due: at most one for each kind, because each changes what the others need.
+    pub(super) fn on_tick(&mut self, cx: &Context<'_>) -> Vec<(Key, SagaRecord)> {
+        self.since.get_or_insert_with(Instant::now);
+        let sagas = cx.decisions.sagas();
+        let changing = &self.changing;
+        self.seen.retain(|key, _| {
+            sagas.declared_for(&key.0).0.contains_key(&key.1) || changing.contains(key)
+        });
+        let kinds = sagas.declared().iter();
+        let calm = kinds.filter(|(kind, _)| changing.iter().all(|key| key.0 != **kind));
+        let due = calm.filter_map(|(kind, declared)| {
+            let mut plans = declared.0.keys();
+            plans.find_map(|plan| self.review(kind, declared, plan))
+        });
+        due.collect()
+    }
+
+    fn review(
+        &self,
+        kind: &Arc<str>,
+        declared: &Declared,
+        plan: &Arc<Plan>,
+    ) -> Option<(Key, SagaRecord)> {
+        let key = (kind.clone(), plan.clone());
+        let others = || declared.0.keys().filter(|other| *other != plan);
+        let met = || others().filter(|other| self.have_met(kind, plan, other));
+        let lasts = plan.version > 0 || declared.0[plan];
+        if !lasts && met().any(|other| other.version == 0 && are_apart(plan, other)) {
+            return Some(declare(key, true));
+        }
+        let running = || others().filter(|other| self.runs(kind, other));
+        let is_highest = others().all(|other| other.version <= plan.version);
+        let patience = if lasts && is_highest && !running().any(|other| replaces(other, plan)) {
+            return None;
+        } else if running().next().is_none() {
+            UNUSED
+        } else if self.seen(kind, plan).is_none() || met().next().is_some() {
+            RESTARTS
+        } else {
+            GONE
+        };
+        if self.silence(kind, plan) < patience {
+            return None;
+        }
+        let record = SagaRecord::Withdraw(kind.clone(), plan.clone());
+        let skipped = running()
+            .map(|other| other.skips(plan).filter(|_| is_highest))
+            .collect::<Option<Vec<_>>>();
+        let Some(step) = skipped.as_deref().and_then(<[_]>::first) else {
+            return Some((key, record));
+        };
+        let action = format!(
+            "withdraw a plan of the sagas {kind}: no worker has its step {} at that place any more",
+            step.name
+        );
+        tracing::warn!("{action}");
+        let (by, action, record) = ("the cluster".into(), action.into(), record.into());
+        Some((key, SagaRecord::Audited { by, action, record }))
+    }
+
+    /// The declared plans of `kind` whose workers are gone.
+    pub(super) fn gone(&self, cx: &Context<'_>, kind: &Arc<str>) -> Vec<Key> {
+        let declared = cx.decisions.sagas().declared_for(kind).0.keys();
+        let gone = declared.filter(|plan| self.silence(kind, plan) >= GONE);
+        gone.map(|plan| (kind.clone(), plan.clone())).collect()
+    }
+
+    /// Whether workers of `kind` run, and no declared plan has a wait of this name.
+    pub(super) fn lack_wait(&self, cx: &Context<'_>, kind: &str, wait: &str) -> bool {
+        let mut declared = cx.decisions.sagas().declared_for(kind).0.keys();
+        self.running(cx, &kind.into()).next().is_some()
+            && declared.all(|plan| plan.wait(wait).is_none())
+    }
+
+    /// If workers of `kind` run, but new sagas get the plan of none of them: why.
+    pub(super) fn blocked(&self, cx: &Context<'_>, kind: &Arc<str>) -> Option<String> {
+        let plans = self.running(cx, kind).filter(|plan| !plan.steps.is_empty());
+        let objections = plans.map(|plan| why_not(cx, kind, plan));
+        objections.collect::<Option<Vec<_>>>()?.pop()
+    }
+
+    /// The declared plans of `kind`, or of all kinds.
+    pub(super) fn list(&self, cx: &Context<'_>, kind: &str) -> v1::SagaPlansResponse {
+        let all = cx.decisions.sagas().declared().iter();
+        let kinds = all.filter(|(own, _)| kind.is_empty() || ***own == *kind);
+        let plans = kinds.flat_map(|(kind, declared)| {
+            declared.0.keys().map(move |plan| v1::DeclaredPlan {
+                kind: kind.to_string(),
+                plan: Some((&**plan).into()),
+                objection: why_not(cx, kind, plan).unwrap_or_default(),
+                running: self.runs(kind, plan),
+                worker: self
+                    .seen(kind, plan)
+                    .map(|seen| seen.worker.to_string())
+                    .unwrap_or_default(),
+            })
+        });
+        v1::SagaPlansResponse {
+            plans: plans.collect(),
+        }
+    }
+}
+
+/// Why new sagas of `kind` do not get `plan`, if they do not.
+pub(super) fn why_not(cx: &Context<'_>, kind: &str, plan: &Plan) -> Option<String> {
+    let declared = cx.decisions.sagas().declared_for(kind);
+    Some(objection(plan, declared.objection(cx.rules, plan)?))
+}
+
+fn declare(key: Key, keep: bool) -> (Key, SagaRecord) {
+    let (kind, plan) = key.clone();
+    (key, SagaRecord::Declare { kind, plan, keep })
+}
+
+/// Whether two plans have steps, but none in common.
+fn are_apart(one: &Plan, other: &Plan) -> bool {
+    let is_foreign = |plan: &Plan, to: &Plan| {
+        !plan.steps.is_empty() && plan.steps.iter().all(|step| to.step(&step.name).is_none())
+    };
+    is_foreign(one, other) && is_foreign(other, one)
+}
+
+/// Whether `new` says all that the log needs of `old`.
+fn replaces(new: &Plan, old: &Plan) -> bool {
+    let keeps_undo = |step: &Step| !step.undo || new.step(&step.name).is_some_and(|own| own.undo);
+    new.version == old.version
+        && new.skips(old).is_none()
+        && old.steps.iter().all(keeps_undo)
+        && (old.within.is_none() || new.within.is_some())
+}

@@ -1,0 +1,161 @@
+//! Checks what a worker says about itself in a claim.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use triumvir_protocol::sagas::{Claimant, Plan, Policy, STEPS_MAX, Step, StepKind, Task};
+
+use super::check::{malformed, plain, value, word};
+use crate::{Failure, v1};
+
+/// The milliseconds of a first attempt, unless the worker asks for others.
+pub const TIMEOUT_DEFAULT: u64 = 10_000;
+/// Eight times this is less than the hour after which an id expires.
+const TIMEOUT_MAX: u64 = 300_000;
+/// A hundred years.
+const WITHIN_MAX: u64 = 100 * 365 * 86_400_000;
+const PAUSE_MAX: u64 = 86_400_000;
+const ATTEMPTS_MAX: u64 = 1_000_000;
+const LEASES: RangeInclusive<u64> = 500..=TIMEOUT_MAX;
+const OTHERWISE_MAX: usize = 256;
+const NAME_MAX: usize = 128;
+
+/// What a worker can run.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Worker {
+    /// The kind of sagas.
+    pub kind: Arc<str>,
+    /// Its plan. One without steps is not for new sagas.
+    pub plan: Arc<Plan>,
+    /// Its code.
+    pub tasks: BTreeMap<Task, Code>,
+}
+
+/// How a piece of a worker's code is run.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Code {
+    /// The milliseconds of a first attempt.
+    pub timeout: u64,
+    /// What follows a failure.
+    pub policy: Policy,
+}
+
+impl Worker {
+    /// Whether a cluster below [`PLAN_LEVEL`](crate::versions::PLAN_LEVEL) would get its plan wrong.
+    pub fn needs_plan_level(&self) -> bool {
+        let is_new = |(task, code): (&Task, &Code)| {
+            task.kind == StepKind::Local || code.policy != Policy::default()
+        };
+        self.plan.version > 0 || self.tasks.iter().any(is_new)
+    }
+}
+
+impl TryFrom<&v1::ClaimRequest> for Worker {
+    type Error = Failure;
+
+    fn try_from(request: &v1::ClaimRequest) -> Result<Self, Failure> {
+        let offered = request.plan.as_ref().filter(|plan| !plan.steps.is_empty());
+        let offered = offered.ok_or_else(|| malformed("a claim needs at least one step"))?;
+        let retired = offered.steps.iter().filter(|step| step.retired).count();
+        if retired.max(offered.steps.len() - retired) > STEPS_MAX {
+            return Err(malformed(format!("more than {STEPS_MAX} steps")));
+        }
+        if !is_within(offered.within_millis, WITHIN_MAX) {
+            return Err(malformed("a saga's time limit is 1 ms to 100 years"));
+        }
+        let mut plan = Plan {
+            within: offered.within_millis,
+            version: offered.version,
+            ..Plan::default()
+        };
+        let (mut names, mut tasks) = (BTreeSet::new(), BTreeMap::new());
+        for wire in &offered.steps {
+            let step = step(wire, plan.version)?;
+            if !names.insert(&wire.name) {
+                return Err(malformed(format!("two steps are named {}", wire.name)));
+            }
+            if !matches!(step.kind, StepKind::Wait | StepKind::Elsewhere) {
+                let timeout = Some(wire.timeout_millis).filter(|millis| *millis > 0);
+                let code = Code {
+                    timeout: timeout.unwrap_or(TIMEOUT_DEFAULT),
+                    policy: wire.retry.unwrap_or_default().into(),
+                };
+                tasks.extend([false, step.undo].map(|undo| (step.task(undo), code)));
+            }
+            match wire.retired {
+                true => plan.retired.push(step),
+                false => plan.steps.push(step),
+            }
+        }
+        Ok(Self {
+            kind: word("a saga's kind", &request.kind)?,
+            plan: plan.into(),
+            tasks,
+        })
+    }
+}
+
+/// Checks the worker's name and lease.
+pub fn claimant(request: &v1::ClaimRequest) -> Result<Claimant, Failure> {
+    let lease = Some(request.lease_millis).filter(|millis| *millis > 0);
+    if lease.is_some_and(|lease| !LEASES.contains(&lease)) {
+        return Err(malformed("a lease is 500 ms to 5 minutes"));
+    }
+    if request.worker.len() > NAME_MAX {
+        return Err(malformed(format!(
+            "a worker's name has {NAME_MAX} bytes at most"
+        )));
+    }
+    Ok(Claimant {
+        worker: plain(&request.worker),
+        lease,
+        policy: Policy::default(),
+    })
+}
+
+fn step(wire: &v1::SagaStep, version: u32) -> Result<Step, Failure> {
+    let name = word("a step's name", &wire.name)?;
+    let otherwise = wire.otherwise.as_deref();
+    let step = Step {
+        otherwise: otherwise.map(|json| value("otherwise", json)).transpose()?,
+        ..Step::try_from(wire)?
+    };
+    let policy = Policy::from(wire.retry.unwrap_or_default());
+    let has_code = wire.timeout_millis > 0 || policy != Policy::default();
+    let wrong = match step.kind {
+        StepKind::Elsewhere if version == 0 => "a plan with a step elsewhere needs a version",
+        StepKind::Elsewhere if has_code || step != Step::new(&name, step.kind) => {
+            "a step elsewhere has only a name"
+        }
+        StepKind::Wait if step.undo || has_code => {
+            "a wait has neither `undo` nor a timeout, and no retry policy"
+        }
+        StepKind::Wait if step.otherwise.is_some() && step.within.is_none() => {
+            "`otherwise` needs `within`"
+        }
+        kind if kind != StepKind::Wait && (step.within.is_some() || step.otherwise.is_some()) => {
+            "only a wait has `within` and `otherwise`"
+        }
+        _ if step.within > Some(WITHIN_MAX) => "`within` is 100 years at most",
+        _ if step.otherwise.as_deref().map(str::len) > Some(OTHERWISE_MAX) => {
+            "`otherwise` has 256 bytes at most"
+        }
+        _ if wire.timeout_millis > TIMEOUT_MAX => {
+            "the timeout is 5 minutes at most: make a call, then wait for a signal"
+        }
+        _ if !is_within(policy.attempts.map(u64::from), ATTEMPTS_MAX) => {
+            "`attempts` is 1 to 1,000,000"
+        }
+        _ if !is_within(policy.deadline, WITHIN_MAX) => "the deadline is 1 ms to 100 years",
+        _ if !is_within(policy.pause, PAUSE_MAX) || !is_within(policy.pause_max, PAUSE_MAX) => {
+            "a pause is 1 ms to a day"
+        }
+        _ => return Ok(step),
+    };
+    Err(malformed(format!("step {name}: {wrong}")))
+}
+
+fn is_within(number: Option<u64>, most: u64) -> bool {
+    number.is_none_or(|number| (1..=most).contains(&number))
+}
