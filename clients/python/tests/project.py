@@ -3,7 +3,9 @@
 import django
 import servers
 from django.conf import settings
-from django.db import models
+from django.db import connections, models
+
+OURS, BUILT_IN = "triumvir.django.backends", "django.db.backends"
 
 
 class Router:
@@ -18,14 +20,24 @@ class Router:
 def database(name):
     if servers.IS_MYSQL:
         server = {key.upper(): value for key, value in servers.MYSQL.items()}
-        return {"ENGINE": "django.db.backends.mysql", "NAME": name, **server}
-    return {"ENGINE": "django.db.backends.postgresql", "NAME": name}
+        return {"ENGINE": f"{OURS}.mysql", "NAME": name, **server}
+    return {"ENGINE": f"{OURS}.postgresql", "NAME": name}
+
+
+def use(backends):
+    """Gives all databases an engine from this package."""
+    for alias, database in connections.settings.items():
+        before, _, name = database["ENGINE"].rpartition(".")
+        if before != backends:
+            connections[alias].close()
+            del connections[alias]
+            database["ENGINE"] = f"{backends}.{name}"
 
 
 settings.configure(
-    DATABASES={"default": {}, "orders": database("orders"), "stock": database("stock")},
+    DATABASES={"default": {"ENGINE": f"{OURS}.dummy"}, "orders": database("orders"), "stock": database("stock")},
     DATABASE_ROUTERS=[Router()],
-    INSTALLED_APPS=["triumvir.django.AtomicRequests"],
+    MIDDLEWARE=["triumvir.django.AtomicRequestsMiddleware"],
     ALLOWED_HOSTS=["testserver"],
     SECRET_KEY="for tests",
     ROOT_URLCONF="test_django",

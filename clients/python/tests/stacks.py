@@ -11,7 +11,7 @@ from unittest import mock
 
 import asyncpg
 import MySQLdb
-import project  # noqa: F401
+import project
 import psycopg
 import psycopg2
 import psycopg2.pool
@@ -302,6 +302,18 @@ class Alchemy(Stack):
 class Django(Stack):
     """One block covers both databases."""
 
+    def __init__(self, name, backends):
+        super().__init__(name, autocommit=True)
+        self.backends = backends
+
+    def open(self):
+        project.use(self.backends)
+        super().open()
+
+    def close(self):
+        super().close()
+        project.use(project.OURS)
+
     async def close_connections(self):
         connections.close_all()
 
@@ -388,4 +400,5 @@ if not servers.IS_MYSQL:
     POOLS = [stack.registered() for stack in POOLS]
 # Django refuses PostgreSQL 13. `cargo xtask test --servers oldest` says that it did not run.
 HAS_DJANGO = servers.IS_MYSQL or int(servers.query("orders", "show server_version_num")[0][0]) >= 140000
-ALL = [*DRIVERS, *REGISTERED, *[Django("django", autocommit=True)] * HAS_DJANGO]
+DJANGO = [Django("django", project.OURS), Django("django-earlier", project.BUILT_IN)] * HAS_DJANGO
+ALL = [*DRIVERS, *REGISTERED, *DJANGO]

@@ -7,6 +7,7 @@ import asyncio
 import datetime
 import os
 import signal
+import sys
 import threading
 import uuid
 from concurrent.futures import ThreadPoolExecutor
@@ -18,6 +19,8 @@ import pytest
 import servers
 import stacks
 from conftest import away, stopped
+from django.core.handlers.base import BaseHandler
+from django.db.backends.base.base import BaseDatabaseWrapper
 from gateway import gateway, post
 from servers import IS_MYSQL, numbers
 from stacks import done, entered
@@ -759,3 +762,44 @@ def test_04_the_session_keeps_its_settings(stack):
     before = stack.run(zone(change=True))
     Order(stack).place()
     assert stack.run(zone()) == before
+
+
+@having(stacks.DJANGO)
+def test_only_the_earlier_form_changes_members_of_django_or_its_driver(stack, monkeypatch):
+    def members():
+        """Those of Django's classes, and the methods and hooks of the connections."""
+        modules = [module for name, module in [*sys.modules.items()] if name.startswith("django.")]
+        classes = [one for module in modules for one in vars(module).values() if issubclass(type(one), type)]
+        found = {(kind, name): id(one) for kind in classes for name, one in vars(kind).items()}
+        for alias in stacks.connections:
+            wrapper = stacks.connections[alias]
+            driver = getattr(wrapper.connection, "__wrapped__", wrapper.connection)
+            found[alias, "cursor_factory"] = getattr(driver, "cursor_factory", None)
+            for one in filter(None, (wrapper, driver)):
+                found.update({(alias, name): 0 for name in vars(one) if callable(getattr(type(one), name, None))})
+        return found
+
+    def assign(target, name, value):
+        if sys._getframe(1).f_globals["__name__"].startswith("triumvir"):
+            changed.add(name)
+        object.__setattr__(target, name, value)
+
+    async def look(orders):
+        with stacks.plain.atomic("stock"):
+            stacks.plain.on_commit(lambda: sent.append(order.is_placed()), using="orders")
+            now = members()
+        changed.update(key[1] for key in now if now[key] != before.get(key))
+
+    order, changed, sent = Order(stack, look), set(), []
+    # Django imports some modules only now.
+    Order(stack).place()
+    stacks.connections.all()
+    for alias in servers.DATABASES:
+        stacks.connections[alias].ensure_connection()
+    for kind in (BaseDatabaseWrapper, stacks.plain.Atomic):
+        monkeypatch.setattr(kind, "__setattr__", assign, raising=False)
+    before = members()
+    order.place()
+    assert sent == [True]
+    assert changed == set() if stack.name == "django" else {"savepoint", "close", "on_commit"} <= changed
+    assert BaseHandler.make_view_atomic.__module__ == BaseHandler.__module__

@@ -1,30 +1,37 @@
-"""`triumvir.django.atomic` in a project with two databases."""
+"""`triumvir.django.atomic` in a project with two databases, with our engines and with the built-in ones."""
 
+import asyncio
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import nullcontext, suppress
+from contextlib import contextmanager, nullcontext, suppress
 
-import django
+import project
 import pytest
+from asgiref.sync import sync_to_async
+from django.core.exceptions import ImproperlyConfigured
+from django.core.handlers.base import BaseHandler
 from django.db import IntegrityError, OperationalError, connections
 from django.db import transaction as plain
 from django.db.models import F
 from django.http import HttpResponse
-from django.test import Client, TestCase, TransactionTestCase, override_settings
+from django.template.response import SimpleTemplateResponse
+from django.test import AsyncClient, Client, TestCase, TransactionTestCase, override_settings
 from django.urls import path
 from project import Item, Order
 
-from triumvir import AlreadyDone, NotPrepared, Triumvir
+from triumvir import AlreadyDone, Conflict, NotPrepared, Triumvir
 from triumvir.django import atomic, client, current
 from triumvir.testing import Fake
 
 pytestmark = pytest.mark.usefixtures("triumvir_cluster")
 
 
-@pytest.fixture(autouse=True)
-def closed_connections():
-    yield
-    django.db.connections.close_all()
+@pytest.fixture(autouse=True, params=[project.OURS, project.BUILT_IN], ids=["engines", "earlier"])
+def backends(request):
+    project.use(request.param)
+    yield request.param
+    connections.close_all()
+    project.use(project.OURS)
 
 
 def order(number):
@@ -230,6 +237,12 @@ def test_aliases_are_mapped_to_participants(shop, monkeypatch):
     assert (list(transaction.parts), shop.orders()) == (["orders"], [1])
 
 
+class Page(SimpleTemplateResponse):
+    @property
+    def rendered_content(self):
+        raise LookupError
+
+
 def view(request, number):
     order(number)
     if number == 2:
@@ -237,18 +250,130 @@ def view(request, number):
     if number == 3:
         # As the exception handler of Django REST framework does.
         plain.set_rollback(True, using="orders")
-    return HttpResponse()
+    if number == 4:
+        with suppress(IntegrityError):
+            Item.objects.create(name="book", in_stock=1)
+    if number == 5:
+        with suppress(LookupError), plain.atomic("stock"):
+            order(6)
+            raise LookupError
+        return Page("")
+    return HttpResponse(" ".join(alias for alias in connections if connections[alias].in_atomic_block))
 
 
-urlpatterns = [path("<int:number>", view)]
+@plain.non_atomic_requests("stock")
+def half(request):
+    return view(request, 1)
 
 
-def test_atomic_requests_are_one_transaction(shop, monkeypatch):
+@plain.non_atomic_requests("orders")
+@plain.non_atomic_requests("stock")
+def own(request):
+    return atomic(durable=True)(view)(request, 7)
+
+
+urlpatterns = [path("<int:number>", view), path("half", half), path("own", own)]
+
+
+@pytest.fixture
+def atomic_requests(backends, monkeypatch):
     for alias in ("orders", "stock"):
         monkeypatch.setitem(connections.settings[alias], "ATOMIC_REQUESTS", True)
-    browser = Client(raise_request_exception=False)
-    assert [browser.post(f"/{number}").status_code for number in (1, 2, 3)] == [200, 500, 200]
-    assert (shop.orders(), shop.books()) == ([1], 9)
+    # The app replaces it for good.
+    monkeypatch.setattr(BaseHandler, "make_view_atomic", BaseHandler.make_view_atomic)
+    earlier = {"INSTALLED_APPS": ["triumvir.django.AtomicRequests"], "MIDDLEWARE": []}
+    with override_settings(**earlier if backends == project.BUILT_IN else {}):
+        yield
+
+
+@pytest.mark.parametrize("server", ["wsgi", "asgi"])
+def test_atomic_requests_are_one_transaction(shop, atomic_requests, server):
+    async def post_all():
+        browser = AsyncClient(raise_request_exception=False)
+        answers = [await browser.post(path) for path in paths]
+        await sync_to_async(forget_connections)()
+        return answers
+
+    def forget_connections():
+        for alias in connections:
+            connections[alias].close()
+            del connections[alias]
+
+    paths = [f"/{number}" for number in range(1, 6)]
+    answers = map(Client(raise_request_exception=False).post, paths) if server == "wsgi" else asyncio.run(post_all())
+    found = [answer.exc_info[0] if answer.exc_info else answer.status_code for answer in answers]
+    # As with Django alone, a template is rendered after the commit.
+    assert found == [200, OperationalError, 200, NotPrepared, LookupError]
+    assert (shop.orders(), shop.books()) == ([1, 5], 8)
+
+
+def test_a_view_can_leave_out_databases(shop, atomic_requests, triumvir_fake):
+    assert [Client().post(path).content for path in ("/half", "/own")] == [b"orders", b"orders stock"]
+    assert [sorted(one.parts) for one in triumvir_fake.committed] == [["orders"], ["orders", "stock"]]
+
+
+def test_a_request_whose_commit_fails_has_no_effect(shop, atomic_requests, triumvir_fake):
+    triumvir_fake.fail("commit", Conflict("a lock"))
+    # The second database keeps a transaction of its own.
+    with override_settings(TRIUMVIR={"databases": {"orders": "orders"}}), pytest.raises(Conflict):
+        Client().post("/1")
+    assert (shop.orders(), shop.books()) == ([], 10)
+
+
+def test_a_request_in_a_test_case(shop, atomic_requests):
+    with block_of_a_test_case():
+        browser = Client(raise_request_exception=False)
+        assert [browser.post(f"/{number}").status_code for number in (1, 2, 3)] == [200, 500, 200]
+        assert [one.number for one in Order.objects.all()] == [1]
+    assert shop.orders() == []
+
+
+def test_the_middleware_checks_its_place(monkeypatch):
+    monkeypatch.setattr(BaseHandler, "make_view_atomic", BaseHandler.make_view_atomic)
+    wrong = ["triumvir.django.AtomicRequestsMiddleware", "django.middleware.common.CommonMiddleware"]
+    with override_settings(MIDDLEWARE=wrong), pytest.raises(ImproperlyConfigured, match="last"):
+        Client().get("/own")
+    with override_settings(INSTALLED_APPS=["triumvir.django.AtomicRequests"]):
+        with pytest.raises(ImproperlyConfigured, match="remove"):
+            Client().get("/own")
+
+
+@contextmanager
+def block_of_a_test_case():
+    class Case(TestCase):
+        databases = frozenset({"orders", "stock"})
+
+    blocks = Case._enter_atomics()
+    try:
+        yield
+    finally:
+        Case._rollback_atomics(blocks)
+
+
+def test_a_test_case_captures_only_the_hooks_that_would_run(shop):
+    with block_of_a_test_case(), plain.atomic("orders"), plain.atomic("stock"), atomic():
+        with TestCase.captureOnCommitCallbacks(using="stock") as hooks:
+            plain.on_commit(print, using="stock")
+            with suppress(LookupError), plain.atomic("orders"):
+                plain.on_commit(repr, using="stock")
+                with suppress(IntegrityError):
+                    Item.objects.create(name="book", in_stock=1)
+                plain.on_commit(ascii, using="stock")
+                assert connections["stock"].needs_rollback
+                raise LookupError
+    assert hooks == [print]
+
+
+def test_only_a_robust_hook_may_fail(shop, caplog):
+    sent = []
+    with pytest.raises(ZeroDivisionError), atomic():
+        order(1)
+        plain.on_commit(lambda: sent[0], robust=True)
+        plain.on_commit(lambda: sent.append(1))
+        plain.on_commit(lambda: 1 / 0)
+        plain.on_commit(lambda: sent.append(2))
+    assert (sent, shop.orders()) == ([1], [1])
+    assert "IndexError" in caplog.text
 
 
 def test_a_test_case_needs_no_cluster(shop):
@@ -343,7 +468,20 @@ def test_a_step_cannot_write_outside_its_transaction(shop, block):
     saga = after_one_attempt(place)
     assert (shop.orders(), shop.books(), saga.state) == ([], 10, "running")
     assert "at orders outside the step" in saga.error
-    assert connections["orders"].execute_wrappers == []
+    order(2)
+
+
+def test_a_step_keeps_the_wrapper_that_a_tracer_adds(shop):
+    def trace(execute, *args):
+        return execute(*args)
+
+    def traced(step):
+        connections["orders"].execute_wrappers.append(trace)
+
+    before = [*connections["orders"].execute_wrappers]
+    after_one_attempt(traced)
+    assert connections["orders"].execute_wrappers == [*before, trace]
+    connections["orders"].execute_wrappers.remove(trace)
 
 
 def test_reads_hooks_calls_and_independent_work_of_a_saga_need_no_block(shop):

@@ -30,7 +30,6 @@ from triumvir.exchange import Cluster
 from triumvir.registered import held, independent, settings, sources
 
 one = having(stacks.REGISTERED[:1])
-DJANGO = [stack for stack in stacks.ALL if isinstance(stack, stacks.Django)]
 BARE = [stack for stack in stacks.REGISTERED if not isinstance(stack, stacks.Alchemy)]
 SESSIONS = [stack for stack in stacks.REGISTERED if is_session(stack)]
 
@@ -67,7 +66,7 @@ def test_a_database_is_entered_many_times_and_prepared_at_the_end(stack):
     assert order.rows() == {"orders": {order.number, order.second}, "stock": {order.number}}
 
 
-@having([*stacks.REGISTERED[:1], *DJANGO])
+@having([*stacks.REGISTERED[:1], *stacks.DJANGO[:1]])
 def test_a_late_commit_request_is_retried_with_ordinary_work(stack, monkeypatch, real_promise):
     def be_late(work):
         parts.append(work.parts["orders"])
@@ -660,13 +659,12 @@ if not IS_MYSQL:
                     return await stack.execute(orders, f"select count(*) from t where n = {number}")
 
         number = next(numbers)
-        is_refused = (how == "late" and stack.is_registered) or (
-            how == "first" and stack in HOOKED and stack not in RESTARTING
-        )
+        is_refused = how == "late" and stack.is_registered
+        is_late = how == "late" or (how == "first" and stack in HOOKED and stack not in RESTARTING)
         warned.clear()
         with pytest.raises(NotPrepared, match="option `lock`") if is_refused else nullcontext():
-            assert Order(stack).place(program) == (how == "first")
-        assert ("option `lock`" in caplog.text) == (how == "late" and not is_refused)
+            assert Order(stack).place(program) == (how == "first" and not is_late)
+        assert ("option `lock`" in caplog.text) == (is_late and not is_refused)
 
     @having(RESTARTING)
     @pytest.mark.parametrize("then", ["nothing", "commit", "failed lock"])
@@ -711,13 +709,14 @@ if not IS_MYSQL:
             with pytest.raises(psycopg.errors.UndefinedTable):
                 orders.execute("lock table missing")
         with pytest.raises(NotPrepared, match="option `lock`"), block() as (orders, _):
-            orders.execute(f"{LOCK}; insert into t values ({ignored})")
+            orders.execute(f"{LOCK}; insert into t select {ignored} from t limit 1")
         with pytest.raises(NotPrepared, match="option `lock`"), block(once=("locks", str(ignored))) as (orders, _):
             orders.execute(LOCK)
+            orders.execute("select from t")
         assert servers.left_prepared() == []
         assert servers.rows(first, ignored)["orders"] == {first, unseen}
 
-    @having(DJANGO)
+    @having(stacks.DJANGO)
     @pytest.mark.parametrize("how", ["first", "option"])
     def test_django_locks_a_table_before_the_snapshot(stack, how, caplog):
         number, lock = next(numbers), {"orders": LOCK} if how == "option" else {}

@@ -10,10 +10,10 @@ from django.db.models import F
 from triumvir.django import atomic
 
 # In your project, this is in settings.py, and the models are in models.py.
-POSTGRES = "django.db.backends.postgresql"
+POSTGRES = "triumvir.django.backends.postgresql"
 settings.configure(
     DATABASES={
-        "default": {},
+        "default": {"ENGINE": "triumvir.django.backends.dummy"},
         "orders": {"ENGINE": POSTGRES, "NAME": "orders"},
         "stock": {"ENGINE": POSTGRES, "NAME": "stock"},
     }

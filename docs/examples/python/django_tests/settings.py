@@ -3,7 +3,7 @@
 import os
 
 SERVER = {
-    "ENGINE": "django.db.backends.postgresql",
+    "ENGINE": "triumvir.django.backends.postgresql",
     "HOST": os.environ.get("PGHOST", "localhost"),
     "PORT": os.environ.get("PGPORT", "5432"),
     "USER": os.environ.get("PGUSER", "app"),

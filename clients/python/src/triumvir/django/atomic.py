@@ -17,8 +17,9 @@ from ..decorating import check_function, finished
 from ..receiving import Once
 from ..transaction import Isolation
 from ..visit import Lock
-from .scope import RolledBack, Scope, in_test_case, is_forbidden, received_in_test_case
+from .scope import RolledBack, Scope
 from .settings import client, is_always_prompt, participants
+from .testcase import in_test_case, is_forbidden, received_in_test_case
 
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec
@@ -52,7 +53,7 @@ class atomic:
     arguments of the call. `lock` is that of `Transaction.at`, by alias.
     """
 
-    # Django's TestCase marks its own blocks like this.
+    # Django's TestCase sets this in a project that has put this class in place of Django's `atomic`.
     _from_testcase = False
 
     def __new__(cls, *databases: Any, **options: Any) -> Any:

@@ -14,6 +14,7 @@ from django.db import connections
 from ..context import around
 from ..errors import NotPrepared
 from ..transaction import State
+from .engines import wrappers
 from .settings import participants
 
 # All writes of the ORM. Raw SQL can hide one, for example in a function.
@@ -26,17 +27,16 @@ def refusing_autocommit(step: State) -> Iterator[None]:
     with ExitStack() as stack:
         for alias, participant in participants().items() if settings.configured else ():
             if alias in connections:
-                # Django's `execute_wrapper` would remove the last one, which a tracer may have added meanwhile.
-                wrappers, wrapper = connections[alias].execute_wrappers, functools.partial(checked, step, participant)
-                wrappers.insert(0, wrapper)
-                stack.callback(wrappers.remove, wrapper)
+                watching, wrapper = wrappers(connections[alias]), functools.partial(checked, step, participant)
+                watching.insert(0, wrapper)
+                stack.callback(watching.remove, wrapper)
         yield
 
 
 def checked(step: State, participant: str, execute: Callable[..., Any], sql: object, *args: Any) -> Any:
     if isinstance(sql, str) and WRITE.match(sql) and is_inside(step):
         connection = args[-1]["connection"]
-        commits_at_once = connection.autocommit and not connection.in_atomic_block
+        commits_at_once = connection.get_autocommit() and not connection.in_atomic_block
         if commits_at_once or not step.is_open_at(participant):
             why = (
                 f"Django would commit this write at {connection.alias} outside the step, and again in each retry: put "

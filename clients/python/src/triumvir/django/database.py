@@ -9,14 +9,16 @@ from typing import Any
 
 from django.db.transaction import TransactionManagementError
 
-from ..drivers.branch import CLOSED, override
+from ..drivers.branch import CLOSED
 from ..drivers.snapshot import Snapshot, hidden
 from ..steps import run
 from ..visit import Visit
+from . import hooks
+from .engines import present, redirect
 
 NESTED = (
     "this block is inside a block of Django's own `atomic`, so it cannot be prepared: use it as the outermost one. For "
-    'ATOMIC_REQUESTS, add "triumvir.django.AtomicRequests" to INSTALLED_APPS, or decorate views with '
+    'ATOMIC_REQUESTS, add "triumvir.django.AtomicRequestsMiddleware" to MIDDLEWARE, or decorate views with '
     "`non_atomic_requests`"
 )
 
@@ -30,7 +32,7 @@ def visiting(connection: Any, atomic: Any, visit: Visit, client: Any) -> Iterato
         block.__enter__()
     try:
         with ExitStack() as changes:
-            override(changes, connection, close=functools.partial(close, connection.close, visit))
+            redirect(changes, connection, close=functools.partial(close, present(connection, "close"), visit))
             if visit.branch and visit.branch.snapshot:
                 changes.enter_context(connection.execute_wrapper(functools.partial(shown, visit.branch.snapshot)))
             yield
@@ -52,9 +54,7 @@ def opened(connection: Any, atomic: Any, visit: Visit) -> Iterator[Any]:
     with atomic:
         yield connection.connection
         if not is_nested:
-            # Django would call them at the end of its block.
-            hooks, connection.run_on_commit = connection.run_on_commit, []
-            visit.transaction._state.hooks.insert(0, functools.partial(call, connection, hooks))
+            visit.transaction._state.hooks.insert(0, hooks.take(connection))
         if getattr(connection, "mysql_is_mariadb", False) and not visit.is_fake:
             # MariaDB lets others commit the branch only after its session has ended.
             connection.close()
@@ -68,7 +68,9 @@ def shown(snapshot: Snapshot, execute: Callable[..., Any], sql: Any, params: Any
         with context["connection"].wrap_database_errors:
             run(snapshot.restart(lock))
     with hidden():
-        return execute(sql, params, many, context)
+        result = execute(sql, params, many, context)
+    snapshot.mark()
+    return result
 
 
 def close(usual: Any, visit: Visit) -> None:
@@ -77,9 +79,3 @@ def close(usual: Any, visit: Visit) -> None:
         visit.branch.note(CLOSED)
         run(visit.branch.abandon())
     usual()
-
-
-def call(connection: Any, hooks: list[Any]) -> None:
-    if hooks:
-        connection.run_on_commit = hooks
-        connection.run_and_clear_commit_hooks()

@@ -1,4 +1,4 @@
-"""ATOMIC_REQUESTS as one transaction over all databases that have this setting."""
+"""What earlier releases had in place of the middleware."""
 
 from __future__ import annotations
 
@@ -8,9 +8,10 @@ from typing import Any
 from asgiref.sync import iscoroutinefunction
 from django.apps import AppConfig
 from django.core.handlers.base import BaseHandler
-from django.db import connections, transaction
+from django.db import transaction
 
 from .atomic import atomic
+from .middleware import atomic_aliases
 from .settings import participants
 
 
@@ -21,13 +22,11 @@ class AtomicRequests(AppConfig):  # type: ignore[misc]
     label = "triumvir"
 
     def ready(self) -> None:
-        # No middleware can do this: it sees a response where the view has raised an exception.
         BaseHandler.make_view_atomic = make_view_atomic
 
 
 def make_view_atomic(self: object, view: Callable[..., Any]) -> Callable[..., Any]:
-    excepted = getattr(view, "_non_atomic_requests", ())
-    aliases = [name for name, one in connections.settings.items() if one["ATOMIC_REQUESTS"] and name not in excepted]
+    aliases = atomic_aliases(view)
     if aliases and iscoroutinefunction(view):
         raise RuntimeError("You cannot use ATOMIC_REQUESTS with async views.")
     if shared := [alias for alias in aliases if alias in participants()]:

@@ -3,31 +3,27 @@
 from __future__ import annotations
 
 import functools
-import inspect
 import logging
-from collections import ChainMap
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from typing import Any
-from weakref import WeakKeyDictionary
 
 from django.db import DEFAULT_DB_ALIAS, connections
-from django.db.transaction import Atomic
+from django.db.transaction import atomic as django_atomic
 
 from ..client import Transaction
-from ..drivers.branch import FAILED, Branch, override
+from ..drivers.branch import FAILED, Branch
 from ..errors import NotPrepared
 from ..receiving import Once
 from ..steps import Steps, Together, run
 from ..visit import Lock, Visit
+from . import hooks
 from .database import visiting
+from .engines import present, redirect, usual
 from .settings import participant
 
 log = logging.getLogger("triumvir")
-
-# By block of a TestCase.
-received: WeakKeyDictionary[object, dict[tuple[str, str], str]] = WeakKeyDictionary()
 
 
 class RolledBack(BaseException):
@@ -38,33 +34,12 @@ class RolledBack(BaseException):
 class Savepoint:
     """What belongs to a savepoint of one database."""
 
-    others: list[tuple[Any, str, int]]
-    """Each other connection, with its savepoint and the number of its functions for `on_commit`."""
+    others: list[tuple[Any, str]]
+    """Each other connection, with its savepoint."""
     parts: dict[str, dict[str, Any]]
     hooks: int
     starts: int
     is_ours: bool = False
-
-
-def in_test_case(connection: Any) -> bool:
-    return any(block._from_testcase for block in connection.atomic_blocks)
-
-
-def received_in_test_case(aliases: Iterable[str]) -> ChainMap[tuple[str, str], str]:
-    """The messages of `once`. Like rows, they are forgotten with the block of the test or of its class."""
-    blocks = (one for alias in sorted(aliases) for one in reversed(connections[alias].atomic_blocks))
-    return ChainMap(*(received.setdefault(one, {}) for one in blocks if one._from_testcase))
-
-
-def is_forbidden(connection: Any) -> bool:
-    """Whether the running test lacks this database in its `databases`. Django then refuses to connect."""
-    if inspect.ismethod(connection.connect):
-        return False
-    try:
-        connection.cursor().close()
-    except AssertionError:
-        return True
-    return False
 
 
 class Scope:
@@ -141,6 +116,8 @@ class Scope:
             name, locks = participant(connection.alias), lock.get(connection.alias, ())
             visit = Visit(self.transaction, name, self.isolation, savepoint=False, once=once, lock=locks)
             atomic = block(connection, True, self._durable, self._from_testcase)
+            # In a TestCase, the functions for `on_commit` belong to its block.
+            on_commit = functools.partial(self._on_commit, connection, not connection.in_atomic_block)
             self._stack.enter_context(visiting(connection, atomic, visit, self.transaction._client))
             self._stack.enter_context(connection.execute_wrapper(self._execute))
             if visit.branch and not visit.is_fake:
@@ -152,10 +129,10 @@ class Scope:
             methods = (self.savepoint, self.savepoint_commit, self.savepoint_rollback, self.set_rollback)
             bound = {method.__name__: functools.partial(method, connection) for method in methods}
             bound["validate_no_broken_transaction"] = functools.partial(self._validate, connection)
-            override(self._stack, connection, get_rollback=self.get_rollback, **bound)
+            redirect(self._stack, connection, get_rollback=self.get_rollback, on_commit=on_commit, **bound)
 
     def savepoint(self, connection: Any) -> Any:
-        sid = type(connection).savepoint(connection)
+        sid = usual(connection, "savepoint")()
         others = [savepoint_of(one) for one in self._connections if one is not connection and not one.needs_rollback]
         transaction = self.transaction
         self._savepoints[connection.alias, sid] = Savepoint(
@@ -167,54 +144,58 @@ class Scope:
         if (connection.alias, sid) in self._dropped:
             return
         point = self._savepoints.get((connection.alias, sid))
-        if point and any(other.needs_rollback and self._covers(point, other) for other, _, _ in point.others):
+        if point and any(other.needs_rollback and self._covers(point, other) for other, _ in point.others):
             failure = self._unnoticed()
             self.savepoint_rollback(connection, sid)
             if failure and not point.is_ours:
                 # With Django alone, this block would have succeeded.
                 raise NotPrepared(FAILED) from failure
-        type(connection).savepoint_commit(connection, sid)
+        usual(connection, "savepoint_commit")(sid)
         if point:
             self._forget_after(connection, sid)
             del self._savepoints[connection.alias, sid]
-            for other, own, _ in point.others:
+            for other, own in point.others:
                 if not other.needs_rollback:
-                    type(other).savepoint_commit(other, own)
+                    usual(other, "savepoint_commit")(own)
 
     def savepoint_rollback(self, connection: Any, sid: str) -> None:
         if (connection.alias, sid) in self._dropped:
             if (connection.alias, sid) not in self._rolled_back:
                 self.transaction._state.doom(f"a savepoint at {connection.alias} was rolled back after its release")
             return
-        type(connection).savepoint_rollback(connection, sid)
+        usual(connection, "savepoint_rollback")(sid)
         self._asked.discard(connection.alias)
         point = self._savepoints.get((connection.alias, sid))
         if not point:
             return
         self._rolled_back.update(self._forget_after(connection, sid))
-        for other, own, hooks in point.others:
+        for other, own in point.others:
             if other.closed_in_transaction or not self._covers(point, other):
                 continue
-            type(other).set_rollback(other, False)
+            usual(other, "set_rollback")(False)
             try:
-                type(other).savepoint_rollback(other, own)
+                usual(other, "savepoint_rollback")(own)
             except BaseException:
-                type(other).set_rollback(other, True)
+                usual(other, "set_rollback")(True)
                 raise
             self._asked.discard(other.alias)
-            del other.run_on_commit[hooks:]
         if not any(one.needs_rollback for one in self._connections):
             self._failure, self._is_told = None, False
             self._old_errors = [one.rollback_exc for one in self._connections]
         self._restore(point)
 
     def set_rollback(self, connection: Any, rollback: bool) -> None:
-        type(connection).set_rollback(connection, rollback)
+        usual(connection, "set_rollback")(rollback)
         (self._asked.add if rollback else self._asked.discard)(connection.alias)
         self._is_told = rollback
 
     def get_rollback(self) -> bool:
         return any(connection.needs_rollback for connection in self._connections)
+
+    def _on_commit(self, connection: Any, waits: bool, func: Callable[[], object], robust: bool = False) -> None:
+        """The function also goes with a savepoint that was made for another database."""
+        savepoints = [own for point in self._savepoints.values() for other, own in point.others if other is connection]
+        hooks.add(connection, func, robust, savepoints, waits=waits)
 
     def _covers(self, point: Savepoint, other: Any) -> bool:
         """In Django's own block for one database, `set_rollback` for another one is meant for the block around it."""
@@ -257,16 +238,16 @@ class Scope:
     def _validate(self, connection: Any) -> None:
         if connection.needs_rollback:
             self._is_told = True
-        type(connection).validate_no_broken_transaction(connection)
+        usual(connection, "validate_no_broken_transaction")()
 
     def _stand_in(self, default: Any, first: Any) -> None:
         """Calls without `using=` are meant for this block, although it does not cover the default database."""
-        usual = default.on_commit
+        own = present(default, "on_commit")
         if default.in_atomic_block:
-            override(self._stack, default, on_commit=lambda *a, **k: first.on_commit(lambda: usual(*a, **k)))
+            redirect(self._stack, default, on_commit=lambda *a, **k: first.on_commit(lambda: own(*a, **k)))
         else:
             methods = {name: getattr(first, name) for name in ("on_commit", "set_rollback", "get_rollback")}
-            override(self._stack, default, **{name: outside(default, name, one) for name, one in methods.items()})
+            redirect(self._stack, default, **{name: outside(default, name, one) for name, one in methods.items()})
 
 
 def prepared(connection: Any, branch: Branch) -> Steps[None]:
@@ -276,15 +257,16 @@ def prepared(connection: Any, branch: Branch) -> Steps[None]:
 
 def outside(default: Any, name: str, method: Callable[..., Any]) -> Callable[..., Any]:
     """`method`, unless the default database is in a block of its own."""
-    usual = getattr(default, name)
-    return lambda *args, **kwargs: (usual if default.in_atomic_block else method)(*args, **kwargs)
+    own = present(default, name)
+    return lambda *args, **kwargs: (own if default.in_atomic_block else method)(*args, **kwargs)
 
 
 def block(connection: Any, savepoint: bool, durable: bool, from_testcase: bool) -> Any:
-    atomic = Atomic(connection.alias, savepoint, durable)
-    atomic._from_testcase = from_testcase
+    atomic = django_atomic(connection.alias, savepoint, durable)
+    if from_testcase:
+        atomic._from_testcase = True
     return atomic
 
 
-def savepoint_of(connection: Any) -> tuple[Any, str, int]:
-    return connection, type(connection).savepoint(connection), len(connection.run_on_commit)
+def savepoint_of(connection: Any) -> tuple[Any, str]:
+    return connection, usual(connection, "savepoint")()

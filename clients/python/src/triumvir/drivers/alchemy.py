@@ -16,7 +16,7 @@ from ..steps import Steps, run
 from ..visit import Visit
 from . import identity, mysql, objects, sql
 from .branch import COMMITTED, FAILED, Branch, first_value, level_of, override
-from .postgres import is_idle
+from .postgres import add_logger, is_idle
 from .snapshot import Snapshot
 
 ROLLED_BACK = (
@@ -146,8 +146,7 @@ class Alchemy(Branch):
             if self.dialect == "postgres":
                 self.sql, self.was_idle = sql.postgres(self.visit), bool(is_idle(driver))
                 self.has_begun = self.is_autocommit() and not was_open
-                self.snapshot = Snapshot(self, self.ask_directly, self.send_directly)
-                self.snapshot.is_unused = self.is_handed_over
+                self.snapshot = Snapshot(self, driver, self.ask_directly, self.send_directly)
             elif self.dialect == "mariadb" and not self.visit.is_fake:
                 self.sql = sql.mysql(self.visit)
             elif self.dialect == "mariadb":
@@ -159,6 +158,12 @@ class Alchemy(Branch):
             run(identity.verify_in_branch(self, driver, self.ask_directly))
             if was_open and connection.exec_driver_sql(sql.HAS_CHANGES).first():
                 self.visit.found_changes()
+            if snapshot := self.snapshot:
+                self.listen(connection, "after_cursor_execute", lambda *_: snapshot.mark())
+                # SQLAlchemy prepares its own statements, so the logger sees only those that go past it.
+                add_logger(self.changes, driver, lambda _: setattr(snapshot, "may_have_missed", True))
+                if self.is_handed_over:
+                    snapshot.hand_over()
             if not self.session:
                 begin, nested = connection.begin, connection.begin_nested
                 override(self.changes, connection, begin=lambda: nested() if connection.in_transaction() else begin())

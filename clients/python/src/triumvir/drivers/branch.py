@@ -81,7 +81,7 @@ class Branch:
     def hand_over(self) -> None:
         """The next statements are the application's."""
         if self.snapshot:
-            self.snapshot.is_unused = True
+            self.snapshot.hand_over()
 
     def before_statement(self) -> None:
         """Refuses a statement of the application that could commit by itself."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import asynccontextmanager, closing, contextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
 from typing import Any
 
 from ..attempts import sqlstate
@@ -18,7 +18,7 @@ from ..visit import Visit
 from . import sql
 from .branch import CLOSED, COMMITTED, ROLLED_BACK, Branch, first_value, override
 from .snapshot import Snapshot
-from .subclasses import checking, is_async
+from .subclasses import checking, is_async, is_checking
 
 READ_ONLY = "default_transaction_read_only"
 # libpq's status of a session without a transaction, and psycopg2's of a connection that has sent BEGIN.
@@ -38,6 +38,22 @@ def is_idle(driver: Any) -> bool | None:
     return None if status is None else bool(status == IDLE)
 
 
+def add_logger(changes: ExitStack, driver: Any, see: Callable[[str], object]) -> None:
+    """Only asyncpg has one. It is called in the event loop's next turn after a statement."""
+
+    def logger(record: Any) -> None:
+        see(record.query)
+
+    def remove() -> None:
+        # The proxy of a pool refuses this after `close`.
+        with suppress(Exception):
+            driver.remove_query_logger(logger)
+
+    if hasattr(driver, "add_query_logger"):
+        driver.add_query_logger(logger)
+        changes.callback(remove)
+
+
 class Postgres(Branch):
     """Any driver that follows PEP 249. The classes below know more about theirs."""
 
@@ -49,7 +65,7 @@ class Postgres(Branch):
         self.sql = sql.postgres(visit)
         self.unfence: list[str] = []
         self.has_begun = self.is_fenced = False
-        self.snapshot = Snapshot(self, self.ask, self.execute)
+        self.snapshot = Snapshot(self, connection, self.ask, self.execute)
 
     def begin(self) -> Steps[None]:
         self.own(self.connection)
@@ -60,6 +76,7 @@ class Postgres(Branch):
         if was_idle and not self.visit.is_fake:
             statements += self.fence()
         yield from self.execute(statements + self.sql.first)
+        self.has_started = True
         if was_idle is False and (yield from self.execute([sql.HAS_CHANGES])):
             self.visit.found_changes()
         if self.unfence and (session := self.session())[1] == "on":
@@ -68,7 +85,9 @@ class Postgres(Branch):
                 direct.clear()
             direct.add(session[0])
             self.unfence = [f"SET {READ_ONLY} = off"]
-        self.intercept()
+        # Our backends for Django open the connection with our cursors, and see its end.
+        if not (self.visit.is_managed and is_checking(getattr(self.connection, "cursor_factory", None))):
+            self.intercept()
 
     def prepare(self) -> Steps[None]:
         close, *prepare = self.sql.last
@@ -131,7 +150,8 @@ class Postgres(Branch):
         connection.cursor_factory = checking(usual)
 
     def before_statement(self) -> None:
-        if self.is_open and not self.is_ending and is_idle(self.connection) and self.checks_statements():
+        is_at_work = self.has_started and self.is_open and not self.is_ending
+        if is_at_work and is_idle(self.connection) and self.checks_statements():
             self.refuse(ROLLED_BACK)
 
     def checks_statements(self) -> bool:
@@ -189,7 +209,16 @@ class Psycopg(Postgres):
         """The method `transaction`, whose savepoints pass no cursor."""
 
         @contextmanager
+        def seen() -> Iterator[None]:
+            self.snapshot.look()
+            try:
+                yield
+            finally:
+                self.snapshot.mark()
+
+        @contextmanager
         def shown(transaction: Any) -> Iterator[Any]:
+            self.snapshot.mark()
             name = str(transaction.savepoint_name).replace('"', '""')
             self.snapshot.needs_restart(f'SAVEPOINT "{name}"')
             try:
@@ -199,22 +228,17 @@ class Psycopg(Postgres):
 
         @contextmanager
         def for_threads(*args: Any, **kwargs: Any) -> Iterator[Any]:
-            with usual(*args, **kwargs) as transaction, shown(transaction):
+            with seen(), usual(*args, **kwargs) as transaction, shown(transaction):
                 yield transaction
 
         @asynccontextmanager
         async def for_asyncio(*args: Any, **kwargs: Any) -> AsyncIterator[Any]:
-            async with usual(*args, **kwargs) as transaction:
-                with shown(transaction):
-                    yield transaction
+            with seen():
+                async with usual(*args, **kwargs) as transaction:
+                    with shown(transaction):
+                        yield transaction
 
         return for_asyncio if is_async(self.connection) else for_threads
-
-    def before_statement(self) -> None:
-        super().before_statement()
-        # A pipeline gives no answer in time.
-        if self.snapshot.is_unused and self.connection.pgconn.pipeline_status:
-            self.snapshot.can_restart = False
 
     def execute(self, statements: list[str]) -> Steps[Any]:
         cursor = yield self.connection.execute("; ".join(statements), prepare=False)
@@ -296,19 +320,9 @@ class Asyncpg(Postgres):
 
     def hand_over(self) -> None:
         super().hand_over()
-        connection, self.snapshot.can_restart = self.connection, False
-
-        def logger(record: Any) -> None:
-            self.snapshot.needs_restart(record.query)
-
-        def remove() -> None:
-            # The proxy of a pool refuses this after `close`.
-            with suppress(Exception):
-                connection.remove_query_logger(logger)
-
-        if hasattr(connection, "add_query_logger"):
-            connection.add_query_logger(logger)
-            self.changes.callback(remove)
+        # The logger sees no prepared statement, cursor or COPY.
+        self.snapshot.may_have_missed = True
+        add_logger(self.changes, self.connection, self.snapshot.needs_restart)
 
     def flush(self) -> Steps[None]:
         if self.snapshot.is_unused:

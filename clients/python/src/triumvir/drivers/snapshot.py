@@ -2,7 +2,9 @@
 
 The guard has taken PostgreSQL's snapshot, so the block would not see what was committed until it got the lock. The
 empty transaction therefore begins again, with the lock before the guard. The application's statement then finds its
-lock held. Where that is not possible, the block fails.
+lock held. Where that is not possible, the block fails if it reads the table.
+
+Both are right only if the package has seen all that came before the lock. Otherwise it changes nothing, and warns.
 """
 
 from __future__ import annotations
@@ -14,14 +16,15 @@ from contextvars import ContextVar
 from typing import Any
 
 from ..steps import Steps
-from . import sql
+from . import libpq, sql
 from .branch import FAILED, LATE_LOCK, Branch
 from .statements import classify, text_of
 
 log = logging.getLogger("triumvir")
 
-# The participants about whose late LOCK TABLE this process has warned.
-warned: set[str] = set()
+# The participants about whose late LOCK TABLE this process has warned, with its text if that is known.
+warned: set[tuple[str, str]] = set()
+WARNED_MAX = 1000
 is_hidden: ContextVar[bool] = ContextVar("triumvir_hidden", default=False)
 
 
@@ -39,18 +42,42 @@ class Snapshot:
     """Follows the statements of a block until one of them needs the snapshot."""
 
     def __init__(
-        self, branch: Branch, ask: Callable[[str], Steps[str | None]], send: Callable[[list[str]], Steps[Any]]
+        self,
+        branch: Branch,
+        driver: Any,
+        ask: Callable[[str], Steps[str | None]],
+        send: Callable[[list[str]], Steps[Any]],
     ) -> None:
-        self.branch, self.ask, self.send = branch, ask, send
+        self.branch, self.driver, self.ask, self.send = branch, driver, ask, send
         visit = branch.visit
         self.is_unused = False
         """Whether the application has the block, and has sent no query yet."""
         self.can_restart = not (visit.once or visit.inside_once or visit.lock)
-        self.is_restarting = self.has_early_lock = self.must_refuse = False
+        self.may_have_missed = False
+        """Whether a statement may have gone past the package, for example on a cursor that is older than the block."""
+        self.early_lock = ""
+        """The text of a LOCK that came before any query that the package has seen."""
+        self.is_restarting = self.is_sending = self.must_refuse = False
         # What a restart repeats before the guard, and after it.
         self.before: list[str] = []
         self.savepoints: list[str] = []
         self.traces = ""
+
+    def hand_over(self) -> None:
+        self.is_unused = True
+        self.mark()
+
+    def mark(self) -> None:
+        """Follows each statement that the package has seen, if that succeeds."""
+        if self.is_unused and not self.is_restarting:
+            self.is_sending = False
+            libpq.mark(self.driver)
+
+    def look(self) -> None:
+        """Comes before each of them."""
+        if self.is_unused:
+            self.may_have_missed |= libpq.has_lost_mark(self.driver, may_have_failed=self.is_sending)
+            self.is_sending = True
 
     def needs_restart(self, query: Any, values: object = None, cursor: object = None) -> str | None:
         """Sees a statement of the application. Returns its text if `restart` must come first."""
@@ -61,17 +88,21 @@ class Snapshot:
             self.branch.note(LATE_LOCK)
         if not self.is_unused:
             return None
+        self.look()
         # A comment at its end must not hide the next statement.
         text = text_of(query, cursor) + "\n"
         found = classify(text, False)
         if values or found.kind == "work" or (self.savepoints and (found.may_set_locally or found.changes_session)):
             self.can_restart = False
+        # A pipeline gives no answer in time.
+        self.can_restart &= not libpq.is_in_pipeline(self.driver)
         self.is_unused = found.kind not in ("work", "commit", "rollback", "forbidden")
         if found.locks_first:
-            self.has_early_lock = True
+            self.early_lock = text
             # In a transaction that the application has begun, its own query may have taken the snapshot.
-            self.must_refuse |= self.branch.was_idle and not self.can_restart
-            return text if self.branch.was_idle and self.can_restart else None
+            is_first = self.branch.was_idle and not self.may_have_missed
+            self.must_refuse |= is_first and not self.can_restart
+            return text if is_first and self.can_restart else None
         if found.kind in ("savepoint", "release", "rollback to"):
             self.savepoints.append(text)
         elif found.kind in ("set", "set local"):
@@ -89,9 +120,9 @@ class Snapshot:
     def _restart(self, lock: str) -> Steps[None]:
         query = sql.restart_state(self.branch.visit)
         state = yield from self.ask(query)
-        if not state or state.split("/")[2] != self.traces:
+        if not state or self.may_have_missed or state.split("/")[2] != self.traces:
             # The level has no snapshot, or there was work on a cursor that the package does not see.
-            self.is_unused, self.has_early_lock = False, bool(state)
+            self.is_unused, self.early_lock = False, lock if state else ""
             return
         level, timeout, _ = state.split("/")
 
@@ -126,10 +157,12 @@ class Snapshot:
         """At the end. A lock that may not be the first statement gets only a warning: it can have other reasons."""
         branch, name = self.branch, self.branch.visit.participant
         level = branch.visit.isolation or branch.own_isolation()
-        may_be_late = self.has_early_lock or (level and "COMMITTED" not in str(level).upper())
-        may_warn = may_be_late and name not in warned and not branch.visit.is_fake
-        if (self.must_refuse or may_warn) and (yield from branch.has_row(f"SELECT 1 WHERE {sql.HAS_LATE_LOCK}")):
-            if self.must_refuse:
-                branch.refuse(LATE_LOCK)
-            warned.add(name)
+        may_be_late = self.early_lock or (level and "COMMITTED" not in str(level).upper())
+        if self.must_refuse and (yield from branch.has_row(f"SELECT 1 WHERE {sql.HAS_OLD_READ}")):
+            branch.refuse(LATE_LOCK)
+        may_warn = may_be_late and (name, self.early_lock) not in warned and not branch.visit.is_fake
+        if may_warn and (yield from branch.has_row(f"SELECT 1 WHERE {sql.HAS_LATE_LOCK}")):
+            if len(warned) >= WARNED_MAX:
+                warned.clear()
+            warned.add((name, self.early_lock))
             log.warning("%s: %s", name, LATE_LOCK)

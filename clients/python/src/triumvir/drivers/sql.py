@@ -42,7 +42,12 @@ HAS_LATE_LOCK = (
     f"AND EXISTS ({LOCKED} AND relation::text <> ALL "
     "(string_to_array(coalesce(current_setting('triumvir.locked', true), ''), ',')))"
 )
-# Fails in that case.
+# The same, and it has read such a table.
+HAS_OLD_READ = (
+    f"{HAS_LATE_LOCK} AND EXISTS ({LOCKED} AND relation IN "
+    "(SELECT relation FROM pg_catalog.pg_locks WHERE pid = pg_backend_pid() AND mode = 'AccessShareLock'))"
+)
+# Fails after such a lock.
 CHECK_LOCKS = f"SELECT ('{LATE_LOCK_TEXT}, backend ' || pg_backend_pid())::int WHERE {HAS_LATE_LOCK}"
 # What work leaves behind: a transaction's id, and locks on anything but the catalogs.
 TRACES = (

@@ -9,6 +9,7 @@ from typing import Any
 
 from ..steps import Steps, run, run_async
 from .branch import owners
+from .snapshot import Snapshot
 
 # The methods that run statements: those of both psycopgs, and those of asyncpg.
 RUNNING = (
@@ -22,21 +23,30 @@ def is_async(connection: Any) -> bool:
     return inspect.iscoroutinefunction(connection.rollback)
 
 
+def is_checking(factory: object) -> bool:
+    return hasattr(factory, "triumvir_checks")
+
+
 @functools.cache
 def checking(usual: type) -> type:
     """For a cursor, or for a connection of asyncpg."""
+    if is_checking(usual):
+        return usual
     methods = {name: checked(name, getattr(usual, name)) for name in RUNNING if hasattr(usual, name)}
     kind: Any = type(usual)
-    made: type = kind(usual.__name__, (usual,), {"__slots__": (), **methods})
+    made: type = kind(usual.__name__, (usual,), {"__slots__": (), "triumvir_checks": True, **methods})
     return made
 
 
 def checked(name: str, method: Callable[..., Any]) -> Callable[..., Any]:
     @functools.wraps(method)
     def call(target: Any, /, *args: Any, **kwargs: Any) -> Any:
-        def after(steps: Steps[None]) -> Steps[Any]:
-            yield from steps
-            return (yield method(target, *args, **kwargs))
+        def followed(snapshot: Snapshot, lock: str | None) -> Steps[Any]:
+            if lock:
+                yield from snapshot.restart(lock)
+            result = yield method(target, *args, **kwargs)
+            snapshot.mark()
+            return result
 
         connection = getattr(target, "connection", target)
         if branch := owners.get(id(connection)):
@@ -44,8 +54,9 @@ def checked(name: str, method: Callable[..., Any]) -> Callable[..., Any]:
             # asyncpg has a logger for this.
             if branch.snapshot and target is not connection:
                 query, values = query_of(*args, **kwargs) if name == "execute" else ("SELECT", None)
-                if lock := branch.snapshot.needs_restart(query, values, target):
-                    return (run_async if is_async(connection) else run)(after(branch.snapshot.restart(lock)))
+                lock = branch.snapshot.needs_restart(query, values, target)
+                if name == "execute" and branch.snapshot.is_unused:
+                    return (run_async if is_async(connection) else run)(followed(branch.snapshot, lock))
         return method(target, *args, **kwargs)
 
     return call

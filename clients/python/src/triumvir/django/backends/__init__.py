@@ -1,0 +1,1 @@
+"""The database backends for the setting `ENGINE`."""

@@ -1,0 +1,1 @@
+"""The engine for a default database that is left empty."""

@@ -1,0 +1,1 @@
+"""The engine for MariaDB and MySQL."""

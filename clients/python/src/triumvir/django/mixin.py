@@ -1,0 +1,94 @@
+"""What makes a database backend one of ours: a block can override some of its methods, and see its statements."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from types import SimpleNamespace
+from typing import Any
+from weakref import WeakSet
+
+from django.db import connections
+from django.db.transaction import atomic
+
+from ..drivers.subclasses import checking
+
+
+class Extension:
+    """What the package keeps with a connection."""
+
+    def __init__(self) -> None:
+        self.overrides = SimpleNamespace()
+        """The methods that the open block has put in place of Django's."""
+        self.wrappers: list[Callable[..., Any]] = []
+        """Like those of `execute_wrapper`, which would remove one that a tracer has added meanwhile."""
+        self.test_blocks: WeakSet[Any] = WeakSet()
+        self.lifetime = ExitStack()
+
+    def execute(self, execute: Callable[..., Any], *args: Any) -> Any:
+        for wrapper in self.wrappers:
+            execute = functools.partial(wrapper, execute)
+        return execute(*args)
+
+    def note_test_block(self, alias: str) -> None:
+        """Django allows a durable block only directly inside that of a TestCase. This one sends no statement."""
+        if alias in connections and (blocks := connections[alias].atomic_blocks):
+            innermost = blocks[-1]
+            with suppress(RuntimeError), atomic(alias, savepoint=False, durable=True):
+                self.test_blocks.add(innermost)
+
+
+def overridable(name: str) -> Callable[..., Any]:
+    return lambda self, *args, **kwargs: self._triumvir_method(name)(*args, **kwargs)
+
+
+class BackendMixin:
+    """Makes an engine from any backend for PostgreSQL, MariaDB or MySQL. Outside a block, that behaves as before.
+
+    class DatabaseWrapper(BackendMixin, postgis.base.DatabaseWrapper):
+        pass
+    """
+
+    def __init__(self: Any, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self._triumvir = Extension()
+        self._triumvir.lifetime.enter_context(self.execute_wrapper(self._triumvir.execute))
+
+    def get_connection_params(self) -> dict[str, Any]:
+        params: dict[str, Any] = super().get_connection_params()  # type: ignore[misc]
+        if isinstance(usual := params.get("cursor_factory"), type):
+            params["cursor_factory"] = checking(usual)
+        return params
+
+    def get_new_connection(self: Any, conn_params: dict[str, Any]) -> Any:
+        connection = super().get_new_connection(conn_params)  # type: ignore[misc]
+        return Proxy(connection) if self.vendor == "mysql" else connection
+
+    def savepoint(self: Any) -> Any:
+        self._triumvir.note_test_block(self.alias)
+        return self._triumvir_method("savepoint")()
+
+    savepoint_commit = overridable("savepoint_commit")
+    savepoint_rollback = overridable("savepoint_rollback")
+    get_rollback = overridable("get_rollback")
+    set_rollback = overridable("set_rollback")
+    validate_no_broken_transaction = overridable("validate_no_broken_transaction")
+    on_commit = overridable("on_commit")
+    close = overridable("close")
+
+    def _triumvir_method(self: Any, name: str) -> Any:
+        return getattr(self._triumvir.overrides, name, None) or getattr(super(), name)
+
+
+class Proxy:
+    """Stands for a connection to MariaDB or MySQL. A branch overrides its methods, and leaves the driver's alone."""
+
+    def __init__(self, connection: Any) -> None:
+        vars(self)["__wrapped__"] = connection
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(object.__getattribute__(self, "__wrapped__"), name)
+
+    def __setattr__(self, name: str, value: object) -> None:
+        setattr(self.__wrapped__, name, value)

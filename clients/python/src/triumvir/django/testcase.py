@@ -1,0 +1,37 @@
+"""Blocks inside Django's tests."""
+
+from __future__ import annotations
+
+import inspect
+from collections import ChainMap
+from collections.abc import Iterable
+from typing import Any
+from weakref import WeakKeyDictionary
+
+from django.db import connections
+
+from .engines import test_blocks
+
+# By block of a TestCase.
+received: WeakKeyDictionary[object, dict[tuple[str, str], str]] = WeakKeyDictionary()
+
+
+def in_test_case(connection: Any) -> bool:
+    return bool(test_blocks(connection))
+
+
+def received_in_test_case(aliases: Iterable[str]) -> ChainMap[tuple[str, str], str]:
+    """The messages of `once`. Like rows, they are forgotten with the block of the test or of its class."""
+    blocks = (one for alias in sorted(aliases) for one in reversed(test_blocks(connections[alias])))
+    return ChainMap(*(received.setdefault(one, {}) for one in blocks))
+
+
+def is_forbidden(connection: Any) -> bool:
+    """Whether the running test lacks this database in its `databases`. Django then refuses to connect."""
+    if inspect.ismethod(connection.connect):
+        return False
+    try:
+        connection.cursor().close()
+    except AssertionError:
+        return True
+    return False
