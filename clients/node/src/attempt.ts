@@ -21,6 +21,27 @@ export async function attempt<R>(
   signal?: AbortSignal,
 ): Promise<Awaited<R>> {
   const { holdings } = state;
+  const result = await runWork(state, registry, work, signal, (error) => giveUp(state, error));
+  try {
+    await (state.decision = commit(state, signal));
+  } catch (error) {
+    await holdings.abandon();
+    throw error;
+  }
+  await Promise.all(holdings.entered().map(({ branch }) => branch?.conclude(true)));
+  if (state.hooks.length) await callHooks(state);
+  return result;
+}
+
+/** Runs the work, up to where it can commit. After a failure, it calls `onFailure` while it rolls back. */
+export async function runWork<R>(
+  state: State,
+  registry: Registry,
+  work: (transaction: Transaction) => R,
+  signal?: AbortSignal,
+  onFailure?: (error: unknown) => Promise<void>,
+): Promise<Awaited<R>> {
+  const { holdings } = state;
   const forget = onAbort(signal, () => state.cancel(signal?.reason));
   let result: Awaited<R>;
   try {
@@ -42,19 +63,11 @@ export async function attempt<R>(
     state.stop(error);
     // The abort must not overtake a PREPARE.
     await briefly(Promise.allSettled(state.blocks));
-    await Promise.all([holdings.abandon(), giveUp(state, error)]);
+    await Promise.all([holdings.abandon(), onFailure?.(error)]);
     throw error;
   } finally {
     forget();
   }
-  try {
-    await (state.decision = commit(state, signal));
-  } catch (error) {
-    await holdings.abandon();
-    throw error;
-  }
-  await Promise.all(holdings.entered().map(({ branch }) => branch?.conclude(true)));
-  if (state.hooks.length) await callHooks(state);
   return result;
 }
 
@@ -117,26 +130,26 @@ async function findOutcome(state: State, reason: unknown): Promise<void> {
 }
 
 /** Lets the databases roll back what they have prepared. Without this they do it after 30 seconds. */
-async function giveUp(state: State, error: unknown): Promise<void> {
+export async function giveUp(state: State, error: unknown): Promise<void> {
   if (state.mayBeBound || state.prepared.length || state.preparedParts().length) await briefly(abort(state, error));
 }
 
 async function abort(state: State, error: unknown): Promise<Outcome> {
   const { cluster, id, prepared } = state;
-  const step = state.step && release(state, error);
+  const released = release(state, error);
   // If this word is lost, the work is done again.
-  const patience = step?.stuck ? cluster.patience : ABORT_PATIENCE;
+  const patience = released.step?.stuck ? cluster.patience : ABORT_PATIENCE;
   const named = [...new Set([...prepared, ...state.preparedParts()])].sort();
   try {
-    return await cluster.abort(id, named, { patience, step });
+    return await cluster.abort(id, named, { patience, ...released });
   } catch (failure) {
     if (!(failure instanceof Refused) || named.length === prepared.length) throw failure;
     // One of the names that were given to `add` may be wrong.
-    return cluster.abort(id, prepared, { patience, step });
+    return cluster.abort(id, prepared, { patience, ...released });
   }
 }
 
-async function callHooks(state: State): Promise<void> {
+export async function callHooks(state: State): Promise<void> {
   let failure: Error | undefined;
   for (const hook of state.hooks) {
     try {

@@ -36,6 +36,7 @@ export async function block<R>(
   const { cluster, additions } = state;
   const { visit, source } = state.require(what, () => {
     checkFunction(work);
+    state.checkNotLocal("give `at` a pool or a connection");
     state.checkNew(participant);
     const visit = checkedVisit(state, participant, options, false);
     return { visit, source: sourceOf(database, cluster.standIn !== undefined) };
@@ -84,13 +85,16 @@ export function cannotTakeBack(what: string): string {
   return `${what} has failed, and its savepoint cannot take back what was added meanwhile`;
 }
 
+export function checkIsolation(isolation?: string): void {
+  if (isolation === undefined || ISOLATIONS.includes(isolation)) return;
+  throw new TypeError(`isolation must be one of ${ISOLATIONS.join(", ")}: ${shown(isolation)}`);
+}
+
 export function checkedVisit(state: State, participant: string, options: AtOptions, isRegistered: boolean): Visit {
   checkName(participant);
   checkOptions(options, "isolation", "savepoint", "once", "lock");
   const { isolation } = options;
-  if (isolation !== undefined && !ISOLATIONS.includes(isolation)) {
-    throw new TypeError(`isolation must be one of ${ISOLATIONS.join(", ")}: ${shown(isolation)}`);
-  }
+  checkIsolation(isolation);
   const lock = options.lock === undefined ? undefined : [options.lock].flat();
   if (lock?.some((statement) => typeof statement !== "string" || !/^\s*(lock|set\s+local)\s[^;]*$/i.test(statement))) {
     throw new TypeError(`\`lock\` has LOCK and SET LOCAL statements, without semicolons: ${shown(options.lock)}`);
@@ -98,6 +102,7 @@ export function checkedVisit(state: State, participant: string, options: AtOptio
   const earlier = state.once;
   const once = options.once === undefined ? undefined : checkedKey(options.once);
   if (once) {
+    state.checkNotLocal("have `once`");
     if (options.savepoint) throw new TypeError("`once` cannot have a savepoint: the rest could commit twice");
     if (earlier)
       throw new TypeError(`the block at ${earlier.participant} has \`once\` already, which covers all others`);

@@ -8,6 +8,7 @@ import type { Databases } from "./drivers/handles";
 import { shown } from "./errors";
 import type { Registry } from "./holdings";
 import { awaited, isFinal, isTransient } from "./retries";
+import type { SagaOptions } from "./sagas/plan";
 import { Saga } from "./sagas/saga";
 import { shareClasses, shared } from "./shared";
 import { State } from "./state";
@@ -60,7 +61,8 @@ export interface TransactOptions {
 export class Triumvir<D = Databases> {
   /** @internal */
   readonly registry: Registry;
-  private readonly own: Cluster;
+  /** @internal It has the client's logger, also while the fake is in use. */
+  readonly own: Cluster;
   private readonly retryOn: Options["retryOn"];
 
   constructor(options: Options<D> = {}) {
@@ -123,12 +125,9 @@ export class Triumvir<D = Databases> {
     return this.cluster.abort(checkedId(id), participants, options);
   }
 
-  /**
-   * Declares a kind of sagas. With `within`, a saga is undone unless it passes its pivot within so many milliseconds.
-   */
-  saga<Input = unknown>(kind: string, options: { within?: number } = {}): Saga<Input, D> {
-    checkOptions(options, "within");
-    return new Saga(this, kind, options.within);
+  /** Declares a kind of sagas. */
+  saga<Input = unknown>(kind: string, options: SagaOptions = {}): Saga<Input, D> {
+    return new Saga(this, kind, options);
   }
 
   /** Closes the connections to the cluster. Idle ones do not keep the process alive. */

@@ -105,7 +105,21 @@ export class Malformed extends Refused {
   override name = "Malformed";
 }
 
-shareClasses({ TriumvirError, NotPrepared, AlreadyDone, Unavailable, Unknown, Refused, Conflict, Malformed });
+/** An operator has ended a saga where it was. It is neither done nor undone. */
+export class Terminated extends TriumvirError {
+  override name = "Terminated";
+
+  constructor(
+    /** The saga's name, `KIND/KEY`. */
+    readonly saga: string,
+    /** The operator's reason, unless the saga ended long ago. */
+    readonly reason?: string,
+  ) {
+    super(`an operator has terminated ${saga}${reason ? `: ${reason}` : ""}`);
+  }
+}
+
+shareClasses({ TriumvirError, NotPrepared, AlreadyDone, Unavailable, Unknown, Refused, Conflict, Malformed, Terminated });
 
 /** The fields that drivers add to errors. */
 export interface Failure extends Error {

@@ -12,15 +12,19 @@ export {
   Malformed,
   NotPrepared,
   Refused,
+  Terminated,
   TriumvirError,
   Unavailable,
   Unknown,
 } from "./errors";
 export { messageId } from "./messages";
 export type { Once } from "./receiving";
-export type { SagaDescription, SagaHandle } from "./sagas/handle";
-export type { Saga, StepOptions, WaitOptions } from "./sagas/saga";
-export type { Call, Step, WorkOptions } from "./sagas/worker";
+export type { Call, Step } from "./sagas/context";
+export type { FailedAttempt, SagaDescription, SagaHandle } from "./sagas/handle";
+export type { LocalOptions, SagaOptions, StepOptions, WaitOptions } from "./sagas/plan";
+export type { Saga } from "./sagas/saga";
+export type { Stored, TypedCall, TypedDescription, TypedHandle, TypedSaga, TypedStep } from "./sagas/typed";
+export type { WorkOptions } from "./sagas/worker";
 export type { AtOptions, Isolation, Transaction } from "./transaction";
 export type { Message, Part, Statement } from "./values";
 export type { Abortable } from "./waiting";

@@ -2,12 +2,26 @@ import type { Cluster } from "./cluster/cluster";
 import { AlreadyDone, NotPrepared, shown } from "./errors";
 import { Holdings } from "./holdings";
 import type { Key } from "./receiving";
+import type { Next } from "./sagas/claims";
 import type { Written } from "./values";
 import { ignore } from "./waiting";
 
 const ENDED =
   "the transaction has ended, so this work cannot be part of it: await it inside the transaction. " +
   "For separate work, use `independent`";
+
+/** What makes a transaction an attempt at a step of a saga. */
+interface OfStep {
+  millis: number;
+  isCall: boolean;
+  /** The one database of a local step. */
+  database?: string;
+  /** Only a cluster that grants leases knows `next`, `fatal` and `traceback`. */
+  isLeased: boolean;
+  failures: number;
+  /** The claim that goes with the commit, unless the worker wants no more. */
+  next(): Next | undefined;
+}
 
 /** What a transaction has done so far, and whether it can still commit. Nested calls share it. */
 export class State {
@@ -41,7 +55,7 @@ export class State {
   /** Whether a saga may wait for its outcome. */
   mayBeBound = false;
   /** If it is an attempt at a step of a saga. */
-  step?: { millis: number; isCall: boolean };
+  step?: OfStep;
   /** The JSON for `step` in the commit request. */
   result?: string;
   /** Why work may have been committed outside of it. */
@@ -129,7 +143,14 @@ export class State {
     if (this.isForeign) throw new TypeError(`\`${method}\` is for the service that commits: this one has only joined`);
   }
 
+  checkNotLocal(deed: string): void {
+    const database = this.step?.database;
+    if (!database) return;
+    throw new TypeError(`a local step works only at ${database}, and cannot ${deed}: use \`step\` for that`);
+  }
+
   checkNew(participant: string): void {
+    if (participant !== this.step?.database) this.checkNotLocal(`enter ${participant}`);
     if (this.step?.isCall)
       throw new TypeError(`a saga's call has no parts: move the work at ${participant} into a step`);
     if (this.parts.has(participant) || this.visited.has(participant)) {

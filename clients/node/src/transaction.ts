@@ -93,6 +93,7 @@ export class Transaction<D = Databases> {
     const { state } = this;
     state.require(`add(${shown(participant)})`, () => {
       state.checkOwn("add");
+      state.checkNotLocal("add a part");
       const written = writtenPart(participant, part);
       const earlier = state.parts.get(participant);
       const both = earlier && appended(earlier, written);

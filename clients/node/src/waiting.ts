@@ -49,6 +49,18 @@ export function briefly<T>(promise: Promise<T>): Promise<T | undefined> {
   });
 }
 
+/** For a warning that would otherwise come many times a second. */
+export class Seldom {
+  private last = -Infinity;
+
+  /** Is true once in 30 seconds. */
+  isDue(): boolean {
+    if (performance.now() - this.last < 30_000) return false;
+    this.last = performance.now();
+    return true;
+  }
+}
+
 /** Pauses that double, with jitter. */
 export class Backoff {
   constructor(

@@ -10,9 +10,14 @@ import "./sessions.mjs";
 import "./failures.mjs";
 import "./once.mjs";
 import "./sagas.mjs";
+import "./workers.mjs";
+import "./local.mjs";
+import "./crashes.mjs";
 import "./fake.mjs";
 import "./programs.mjs";
 import { isMysql } from "./server.mjs";
 
+if (!isMysql) await import("./patient.mjs");
+
 // These use no database.
-if (!isMysql) await Promise.all([import("./client.mjs"), import("./transport.mjs"), import("./answers.mjs")]);
+if (!isMysql) await Promise.all(["client", "transport", "answers", "fake-sagas"].map((name) => import(`./${name}.mjs`)));

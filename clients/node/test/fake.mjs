@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { AlreadyDone, Conflict, Unknown } from "triumvir";
+import { AlreadyDone, Conflict, Refused, Unknown } from "triumvir";
 import { Fake } from "triumvir/testing";
-import { ignore, mistake, OutOfStock, raise, triumvir } from "./shop.mjs";
-import { withEach } from "./stacks.mjs";
+import { assertRows, ending, ignore, mistake, nextNumber, OutOfStock, raise, triumvir, working } from "./shop.mjs";
+import { plain, withEach } from "./stacks.mjs";
 
 function fakeFor(test) {
   const fake = Fake.start();
@@ -21,6 +21,19 @@ withEach("the fake", (stack) => {
     await stack.order((db) => stack.run(db, "commit")).fails(mistake(/COMMIT/));
     assert.deepEqual([order.calls, fake.committed.length], [3, 1]);
   });
+});
+
+test("the fake runs steps at real databases, and rolls back a refused one", async (test) => {
+  const [fake, n] = [fakeFor(test), nextNumber()];
+  const write = (number) => (_, db) => plain.library.write(db, number).then(ignore);
+  const saga = plain.client
+    .saga("faked")
+    .local("one", "orders", write(n), { undo: write(n + 1) })
+    .step("two", (step) => plain.write(step, "stock", n).then(() => raise(new Refused("no"))));
+  working(test, saga);
+  fake.fail("commit", new Conflict("a lock"));
+  assert.equal(await ending(saga.start(1)), "undone");
+  await assertRows(n, [n, n + 1], []);
 });
 
 test("the fake has mocks, join, once and the starts of sagas", async (test) => {

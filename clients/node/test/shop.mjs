@@ -71,6 +71,28 @@ export async function assertRows(n, orders, stock = orders) {
   assert.deepEqual(found, [orders, stock]);
 }
 
+const workers = [];
+
+/** Runs a worker until the test ends. Returns the function that stops it sooner. A busy machine ends no lease. */
+export function working(test, saga, options) {
+  const controller = new AbortController();
+  const worker = saga.work({ concurrency: 2, lease: 60_000, ...options, signal: controller.signal });
+  workers.push(worker);
+  // Its last claim takes up to a second, for which the next test need not wait.
+  test.after(() => controller.abort());
+  return () => (controller.abort(), worker);
+}
+
+export const workersStopped = () => Promise.all(workers);
+export const ending = async (saga) => (await saga).wait({ signal: AbortSignal.timeout(90_000) });
+
+/** The first description of a saga that `fits`. */
+export async function described(saga, fits) {
+  let found;
+  await until(async () => fits((found = await saga.describe())) || setTimeout(50));
+  return found;
+}
+
 /** Starts an HTTP server for one test, and returns its address. */
 export async function serve(test, handle) {
   const server = createServer(handle).listen(0, "127.0.0.1");

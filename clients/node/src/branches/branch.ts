@@ -53,8 +53,8 @@ export abstract class Branch {
   abstract begin(): Promise<void>;
   /** Sends the last statements, and gives the connection back. Returns the JSON for `prepared` in the part. */
   abstract prepare(isPrompt: boolean): Promise<string>;
-  /** The fake's end, in place of `prepare`. */
-  abstract commit(): Promise<void>;
+  /** The end of a local step, and the fake's, in place of `prepare`. It commits only if `statements` succeed. */
+  abstract commit(...statements: string[]): Promise<void>;
   abstract inbox(key: Key): Inbox | undefined;
   abstract parse(sql?: string): Statement[];
   /** What to send for a statement that controls no savepoint. */
@@ -124,6 +124,13 @@ export abstract class Branch {
       // Without `close`, the connection goes back only when its statement has ended.
       if (!isHopeless || this.session?.close) await this.conclude(false);
     })());
+  }
+
+  /** Ends the wait for a connection, or for statements of the package if the driver can close their connection. */
+  interrupt(reason: Error): void {
+    if (this.isReleased || (this.session && !this.session.close)) return;
+    if (this.session) this.gate.lose(reason);
+    void this.abandon();
   }
 
   /** Tells the library the outcome, and waits for its end. */

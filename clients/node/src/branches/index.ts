@@ -13,7 +13,7 @@ export async function branchFor(visit: Visit, source: Source): Promise<Branch> {
   const { state, participant } = visit;
   const { cluster } = state;
   const { driver } = source;
-  const database: Database = cluster.standIn
+  const database: Database = cluster.standIn || state.step?.database
     ? { kind: (source.kind ??= driver.kind ?? (await askKind(driver))) }
     : (cluster.databases.get(participant) ?? (await cluster.check(participant, state.signal)));
   if (driver.kind && driver.kind !== database.kind) {
@@ -22,7 +22,7 @@ export async function branchFor(visit: Visit, source: Source): Promise<Branch> {
   return new (database.kind === "postgres" ? Postgres : Mysql)(visit, source, database);
 }
 
-/** The fake does not know the participants. */
+/** The fake does not know the participants, and the database of a local step need not be one. */
 async function askKind(driver: Driver): Promise<string> {
   let version: unknown;
   const ask = async (session: Session) => {

@@ -31,15 +31,9 @@ export class Mysql extends Branch {
 
   async begin(): Promise<void> {
     if (this.visit.lock) throw new TypeError("`lock` is for PostgreSQL: an XA transaction cannot lock tables");
-    const { session, database } = this;
-    database.isMariadb ??= /MariaDB/.test((await this.ask("SELECT version()")) ?? "MariaDB");
-    const identity = dueIdentity(this);
-    // In MySQL without autocommit, reading the identity begins a transaction. So it gets one that the package can end.
-    const isApart = identity && !database.isMariadb && !session.isInTransaction;
-    if (isApart) await this.start();
-    await this.setUp(identity);
-    this.hasTimeout = true;
-    if (isApart) await this.stop();
+    const { session } = this;
+    // A local step has one database, which sees its deadlocks, and prepares nothing.
+    if (!this.visit.state.step?.database) await this.setUpSession();
     // XA START needs a session without a transaction.
     if (session.isInTransaction) await this.ask("ROLLBACK");
     this.isolation = this.visit.isolation ?? session.isolation ?? this.isolation;
@@ -82,8 +76,9 @@ export class Mysql extends Branch {
     return "true";
   }
 
-  async commit(): Promise<void> {
-    await this.ask(RESTORE, `XA END ${this.xid}`, `XA COMMIT ${this.xid} ONE PHASE`);
+  async commit(...statements: string[]): Promise<void> {
+    const restore = this.hasTimeout ? [RESTORE] : [];
+    await this.ask(...statements, ...restore, `XA END ${this.xid}`, `XA COMMIT ${this.xid} ONE PHASE`);
     await this.release(!this.mustClose());
   }
 
@@ -134,6 +129,18 @@ export class Mysql extends Branch {
     if (code === "1295" && !this.hasStarted) return TEXT_PROTOCOL;
     if (code !== "1399") return undefined;
     return causes(error).some(({ message }) => /ROLLBACK ONLY/.test(message)) ? DEADLOCK : NOT_IN_XA;
+  }
+
+  private async setUpSession(): Promise<void> {
+    const { session, database } = this;
+    database.isMariadb ??= /MariaDB/.test((await this.ask("SELECT version()")) ?? "MariaDB");
+    const identity = dueIdentity(this);
+    // In MySQL without autocommit, reading the identity begins a transaction. So it gets one that the package can end.
+    const isApart = identity && !database.isMariadb && !session.isInTransaction;
+    if (isApart) await this.start();
+    await this.setUp(identity);
+    this.hasTimeout = true;
+    if (isApart) await this.stop();
   }
 
   /** Sets the lock timeout. To save a round trip, that fails in another database: its subquery then has two rows. */

@@ -54,13 +54,14 @@ export class Postgres extends Branch {
 
   async prepare(isPrompt: boolean): Promise<string> {
     const { participant, state } = this.visit;
-    if (this.hidesLocks() && (await this.ask(STRONG_LOCKS)) !== this.strongLocks) throw this.error(LATE_LOCK);
+    await this.checkLocks();
     await this.end(`PREPARE TRANSACTION 'triumvir/${participant}/${state.id}${isPrompt ? "/commit-follows" : ""}'`);
     return isPrompt ? '["commit-follows"]' : "true";
   }
 
-  commit(): Promise<void> {
-    return this.end("COMMIT");
+  async commit(...statements: string[]): Promise<void> {
+    if (this.visit.state.step?.database && this.gate.isUsed) await this.checkLocks();
+    await this.end(...statements, "COMMIT");
   }
 
   /** Commits statements of the package by themselves, and begins again. */
@@ -177,10 +178,14 @@ export class Postgres extends Branch {
     if (this.hidesLocks()) this.strongLocks = (await this.ask(STRONG_LOCKS)) ?? "0";
   }
 
-  private async end(last: string): Promise<void> {
+  private async checkLocks(): Promise<void> {
+    if (this.hidesLocks() && (await this.ask(STRONG_LOCKS)) !== this.strongLocks) throw this.error(LATE_LOCK);
+  }
+
+  private async end(...last: string[]): Promise<void> {
     // The library still ends its own transaction. Nothing that slips in before that may commit.
     const next = this.session.isInTransaction ? ["BEGIN READ ONLY"] : [];
-    await this.ask(...(this.isGuarded ? [`CLOSE ${this.guard}`] : []), ...this.unfence, last, ...next);
+    await this.ask(...(this.isGuarded ? [`CLOSE ${this.guard}`] : []), ...this.unfence, ...last, ...next);
     await this.release(true);
   }
 

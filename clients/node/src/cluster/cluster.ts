@@ -7,6 +7,7 @@ import { checkedId, checkFunction } from "../checks";
 import type { Options } from "../client";
 import { type Answer, Conflict, Refused, shown, Unavailable, Unknown } from "../errors";
 import { sagaPath } from "../sagas/data";
+import type { Release } from "../sagas/release";
 import type { State } from "../state";
 import { document } from "../values";
 import { Clock } from "./clock";
@@ -27,6 +28,8 @@ export interface StandIn {
   claim(visit: Visit): void;
   hold(visit: Visit, branch?: Branch): void;
 }
+
+export type Log = Pick<Cluster, "warn" | "error">;
 
 type Statements = { prepare?: string; first?: string[] };
 
@@ -64,11 +67,12 @@ export class Cluster {
   }
 
   warn(message: string): void {
-    try {
-      this.logger.warn(`triumvir: ${message}`);
-    } catch {
-      // The error of a logger must not take the place of an outcome.
-    }
+    this.log("warn", message);
+  }
+
+  /** A logger needs only `warn`. */
+  error(message: string): void {
+    this.log(typeof Object(this.logger).error === "function" ? "error" : "warn", message);
   }
 
   close(): void {
@@ -122,11 +126,13 @@ export class Cluster {
     const { id, result } = state;
     if (!state.parts.size && !result) return;
     const parts = [...state.parts].map(([name, part]) => document({ at: JSON.stringify(name), ...part }));
+    const next = state.step?.next();
+    const step = result ? `,"step":{"result":${result}${next ? `,"next":${next.claim}` : ""}}` : "";
     const exchange: Exchange = {
       call: "commit",
       method: "POST",
       path: `/v1/transactions/${id}/commit`,
-      body: `{"parts":[${parts}],"first_attempt":"${state.firstAttempt}"${result ? `,"step":{"result":${result}}` : ""}}`,
+      body: `{"parts":[${parts}],"first_attempt":"${state.firstAttempt}"${step}}`,
       headers: traceContext(),
       isUrgent: state.preparedParts().length > 0,
       id,
@@ -146,14 +152,15 @@ export class Cluster {
       throw new (answer.retry === "new-transaction" ? Conflict : Refused)(explain(answer), { answer });
     }
     state.results = answer.results as State["results"];
+    if (answer.next) next?.take(answer.next as Answer);
   }
 
   async abort(
     id: string,
     participants: readonly string[],
-    { step, ...limits }: { step?: object; patience?: number; signal?: AbortSignal },
+    { step, traceback, ...limits }: Release & { patience?: number; signal?: AbortSignal },
   ): Promise<Outcome> {
-    const [path, body] = [`/v1/transactions/${id}/abort`, JSON.stringify({ participants, step })];
+    const [path, body] = [`/v1/transactions/${id}/abort`, JSON.stringify({ participants, step, traceback })];
     const { status, answer } = await send(this, { call: "abort", method: "POST", path, body, id, ...limits });
     const outcome = OUTCOMES[status];
     if (outcome) return outcome;
@@ -171,6 +178,14 @@ export class Cluster {
     const { status, answer } = await send(this, exchange);
     if (status !== 200) throw new Refused(explain(answer), { answer });
     return answer;
+  }
+
+  private log(level: "warn" | "error", message: string): void {
+    try {
+      Object(this.logger)[level](`triumvir: ${message}`);
+    } catch {
+      // The error of a logger must not take the place of an outcome.
+    }
   }
 
   /** Finds out how a transaction ends whose commit request may still be on its way. */

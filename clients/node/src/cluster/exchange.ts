@@ -25,6 +25,7 @@ const SIGNS = {
   commit: "results",
   abort: "outcome",
   claim: "leader",
+  renew: "lost",
   describe: "state",
   change: "state",
 };
@@ -112,7 +113,7 @@ export async function send(cluster: Cluster, exchange: Exchange): Promise<Final>
       throw givenUp(cluster, exchange, reason);
     }
     // The first one tells that something is wrong. The others come several times a second.
-    if (!isExpected && !warnings++) cluster.warn(`asking another replica: ${reason}`);
+    if (!isExpected && call !== "renew" && !warnings++) cluster.warn(`asking another replica: ${reason}`);
     // After a round, it pauses. During an election the pauses are short, because the application's rows are locked.
     isDue = ++failures % replicas.all.length !== 0;
     if (!isDue) due = performance.now() + backoffs[elapsed < ELECTION_MAX ? 0 : 1].millis();
@@ -138,7 +139,7 @@ function read(reply: Reply, call: Exchange["call"]): Final | (Silence & { isWron
 
 function givenUp(cluster: Cluster, { call, id, inDoubt }: Exchange, reason: string): Error {
   const { replicas } = cluster;
-  if (call === "claim") return new Unavailable(reason + replicas.advice());
+  if (call === "claim" || call === "renew") return new Unavailable(reason + replicas.advice());
   cluster.clock = undefined;
   const text = `none of the replicas ${replicas.all.join(", ")} could answer in time: ${reason}`;
   if (call === "change" && inDoubt)

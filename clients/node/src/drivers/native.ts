@@ -102,7 +102,7 @@ export function watched(wire: Wire, connection: Native, gate: BranchGate, send: 
       joinsStatements: true as const,
       showsStatements: true,
       query: (statements: readonly string[]) => wire.query(send, statements),
-      close: () => ((isClosed = true), wire.close(connection, gate.isBusy)),
+      close: () => ((isClosed = true), wire.close(connection, gate.isBusy || Boolean(gate.lost))),
     },
     end: () => (isClosed || connection.removeListener("error", onError), isClosed),
   };

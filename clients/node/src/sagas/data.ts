@@ -8,7 +8,7 @@ export type SagaKey = string | number | bigint;
 
 export const CONTROL = /[\p{Cc}\p{Cs}]/u;
 const KEY_MAX = 200;
-const DATA_MAX = 16 * 1024;
+export const DATA_MAX = 16 * 1024;
 
 export function word(what: string, text: unknown): string {
   if (typeof text === "string" && /^\w[\w.-]{0,63}$/.test(text)) return text;
@@ -40,6 +40,11 @@ export function millis(what: string, time: number | undefined, most: number): nu
   if (time === undefined) return undefined;
   if (typeof time === "number" && time > 0 && time <= most) return Math.ceil(time);
   throw new Malformed(`${what} is a number of milliseconds above 0, and at most ${most}: ${shown(time)}`);
+}
+
+export function count(what: string, number: number | undefined, most: number): number | undefined {
+  if (number === undefined || (Number.isInteger(number) && number >= 1 && number <= most)) return number;
+  throw new Malformed(`${what} is an integer from 1 to ${most}: ${shown(number)}`);
 }
 
 /** The JSON of an input, a result or a signal. A `bigint` and a `Date` become text. */

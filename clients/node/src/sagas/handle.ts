@@ -1,18 +1,50 @@
 import { checkOptions } from "../checks";
 import type { Triumvir } from "../client";
 import type { Exchange } from "../cluster/exchange";
+import { Terminated } from "../errors";
 import type { Abortable } from "../waiting";
 import { sagaPath, word, written } from "./data";
 
 // How long one request waits for a saga's end. With the replica's own 10 seconds, it is below the timeout of a request.
 const END_WAIT = 4000;
 
+/** An attempt that has failed. */
+export interface FailedAttempt {
+  /** The name of its step. */
+  step: string;
+  /** Whether it was an attempt at the compensation. */
+  undo: boolean;
+  /** Which attempt at that step it was. */
+  number: number;
+  /** The name of its worker. */
+  worker: string | null;
+  /** Its id. */
+  transaction: string;
+  /** When it began, in milliseconds since 1970. */
+  began_millis: number | null;
+  /** When it ended, in milliseconds since 1970. */
+  ended_millis: number;
+  /** Why it has failed. */
+  error: string;
+  /** The stacks of the error and its causes. */
+  traceback: string | null;
+}
+
 /** Where a saga is. Of one that ended long ago, only `name` and `state` are known. */
 export interface SagaDescription {
   /** The saga's name, `KIND/KEY`. */
   name: string;
-  /** The saga has ended if this is `done` or `undone`. A `stuck` saga needs an operator. */
+  /**
+   * The saga has ended if this is `done` or `undone`. A `stuck` saga needs an operator. It can also be `terminated`,
+   * if an operator has ended the saga. Only `TypedDescription` has that in its type, so that older programs compile.
+   */
   state: "starting" | "running" | "waiting" | "undoing" | "stuck" | "done" | "undone";
+  /** The version of its list of steps. */
+  version?: number | null;
+  /** The name of the worker that runs its current attempt. */
+  worker?: string | null;
+  /** The latest attempts that have failed. */
+  failed?: FailedAttempt[];
   /** The name of the current step. */
   step?: string | null;
   /** Whether the saga goes backwards, and runs its compensations. */
@@ -46,15 +78,19 @@ export class SagaHandle {
     return this.ask({ call: "describe", method: "GET", path: "", body: "" }, options);
   }
 
-  /** Waits for the saga's end, also through an outage of the cluster. A stuck saga has not ended. */
+  /**
+   * Waits for the saga's end, also through an outage of the cluster. A stuck saga has not ended. Rejects with
+   * `Terminated` if an operator has ended it.
+   */
   async wait(options: Abortable = {}): Promise<"done" | "undone"> {
     const path = `?wait=${END_WAIT}ms`;
     for (;;) {
-      const { state } = await this.ask(
+      const { state, cause } = await this.ask(
         { call: "describe", method: "GET", path, body: "", patience: Infinity, wait: END_WAIT },
         options,
       );
       if (state === "done" || state === "undone") return state;
+      if (String(state) === "terminated") throw new Terminated(this.name, cause ?? undefined);
     }
   }
 

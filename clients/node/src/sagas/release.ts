@@ -1,17 +1,39 @@
-// What the failure of an attempt means for its saga.
+// What the end of an attempt means for its saga.
 
-import { Conflict, Malformed, Refused, shown } from "../errors";
+import { AlreadyDone, causes, Conflict, Malformed, Refused, serverCode, shown, TriumvirError } from "../errors";
 import type { State } from "../state";
-import { CONTROL } from "./data";
+import type { Claim } from "./claims";
+import { CONTROL, DATA_MAX, written } from "./data";
 
 const REASON_MAX = 1000;
+// The cluster keeps only the beginning and the end of a traceback.
+const TRACEBACK_END = 4096;
+const UNIQUE_VIOLATION = /^(23505|1062|1586)$/;
+// The row of an attempt that is being aborted can be in the way of the next one.
+const UNIQUE_FAILURES = 2;
 
-/** The field `step` of the abort request. */
-export function release(state: State, error: unknown): { stuck?: string; refused?: string; error?: string } {
-  if (state.leak || (error instanceof Refused && error.word === "not-prepared")) {
-    return { stuck: reason(`work may be committed outside the transaction: ${state.leak ?? shown(error)}`) };
+/** The function has returned what the cluster cannot store. */
+class BadResult extends TriumvirError {}
+
+/** A local step's marker could not be written or read. Whatever the cause, only another attempt can decide. */
+export class Undecided extends TriumvirError {}
+
+/** The fields of the abort request. */
+export interface Release {
+  step?: { stuck?: string; refused?: string; fatal?: string; error?: string };
+  traceback?: string;
+}
+
+export function release({ leak, step }: State, error: unknown): Release {
+  if (!step) return {};
+  const trace = step.isLeased ? traceback(error) : undefined;
+  if (leak || (error instanceof Refused && error.word === "not-prepared")) {
+    const stuck = reason(`work may be committed outside the transaction: ${leak ?? shown(error)}`);
+    return { step: { stuck }, traceback: trace };
   }
-  return isDeliberate(error) ? { refused: reason(error.message) } : { error: reason(shown(error)) };
+  if (isDeliberate(error)) return { step: { refused: reason(error.message) } };
+  const field = step.isLeased && isFatal(error, step.failures) ? "fatal" : "error";
+  return { step: { [field]: reason(shown(error)) }, traceback: trace };
 }
 
 /** Whether the application has refused on purpose. */
@@ -19,6 +41,42 @@ export function isDeliberate(error: unknown): error is Refused {
   return error instanceof Refused && !error.answer && !(error instanceof Conflict || error instanceof Malformed);
 }
 
-function reason(text: string): string {
+export function reason(text: string): string {
   return text.slice(0, REASON_MAX).split(CONTROL).join(" ").trim() || "the worker gave no reason";
+}
+
+/** The stacks of an error and its causes. It leaves out their other fields, which may have secrets. */
+export function traceback(error: unknown): string {
+  const all = causes(error).map((one) => {
+    const [head, stack] = [shown(one), typeof one.stack === "string" ? one.stack : ""];
+    // Sequelize's stacks lack the message.
+    return stack.includes(one.message) ? stack : `${head}\n${stack}`.trimEnd();
+  });
+  const text = all.join("\ncaused by ") || shown(error);
+  const isLong = text.length > 2 * TRACEBACK_END;
+  return (isLong ? `${text.slice(0, TRACEBACK_END)}…${text.slice(-TRACEBACK_END)}` : text).replace(
+    /\p{Cs}/gu,
+    "\ufffd",
+  );
+}
+
+/** The JSON of what a function has returned. It shares its room with the input and the earlier results. */
+export function resultIn({ undo, input, results }: Claim, result: unknown): string {
+  if (undo || result == null) return "null";
+  let room = DATA_MAX;
+  for (const value of [input, ...Object.values(results)]) {
+    if (value != null) room -= Buffer.byteLength(JSON.stringify(value));
+  }
+  try {
+    return written("the step's result", result, room);
+  } catch (error) {
+    throw new BadResult(error instanceof Error ? error.message : shown(error));
+  }
+}
+
+/** Whether a retry cannot help. */
+function isFatal(error: unknown, failures: number): boolean {
+  if (error instanceof Undecided) return false;
+  if (error instanceof BadResult || causes(error).some((one) => one instanceof AlreadyDone)) return true;
+  return failures >= UNIQUE_FAILURES && UNIQUE_VIOLATION.test(serverCode(error) ?? "");
 }

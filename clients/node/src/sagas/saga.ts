@@ -1,85 +1,83 @@
-import { checkFunction, checkOptions } from "../checks";
+import { checkIsolation } from "../block";
+import { checkName, checkOptions } from "../checks";
 import type { Triumvir } from "../client";
 import { outside } from "../context";
-import type { Databases } from "../drivers/handles";
+import type { Databases, HandleOf } from "../drivers/handles";
+import { registeredSource } from "../drivers/sources";
 import { Malformed } from "../errors";
 import type { State } from "../state";
 import type { Transaction } from "../transaction";
 import type { Abortable } from "../waiting";
-import { millis, type SagaKey, sagaName, word, written } from "./data";
+import type { Call, Step } from "./context";
+import { type SagaKey, sagaName, word, written } from "./data";
 import { SagaHandle } from "./handle";
-import { type Call, type Code, type Step, Worker, type WorkOptions } from "./worker";
-
-const STEPS_MAX = 32;
-const OTHERWISE_MAX = 256;
-const TIMEOUT_MAX = 5 * 60_000;
-const WITHIN_MAX = 36_500 * 86_400_000;
-
-/** The options of a step or a call. */
-export interface StepOptions<A> {
-  /** The compensation. It is a transaction for a step and a call for a call, and runs only if this step was done. */
-  undo?: (attempt: A) => unknown;
-  /** Once this step is done, the saga is never undone. */
-  pivot?: boolean;
-  /** New sagas do not get this step. Those that have it still run it. */
-  retired?: boolean;
-  /** How many milliseconds a first attempt may take. Default: 10 seconds. At most 5 minutes. */
-  timeout?: number;
-}
-
-/** The options of a wait. */
-export interface WaitOptions {
-  /** After so many milliseconds without a signal, the wait is refused, or has the result `otherwise`. */
-  within?: number;
-  /** The result if no signal comes in time: at most 256 bytes of JSON. It needs `within`. */
-  otherwise?: unknown;
-  /** Once this wait is done, the saga is never undone. */
-  pivot?: boolean;
-}
-
-/** A step, as in a claim. */
-type Declared = { name: string; retired: boolean } & Record<string, unknown>;
+import { type Code, type LocalOptions, Plan, type SagaOptions, type StepOptions, type WaitOptions } from "./plan";
+import type { TypedSaga } from "./typed";
+import { Worker, type WorkOptions } from "./worker";
 
 /**
  * A kind of sagas, which `Triumvir.saga` returns. Only workers need to declare its steps. Inputs, results and signals
  * are JSON. The key of a saga (`SagaKey`) is a string, an integer or a `bigint`.
  */
 export class Saga<Input = unknown, D = Databases> {
-  private readonly steps: Declared[] = [];
-  private readonly code = new Map<string, Code>();
-  private readonly within?: number;
-  private isSealed = false;
+  private readonly plan: Plan;
 
   constructor(
     private readonly client: Triumvir,
     /** The name of the kind, such as `order`. */
     readonly kind: string,
-    within?: number,
+    options: SagaOptions = {},
   ) {
     word("a saga's kind", kind);
-    this.within = millis("a saga's `within`", within, WITHIN_MAX);
+    this.plan = new Plan(options);
+  }
+
+  /**
+   * Returns this saga with a type that checks the names and results of the steps that you chain to it. `Given` has the
+   * types of the signals, and of the results of steps elsewhere, by their names.
+   */
+  typed<I = Input, Given = object>(): TypedSaga<I, Given, D> {
+    return this as unknown as TypedSaga<I, Given, D>;
   }
 
   /** Appends a transaction that commits exactly once. Later steps get what `run` returns. */
   step(name: string, run: (step: Step<Input, D>) => unknown, options: StepOptions<Step<Input, D>> = {}): this {
-    return this.addWork("step", name, run, options);
+    this.plan.addWork(name, { kind: "step", run } as Code, options);
+    return this;
+  }
+
+  /**
+   * Appends an ordinary transaction in one registered database, which commits exactly once, and needs no PREPARE. `run`
+   * also gets the handle that a block at `database` gets.
+   */
+  local<N extends keyof D & string>(
+    name: string,
+    database: N,
+    run: (step: Step<Input, D>, handle: HandleOf<D[N]>) => unknown,
+    options: LocalOptions<Step<Input, D>, HandleOf<D[N]>> = {},
+  ): this {
+    checkName(database);
+    checkIsolation(options?.isolation);
+    this.plan.addWork(name, { kind: "local", run, database } as Code, options);
+    return this;
   }
 
   /** Appends a request to an ordinary API. It runs at least once, always with the same `key`. */
   call(name: string, run: (call: Call<Input>) => unknown, options: StepOptions<Call<Input>> = {}): this {
-    return this.addWork("call", name, run, options);
+    this.plan.addWork(name, { kind: "call", run } as Code, options);
+    return this;
   }
 
   /** Appends a wait for the signal `name`. */
   wait(name: string, options: WaitOptions = {}): this {
-    checkOptions(options, "within", "otherwise", "pivot");
-    const within = millis(`${name}: \`within\``, options.within, WITHIN_MAX);
-    let { otherwise } = options;
-    if (otherwise !== undefined) {
-      if (!within) throw new Malformed(`${name}: \`otherwise\` needs \`within\``);
-      otherwise = JSON.parse(written(`${name}: \`otherwise\``, otherwise, OTHERWISE_MAX));
-    }
-    this.add({ name, kind: "wait", pivot: !!options.pivot, retired: false, within_millis: within, otherwise });
+    this.plan.addWait(name, options);
+    return this;
+  }
+
+  /** Appends a step that another service declares and runs. The saga needs the option `version`. */
+  elsewhere(name: string, ...none: []): this {
+    if (none.length) throw new TypeError("a step elsewhere has no options: the service that runs it declares them");
+    this.plan.addElsewhere(name);
     return this;
   }
 
@@ -96,6 +94,7 @@ export class Saga<Input = unknown, D = Databases> {
       if (state) {
         state.require(`the start of ${this.kind}`, () => {
           state.checkOwn("start");
+          state.checkNotLocal("start a saga");
           state.starts.push(checked());
           state.additions++;
         });
@@ -117,31 +116,19 @@ export class Saga<Input = unknown, D = Databases> {
    * Runs steps until `signal` aborts, through any outage or error. Rejects if the cluster does not accept the worker.
    */
   async work(options: WorkOptions = {}): Promise<void> {
-    checkOptions(options, "concurrency", "signal");
-    if (!this.steps.length) throw new Malformed(`the saga ${this.kind} has no steps: declare them first`);
-    this.isSealed = true;
-    const plan = JSON.stringify({ steps: this.steps, within_millis: this.within });
-    await outside(() => new Worker(this.client.cluster, this.client.registry, this.kind, plan, this.code).run(options));
-  }
-
-  private addWork<A>(kind: string, name: string, run: (attempt: A) => unknown, options: StepOptions<A>): this {
-    checkOptions(options, "undo", "pivot", "retired", "timeout");
-    const { undo, pivot, retired } = options;
-    checkFunction(run);
-    if (undo !== undefined) checkFunction(undo);
-    const timeout = millis(`${name}: \`timeout\``, options.timeout, TIMEOUT_MAX);
-    this.add({ name, kind, undo: !!undo, pivot: !!pivot, retired: !!retired, timeout_millis: timeout });
-    this.code.set(name, { isCall: kind === "call", run, undo } as Code);
-    return this;
-  }
-
-  private add(step: Declared): void {
-    word("a step's name", step.name);
-    if (this.isSealed) throw new Malformed(`a worker has begun without ${step.name}: declare all steps first`);
-    if (this.steps.some(({ name }) => name === step.name)) throw new Malformed(`two steps are named ${step.name}`);
-    if (this.steps.filter(({ retired }) => retired === step.retired).length >= STEPS_MAX) {
-      throw new Malformed(`a saga has at most ${STEPS_MAX} steps`);
+    checkOptions(options, "concurrency", "signal", "worker", "lease");
+    const { kind, plan } = this;
+    const { cluster, registry } = this.client;
+    if (!plan.declaration.steps.length) throw new Malformed(`the saga ${kind} has no steps: declare them first`);
+    for (const [name, { database }] of plan.code) {
+      if (!database) continue;
+      if (!Object.hasOwn(registry, database)) {
+        throw new TypeError(`${name}: ${database} is not registered: add it to the option \`databases\` of the client`);
+      }
+      // It throws for an object of an unknown library.
+      registeredSource(registry[database], cluster.standIn !== undefined);
     }
-    this.steps.push(step);
+    plan.isSealed = true;
+    await outside(() => new Worker(this.client, kind, plan, options).run());
   }
 }

@@ -4,11 +4,14 @@ import type { Branch } from "../branches/branch";
 import { substitute } from "../client";
 import { newId } from "../cluster/clock";
 import { Cluster, type StandIn } from "../cluster/cluster";
-import type { Outcome } from "../cluster/exchange";
-import { AlreadyDone, type Answer, Conflict, Refused, shown, Unknown } from "../errors";
+import type { Exchange, Outcome } from "../cluster/exchange";
+import { AlreadyDone, type Answer, Conflict, shown, Unknown } from "../errors";
+import type { Release } from "../sagas/release";
 import type { State } from "../state";
 import { Transaction } from "../transaction";
+import { refuse } from "./course";
 import { faultOf } from "./parts";
+import { FakeSagas } from "./sagas";
 
 const MOMENTS = ["begin", "prepare", "commit", "answer"] as const;
 
@@ -22,7 +25,10 @@ export type Moment = (typeof MOMENTS)[number];
  * Takes the place of the cluster for all clients of this process, until `stop`.
  *
  * A block keeps its connection until the transaction ends, so it needs no prepared transactions. A block on a mock gets
- * that mock. The fake records the starts of sagas, but runs none.
+ * that mock, and so does a local step, which writes no marker.
+ *
+ * The workers of this process run sagas as with a cluster, but without pauses between attempts. A step without `attempts`
+ * or `deadline` makes its saga stuck after 20 failures, and `wait` rejects for a stuck saga, so that no test hangs.
  */
 export class Fake {
   /** The committed transactions. */
@@ -51,6 +57,17 @@ export class Fake {
     this.cluster.failures.push({ moment, error, at });
   }
 
+  /** Stands for the service that runs a step elsewhere. The step has this result, or refuses if that is a `Refused`. */
+  elsewhere(kind: string, step: string, result?: unknown): void {
+    this.cluster.sagas.elsewhere(kind, step, result);
+  }
+
+  /** Lets so many milliseconds pass for the waits and time limits of the sagas that have started. */
+  advance(millis: number): void {
+    if (!Number.isFinite(millis) || millis < 0) throw new TypeError(`${shown(millis)} is no number of milliseconds`);
+    this.cluster.sagas.advance(millis);
+  }
+
   /** Removes the fake, and rolls back what a service has joined and nobody has committed. */
   async stop(): Promise<void> {
     if (substitute.cluster === this.cluster) substitute.cluster = undefined;
@@ -60,6 +77,7 @@ export class Fake {
 
 class FakeCluster extends Cluster implements StandIn {
   override readonly standIn = this;
+  readonly sagas = new FakeSagas();
   readonly failures: { moment: Moment; error: Error; at?: string }[] = [];
   /** By transaction, the blocks that wait for its end. */
   readonly held = new Map<string, { visit: Visit; branch?: Branch }[]>();
@@ -107,26 +125,25 @@ class FakeCluster extends Cluster implements StandIn {
       this.reach("commit", id);
       for (const { branch } of held) await branch?.commit();
     } catch (error) {
-      await this.abort(id);
+      await this.rollBack(id);
       throw error;
     }
     this.held.delete(id);
     this.outcomes.set(id, "committed");
     for (const { visit } of held) if (visit.once) this.fake.received.set(visit.once.join(" "), id);
-    for (const { name, input } of state.starts) this.fake.started.set(name, JSON.parse(input));
-    this.fake.committed.push(transaction);
+    for (const { name, input } of state.starts) this.startSaga(name, input);
+    if (!state.step?.isCall) this.fake.committed.push(transaction);
+    if (state.step) this.sagas.commit(id, JSON.parse(state.result ?? "null"));
     // The others get the outcome from `transact`.
     for (const { visit, branch } of held)
       if (visit.state.isForeign || !visit.isRegistered) await branch?.conclude(true);
     this.reach("answer", id);
   }
 
-  override async abort(id: string): Promise<Outcome> {
+  override async abort(id: string, _participants?: readonly string[], release: Release = {}): Promise<Outcome> {
     if (this.outcomes.get(id) === "committed") return "committed";
-    this.outcomes.set(id, "aborted");
-    const held = this.held.get(id) ?? [];
-    this.held.delete(id);
-    for (const { branch } of held) await branch?.abandon();
+    await this.rollBack(id);
+    this.sagas.abort(id, release);
     return "aborted";
   }
 
@@ -135,12 +152,24 @@ class FakeCluster extends Cluster implements StandIn {
     if (started.has(name) && !isDeepStrictEqual(started.get(name), JSON.parse(input))) {
       refuse(`${name} was started with another input`);
     }
-    if (!id) started.set(name, JSON.parse(input));
+    if (!id) this.startSaga(name, input);
     return { transaction: id };
   }
 
-  override async ask(): Promise<Answer> {
-    throw new TypeError("the fake only records the starts of sagas: run them with LocalCluster");
+  override ask(exchange: Exchange): Promise<Answer> {
+    return this.sagas.ask(exchange);
+  }
+
+  private startSaga(name: string, input: string): void {
+    if (!this.fake.started.has(name)) this.sagas.start(name, JSON.parse(input));
+    this.fake.started.set(name, JSON.parse(input));
+  }
+
+  private async rollBack(id: string): Promise<void> {
+    this.outcomes.set(id, "aborted");
+    const held = this.held.get(id) ?? [];
+    this.held.delete(id);
+    for (const { branch } of held) await branch?.abandon();
   }
 
   private checkOpen(id: string): void {
@@ -165,8 +194,4 @@ class FakeCluster extends Cluster implements StandIn {
     const [{ error }] = this.failures.splice(index, 1);
     throw error instanceof Unknown ? Object.assign(error, { id }) : error;
   }
-}
-
-function refuse(message: string, answer: Answer = {}): never {
-  throw new Refused(message, { answer });
 }

@@ -1,0 +1,161 @@
+// How a worker asks for attempts.
+
+import { randomUUID } from "node:crypto";
+import { hostname } from "node:os";
+import type { Cluster, Log } from "../cluster/cluster";
+import { type Answer, Malformed, Refused, shown } from "../errors";
+import { deferred, Seldom } from "../waiting";
+import { CONTROL, millis } from "./data";
+import type { Declaration } from "./plan";
+import type { WorkOptions } from "./worker";
+
+// A worker that stops awaits the answer to its claim: a lost attempt would hold its saga, and count as a failure.
+const CLAIM_WAIT = 1000;
+// After so many more milliseconds without an answer, the worker also asks another replica.
+const OVERDUE = 1000;
+const NAME_MAX = 128;
+const [LEASE_MIN, LEASE_DEFAULT, LEASE_MAX] = [500, 2000, 300_000];
+// How replicas of 634e3262 refuse today's claim, and for how long they then get the one that they know.
+const TOO_NEW = /unknown field `(worker|claim|lease_millis)`/;
+const FALLBACK = 60_000;
+
+/** An attempt, as the cluster hands it out. */
+export interface Claim {
+  id: string;
+  saga: string;
+  step: string;
+  undo: boolean;
+  input: unknown;
+  results: Record<string, unknown>;
+  key: string;
+  failures: number;
+  timeout_millis: number;
+  lease_millis?: number | null;
+  step_key?: string | null;
+  given_up?: boolean;
+  local?: { at_millis: number; refusal_undoes: boolean; close?: string | null; expired_before_millis: number } | null;
+}
+
+/** The JSON for `next` in a commit, and the function for the attempt that answers it. */
+export interface Next {
+  claim: string;
+  take(answer: Answer): void;
+}
+
+/** Two replicas that get the same text can answer with the same attempt, which must run only once. */
+interface Ticket {
+  text: string;
+  taken: unknown[];
+}
+
+const newTicket = (): Ticket => ({ text: randomUUID(), taken: [] });
+
+/** What the slots of one worker share. */
+export class Claims {
+  readonly lease: number;
+  wasAccepted = false;
+  private readonly old: string;
+  /** The body of a claim, up to its `claim` text. */
+  private readonly head: string;
+  private oldUntil = -Infinity;
+  private notice?: unknown;
+  private readonly notices = new Seldom();
+
+  constructor(
+    readonly cluster: Cluster,
+    private readonly log: Log,
+    private readonly kind: string,
+    plan: Declaration,
+    private readonly options: WorkOptions,
+  ) {
+    const { worker = `${hostname().slice(0, 100)}:${process.pid}` } = options;
+    if (typeof worker !== "string" || !worker || CONTROL.test(worker) || Buffer.byteLength(worker) > NAME_MAX) {
+      throw new Malformed(`\`worker\` has 1 to ${NAME_MAX} bytes without control characters: ${shown(worker)}`);
+    }
+    this.lease = millis("`lease`", options.lease, LEASE_MAX) ?? LEASE_DEFAULT;
+    if (this.lease < LEASE_MIN) throw new Malformed(`\`lease\` is at least ${LEASE_MIN} milliseconds: ${this.lease}`);
+    this.old = JSON.stringify(plan);
+    this.head = JSON.stringify({ ...plan, worker, lease_millis: this.lease }).slice(0, -1);
+  }
+
+  next(text: string): string {
+    return `${this.head},"claim":"${text}","kind":"${this.kind}"}`;
+  }
+
+  /** It asks only one replica, because the worker must see when it is to stop. */
+  async ask(text: string): Promise<Answer> {
+    const { cluster } = this;
+    const isOld = performance.now() < this.oldUntil;
+    const body = isOld ? this.old : `${this.head},"claim":"${text}"}`;
+    const path = `/v1/claims/${this.kind}?wait=${CLAIM_WAIT}ms`;
+    // The fake loses no answer.
+    const signal = cluster.standIn && this.options.signal;
+    try {
+      const answer = await cluster.ask({
+        call: "claim",
+        method: "POST",
+        path,
+        body,
+        patience: 0,
+        wait: Infinity,
+        signal,
+      });
+      this.wasAccepted = true;
+      this.note(answer.notice);
+      return answer;
+    } catch (error) {
+      if (isOld || !(error instanceof Refused) || !TOO_NEW.test(error.message)) throw error;
+      this.oldUntil = performance.now() + FALLBACK;
+      return this.ask(text);
+    }
+  }
+
+  private note(notice: unknown): void {
+    if (notice === this.notice || (notice && !this.notices.isDue())) return;
+    this.notice = notice;
+    if (notice) this.log.warn(`the worker for ${this.kind}: ${notice}`);
+  }
+}
+
+/** The claims of one slot. */
+export class Claimant {
+  private readonly asking = new Set<Promise<unknown>>();
+  private ticket = newTicket();
+
+  constructor(
+    private readonly claims: Claims,
+    private readonly take: (claim: Claim) => void,
+  ) {}
+
+  /** Ends when the answer has come or is overdue. An overdue one still gives its attempt to `take`. */
+  async claim(): Promise<void> {
+    const { ticket } = this;
+    const { replicas } = this.claims.cluster;
+    const replica = replicas.current;
+    const asked = this.claims
+      .ask(ticket.text)
+      .then((answer) => this.receive(ticket, answer))
+      .finally(() => this.asking.delete(asked));
+    this.asking.add(asked);
+    const overdue = deferred<void>();
+    const timer = setTimeout(() => replicas.avoid(replica) && overdue.resolve(), CLAIM_WAIT + OVERDUE);
+    await Promise.race([asked, overdue.promise]).finally(() => clearTimeout(timer));
+  }
+
+  /** The claim that goes with a commit. If that brings no attempt, the next claim repeats its text, and finds a lost one. */
+  next(): Next {
+    const { ticket } = this;
+    return { claim: this.claims.next(ticket.text), take: (answer) => this.receive(ticket, answer) };
+  }
+
+  async answered(): Promise<void> {
+    await Promise.allSettled(this.asking);
+  }
+
+  private receive(ticket: Ticket, answer: Answer): void {
+    if (this.ticket === ticket) this.ticket = newTicket();
+    if (!answer.id || ticket.taken.includes(answer.id)) return;
+    ticket.taken.push(answer.id);
+    this.take(answer as unknown as Claim);
+  }
+}

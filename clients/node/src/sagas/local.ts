@@ -1,0 +1,107 @@
+// One attempt at a local step, by the rules of docs/internals/local-steps.md.
+
+import { callHooks, giveUp, runWork } from "../attempt";
+import type { Branch } from "../branches/branch";
+import { Refused, serverCode, shown } from "../errors";
+import type { Registry } from "../holdings";
+import type { State } from "../state";
+import type { Transaction } from "../transaction";
+import { ignore } from "../waiting";
+import type { Claim } from "./claims";
+import { type Marker, Markers } from "./markers";
+import { isDeliberate, reason, Undecided } from "./release";
+import { Side, until } from "./side";
+import type { Sweeper } from "./sweeper";
+
+/** Resolves with the JSON of the result. */
+type Work = (transaction: Transaction) => Promise<string>;
+
+export class LocalAttempt {
+  private readonly markers: Markers;
+  private hooks?: Promise<unknown>;
+
+  constructor(
+    private readonly state: State,
+    private readonly registry: Registry,
+    private readonly claim: Claim,
+    private readonly expiry: AbortSignal,
+  ) {
+    this.markers = new Markers(new Side(state, registry), claim, expiry);
+  }
+
+  /** Finds out what the marker holds, and reports that. */
+  async run(work: Work, sweeper: Sweeper): Promise<void> {
+    const { state } = this;
+    try {
+      const { isRefusal, value } = await this.decide(work);
+      if (isRefusal) throw new Refused(value);
+      state.result = value;
+      await state.cluster.commit(state);
+    } catch (error) {
+      state.stop(error);
+      await giveUp(state, error);
+      throw error;
+    } finally {
+      await this.hooks;
+      await sweeper.offer(this.markers);
+    }
+  }
+
+  private async decide(work: Work): Promise<Marker> {
+    const { markers, claim } = this;
+    await markers.findTable();
+    if (typeof markers.local.close === "string") return this.refuse(markers.local.close);
+    const earlier = claim.failures ? await this.read() : undefined;
+    if (earlier) return earlier;
+    try {
+      return await this.commit(work);
+    } catch (error) {
+      if (this.expiry.aborted || this.state.leak) throw error;
+      if (isDeliberate(error)) return this.refuse(error.message);
+      return (await this.read(error)) ?? Promise.reject(error);
+    }
+  }
+
+  private async commit(work: Work): Promise<Marker> {
+    const { state, markers } = this;
+    const marker = { isRefusal: false, value: await runWork(state, this.registry, work) };
+    const branch = state.holdings.entered()[0].branch as Branch;
+    state.decision = markers.commit(branch, marker).then(
+      () => {
+        state.phase = "committed";
+        this.hooks = branch
+          .conclude(true)
+          .then(() => callHooks(state))
+          .catch(ignore);
+      },
+      async (error) => {
+        state.phase = serverCode(error) ? "aborted" : "unknown";
+        await branch.abandon();
+        throw error;
+      },
+    );
+    await until(this.expiry, state.decision, () => branch);
+    return marker;
+  }
+
+  /** A refusal that undoes the saga must be committed first. Then no paused attempt can commit behind it. */
+  private async refuse(why: string): Promise<Marker> {
+    const marker = { isRefusal: true, value: reason(why) };
+    if (!this.markers.local.refusal_undoes) return (await this.read()) ?? marker;
+    try {
+      await this.markers.write(marker);
+      return marker;
+    } catch (cause) {
+      const found = await this.read(cause);
+      if (found) return found;
+      throw new Undecided(`the marker of the refusal cannot be written: ${shown(cause)}`, { cause });
+    }
+  }
+
+  private read(failure?: unknown): Promise<Marker | undefined> {
+    return this.markers.read().catch((error) => {
+      const after = failure === undefined ? "" : `, after ${shown(failure)}`;
+      throw new Undecided(`the step's marker cannot be read: ${shown(error)}${after}`, { cause: failure ?? error });
+    });
+  }
+}

@@ -1,0 +1,153 @@
+// The table `triumvir_step`. Drivers take no parameters from the package, so texts travel as hexadecimal digits.
+
+import type { Branch } from "../branches/branch";
+import type { Source } from "../drivers/sources";
+import { serverCode, shown } from "../errors";
+import type { Claim } from "./claims";
+import { word } from "./data";
+import { Undecided } from "./release";
+import { isPostgres, type Side } from "./side";
+
+const POSTGRES_TABLE = [
+  'CREATE TABLE IF NOT EXISTS triumvir_step (id text COLLATE "C" PRIMARY KEY, kind text COLLATE "C" NOT NULL, ' +
+    "at_millis bigint NOT NULL, saga text NOT NULL, step text NOT NULL, refused boolean NOT NULL, value text NOT NULL)",
+  "CREATE INDEX IF NOT EXISTS triumvir_step_age ON triumvir_step (kind, at_millis)",
+];
+const MYSQL_TABLE =
+  "CREATE TABLE IF NOT EXISTS triumvir_step (id char(36) CHARSET ascii PRIMARY KEY, kind varchar(64) NOT NULL, " +
+  "at_millis bigint NOT NULL, saga text NOT NULL, step varchar(64) NOT NULL, refused boolean NOT NULL, " +
+  "value mediumtext NOT NULL, INDEX (kind, at_millis)) ENGINE InnoDB CHARSET utf8mb4 COLLATE utf8mb4_bin";
+const POSTGRES_SCHEMA =
+  "SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = to_regclass('triumvir_step')";
+const MYSQL_SCHEMA =
+  "SELECT HEX(table_schema) FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = 'triumvir_step'";
+const DURABLE =
+  "(current_setting('synchronous_commit') <> 'off' OR set_config('synchronous_commit', 'on', true) = 'on')";
+const DAY = 86_400_000;
+const BATCH = 500;
+const [DENIED, NO_TABLE, NO_ID] = [/^(42501|1044|1142)$/, /^(42P01|1146)$/, /^(23502|1048)$/];
+
+export interface Marker {
+  isRefusal: boolean;
+  /** The result as JSON, or the reason. */
+  value: string;
+}
+
+/** The table's name with its schema: a step may change the search path, and its marker must not follow. */
+const tables = new WeakMap<Source, string>();
+
+const hex = (text: string) => Buffer.from(text).toString("hex");
+const unhex = (digits: string) => Buffer.from(digits, "hex").toString();
+const has = (error: unknown, codes: RegExp) => codes.test(serverCode(error) ?? "");
+
+/** The table, as one attempt sees it. */
+export class Markers {
+  /** Is set by `findTable`. */
+  table?: string;
+
+  constructor(
+    readonly side: Side,
+    private readonly claim: Claim,
+    private readonly expiry: AbortSignal,
+  ) {}
+
+  get local(): NonNullable<Claim["local"]> {
+    const { local, key } = this.claim;
+    const isValid = local && [local.at_millis, local.expired_before_millis].every(Number.isSafeInteger);
+    if (isValid && /^[\da-f-]{36}$/.test(key)) return local;
+    throw new Undecided(`the cluster has not handed out ${this.claim.step} as a local step`);
+  }
+
+  private get kind(): string {
+    return word("a saga's kind", this.claim.saga.split("/")[0]);
+  }
+
+  /** Creates it if it is missing. */
+  async findTable(): Promise<void> {
+    const { source } = this.side;
+    this.table = tables.get(source) ?? (await this.lookForTable()) ?? (await this.createTable());
+    tables.set(source, this.table);
+  }
+
+  /** Inserts the marker, and commits the branch. Without an id, the insert of an old attempt fails before the COMMIT. */
+  commit(branch: Branch, { isRefusal, value }: Marker): Promise<void> {
+    const { key, saga, step } = this.claim;
+    const at = this.local.at_millis;
+    const [isYoung, text] = isPostgres(branch)
+      ? [
+          `extract(epoch FROM clock_timestamp()) * 1000 < ${at + DAY} AND ${DURABLE}`,
+          (one: string) => `convert_from(decode('${hex(one)}', 'hex'), 'UTF8')`,
+        ]
+      : [`UNIX_TIMESTAMP() * 1000 < ${at + DAY}`, (one: string) => `_utf8mb4 x'${hex(one)}'`];
+    const id = `CASE WHEN ${isYoung} THEN '${key}' END`;
+    const values = [id, `'${this.kind}'`, at, text(saga), text(step), isRefusal, text(value)].join(", ");
+    const insert = `INSERT INTO ${this.table} (id, kind, at_millis, saga, step, refused, value) VALUES (${values})`;
+    return branch.commit(insert).catch((cause) => {
+      if (!has(cause, NO_ID)) throw cause;
+      throw new Undecided(`${this.side.name}: by the database's clock, the attempt is more than a day old`, { cause });
+    });
+  }
+
+  /** Commits the marker alone. */
+  write(marker: Marker): Promise<void> {
+    return this.side.run(this.expiry, (branch) => branch.begin().then(() => this.commit(branch, marker)));
+  }
+
+  async read(): Promise<Marker | undefined> {
+    const select = (isPostgres: boolean) => {
+      const value = isPostgres ? "encode(convert_to(value, 'UTF8'), 'hex')" : "HEX(value)";
+      const both = `concat(CASE WHEN refused THEN 'r' ELSE 'd' END, ${value})`;
+      return [`SELECT ${both} FROM ${this.table} WHERE id = '${this.claim.key}'`];
+    };
+    const found = await this.side.ask(this.expiry, select).catch((error) => {
+      if (has(error, NO_TABLE)) tables.delete(this.side.source);
+      throw error;
+    });
+    if (found === undefined) return undefined;
+    if (!/^[rd][\da-f]*$/i.test(found)) throw new TypeError(`the driver has returned ${shown(found)} in place of text`);
+    const marker = { isRefusal: found[0] === "r", value: unhex(found.slice(1)) };
+    // The result becomes part of a request as it is.
+    if (!marker.isRefusal) JSON.parse(marker.value);
+    return marker;
+  }
+
+  /** Deletes one batch, and returns whether more may be left. At READ COMMITTED, InnoDB locks no gaps. */
+  async deleteExpired(signal: AbortSignal): Promise<boolean> {
+    const { table } = this;
+    const expired = `${table} WHERE kind = '${this.kind}' AND at_millis < ${this.local.expired_before_millis}`;
+    const batch = `${expired} ORDER BY at_millis LIMIT ${BATCH}`;
+    const gone = `DELETE FROM ${table} WHERE id = ANY (ARRAY(SELECT id FROM ${batch})) RETURNING 1`;
+    const count = await this.side.ask(signal, (isPostgres) =>
+      isPostgres
+        ? [`WITH gone AS (${gone}) SELECT count(*)::text FROM gone`]
+        : [`DELETE FROM ${batch}`, "SELECT ROW_COUNT()"],
+    );
+    return Number(count) >= BATCH;
+  }
+
+  private async lookForTable(): Promise<string | undefined> {
+    let isQuoted = false;
+    const schema = await this.side.ask(this.expiry, (isPostgres) => {
+      isQuoted = isPostgres;
+      return [isPostgres ? POSTGRES_SCHEMA : MYSQL_SCHEMA];
+    });
+    return schema && `${isQuoted ? schema : `\`${unhex(schema).replaceAll("`", "``")}\``}.triumvir_step`;
+  }
+
+  /** IF NOT EXISTS can fail if two workers do it at once. So only the table's absence afterwards counts. */
+  private async createTable(): Promise<string> {
+    let statements = POSTGRES_TABLE;
+    const create = async (branch: Branch) => {
+      if (!isPostgres(branch)) return void (await branch.ask(...(statements = [MYSQL_TABLE])));
+      await branch.begin();
+      await branch.commit(...statements);
+    };
+    const cause = await this.side.run(this.expiry, create).catch((error: unknown) => error);
+    const table = await this.lookForTable();
+    if (table) return table;
+    const why = has(cause, DENIED)
+      ? `this user may not create it. Create it, and grant SELECT, INSERT and DELETE on it: ${statements.join("; ")}`
+      : `cannot be created: ${shown(cause)}`;
+    throw new Undecided(`${this.side.name}: the table for local steps is missing, and ${why}`, { cause });
+  }
+}
