@@ -170,8 +170,9 @@ function declare() {
     });
     const saga = own.saga("chain");
     for (const name of "abc") saga.step(name, (step) => void ran.push([name, step.failures]), { timeout: 300_000 });
-    working(test, saga, { concurrency: 1 });
+    const stop = working(test, saga, { concurrency: 1 });
     assert.equal(await ending(triumvir.saga("chain").start(1)), "done");
+    await stop();
     assert.deepEqual([claimed, ran.join(" ")], [[claimed[0], claimed[0]], "a,0 b,0 c,0"]);
   });
 
@@ -218,8 +219,9 @@ function declare() {
       return [400, { retry: "no", title: "malformed", detail: `unknown field \`${field}\`, expected \`steps\`` }];
     });
     const flaky = (step) => step.failures || raise(new AlreadyDone("a", "1"));
-    working(test, own.saga("old").step("flaky", flaky).call("last", ignore), { concurrency: 1 });
+    const stop = working(test, own.saga("old").step("flaky", flaky).call("last", ignore), { concurrency: 1 });
     assert.equal(await ending(triumvir.saga("old").start(1)), "done");
+    await stop();
     assert.deepEqual(refused, ["worker"]);
     await assert.rejects(own.saga("new", { version: 1 }).step("a", ignore).work(), /unknown field `version`/);
   });
