@@ -5,6 +5,7 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import dev.triumvir.junit.internal.Await;
 import dev.triumvir.xa.Saga;
+import dev.triumvir.xa.SagaStatus;
 import dev.triumvir.xa.SagaStatus.State;
 import dev.triumvir.xa.StepRefusedException;
 import dev.triumvir.xa.Triumvir;
@@ -16,13 +17,18 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicBoolean;
+import javax.sql.DataSource;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
+import org.springframework.beans.factory.annotation.Qualifier;
 import org.springframework.context.annotation.Bean;
 import org.springframework.jms.core.JmsTemplate;
 import org.springframework.orm.jpa.SharedEntityManagerCreator;
+import org.springframework.transaction.support.TransactionSynchronization;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** Sagas that are declared as beans. */
 class SagaBeansTest {
@@ -32,6 +38,7 @@ class SagaBeansTest {
 
     private static Shop shop;
     private static Saga order;
+    private static Saga local;
 
     private final int number = Servers.nextNumber();
     private final String key = Integer.toString(number);
@@ -41,9 +48,25 @@ class SagaBeansTest {
         Saga order(Triumvir triumvir, EntityManagerFactory factory) {
             EntityManager entities = SharedEntityManagerCreator.createSharedEntityManager(factory);
             return triumvir.saga("order")
+                    .lease(LONG)
                     .step("place", step -> entities.persist(new Order((Integer) step.input())))
                     .undo(step -> entities.remove(entities.find(Order.class, step.input())))
                     .step("last", step -> ACTIONS.get(step.sagaKey()).run(step))
+                    .timeout(LONG)
+                    .build();
+        }
+
+        @Bean
+        Saga local(
+                Triumvir triumvir, EntityManagerFactory factory, DataSource db, @Qualifier("stock") DataSource stock) {
+            EntityManager entities = SharedEntityManagerCreator.createSharedEntityManager(factory);
+            return triumvir.saga("local")
+                    .lease(LONG)
+                    .threads(1)
+                    .local("place", db, step -> entities.persist(new Order((Integer) step.input())))
+                    .undo(step -> entities.remove(entities.find(Order.class, step.input())))
+                    .timeout(LONG)
+                    .local("last", stock, step -> ACTIONS.get(step.sagaKey()).run(step))
                     .timeout(LONG)
                     .build();
         }
@@ -66,6 +89,7 @@ class SagaBeansTest {
                 .with(Sagas.class)
                 .start();
         order = shop.context.getBean("order", Saga.class);
+        local = shop.context.getBean("local", Saga.class);
     }
 
     @AfterAll
@@ -101,6 +125,59 @@ class SagaBeansTest {
 
         assertThat(order.await(key, LONG).state()).isEqualTo(State.UNDONE);
         assertThat(Servers.having(number)).isEmpty();
+    }
+
+    @Test
+    void jpaJdbcAndTransactionalMethodsJoinALocalStepAndNothingElseDoes() throws Exception {
+        JmsTemplate jms = shop.context.getBean(JmsTemplate.class);
+        List<Integer> committed = new CopyOnWriteArrayList<>();
+        ACTIONS.put(key, step -> {
+            shop.transactions.required(this::take);
+            TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+                @Override
+                public void afterCommit() {
+                    committed.add(step.failures());
+                    throw new StepRefusedException("too late");
+                }
+            });
+            if (step.failures() == 0) {
+                shop.orders.update("delete from orders where id = ?", number);
+            } else if (step.failures() == 1) {
+                jms.convertAndSend("saga" + key, "never");
+            }
+        });
+        local.start(key, number);
+
+        SagaStatus end = local.await(key, LONG);
+        assertThat(end.state()).isEqualTo(State.DONE);
+        assertThat(end.failed()).hasSize(2).allMatch(one -> one.error().contains("a local step has one connection"));
+        assertThat(Servers.having(number)).containsExactly("orders", "stock");
+        assertThat(committed).containsExactly(2);
+    }
+
+    @Test
+    void aRefusalUndoesLocalSteps() throws Exception {
+        ACTIONS.put(key, step -> shop.transactions.required(() -> {
+            take();
+            throw new StepRefusedException("sold out");
+        }));
+        local.start(key, number);
+
+        assertThat(local.await(key, LONG).state()).isEqualTo(State.UNDONE);
+        assertThat(Servers.having(number)).isEmpty();
+    }
+
+    /** Hibernate inserts the row only when the step's code has returned. */
+    @Test
+    void aUniqueViolationAtTheFlushIsFatal() throws Exception {
+        shop.orders.update("insert into orders values (?)", number);
+        for (Saga saga : List.of(order, local)) {
+            saga.start(key, number);
+            Await.until("the stuck saga", () -> saga.find(key).orElseThrow().state() == State.STUCK);
+            assertThat(saga.find(key).orElseThrow().error().orElseThrow()).contains("orders_pkey");
+            saga.cancel(key);
+            assertThat(saga.await(key, LONG).state()).isEqualTo(State.UNDONE);
+        }
     }
 
     @Test
@@ -152,7 +229,7 @@ class SagaBeansTest {
         } finally {
             shop.context.start();
         }
-        assertThat(workers()).hasSize(8);
+        assertThat(workers()).hasSize(9);
     }
 
     private void take() {

@@ -1,62 +1,63 @@
 package dev.triumvir.xa;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
-
 import dev.triumvir.xa.internal.cluster.Cluster.Decision;
-import dev.triumvir.xa.internal.cluster.Ids;
 import dev.triumvir.xa.internal.cluster.Json;
 import dev.triumvir.xa.internal.commit.Transaction;
+import dev.triumvir.xa.internal.saga.Crew;
+import dev.triumvir.xa.internal.saga.Run;
 import dev.triumvir.xa.internal.support.Log;
 import java.util.Collections;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.Consumer;
+import java.util.function.Supplier;
 
 /** Runs a claimed attempt, and tells the cluster how it has ended. Only the cluster retries. */
-record AttemptRunner(Triumvir triumvir, SagaBuilder.Plan plan, Transactor transactor) {
-    /** Carries what the application's code has thrown through the transactor. */
-    private static final class Thrown extends RuntimeException {
-        private static final long serialVersionUID = 1;
+record AttemptRunner(Triumvir triumvir, SagaBuilder.Plan plan, Transactor transactor) implements Crew.Runner {
+    /** So that the retries of one saga do not use up the spare threads. */
+    private static final int HANGING_MAX = 3;
 
-        Thrown(Throwable cause) {
-            super(cause);
-        }
-    }
-
-    void run(Json claimed) {
-        String id = Ids.checked(claimed.text("id"));
-        var attempt = new Attempt(claimed);
+    @Override
+    public Json run(Run run, int hanging, Supplier<Optional<Object>> next) {
         try {
-            SagaBuilder.Code code = plan.code().get(claimed.text("step"));
-            Saga.Action action = claimed.is("undo", true) ? code.undo() : code.action();
-            if (code.isCall()) {
-                runCall(id, action, attempt);
-            } else {
-                runStep(id, action, attempt, claimed.number("timeout_millis"));
+            SagaBuilder.Code code = plan.code().get(run.claimed.text("step"));
+            if (code.isLocal() == run.claimed.object("local").fields().isEmpty()) {
+                throw new IllegalStateException("the saga has another kind of step under this name than this worker");
             }
+            Saga.Action action = run.claimed.is("undo", true) ? code.undo() : code.action();
+            Supplier<Object> work = () -> perform(run, hanging, action);
+            if (code.isLocal()) {
+                return commit(run, new LocalStep(this, run, code.markers()).settle(work), next);
+            } else if (code.isCall()) {
+                return commit(run, work.get(), next);
+            }
+            transact(run, transaction -> {
+                transaction.beginStep(run.id);
+                Object result = work.get();
+                run.endWork();
+                transaction.endStep(Collections.singletonMap("result", result));
+            });
         } catch (Throwable e) {
-            giveUp(id, attempt, e);
+            abort(run, new AttemptFailure(e));
         }
+        return Json.EMPTY;
     }
 
-    private void runCall(String id, Saga.Action action, Attempt attempt) {
-        Decision decision = triumvir.coordinator().cluster.commit(id, List.of(), List.of(), perform(action, attempt));
-        if (decision.outcome() != Outcome.COMMITTED) {
-            throw new TriumvirException(decision.reason(), id, decision.outcome(), decision.isTransient(), null);
-        }
-    }
-
-    private void runStep(String id, Saga.Action action, Attempt attempt, long timeoutMillis) throws Exception {
+    /** Runs the work in a new JTA transaction, and returns only if that has committed. */
+    void transact(Run run, Consumer<Transaction> work) throws Exception {
         var own = new AtomicReference<Transaction>();
-        transactor.transact((int) (timeoutMillis / 1000 + 1), () -> {
+        transactor.transact((int) (run.claimed.number("timeout_millis") / 1000 + 1), () -> {
             Transaction transaction = triumvir.current();
             if (!own.compareAndSet(null, transaction)) {
                 throw new IllegalStateException("the transactor must not retry a step");
             }
-            transaction.beginStep(id);
-            transaction.endStep(perform(action, attempt));
+            run.worksIn(transaction);
+            work.accept(transaction);
             // The transactor would commit another transaction.
-            if (!triumvir.isCurrent(id)) {
+            if (!triumvir.findCurrent().equals(Optional.of(transaction))) {
                 throw new IllegalStateException("the step has suspended its transaction");
             }
         });
@@ -65,32 +66,45 @@ record AttemptRunner(Triumvir triumvir, SagaBuilder.Plan plan, Transactor transa
         }
     }
 
-    /** Returns the field {@code step} of the commit request. */
-    private static Map<String, Object> perform(Saga.Action action, Attempt attempt) {
+    /** Returns the result. */
+    private static Object perform(Run run, int hanging, Saga.Action action) {
+        if (hanging >= HANGING_MAX) {
+            throw new IllegalStateException(hanging + " earlier attempts still hang in this worker, so it begins no"
+                    + " more. Its log has their stacks");
+        }
+        var attempt = new Attempt(run);
         try {
             action.run(attempt);
         } catch (Throwable e) {
-            throw new Thrown(e);
+            throw new AttemptFailure.Thrown(e);
         }
-        return Collections.singletonMap("result", attempt.result());
+        return attempt.checkedResult();
     }
 
-    /** Has no effect if the attempt has committed. If the request is lost, the attempt times out. */
-    private void giveUp(String id, Attempt attempt, Throwable failure) {
-        Throwable error = failure instanceof Thrown
-                ? failure.getCause()
-                : TriumvirException.find(failure).map(Throwable.class::cast).orElse(failure);
-        boolean isRefusal = error instanceof StepRefusedException;
-        String why = (isRefusal ? "" : error.getClass().getSimpleName() + ": ") + Log.describe(error);
-        // The cluster refuses half of a surrogate pair.
-        Map<String, String> step = Map.of(isRefusal ? "refused" : "error", new String(why.getBytes(UTF_8), UTF_8));
-        Outcome outcome = triumvir.coordinator().cluster.abortStep(id, step).outcome();
+    /** Returns the saga's next attempt. */
+    private Json commit(Run run, Object result, Supplier<Optional<Object>> next) {
+        run.endWork();
+        var step = new HashMap<String, Object>();
+        step.put("result", result);
+        next.get().ifPresent(claim -> step.put("next", claim));
+        Decision decision = triumvir.coordinator().cluster.commit(run.id, List.of(), List.of(), step);
+        if (decision.outcome() != Outcome.COMMITTED) {
+            throw new TriumvirException(decision.reason(), run.id, decision.outcome(), decision.isTransient(), null);
+        }
+        return decision.next();
+    }
+
+    /** Has no effect if the attempt has committed. If the request is lost, the attempt's lease or time runs out. */
+    private void abort(Run run, AttemptFailure failure) {
+        run.endWork();
+        Map<String, Object> body = failure.report(run);
+        Outcome outcome = triumvir.coordinator().cluster.abortStep(run.id, body).outcome();
         if (outcome == Outcome.COMMITTED) {
-            Log.warn(attempt + " is committed, in spite of an exception", error);
+            Log.warn(run + " is committed, in spite of an exception", failure.error());
         } else if (outcome == Outcome.UNKNOWN) {
-            Log.warn("the outcome of " + attempt + " is unknown, and the cluster will settle it", error);
-        } else if (!isRefusal) {
-            Log.warn(attempt + " has failed", error);
+            Log.warn("the outcome of " + run + " is unknown, and the cluster will settle it", failure.error());
+        } else if (!failure.isRefusal()) {
+            Log.warn(run + " has failed", failure.error());
         }
     }
 }

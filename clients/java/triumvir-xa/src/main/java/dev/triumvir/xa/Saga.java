@@ -26,7 +26,7 @@ public final class Saga {
     /** The code of a step, a call or a compensation. */
     @FunctionalInterface
     public interface Action {
-        /** Does the work. A {@link StepRefusedException} undoes the saga. After any other exception, it is retried. */
+        /** Does the work. A {@link StepRefusedException} undoes the saga. After other exceptions, it is retried. */
         void run(Attempt attempt) throws Exception;
     }
 
@@ -92,7 +92,7 @@ public final class Saga {
     }
 
     /**
-     * Waits until a saga is done or undone, also through an outage of the cluster.
+     * Waits until a saga is done, undone or terminated, also through an outage of the cluster.
      *
      * @throws TimeoutException if no end was seen in time. The saga goes on
      * @throws IllegalStateException inside the transaction that starts the saga

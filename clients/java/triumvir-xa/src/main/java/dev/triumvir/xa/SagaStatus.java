@@ -3,8 +3,10 @@ package dev.triumvir.xa;
 import dev.triumvir.xa.internal.cluster.Json;
 import java.util.Arrays;
 import java.util.LinkedHashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.OptionalLong;
 
 /** Where a saga was when the cluster answered. Of one that ended long ago, only name and state are known. */
 public final class SagaStatus {
@@ -25,7 +27,9 @@ public final class SagaStatus {
         /** All compensations are done. */
         UNDONE,
         /** A state of a later version of the cluster. */
-        UNKNOWN
+        UNKNOWN,
+        /** An operator has ended it where it was. It is neither done nor undone. */
+        TERMINATED
     }
 
     private final Json saga;
@@ -47,9 +51,9 @@ public final class SagaStatus {
                 .orElse(State.UNKNOWN);
     }
 
-    /** Whether it is done or undone. */
+    /** Whether it is done, undone or terminated. */
     public boolean hasEnded() {
-        return state() == State.DONE || state() == State.UNDONE;
+        return state() == State.DONE || state() == State.UNDONE || state() == State.TERMINATED;
     }
 
     /** The current step. */
@@ -79,6 +83,23 @@ public final class SagaStatus {
         return text("stuck").or(() -> text("error"));
     }
 
+    /** The version of its plan, if that has one. */
+    public OptionalLong version() {
+        return saga.number("version") > 0 ? OptionalLong.of(saga.number("version")) : OptionalLong.empty();
+    }
+
+    /** The worker that has the current attempt. */
+    public Optional<String> worker() {
+        return text("worker");
+    }
+
+    /** The failed attempts that the cluster keeps. */
+    public List<FailedAttempt> failed() {
+        return saga.list("failed").stream()
+                .map(one -> new FailedAttempt(one instanceof Map<?, ?> fields ? new Json(fields) : Json.EMPTY))
+                .toList();
+    }
+
     @Override
     public String toString() {
         return name() + " is " + saga.text("state")
@@ -87,6 +108,6 @@ public final class SagaStatus {
     }
 
     private Optional<String> text(String field) {
-        return Optional.of(saga.text(field)).filter(text -> !text.isEmpty());
+        return saga.optionalText(field);
     }
 }

@@ -301,7 +301,7 @@ public final class Triumvir implements AutoCloseable {
             return this;
         }
 
-        /** Names this instance in the console. Default: host name and process id. */
+        /** Names this instance in the console, also as the worker of an attempt. Default: host name and process id. */
         public Builder instanceName(String name) {
             instanceName = name;
             return this;

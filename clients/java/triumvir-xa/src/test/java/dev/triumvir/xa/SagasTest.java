@@ -11,7 +11,6 @@ import java.math.BigDecimal;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
-import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
@@ -26,14 +25,9 @@ import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 
 /** Sagas over PostgreSQL. No step is idempotent: each run inserts a new row. */
-class SagasTest extends Scenario {
-    private static final Duration LONG = Duration.ofMinutes(3);
-    private static final Duration INSTANT = Duration.ofMillis(1);
-    private static final Saga.Action NOTHING = attempt -> {};
-
+class SagasTest extends SagaScenario {
     private final AtomicInteger rows = new AtomicInteger(1000);
     private final Store orders = orders();
-    private final Triumvir triumvir = start(owner());
     private XADataSource source;
 
     @BeforeEach
@@ -101,11 +95,19 @@ class SagasTest extends Scenario {
                 .timeout(Duration.ofSeconds(1))
                 .build();
         // As in a paused JVM, the local timeout does not come first.
-        SagaWorkers workers = saga.work((seconds, step) -> transactStep(600, step));
+        var running = new AtomicInteger();
+        saga.work((seconds, step) -> {
+            running.incrementAndGet();
+            try {
+                transactStep(600, step);
+            } finally {
+                running.decrementAndGet();
+            }
+        });
         saga.start("1", null);
         assertThat(saga.await("1", LONG).state()).isEqualTo(State.DONE);
         thaw.countDown();
-        workers.close();
+        Await.until("the end of the late attempt", () -> running.get() == 0);
 
         assertThat(committed()).containsExactly("successor");
         assertThat(orders.prepared()).isEmpty();
@@ -313,38 +315,6 @@ class SagasTest extends Scenario {
         assertThatThrownBy(() -> behind.coordinator().sagaCalls.claim(kind(), Map.of(), () -> true))
                 .hasMessageContaining("no replica could answer");
         assertThat(behind.status().isHealthy()).isTrue();
-    }
-
-    /** As in the Javadoc of {@link Transactor}. */
-    private static void transactStep(int seconds, Runnable step) throws Exception {
-        try {
-            MANAGER.setTransactionTimeout(seconds);
-            MANAGER.begin();
-            step.run();
-            MANAGER.commit();
-        } finally {
-            if (MANAGER.getTransaction() != null) {
-                MANAGER.rollback();
-            }
-        }
-    }
-
-    private String kind() {
-        return "order" + number;
-    }
-
-    private SagaBuilder declare() {
-        return triumvir.saga(kind());
-    }
-
-    private static Saga work(SagaBuilder declared) {
-        Saga saga = declared.build();
-        saga.work(SagasTest::transactStep);
-        return saga;
-    }
-
-    private static void awaitStep(Saga saga, String key, String step) {
-        Await.until(step, () -> saga.find(key).flatMap(SagaStatus::step).equals(Optional.of(step)));
     }
 
     private void insert(String text) throws Exception {

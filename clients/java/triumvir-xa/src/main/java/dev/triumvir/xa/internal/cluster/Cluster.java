@@ -26,16 +26,22 @@ public final class Cluster {
     private static final long SILENCE_POLL_MILLIS = 20;
     private static final Pattern TRACEPARENT = Pattern.compile("[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}");
 
-    /** What the cluster says about a commit request. The reason is empty after a commit. */
-    public record Decision(Outcome outcome, String reason, boolean isTransient) {
-        static final Decision COMMITTED = new Decision(Outcome.COMMITTED, "", false);
+    /**
+     * What the cluster says about a commit request. The reason is empty after a commit.
+     *
+     * @param next the saga's next attempt. It is empty unless the request has claimed and got one
+     */
+    public record Decision(Outcome outcome, String reason, boolean isTransient, Json next) {
+        static Decision committed(Json next) {
+            return new Decision(Outcome.COMMITTED, "", false, next);
+        }
 
         static Decision rolledBack(String reason, boolean isTransient) {
-            return new Decision(Outcome.ROLLED_BACK, reason, isTransient);
+            return new Decision(Outcome.ROLLED_BACK, reason, isTransient, Json.EMPTY);
         }
 
         static Decision unknown(String reason) {
-            return new Decision(Outcome.UNKNOWN, reason, false);
+            return new Decision(Outcome.UNKNOWN, reason, false, Json.EMPTY);
         }
     }
 
@@ -88,7 +94,7 @@ public final class Cluster {
             return exchange.isInDoubt() ? Decision.unknown(e.getMessage()) : Decision.rolledBack(e.getMessage(), true);
         }
         if (response.status() < 300) {
-            return Decision.COMMITTED;
+            return Decision.committed(response.document().object("next"));
         }
         String reason = Exchange.explain(response.document());
         if (response.document().is("code", EXPIRED)) {
@@ -111,9 +117,9 @@ public final class Cluster {
         return sendAbort(id, Map.of(), reason);
     }
 
-    /** The same for an attempt. {@code step} says why. */
-    public Decision abortStep(String id, Map<String, String> step) {
-        return sendAbort(id, Map.of("step", step), "");
+    /** The same for an attempt. The body says why. */
+    public Decision abortStep(String id, Map<String, Object> body) {
+        return sendAbort(id, body, "");
     }
 
     private Decision sendAbort(String id, Object body, String reason) {
@@ -122,7 +128,7 @@ public final class Cluster {
                     send(new Exchange(replicas, "/v1/transactions/" + id + "/abort", body, "outcome", null), false);
             return switch (response.status()) {
                 case 200 -> Decision.rolledBack(reason, true);
-                case 409 -> Decision.COMMITTED;
+                case 409 -> Decision.committed(Json.EMPTY);
                 default -> Decision.unknown(Exchange.explain(response.document()));
             };
         } catch (IOException e) {

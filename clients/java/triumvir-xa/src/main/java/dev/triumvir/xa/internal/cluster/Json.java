@@ -1,5 +1,7 @@
 package dev.triumvir.xa.internal.cluster;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import com.fasterxml.jackson.core.JsonFactory;
 import com.fasterxml.jackson.core.JsonGenerator;
 import com.fasterxml.jackson.core.JsonParser;
@@ -13,6 +15,7 @@ import java.util.Collection;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 
 /** A JSON object. A field that is missing, or has another type, reads as empty. */
 public record Json(Map<?, ?> fields) {
@@ -31,6 +34,10 @@ public record Json(Map<?, ?> fields) {
 
     public String text(String name) {
         return fields.get(name) instanceof String text ? text : "";
+    }
+
+    public Optional<String> optionalText(String name) {
+        return Optional.of(text(name)).filter(text -> !text.isEmpty());
     }
 
     public long number(String name) {
@@ -52,6 +59,28 @@ public record Json(Map<?, ?> fields) {
         } catch (IOException e) {
             return null;
         }
+    }
+
+    /** Reads any value. */
+    public static Object parseValue(String text) throws IOException {
+        try (JsonParser parser = FACTORY.createParser(text)) {
+            if (parser.nextToken() == null) {
+                throw new IOException("an empty text is no JSON value");
+            }
+            return read(parser);
+        }
+    }
+
+    /** The size of a value that was read, without the spaces and escapes that its writer may have added. */
+    public static int leastBytes(Object value) {
+        if (value instanceof Map<?, ?> map) {
+            return leastBytes(map.keySet()) + leastBytes(map.values()) - 1;
+        } else if (value instanceof Collection<?> items) {
+            return 1 + items.stream().mapToInt(item -> leastBytes(item) + 1).sum();
+        } else if (value instanceof String text) {
+            return text.getBytes(UTF_8).length + 2;
+        }
+        return value instanceof BigDecimal decimal ? decimal.precision() : String.valueOf(value).length();
     }
 
     private static Object read(JsonParser parser) throws IOException {

@@ -56,6 +56,19 @@ public final class Replicas {
         current = new AtomicReference<>(given.get(0));
     }
 
+    private Replicas(Replicas other) {
+        tls = other.tls;
+        given = other.given.stream().map(one -> new Replica(one.host, one.port)).toList();
+        above = other.above.stream().map(one -> new Replica(one.host, one.port)).toList();
+        asked = given;
+        current = new AtomicReference<>(given.get(0));
+    }
+
+    /** The same addresses, with connections and a choice of their own. */
+    Replicas copy() {
+        return new Replicas(this);
+    }
+
     private Replica parse(String address) {
         Matcher parts = ADDRESS.matcher(address.strip());
         int port = parts.matches() ? Integer.parseInt(parts.group(4)) : 0;

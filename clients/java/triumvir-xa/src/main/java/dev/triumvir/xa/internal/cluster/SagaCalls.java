@@ -8,6 +8,9 @@ import dev.triumvir.xa.internal.support.Log;
 import dev.triumvir.xa.internal.support.Settings;
 import java.io.IOException;
 import java.net.URLEncoder;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
 import java.util.Set;
 import java.util.function.BooleanSupplier;
 import java.util.regex.Pattern;
@@ -28,6 +31,16 @@ public final class SagaCalls {
     public SagaCalls(Replicas replicas, Settings settings) {
         this.replicas = replicas;
         this.settings = settings;
+    }
+
+    /** The same calls on other connections. Their short timeouts do not drive the other calls from the leader. */
+    public SagaCalls apart() {
+        return new SagaCalls(replicas.copy(), settings);
+    }
+
+    /** Only for the result of {@link #apart}. */
+    public void close() {
+        replicas.close();
     }
 
     /** Checks the name of a kind or a step. */
@@ -69,10 +82,21 @@ public final class SagaCalls {
         return send(exchange.waiting(POLL_MILLIS), false, isCancelled);
     }
 
+    /** Returns the ids of those that have ended, or were taken back. */
+    public List<?> renew(String kind, List<String> attempts, Duration timeout, BooleanSupplier isCancelled) {
+        String path = "/v1/claims/" + kind + "/renew";
+        var exchange = new Exchange(replicas, path, Map.of("attempts", attempts), "lost", null);
+        return send(exchange, timeout, false, isCancelled).list("lost");
+    }
+
     private Json send(Exchange exchange, boolean isChange, BooleanSupplier isCancelled) {
+        return send(exchange, settings.commitTimeout(), isChange, isCancelled);
+    }
+
+    private Json send(Exchange exchange, Duration timeout, boolean isChange, BooleanSupplier isCancelled) {
         Response response;
         try {
-            response = exchange.run(settings.commitTimeout(), isCancelled);
+            response = exchange.run(timeout, isCancelled);
         } catch (IOException e) {
             throw new SagaException(e.getMessage(), null, isChange && exchange.isInDoubt());
         }

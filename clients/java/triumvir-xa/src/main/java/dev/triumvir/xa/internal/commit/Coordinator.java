@@ -40,7 +40,7 @@ public final class Coordinator {
     public final Ids ids;
     final Confirmations confirmations;
     public final SagaCalls sagaCalls;
-    final Timers timers = new Timers();
+    public final Timers timers = new Timers();
     /** Whether the drain has rolled back a branch at a broker. More of them could make dead letters. */
     volatile boolean isDrainingBrokers;
     /** Those that are not closed. */

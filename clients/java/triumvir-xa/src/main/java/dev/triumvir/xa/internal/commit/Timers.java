@@ -47,7 +47,7 @@ public final class Timers {
     }
 
     /** Runs a task that does not block, at a time of {@link System#nanoTime}. */
-    Timer at(long time, Runnable task) {
+    public Timer at(long time, Runnable task) {
         var timer = new Timer(time, task);
         pending.add(timer);
         return timer;
@@ -64,7 +64,7 @@ public final class Timers {
     }
 
     /** Runs a task that may block, in a thread of its own. */
-    void spawn(Runnable task) {
+    public void spawn(Runnable task) {
         threads.execute(task);
     }
 

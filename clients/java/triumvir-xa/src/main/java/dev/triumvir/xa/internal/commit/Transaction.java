@@ -7,8 +7,10 @@ import dev.triumvir.xa.internal.cluster.Ids;
 import dev.triumvir.xa.internal.cluster.Parts;
 import dev.triumvir.xa.internal.link.BranchId;
 import dev.triumvir.xa.internal.link.Failures;
+import dev.triumvir.xa.internal.link.Link;
 import dev.triumvir.xa.internal.support.Log;
 import dev.triumvir.xa.internal.support.Settings;
+import java.sql.SQLException;
 import java.time.Duration;
 import java.util.LinkedHashSet;
 import java.util.List;
@@ -23,6 +25,11 @@ import javax.transaction.xa.XAException;
 /** The branches and parts of one transaction, and its commit. After {@link #seal}, none is added. */
 public final class Transaction {
     private static final String TIMED_OUT = "the transaction has timed out";
+
+    /** Writes the marker of a local step, after all other work of its only branch. */
+    public interface Marking {
+        void insert(Link link) throws SQLException;
+    }
 
     final int timeoutSeconds;
 
@@ -48,6 +55,11 @@ public final class Transaction {
     /** The field {@code step} of the commit request. Null until the step's code has returned. */
     private Map<String, Object> step;
 
+    /** Whether it belongs to a local step. Then it has one branch, and the cluster knows nothing of it. */
+    private boolean isLocal;
+    /** Null until the local step's code has returned. */
+    private Marking marking;
+
     /** Null without a timeout, and from the moment when it is too late for one. */
     private Timers.Timer timer;
 
@@ -68,6 +80,9 @@ public final class Transaction {
 
     public synchronized Branch add(Member member) {
         checkOpen();
+        if (started > 0) {
+            refuseIfLocal("also use " + member);
+        }
         if (started == BranchId.BRANCHES_MAX) {
             throw new IllegalStateException("a transaction has at most " + started + " connections");
         }
@@ -87,11 +102,13 @@ public final class Transaction {
 
     public synchronized void add(String participant, Map<String, Object> part) {
         checkOpen();
+        refuseIfLocal("add a part for " + participant);
         parts.add(participant, part);
     }
 
     public synchronized String revealId() {
         checkOpen();
+        refuseIfLocal("have a transaction id");
         isIdKnown = true;
         return id;
     }
@@ -111,6 +128,7 @@ public final class Transaction {
     /** Returns the id for the request. */
     public synchronized String beginSagaStart() {
         checkOpen();
+        refuseIfLocal("start a saga");
         mayStartSagas = true;
         return revealId();
     }
@@ -122,10 +140,7 @@ public final class Transaction {
 
     /** Takes the id of a claimed attempt. */
     public synchronized void beginStep(String claimed) {
-        checkOpen();
-        if (started > 0 || isIdKnown) {
-            throw new IllegalStateException("a step needs a new transaction, in which nothing has run before it");
-        }
+        checkNew();
         id = claimed;
         isIdKnown = true;
         isStep = true;
@@ -134,10 +149,50 @@ public final class Transaction {
 
     /** Only now can the step commit. */
     public synchronized void endStep(Map<String, Object> step) {
+        checkStepIsOpen();
+        this.step = step;
+    }
+
+    /** From now on, it admits one connection, and nothing else. */
+    public synchronized void beginLocalStep() {
+        checkNew();
+        isLocal = true;
+    }
+
+    /** Only now can the local step commit. */
+    public synchronized void endLocalStep(Marking marking) {
+        checkStepIsOpen();
+        this.marking = marking;
+    }
+
+    public boolean hasBranch() {
+        return !branches.isEmpty();
+    }
+
+    private void checkNew() {
+        checkOpen();
+        if (started > 0 || isIdKnown || !parts.all().isEmpty()) {
+            throw new IllegalStateException("a step needs a new transaction, in which nothing has run before it");
+        }
+    }
+
+    private void checkStepIsOpen() {
         if (isSealed) {
             throw new IllegalStateException("the step's transaction has timed out, or the step's code has ended it");
         }
-        this.step = step;
+    }
+
+    private void refuseIfLocal(String what) {
+        if (isLocal) {
+            String reason = "a local step has one connection, and cannot " + what + ": declare it with step()";
+            doom(reason);
+            throw new IllegalStateException(reason);
+        }
+    }
+
+    /** Why it can only roll back. */
+    public Optional<String> mistake() {
+        return Optional.ofNullable(mistake);
     }
 
     /** From now on, the transaction can only roll back. */
@@ -173,6 +228,15 @@ public final class Transaction {
             timer = null;
         }
         return !isExpired;
+    }
+
+    /** Lets its time run out now, unless it is too late for that. It does not block. */
+    public synchronized void expireNow() {
+        if (timer != null) {
+            timer.cancel();
+            deadline = System.nanoTime();
+            expire();
+        }
     }
 
     private synchronized void expire() {
@@ -267,13 +331,17 @@ public final class Transaction {
     }
 
     private void runProtocol() {
-        if (isStep && step == null) {
+        if ((isStep && step == null) || (isLocal && marking == null)) {
             doom("the code of a step must not commit: its worker does");
         }
         if (mistake != null) {
             throw rollBack(mistake, false, null);
         }
         branches.forEach(branch -> attempt("commit", branch, branch::checkIntact));
+        if (isLocal) {
+            Branch only = branches.get(0);
+            attempt("insert the marker", only, () -> marking.insert(only.member.link));
+        }
         boolean needsCluster = isIdKnown || !parts.all().isEmpty();
         for (Branch branch : List.copyOf(branches)) {
             // All others have only read.

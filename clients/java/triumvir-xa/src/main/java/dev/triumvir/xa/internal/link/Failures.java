@@ -3,11 +3,15 @@ package dev.triumvir.xa.internal.link;
 import dev.triumvir.xa.Outcome;
 import dev.triumvir.xa.TriumvirException;
 import java.sql.SQLException;
+import java.util.function.Predicate;
+import java.util.stream.Stream;
 import javax.transaction.xa.XAException;
 
 /** Reads the errors of drivers, and makes those for the transaction manager. */
 public final class Failures {
     private static final int CAUSES_MAX = 10;
+    private static final int DUPLICATE_ENTRY = 1062;
+    private static final int DUPLICATE_ENTRY_WITH_KEY_NAME = 1586;
 
     private Failures() {}
 
@@ -48,6 +52,30 @@ public final class Failures {
     private static boolean isConflict(Exception error) {
         String state = sqlState(error);
         return state.equals("40001") || state.equals("40P01");
+    }
+
+    /** Also inside the exception of a framework or of the transaction manager. */
+    public static boolean isUniqueViolation(Throwable error) {
+        return anyCause(error, cause -> cause instanceof SQLException sql && isDuplicate(sql));
+    }
+
+    private static boolean isDuplicate(SQLException error) {
+        int code = error.getErrorCode();
+        return "23505".equals(error.getSQLState())
+                || ("23000".equals(error.getSQLState())
+                        && (code == DUPLICATE_ENTRY || code == DUPLICATE_ENTRY_WITH_KEY_NAME));
+    }
+
+    /** Searches an exception, its causes and their suppressed exceptions. */
+    public static boolean anyCause(Throwable error, Predicate<Throwable> test) {
+        return anyCause(error, test, CAUSES_MAX);
+    }
+
+    private static boolean anyCause(Throwable error, Predicate<Throwable> test, int depth) {
+        return depth > 0
+                && (test.test(error)
+                        || Stream.concat(Stream.ofNullable(error.getCause()), Stream.of(error.getSuppressed()))
+                                .anyMatch(cause -> anyCause(cause, test, depth - 1)));
     }
 
     /** The innermost SQLSTATE, or nothing. */

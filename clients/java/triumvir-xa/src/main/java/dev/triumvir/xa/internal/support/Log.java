@@ -1,5 +1,7 @@
 package dev.triumvir.xa.internal.support;
 
+import java.io.PrintWriter;
+import java.io.StringWriter;
 import java.lang.System.Logger.Level;
 import java.util.logging.Logger;
 import java.util.regex.Pattern;
@@ -12,6 +14,7 @@ public final class Log {
             Pattern.compile("(?i)(?<=password=|pwd=|secret=)[^&;\\s]+|(?<=://)[^/\\s]+(?=@)");
     private static final int CAUSES_MAX = 5;
     private static final int LENGTH_MAX = 500;
+    private static final int TRACE_END_CHARS = 4096;
     private static final Thread NO_HOOK = new Thread(null, () -> {}, "triumvir-probe", 0, false);
 
     private Log() {}
@@ -76,6 +79,17 @@ public final class Log {
             }
         }
         return clean(text.toString());
+    }
+
+    /** The stack trace with its causes. Of a long one, only the two ends. */
+    public static String trace(Throwable error) {
+        var trace = new StringWriter();
+        error.printStackTrace(new PrintWriter(trace));
+        var text = new StringBuilder(PASSWORD.matcher(trace.toString()).replaceAll("***"));
+        if (text.length() > 2 * TRACE_END_CHARS) {
+            text.replace(TRACE_END_CHARS, text.length() - TRACE_END_CHARS, "\n...\n");
+        }
+        return text.toString();
     }
 
     /** Makes foreign text fit for one line of a log. */

@@ -1,0 +1,72 @@
+package dev.triumvir.xa;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import dev.triumvir.xa.internal.commit.Transaction;
+import dev.triumvir.xa.internal.link.Failures;
+import dev.triumvir.xa.internal.saga.Run;
+import dev.triumvir.xa.internal.support.Log;
+import java.util.Map;
+
+/** Why an attempt has not committed, and what that means for its saga. */
+record AttemptFailure(Throwable caught) {
+    /** The row may be that of a transaction which was about to be undone. So it gets two more attempts. */
+    private static final int UNIQUE_VIOLATIONS_RETRIED = 2;
+
+    /** Carries an exception of the application's code, or a checked one, through the transactor. */
+    static final class Thrown extends RuntimeException {
+        private static final long serialVersionUID = 1;
+
+        Thrown(Throwable cause) {
+            super(cause);
+        }
+    }
+
+    /** A result that the cluster cannot store. */
+    static final class BadResult extends IllegalArgumentException {
+        private static final long serialVersionUID = 1;
+
+        BadResult(String message) {
+            super(message);
+        }
+    }
+
+    Throwable error() {
+        return caught instanceof Thrown
+                ? caught.getCause()
+                : TriumvirException.find(caught).map(Throwable.class::cast).orElse(caught);
+    }
+
+    boolean isRefusal() {
+        return error() instanceof StepRefusedException;
+    }
+
+    String reason() {
+        return wellFormed(Log.describe(error()));
+    }
+
+    /** The body of the abort. */
+    Map<String, Object> report(Run run) {
+        if (isRefusal()) {
+            return Map.of("step", Map.of("refused", reason()));
+        }
+        Throwable error = error();
+        String why = (error instanceof BadResult ? "" : error.getClass().getSimpleName() + ": ") + reason();
+        // A pool that cannot enlist its connection does not say why.
+        String mistake = run.transaction().flatMap(Transaction::mistake).orElse("");
+        if (!why.contains(mistake) && !mistake.contains(reason())) {
+            why += " (" + wellFormed(mistake) + ")";
+        }
+        if (!run.hasLease()) {
+            return Map.of("step", Map.of("error", why));
+        }
+        boolean isFatal = Failures.anyCause(caught, BadResult.class::isInstance)
+                || (run.claimed.number("failures") >= UNIQUE_VIOLATIONS_RETRIED && Failures.isUniqueViolation(caught));
+        return Map.of("step", Map.of(isFatal ? "fatal" : "error", why), "traceback", wellFormed(Log.trace(error)));
+    }
+
+    /** The cluster refuses half of a surrogate pair. */
+    private static String wellFormed(String text) {
+        return new String(text.getBytes(UTF_8), UTF_8);
+    }
+}
