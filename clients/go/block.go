@@ -27,6 +27,7 @@ type block struct {
 func (t *Transaction) newBlock(participant string) *block {
 	return &block{Branch: branch.Branch{
 		Participant: participant, Txn: t.id, StepTimeout: t.stepTimeout, Fake: t.client.fake, Cluster: describer{t.client},
+		IsLocal: t.localDatabase != nil, Database: t.localDatabase,
 	}}
 }
 
@@ -99,8 +100,10 @@ func (t *Transaction) Enlist(ctx context.Context, participant string, conn branc
 
 // begin begins a branch, and makes it the holder of its message.
 func (t *Transaction) begin(ctx context.Context, b *branch.Branch, conn branch.Conn) (err error) {
-	if b.Database, err = t.client.database(ctx, b.Participant); err != nil {
-		return err
+	if !b.IsLocal {
+		if b.Database, err = t.client.database(ctx, b.Participant); err != nil {
+			return err
+		}
 	}
 	b.Kind = b.Database.Kind
 	if err := b.Begin(branch.Independent(ctx), conn); err != nil {
@@ -175,9 +178,17 @@ func (t *Transaction) checkNew(participant string) error {
 	if t.isCall {
 		return mistakef("a saga's call has no parts: move the work at %s into a step", participant)
 	}
+	if t.localAt != "" {
+		return t.notLocal("a part or a block of its own at " + participant)
+	}
 	if t.parts[participant] != nil || t.branches[participant] != nil || slices.Contains(t.running, blockAt(participant)) {
 		return mistakef("%s already has its part of this transaction: register the database and use only its "+
 			"wrapper, or do all its work in one block", participant)
 	}
 	return nil
+}
+
+func (t *Transaction) notLocal(what string) error {
+	return mistakef("a local step has only the statements on its registered database %s, and cannot have %s. Use a Step for that",
+		t.localAt, what)
 }

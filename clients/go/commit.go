@@ -15,11 +15,15 @@ func (t *Transaction) run(ctx context.Context, work Work) error {
 	if err := t.decide(ctx, work); err != nil {
 		return err
 	}
+	t.callHooks(ctx)
+	return nil
+}
+
+func (t *Transaction) callHooks(ctx context.Context) {
 	// Deferred calls also run after one of them has panicked.
 	for _, hook := range slices.Backward(t.hooks) {
 		defer t.call(ctx, hook)
 	}
-	return nil
 }
 
 func (t *Transaction) call(ctx context.Context, hook func()) {
@@ -116,8 +120,9 @@ func (t *Transaction) findOutcome(ctx context.Context, doubt error) (json.RawMes
 
 // abort lets the databases roll back, also after the end of ctx. The transaction is no longer open.
 func (t *Transaction) abort(ctx context.Context, cause error) (Outcome, error) {
-	step, patience := t.release(cause), abortPatience
-	if step["stuck"] != "" {
+	step, isStuck := t.release(cause)
+	patience := abortPatience
+	if isStuck || t.attempt.hasLease() {
 		// If this word is lost, the work is done again.
 		patience = t.client.config.Patience
 	}

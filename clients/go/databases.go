@@ -108,6 +108,10 @@ func (t *Transaction) branchFor(ctx context.Context, b *block, options []BlockOp
 		}
 		d := t.drivers[b.Participant]
 		switch shared = t.branches[b.Participant]; {
+		case t.localAt != "" && b.HasOnce:
+			return t.notLocal("Once")
+		case t.localAt != "" && t.localAt != b.Participant:
+			return t.notLocal("work at " + b.Participant)
 		case shared != nil && b.HasOnce:
 			return mistakef("%s: Once must come before all other work in its database", b.Participant)
 		case shared != nil:
@@ -115,8 +119,10 @@ func (t *Transaction) branchFor(ctx context.Context, b *block, options []BlockOp
 		case d == nil:
 			return cmp.Or(checkName(b.Participant), mistakef("%s is not in Config.Databases", b.Participant))
 		}
-		if err := t.checkNew(b.Participant); err != nil {
-			return err
+		if t.localAt == "" {
+			if err := t.checkNew(b.Participant); err != nil {
+				return err
+			}
 		}
 		b.IsPrompt = t.isPrompt
 		if err := t.shareOnce(b); err != nil {
@@ -159,6 +165,9 @@ func (t *Transaction) seal() error {
 			return mistakef("the transaction has named %s, but never entered it. A statement without the transaction's "+
 				"context commits by itself: pass ctx, in GORM with WithContext", name)
 		}
+	}
+	if t.localDatabase != nil {
+		return nil // It commits by itself.
 	}
 	for name, shared := range t.branches {
 		if t.parts[name], t.prepared = preparedFields, append(t.prepared, name); shared.IsPrompt && shared.Kind == "postgres" {

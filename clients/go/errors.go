@@ -23,6 +23,8 @@ var (
 	ErrUnavailable = errors.New("triumvir: unavailable")
 	// ErrUnknown matches each [UnknownError].
 	ErrUnknown = errors.New("triumvir: outcome unknown")
+	// ErrTerminated is the error of [SagaHandle.Wait] for a saga that an operator has ended. It may be half done.
+	ErrTerminated = errors.New("triumvir: an operator has terminated the saga")
 )
 
 // A RefusedError says that the cluster or a participant refuses, or would refuse. Nothing is committed.

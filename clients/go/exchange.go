@@ -30,6 +30,7 @@ const (
 	callCommit
 	callAbort
 	callClaim    // an attempt at a step
+	callRenew    // the leases of attempts
 	callDescribe // a saga
 	callChange   // a saga
 )
@@ -56,9 +57,10 @@ type answer struct {
 	status int
 	body   []byte
 
-	Participants, Results, Outcome, State, Cause json.RawMessage
-	Leader                                       *bool
-	Retry, Applied, Code, Title, Detail, Next    string
+	Participants, Results, Outcome, State, Cause, Lost json.RawMessage
+	Leader                                             *bool
+	Retry, Applied, Code, Title, Detail                string
+	Next                                               json.RawMessage // what to do after an error, or the next attempt after a commit
 }
 
 // isOurs tells the answer of a replica from that of a gateway.
@@ -74,6 +76,8 @@ func (a *answer) isOurs(to call) bool {
 		return a.Outcome != nil
 	case to == callClaim:
 		return a.Leader != nil
+	case to == callRenew:
+		return a.Lost != nil
 	}
 	return a.State != nil
 }
@@ -81,7 +85,9 @@ func (a *answer) isOurs(to call) bool {
 func (a *answer) mayBeApplied() bool { return a.Applied == "applied" || a.Applied == "unknown" }
 
 func (a *answer) explain() string {
-	return fmt.Sprintf("%s (%s). Next: %s", strings.Trim(a.Title+": "+a.Detail, ": "), a.Code, a.Next)
+	var next string
+	_ = json.Unmarshal(a.Next, &next) // It may be missing.
+	return fmt.Sprintf("%s (%s). Next: %s", strings.Trim(a.Title+": "+a.Detail, ": "), a.Code, next)
 }
 
 func (a *answer) refusal() *RefusedError {
@@ -110,7 +116,7 @@ func (e *exchange) unlessInDoubt(err error) error {
 }
 
 func (c *Client) givenUp(e *exchange, reason string) error {
-	if e.call != callClaim {
+	if e.call != callClaim && e.call != callRenew {
 		c.clock.Store(nil)
 		reason = fmt.Sprintf("none of the replicas %s could answer in time: %s", strings.Join(c.replicas.given, ", "), reason)
 	}

@@ -114,6 +114,11 @@ func (t *Transaction) document() []byte {
 	if t.stepResult != nil {
 		body.Step = fields{"result": t.stepResult}
 	}
+	if t.attempt.hasLease() {
+		if next := t.attempt.nextClaim(); next != nil {
+			body.Step["next"] = next
+		}
+	}
 	return mustEncode(body)
 }
 

@@ -5,15 +5,19 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"strings"
+	"os"
 	"time"
 )
 
 const (
 	stepsMax     = 32
 	otherwiseMax = 256
+	attemptsMax  = 1_000_000
+	workerMax    = 128
 	timeoutMax   = 5 * time.Minute
+	pauseMax     = 24 * time.Hour
 	withinMax    = 36500 * 24 * time.Hour
+	leaseMin     = 500 * time.Millisecond
 )
 
 // A Plan is what a worker knows about a kind of sagas.
@@ -21,9 +25,12 @@ type Plan struct {
 	Steps       []AnyStep
 	Within      time.Duration // a saga is undone unless it passes its pivot in this time. Zero is no limit
 	Concurrency int           // how many attempts run at once. The default is 8
+	Version     int           // new sagas get the plan with the highest. Zero is none, and below all others
+	Worker      string        // the name that operators see. The default is HOST:PID
+	Lease       time.Duration // after which a dead worker loses its attempts: 500ms to 5 minutes, by default 2 seconds
 }
 
-// AnyStep is a [Step], a [Call] or a [Wait].
+// AnyStep is a [Local], a [Step], a [Call], a [Wait] or an [Elsewhere].
 type AnyStep interface{ declare() (declaration, error) }
 
 // A Step is a transaction that commits exactly once. Its functions may run several times.
@@ -33,16 +40,40 @@ type Step struct {
 	// Do returns a result for later steps. The error of [Refuse] undoes the saga. Any other error, or a panic, is
 	// retried. Its context ends with the attempt.
 	Do func(ctx context.Context, a *Attempt) (any, error)
-	// Undo is the optional compensation. It runs only if Do was done.
+	// Undo is the optional compensation. It runs only if Do was done, or is a [Call] that was given up.
 	Undo func(ctx context.Context, a *Attempt) error
 
 	Pivot   bool          // once it is done, the saga is never undone
 	Retired bool          // new sagas do not get it
 	Timeout time.Duration // of a first attempt: 10 seconds by default, and at most 5 minutes
+	Retry   Retry
 }
 
 // A Call is a request to an ordinary API, made at least once. It sends [Attempt.Key], and has no parts.
 type Call Step
+
+// A Local is a step in one database. It takes effect exactly once, with an ordinary commit that includes a row in the
+// table triumvir_step. It cannot use another database, add a part, start a saga or have [Once]. The other fields are
+// those of a [Step].
+type Local struct {
+	Name     string
+	Database string // its name in [Config].Databases. It need not be a participant
+	Do       func(ctx context.Context, a *Attempt) (any, error)
+	Undo     func(ctx context.Context, a *Attempt) error
+
+	Pivot   bool
+	Retired bool
+	Timeout time.Duration
+	Retry   Retry
+}
+
+// Retry is the retry policy of a step. A step that is given up undoes its saga.
+type Retry struct {
+	Attempts int           // the step is given up when so many have failed. Zero is no limit
+	Deadline time.Duration // or if its next attempt would be due later than this after its first. Zero is no limit
+	Pause    time.Duration // after the first failure, by default 100ms. It doubles with each further one
+	PauseMax time.Duration // by default 5 minutes, or Pause if that is longer
+}
 
 // A Wait waits for the signal with its name.
 type Wait struct {
@@ -52,70 +83,50 @@ type Wait struct {
 	Pivot     bool
 }
 
-// An Attempt is one run of a step's function, and a transaction whose commit also moves the saga.
-type Attempt struct {
-	*Transaction
-	claim claim
-}
-
-type claim struct {
-	ID, Saga, Step, Key string
-	Undo                bool
-	Failures            int
-	TimeoutMillis       int64 `json:"timeout_millis"`
-	Input               json.RawMessage
-	Results             map[string]json.RawMessage
-}
-
-// Saga returns the saga's name, KIND/KEY.
-func (a *Attempt) Saga() string { return a.claim.Saga }
-
-// SagaKey returns the key that [Saga.Start] was given.
-func (a *Attempt) SagaKey() string {
-	_, key, _ := strings.Cut(a.claim.Saga, "/")
-	return key
-}
-
-// Key returns the idempotency key: the same for all attempts at this step, and another for its compensation.
-func (a *Attempt) Key() string { return a.claim.Key }
-
-// Failures returns how many attempts at this step have failed before.
-func (a *Attempt) Failures() int { return a.claim.Failures }
-
-// Input decodes the saga's input.
-func (a *Attempt) Input(into any) error { return decode(a.claim.Input, into) }
-
-// HasResultOf reports whether an earlier step was done. A saga that is older than the step lacks it.
-func (a *Attempt) HasResultOf(step string) bool { return a.claim.Results[step] != nil }
-
-// ResultOf decodes what an earlier step has returned, or the signal of a wait.
-func (a *Attempt) ResultOf(step string, into any) error {
-	if !a.HasResultOf(step) {
-		return fmt.Errorf("triumvir: %s has no result of %q", a.claim.Saga, step)
-	}
-	return decode(a.claim.Results[step], into)
-}
+// Elsewhere is the name of a step that another service runs. A plan with one needs a Version.
+type Elsewhere string
 
 // A declaration is a step as in a claim, with its code.
 type declaration struct {
-	Name          string          `json:"name"`
-	Kind          string          `json:"kind"`
-	Undo          bool            `json:"undo"`
-	Pivot         bool            `json:"pivot"`
-	Retired       bool            `json:"retired"`
-	TimeoutMillis int64           `json:"timeout_millis,omitempty"`
-	WithinMillis  int64           `json:"within_millis,omitempty"`
-	Otherwise     json.RawMessage `json:"otherwise,omitempty"`
+	Name           string          `json:"name"`
+	Kind           string          `json:"kind"`
+	Undo           bool            `json:"undo,omitempty"`
+	Pivot          bool            `json:"pivot,omitempty"`
+	Retired        bool            `json:"retired,omitempty"`
+	TimeoutMillis  int64           `json:"timeout_millis,omitempty"`
+	WithinMillis   int64           `json:"within_millis,omitempty"`
+	Otherwise      json.RawMessage `json:"otherwise,omitempty"`
+	Attempts       int             `json:"attempts,omitempty"`
+	DeadlineMillis int64           `json:"deadline_millis,omitempty"`
+	PauseMillis    int64           `json:"pause_millis,omitempty"`
+	PauseMaxMillis int64           `json:"pause_max_millis,omitempty"`
 
-	code Step
+	code     Step
+	database string // of a local step
 }
 
 func (s Step) declare() (d declaration, err error) {
-	if s.Do == nil {
+	switch retry := s.Retry; {
+	case s.Do == nil:
 		return d, refusedf("the step %q lacks Do", s.Name)
+	case retry.Attempts < 0 || retry.Attempts > attemptsMax:
+		return d, refusedf("%s: Attempts is from 1 to %d, not %d", s.Name, attemptsMax, retry.Attempts)
+	case retry.PauseMax > 0 && retry.PauseMax < retry.Pause:
+		return d, refusedf("%s: PauseMax is less than Pause", s.Name)
 	}
-	d = declaration{Name: s.Name, Kind: "step", Undo: s.Undo != nil, Pivot: s.Pivot, Retired: s.Retired, code: s}
-	d.TimeoutMillis, err = millis(s.Name+": Timeout", s.Timeout, timeoutMax)
+	checked := func(field string, duration, most time.Duration) int64 {
+		count, failure := millis(s.Name+": "+field, duration, most)
+		err = cmp.Or(err, failure)
+		return count
+	}
+	d = declaration{
+		Name: s.Name, Kind: "step", Undo: s.Undo != nil, Pivot: s.Pivot, Retired: s.Retired, code: s,
+		TimeoutMillis:  checked("Timeout", s.Timeout, timeoutMax),
+		Attempts:       s.Retry.Attempts,
+		DeadlineMillis: checked("Deadline", s.Retry.Deadline, withinMax),
+		PauseMillis:    checked("Pause", s.Retry.Pause, pauseMax),
+		PauseMaxMillis: checked("PauseMax", s.Retry.PauseMax, pauseMax),
+	}
 	return d, err
 }
 
@@ -123,6 +134,16 @@ func (c Call) declare() (declaration, error) {
 	d, err := Step(c).declare()
 	d.Kind = "call"
 	return d, err
+}
+
+func (l Local) declare() (declaration, error) {
+	d, err := Step{l.Name, l.Do, l.Undo, l.Pivot, l.Retired, l.Timeout, l.Retry}.declare()
+	d.Kind, d.database = "local", l.Database
+	return d, err
+}
+
+func (e Elsewhere) declare() (declaration, error) {
+	return declaration{Name: string(e), Kind: "elsewhere"}, nil
 }
 
 func (w Wait) declare() (d declaration, err error) {
@@ -137,31 +158,60 @@ func (w Wait) declare() (d declaration, err error) {
 	return d, err
 }
 
-// declare returns the steps by name, and the body of a claim.
-func (p Plan) declare() (steps map[string]declaration, _ []byte, err error) {
-	if len(p.Steps) == 0 || p.Concurrency < 0 {
-		return nil, nil, refusedf("a plan has Steps, and no negative Concurrency")
+// A claimBody is a plan as in a claim, without the claim's own text.
+type claimBody struct {
+	Steps        []declaration `json:"steps"`
+	WithinMillis int64         `json:"within_millis,omitempty"`
+	Version      int           `json:"version,omitempty"`
+	Worker       string        `json:"worker,omitempty"`
+	LeaseMillis  int64         `json:"lease_millis,omitempty"`
+}
+
+// declare also returns the steps by name.
+func (p Plan) declare(drivers map[string]Driver) (body claimBody, steps map[string]declaration, err error) {
+	switch {
+	case len(p.Steps) == 0 || p.Concurrency < 0 || p.Version < 0:
+		return body, nil, refusedf("a plan has Steps, and no negative Concurrency or Version")
+	case len(p.Worker) > workerMax || !isText(p.Worker):
+		return body, nil, refusedf("the plan's Worker has up to %d bytes of UTF-8 without control characters", workerMax)
+	case p.Lease != 0 && (p.Lease < leaseMin || p.Lease > timeoutMax):
+		return body, nil, refusedf("the plan's Lease is from %v to %v, not %v", leaseMin, timeoutMax, p.Lease)
 	}
-	var body struct {
-		Steps        []declaration `json:"steps"`
-		WithinMillis int64         `json:"within_millis,omitempty"`
-	}
+	body = claimBody{Version: p.Version, Worker: cmp.Or(p.Worker, processName()), LeaseMillis: cmp.Or(p.Lease, 2*time.Second).Milliseconds()}
 	steps, counts := map[string]declaration{}, map[bool]int{}
 	for _, step := range p.Steps {
 		d, err := step.declare()
+		counts[d.Retired]++
+		switch _, isTaken := steps[d.Name]; {
+		case err != nil:
+		case isTaken:
+			err = refusedf("two steps are named %s", d.Name)
+		case counts[d.Retired] > stepsMax:
+			err = refusedf("a saga has at most %d steps", stepsMax)
+		case d.Kind == "elsewhere" && p.Version == 0:
+			err = refusedf("%s runs elsewhere, so the plan needs a Version", d.Name)
+		case d.Kind == "local" && drivers[d.database] == nil:
+			err = refusedf("%s: its Database %q is not in Config.Databases", d.Name, d.database)
+		}
 		if err = cmp.Or(err, checkWord("a step's name", d.Name)); err != nil {
-			return nil, nil, err
-		}
-		if _, isTaken := steps[d.Name]; isTaken {
-			return nil, nil, refusedf("two steps are named %s", d.Name)
-		}
-		if counts[d.Retired]++; counts[d.Retired] > stepsMax {
-			return nil, nil, refusedf("a saga has at most %d steps", stepsMax)
+			return body, nil, err
 		}
 		steps[d.Name], body.Steps = d, append(body.Steps, d)
 	}
 	body.WithinMillis, err = millis("the plan's Within", p.Within, withinMax)
-	return steps, mustEncode(body), err
+	return body, steps, err
+}
+
+func processName() string {
+	host, _ := os.Hostname() // The id alone is a name, too.
+	if !isText(host) {
+		host = ""
+	}
+	name := []rune(fmt.Sprint(host, ":", os.Getpid()))
+	for len(string(name)) > workerMax {
+		name = name[1:]
+	}
+	return string(name)
 }
 
 // millis refuses less than a millisecond, which is a number without its unit.

@@ -34,15 +34,15 @@ func (c *Client) Abort(ctx context.Context, id string, participants ...string) (
 }
 
 func (c *Client) abort(
-	ctx context.Context, id string, participants []string, patience time.Duration, step map[string]string,
+	ctx context.Context, id string, participants []string, patience time.Duration, more fields,
 ) (Outcome, error) {
 	id, err := checkedID(id)
 	if err != nil {
 		return "", err
 	}
 	body := naming(participants)
-	if step != nil {
-		body["step"] = step
+	for name, value := range more {
+		body[name] = value
 	}
 	path := "/v1/transactions/" + id + "/abort"
 	a, err := c.send(ctx, &exchange{call: callAbort, path: path, txn: id, body: mustEncode(body), patience: patience})
@@ -156,6 +156,7 @@ func (c *Client) commit(ctx context.Context, t *Transaction) (json.RawMessage, e
 		return nil, err
 	}
 	if a.status < 300 {
+		t.attempt.follow(ctx, a.Next)
 		return a.Results, nil
 	}
 	if a.status != 409 {

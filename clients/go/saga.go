@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"regexp"
 	"time"
+	"unicode/utf8"
 )
 
 const (
@@ -39,7 +40,7 @@ type SagaHandle struct {
 // A SagaDescription says where a saga is. Of one that ended long ago, only Name and State are known.
 type SagaDescription struct {
 	Name     string // KIND/KEY
-	State    string // starting, running, waiting, undoing, stuck, done or undone
+	State    string // starting, running, waiting, undoing, stuck, done, undone or terminated
 	Step     string
 	Undo     bool   // whether it goes backwards
 	Cause    string // why it is undone, or will be
@@ -49,6 +50,22 @@ type SagaDescription struct {
 	Input    json.RawMessage
 	Results  map[string]json.RawMessage
 	Signals  map[string]json.RawMessage
+	Version  int             // of its plan
+	Worker   string          // which runs the current attempt
+	Failed   []FailedAttempt // the last ones
+}
+
+// A FailedAttempt is part of a [SagaDescription]. Worker, BeganMillis and Traceback are zero if they are not known.
+type FailedAttempt struct {
+	Step        string
+	Undo        bool
+	Number      int
+	Worker      string
+	Transaction string // its id
+	BeganMillis int64  `json:"began_millis"` // in Unix time
+	EndedMillis int64  `json:"ended_millis"`
+	Error       string
+	Traceback   string
 }
 
 // Handle returns the saga with this key. It sends no request.
@@ -71,6 +88,9 @@ func (s *Saga) Start(ctx context.Context, key string, input any) (*SagaHandle, e
 		return h, failure
 	} else if t != nil {
 		return h, t.add("the start of "+s.kind, func() error {
+			if t.localAt != "" {
+				return t.notLocal("the start of a saga")
+			}
 			t.starts = append(t.starts, start{h, encoded})
 			return err
 		})
@@ -111,9 +131,13 @@ func (h *SagaHandle) Describe(ctx context.Context) (SagaDescription, error) {
 }
 
 // Wait returns "done" or "undone". It waits until ctx ends, also through an outage, or while the saga is stuck.
+// If an operator ends the saga, it returns "terminated" and [ErrTerminated].
 func (h *SagaHandle) Wait(ctx context.Context) (string, error) {
 	for {
 		saga, err := h.describe(ctx, endWait, math.MaxInt64)
+		if saga.State == "terminated" {
+			err = ErrTerminated
+		}
 		if err != nil || saga.State == "done" || saga.State == "undone" {
 			return saga.State, err
 		}
@@ -180,6 +204,9 @@ func checkWord(what, text string) error {
 // encodeData returns the JSON of an input, a result or a signal.
 func encodeData(what string, value any, most int) (json.RawMessage, error) {
 	text, err := exact{allowsBytes: true}.encode(value)
+	if err == nil && !utf8.Valid(text) {
+		err = errors.New("it is not UTF-8")
+	}
 	if err != nil {
 		return nil, refusedf("%s is no JSON value: %v", what, err)
 	}

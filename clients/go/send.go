@@ -38,7 +38,7 @@ func (c *Client) send(ctx context.Context, e *exchange) (*answer, error) {
 	s.replies = make(chan reply, len(s.idle))
 	began := time.Now()
 	until, level, pause := began.Add(e.patience), slog.LevelWarn, backoff{most: roundPause}
-	if c.replicas.isSearching() {
+	if c.replicas.isSearching() || e.call == callRenew {
 		level = slog.LevelDebug
 	}
 	due := s.askNext(ctx)

@@ -35,12 +35,15 @@ var (
 type Transaction struct {
 	client           *Client
 	id, firstAttempt string
-	outer            *Transaction  // in the context of its caller
-	isForeign        bool          // whether another service commits it
-	stepTimeout      time.Duration // if it is an attempt at a step of a saga
-	isCall           bool          // whether that step is a call
-	isPrompt         bool          // whether its branches tell the cluster that the commit request follows at once
-	isRetried        bool          // whether another attempt follows a conflict
+	outer            *Transaction     // in the context of its caller
+	isForeign        bool             // whether another service commits it
+	attempt          *run             // if it is one at a step of a saga
+	stepTimeout      time.Duration    // of that attempt
+	localAt          string           // the database, if that step is local
+	localDatabase    *branch.Database // what is known about it, if the step has a marker
+	isCall           bool             // whether that step is a call
+	isPrompt         bool             // whether its branches tell the cluster that the commit request follows at once
+	isRetried        bool             // whether another attempt follows a conflict
 	ended            chan struct{}
 
 	// Only the goroutine that commits uses these.
@@ -187,7 +190,10 @@ func (t *Transaction) during(what string, f func() error) (err error) {
 // do calls work, and seals the transaction if all of it has succeeded.
 func (t *Transaction) do(ctx context.Context, work Work) error {
 	defer t.stop(errInterrupted)
-	t.stop(work(context.WithValue(ctx, contextKey{}, t), t))
+	err := work(context.WithValue(ctx, contextKey{}, t), t)
+	if t.stop(err); as[*hang](err) != nil {
+		return err
+	}
 	if err := t.wait(); err != nil {
 		return err
 	}
@@ -196,7 +202,7 @@ func (t *Transaction) do(ctx context.Context, work Work) error {
 	if len(t.running) > 0 {
 		return mistakef("the transaction ends before %s: wait for all goroutines", strings.Join(t.running, ", "))
 	}
-	err := cmp.Or(t.alreadyDone, t.failure, ctx.Err())
+	err = cmp.Or(t.alreadyDone, t.failure, ctx.Err())
 	if err == nil {
 		err = t.seal()
 	}

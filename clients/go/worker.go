@@ -5,154 +5,157 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"runtime/debug"
-	"slices"
+	"math/rand/v2"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
-	"unicode"
 )
 
 const (
-	// How long a claim waits. A worker that stops awaits the answer: a lost attempt would hold its saga until its timeout.
+	// How long a claim waits. A worker that stops awaits the answer: a lost attempt would hold its saga for a while.
 	claimWait = "?wait=1s"
-	// How often a worker says that its claims fail.
+	// How often a worker repeats a warning.
 	warnEvery = 30 * time.Second
+	// For how long a worker sends the claims of 634e3262 after a replica has refused today's.
+	olderFor = time.Minute
 )
 
 // Work runs steps, through any outage, error or panic. When ctx ends, it waits for the running steps, and returns nil.
+// It does not wait for a function that outlasts its attempt.
+//
 // It returns [ErrRefused] if the plan is wrong, or if the cluster never accepts the worker.
 func (s *Saga) Work(ctx context.Context, plan Plan) error {
-	steps, body, err := plan.declare()
+	body, steps, err := plan.declare(s.client.drivers)
 	if err = cmp.Or(checkWord("a saga's kind", s.kind), err); err != nil {
 		return err
 	}
-	w := &worker{Saga: s, steps: steps, body: body}
-	ctx, stop := context.WithCancel(Independent(ctx))
+	running, stop := context.WithCancel(Independent(ctx))
 	defer stop()
 	refusals := make([]error, cmp.Or(plan.Concurrency, 8))
-	var group sync.WaitGroup
+	w := &worker{Saga: s, running: running, steps: steps, body: mustEncode(body), stores: s.storesOf(steps)}
+	w.hung.most = hungPerSlot * len(refusals)
+	renewing, stopRenewing := context.WithCancel(context.WithoutCancel(running))
+	every := min(renewEvery, time.Duration(body.LeaseMillis)*time.Millisecond/4)
+	spawn(&w.background, func() { w.leases.renew(renewing, s, every) })
+	body.Worker, body.LeaseMillis = "", 0
+	w.olderBody = mustEncode(body)
+
+	var slots sync.WaitGroup
 	for i := range refusals {
-		spawn(&group, func() {
+		spawn(&slots, func() {
 			defer stop()
-			refusals[i] = w.serve(ctx)
+			refusals[i] = w.serve(context.WithoutCancel(running))
 		})
 	}
-	group.Wait()
+	slots.Wait()
+	stopRenewing()
+	w.background.Wait()
 	return cmp.Or(refusals...)
 }
 
 type worker struct {
 	*Saga
-	steps       map[string]declaration
-	body        []byte
-	wasAccepted atomic.Bool
-	warned      atomic.Int64 // in Unix time
+	running         context.Context // ends when it is to stop
+	steps           map[string]declaration
+	body, olderBody []byte
+	stores          map[string]*store // by database
+	leases          leases
+	hung            hung
+	background      sync.WaitGroup
+
+	mu              sync.Mutex
+	wasAccepted     bool
+	notice          string
+	noticed, warned time.Time
+	metOlder        time.Time
 }
 
-func (w *worker) serve(running context.Context) error {
-	ctx := context.WithoutCancel(running)
+// serve is one slot: it claims and runs one attempt after another.
+func (w *worker) serve(ctx context.Context) error {
 	var pause backoff
-	for running.Err() == nil {
-		var claimed claim
-		// Without patience: between two tries, a worker must see that it is to stop.
-		err := w.client.fetch(ctx, &exchange{call: callClaim, path: "/v1/claims/" + w.kind + claimWait, body: w.body}, &claimed)
-		if err == nil && claimed.ID != "" {
-			claimed.ID, err = checkedID(claimed.ID)
-		}
-		if err != nil && !errors.Is(err, ErrUnavailable) && !w.wasAccepted.Load() {
-			return err
-		}
-		if err != nil {
-			if last := w.warned.Load(); time.Since(time.Unix(last, 0)) > warnEvery && w.warned.CompareAndSwap(last, time.Now().Unix()) {
-				w.client.log().WarnContext(ctx, "triumvir: a worker retries its claim", "kind", w.kind, "error", err)
-			}
-			pause.wait(running)
+	for text := claimText(); w.running.Err() == nil; {
+		if w.hung.isFull() {
+			pause.wait(w.running)
 			continue
 		}
-		w.wasAccepted.Store(true)
-		if pause = (backoff{}); claimed.ID != "" {
-			// In its own goroutine, which runtime.Goexit can end.
-			var attempt sync.WaitGroup
-			spawn(&attempt, func() { w.perform(ctx, claimed) })
-			attempt.Wait()
+		claimed, err := w.claim(ctx, text)
+		if refusal := w.heed(ctx, claimed.Notice, err); refusal != nil {
+			return refusal
+		}
+		if err != nil {
+			pause.wait(w.running)
+			continue
+		}
+		text, pause = claimText(), backoff{}
+		for r := w.accept(ctx, claimed); r != nil; r = r.next {
+			r.perform(ctx)
+			// Another copy of its commit request may have got an attempt under that text.
+			text = r.nextText
 		}
 	}
 	return nil
 }
 
-func (w *worker) perform(ctx context.Context, claimed claim) {
-	step, t := w.steps[claimed.Step], w.client.newTransaction(ctx, claimed.ID, claimed.ID)
-	t.stepTimeout, t.isCall, t.mayBeBound = time.Duration(claimed.TimeoutMillis)*time.Millisecond, step.Kind == "call", true
-	t.isPrompt = claimed.Failures == 0 // An earlier attempt may have been too slow for that.
-	err := errInterrupted
-	defer func() {
-		if err == nil {
-			return
-		}
-		level := slog.LevelWarn
-		if undoesSaga(err) {
-			level = slog.LevelInfo
-		}
-		w.client.log().Log(ctx, level, "triumvir: an attempt has ended with an error",
-			"saga", claimed.Saga, "step", claimed.Step, "undo", claimed.Undo, "id", t.id, "error", err)
-	}()
-	defer catch(&err) // of a function for OnCommit
-	// The application's code has the time of the attempt. The commit may take longer.
-	limited, cancel := context.WithTimeout(context.WithValue(ctx, contextKey{}, t), t.stepTimeout)
-	defer cancel()
-	err = t.run(ctx, func(_ context.Context, t *Transaction) (err error) {
-		defer catch(&err)
-		var result any
-		if attempt := (&Attempt{t, claimed}); claimed.Undo {
-			err = step.code.Undo(limited, attempt)
-		} else {
-			result, err = step.code.Do(limited, attempt)
-		}
-		if err == nil {
-			t.stepResult, err = encodeData("the result", result, dataMax)
-		}
-		return err
-	})
-}
+func claimText() string { return fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64()) }
 
-// catch turns a panic into an error.
-func catch(err *error) {
-	if value := recover(); value != nil {
-		*err = fmt.Errorf("panic: %v\n%s", value, debug.Stack())
+func (w *worker) claim(ctx context.Context, text string) (claimed claim, err error) {
+	send := func(body []byte) error {
+		// Without patience: between two tries, a worker must see that it is to stop.
+		return w.client.fetch(ctx, &exchange{call: callClaim, path: "/v1/claims/" + w.kind + claimWait, body: body}, &claimed)
 	}
+	w.mu.Lock()
+	isOlder := time.Since(w.metOlder) < olderFor
+	w.mu.Unlock()
+	if !isOlder {
+		err = send(fmt.Appendf(nil, `{"claim":"%s",%s`, text, w.body[1:]))
+		isOlder = isTooNew(err)
+		if isOlder {
+			w.mu.Lock()
+			w.metOlder = time.Now()
+			w.mu.Unlock()
+		}
+	}
+	if isOlder {
+		if err = send(w.olderBody); isTooNew(err) {
+			err = fmt.Errorf("%w. A plan with a Version, a Retry or a Local needs newer replicas", err)
+		}
+	}
+	if err == nil && claimed.ID != "" {
+		claimed.ID, err = checkedID(claimed.ID)
+	}
+	return claimed, err
 }
 
-// release says what the failure of an attempt means for its saga. It is nil for other transactions.
-func (t *Transaction) release(err error) map[string]string {
-	if t.stepTimeout == 0 {
+// nextClaim returns the claim for a commit request, or nil.
+func (r *run) nextClaim() []byte {
+	if r.running.Err() != nil || r.hung.isFull() {
 		return nil
 	}
-	t.mu.Lock()
-	leak := t.leak
-	t.mu.Unlock()
-	how := "error"
-	if refused := as[*RefusedError](err); leak != nil || refused != nil && refused.Word == "not-prepared" {
-		how, err = "stuck", fmt.Errorf("work may be committed outside the transaction: %w", cmp.Or(leak, err))
-	} else if undoesSaga(err) && !t.isSpoiled() {
-		how = "refused"
-	}
-	why := strings.Join(strings.FieldsFunc(fmt.Sprintf("%.1000v", err), unicode.IsControl), " ")
-	return map[string]string{how: cmp.Or(strings.TrimSpace(why), "the worker gave no reason")}
+	return fmt.Appendf(nil, `{"kind":"%s","claim":"%s",%s`, r.kind, r.nextText, r.body[1:])
 }
 
-// undoesSaga reports whether err is that of [Refuse], and is joined with no other error.
-func undoesSaga(err error) bool {
-	switch err := err.(type) {
-	case *RefusedError:
-		return err.undoesSaga
-	case interface{ Unwrap() error }:
-		return undoesSaga(err.Unwrap())
-	case interface{ Unwrap() []error }:
-		all := err.Unwrap()
-		return len(all) > 0 && !slices.ContainsFunc(all, func(err error) bool { return !undoesSaga(err) })
+// heed logs what a claim has brought. It returns err if that ends the worker.
+func (w *worker) heed(ctx context.Context, notice string, err error) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	switch {
+	case err != nil && !errors.Is(err, ErrUnavailable) && !w.wasAccepted:
+		return err
+	case err != nil && time.Since(w.warned) > warnEvery:
+		w.warned = time.Now()
+		w.client.log().WarnContext(ctx, "triumvir: a worker retries its claim", "kind", w.kind, "error", err)
+	case err != nil:
+	case notice == "":
+		w.notice = ""
+	case notice != w.notice && time.Since(w.noticed) > warnEvery:
+		w.notice, w.noticed = notice, time.Now()
+		w.client.log().WarnContext(ctx, "triumvir: new sagas do not get this worker's plan", "kind", w.kind, "notice", notice)
 	}
-	return false
+	w.wasAccepted = w.wasAccepted || err == nil
+	return nil
+}
+
+// isTooNew reports whether a replica has refused a field or a kind of step that it does not know.
+func isTooNew(err error) bool {
+	return errors.Is(err, ErrRefused) && (strings.Contains(err.Error(), "unknown field") || strings.Contains(err.Error(), "unknown variant"))
 }

@@ -31,6 +31,7 @@ import (
 type (
 	Context     = context.Context
 	Transaction = triumvir.Transaction
+	Attempt     = triumvir.Attempt
 )
 
 var (
@@ -52,12 +53,17 @@ func TestMain(m *testing.M) {
 		orderAsVictim()
 		return
 	}
+	if os.Getenv(workerVictim) != "" {
+		workAsVictim()
+		return
+	}
 	service := httptest.NewServer(http.HandlerFunc(payments))
 	defer service.Close()
 	participants := map[string]string{"keys": "kv", "payments": service.URL}
 	for _, name := range databases {
 		auditors[name] = must(sql.Open(either("postgres", "mysql"), dsn(name)))
-		execute(name, "drop table if exists t, late, exact", "create table t (n int primary key)")
+		execute(name, "drop table if exists t, late, exact, effects, triumvir_step", "create table t (n int primary key)",
+			"create table effects (saga varchar(200), is_undo boolean)")
 		participants[name] = os.ExpandEnv(either("postgres://$PGUSER@$PGHOST:$PGPORT/", "mysql://app@127.0.0.1:$MYSQL_TCP_PORT/")) + name
 	}
 	cluster = must(triumvirtest.StartLocalCluster(context.Background(), participants))

@@ -31,6 +31,15 @@ func (s session) Ask(ctx context.Context, statement string) (string, error) {
 	return text.String, err
 }
 
+// Pipe implements [branch.Pipeline]. The pool closes a connection that comes back with an open transaction.
+func (s session) Pipe(ctx context.Context, before, statement, after string, args ...any) error {
+	var batch pgx.Batch
+	batch.Queue(before)
+	batch.Queue(statement, args...)
+	batch.Queue(after)
+	return s.conn.SendBatch(ctx, &batch).Close()
+}
+
 func (s session) Key() any { return s.conn }
 
 func (s session) Release(keep bool) {

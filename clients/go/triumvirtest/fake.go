@@ -5,12 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"triumvir.dev/triumvir"
 	"triumvir.dev/triumvir/internal/branch"
@@ -20,8 +19,11 @@ import (
 // have Databases.
 //
 // Each branch is an ordinary transaction that keeps its connection until the commit, so no database needs prepared
-// transactions. The client refuses the same mistakes. Parts and the starts of sagas are recorded, but not run. Isolation
-// levels are ignored, and a deferred constraint can fail after another database has committed.
+// transactions. The client refuses the same mistakes. Parts are recorded, but not run. Isolation levels are ignored,
+// and a deferred constraint can fail after another database has committed.
+//
+// Sagas run without pauses between attempts: see [Fake.Run]. A step that no retry policy limits is stuck after 20
+// failures, and [triumvir.SagaHandle.Wait] fails for a stuck saga. Local steps write no markers.
 type Fake struct {
 	*fakeCluster
 	// Client uses this fake.
@@ -50,7 +52,7 @@ func NewFake(t testing.TB) *Fake {
 	f := &fakeCluster{
 		fields:   []string{"prepared", "sql", "publish", "request", "operations"},
 		failures: map[Point][]error{}, outcomes: map[string]triumvir.Outcome{}, held: map[string]map[string]func(bool) error{},
-		holders: map[branch.Message]*branch.Branch{}, sagas: map[string]fakeStart{},
+		holders: map[branch.Message]*branch.Branch{}, kinds: map[string]*kind{}, onIdle: map[string]func(){}, t: t,
 	}
 	client, err := triumvir.New(triumvir.Config{Transport: f})
 	if err != nil {
@@ -92,9 +94,9 @@ func (f *Fake) Started() map[string]json.RawMessage {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	started := map[string]json.RawMessage{}
-	for name, start := range f.sagas {
-		if start.Transaction == "" || f.outcomes[start.Transaction] == triumvir.Committed {
-			started[name] = start.Input
+	for _, s := range f.sagas {
+		if f.hasStarted(s) {
+			started[s.name] = s.Input
 		}
 	}
 	return started
@@ -102,6 +104,7 @@ func (f *Fake) Started() map[string]json.RawMessage {
 
 // fakeCluster is the side that the client uses.
 type fakeCluster struct {
+	t         testing.TB
 	mu        sync.Mutex
 	fields    []string
 	begun     int
@@ -110,7 +113,10 @@ type fakeCluster struct {
 	outcomes  map[string]triumvir.Outcome
 	held      map[string]map[string]func(commit bool) error // by id and participant
 	holders   map[branch.Message]*branch.Branch
-	sagas     map[string]fakeStart
+	sagas     []*saga // in the order of their starts
+	kinds     map[string]*kind
+	onIdle    map[string]func() // by the name of the worker
+	now       time.Duration
 }
 
 type fakeStart struct {
@@ -119,55 +125,6 @@ type fakeStart struct {
 }
 
 type document = map[string]any
-
-// RoundTrip is for the client.
-func (f *fakeCluster) RoundTrip(request *http.Request) (*http.Response, error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	answer, err := f.answer(request)
-	if err != nil {
-		return nil, err
-	}
-	recorder := httptest.NewRecorder()
-	if status, ok := answer["status"].(int); ok {
-		recorder.WriteHeader(status)
-	}
-	err = json.NewEncoder(recorder).Encode(answer)
-	return recorder.Result(), err
-}
-
-func (f *fakeCluster) answer(request *http.Request) (document, error) {
-	var body struct {
-		fakeStart
-		Parts []map[string]json.RawMessage
-	}
-	_ = json.NewDecoder(request.Body).Decode(&body) // Requests with other bodies are refused below.
-	path := strings.Split(request.URL.Path, "/")[2:]
-	switch {
-	case request.Method == "PUT":
-		return f.start(strings.Join(path[1:], "/"), body.fakeStart)
-	case path[0] != "transactions":
-		return nil, refused("the fake only records the starts of sagas: run them on a LocalCluster")
-	case len(path) == 1:
-		f.begun++
-		return document{"id": fmt.Sprintf("00000000-0000-7000-8000-%012x", f.begun), "participants": []any{}}, f.reach(AtBegin)
-	case path[2] == "commit":
-		return document{"results": document{}}, f.commit(path[1], body.Parts)
-	case f.outcomes[path[1]] == triumvir.Committed:
-		return document{"status": http.StatusConflict, "retry": "no"}, nil
-	}
-	f.abort(path[1])
-	return document{"outcome": triumvir.Aborted}, nil
-}
-
-func (f *fakeCluster) start(name string, start fakeStart) (document, error) {
-	if earlier, exists := f.sagas[name]; !exists {
-		f.sagas[name] = start
-	} else if !slices.Equal(earlier.Input, start.Input) {
-		return nil, refused("the saga %s exists with another input", name)
-	}
-	return document{"state": "starting", "transaction": f.sagas[name].Transaction}, nil
-}
 
 func (f *fakeCluster) commit(id string, parts []map[string]json.RawMessage) error {
 	commit := Commit{id, map[string]map[string]json.RawMessage{}}
@@ -221,7 +178,7 @@ func (f *fakeCluster) abort(id string) {
 	delete(f.held, id)
 	f.outcomes[id] = triumvir.Aborted
 	maps.DeleteFunc(f.holders, func(_ branch.Message, holder *branch.Branch) bool { return holder.Txn == id })
-	maps.DeleteFunc(f.sagas, func(_ string, start fakeStart) bool { return start.Transaction == id })
+	f.sagas = slices.DeleteFunc(f.sagas, func(s *saga) bool { return s.Transaction == id })
 }
 
 func (f *fakeCluster) reach(at Point) (err error) {

@@ -59,6 +59,7 @@ type Branch struct {
 	Database         *Database
 	Cluster          Cluster
 	IsPrompt         bool // whether the commit request follows PREPARE at once
+	IsLocal          bool // whether it is a local step, which commits with a marker
 
 	IsOwn    bool   // whether the connection is the application's, and goes to no pool
 	Unfence  string // undoes what Conn.Begin has set in the session
@@ -69,6 +70,7 @@ type Branch struct {
 	dialect
 	snapshot
 	conn           Conn
+	marker         *Marker
 	key            any  // of the connection
 	isChanged      bool // whether the application has changed a setting of the session
 	hasEnded       bool // see FoundEnded
@@ -82,6 +84,10 @@ func (b *Branch) Begin(ctx context.Context, conn Conn) error {
 	switch {
 	case b.Fake != nil:
 		b.dialect = &local{Branch: b}
+	case b.IsLocal && b.Kind == "postgres":
+		b.dialect = markedPostgres{postgres{b}}
+	case b.IsLocal:
+		b.dialect = markedMySQL{&mysql{Branch: b}}
 	case b.Kind == "postgres":
 		b.dialect = postgres{b}
 	default:
@@ -132,6 +138,10 @@ func outlasting(ctx context.Context) (context.Context, context.CancelFunc) {
 func (b *Branch) Prepare(ctx context.Context) error {
 	ctx, cancel := outlasting(ctx)
 	defer cancel()
+	return b.finish(ctx)
+}
+
+func (b *Branch) finish(ctx context.Context) error {
 	err := b.prepare(ctx)
 	if sqlState(err) == "34000" {
 		return b.FoundEnded()

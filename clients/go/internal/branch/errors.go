@@ -90,6 +90,13 @@ func Transient(err error, wasLost bool) bool {
 	})
 }
 
+// IsDuplicate reports whether err is a unique violation.
+func IsDuplicate(err error) bool {
+	// The text is that of GORM's TranslateError.
+	return sqlState(err) == "23505" || slices.Contains([]int{myDuplicate, 1586}, mysqlNumber(err)) ||
+		has(err, func(err error) bool { return err.Error() == "duplicated key not allowed" })
+}
+
 // spoils reports whether no rollback to a savepoint can cure err: the snapshot stays, or the whole transaction is gone.
 func spoils(err error) bool {
 	number := mysqlNumber(err)

@@ -36,10 +36,13 @@ type postgres struct{ *Branch }
 
 // guard names a holdable cursor that fails when COMMIT evaluates it. After any end of the transaction, CLOSE fails.
 func (p postgres) guard() string {
+	if p.IsLocal {
+		return "triumvir_guard" // so that its CLOSE can stay prepared
+	}
 	return "triumvir_" + strings.ReplaceAll(p.Txn, "-", "")
 }
 
-// first ends with postgresTimeout.
+// first ends with postgresTimeout, except in a local step.
 func (p postgres) first() (first []string) {
 	if p.Isolation != "" {
 		first = append(first, "SET TRANSACTION ISOLATION LEVEL "+p.Isolation)
@@ -49,6 +52,9 @@ func (p postgres) first() (first []string) {
 
 func (p postgres) guards() (first []string) {
 	first = append(first, "DECLARE "+p.guard()+" CURSOR WITH HOLD FOR SELECT ('"+guardText+", backend ' || pg_backend_pid())::int")
+	if p.IsLocal {
+		return append(first, fmt.Sprintf(localTimeout, p.StepTimeout.Milliseconds()))
+	}
 	if p.StepTimeout > 0 {
 		first = append(first, fmt.Sprintf(stepTimeout, p.StepTimeout.Milliseconds()))
 	}

@@ -1,0 +1,136 @@
+package branch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+)
+
+const (
+	markerAgeMax = 86_400_000
+	tooOld       = "the attempt is more than a day old by the clock of the database"
+
+	insertMarker = "INSERT INTO triumvir_step (id, kind, at_millis, saga, step, refused, value) "
+	// For an old attempt, this fails, and does not just insert no row. So COMMIT can follow in the same round trip.
+	postgresInsert = insertMarker + "VALUES (%s, %s, (CASE WHEN date_part('epoch', clock_timestamp()) * 1000 < %s AND " +
+		"(current_setting('synchronous_commit') <> 'off' OR set_config('synchronous_commit', 'on', true) = 'on') " +
+		"THEN %s ELSE '" + tooOld + "' END)::bigint, %s, %s, %v, %s)"
+	mysqlInsert = insertMarker + "SELECT %s, %s, %d, %s, %s, %t, %s FROM DUAL WHERE UNIX_TIMESTAMP() * 1000 < %d"
+
+	// A worker that is paused loses its locks with its attempt. In one database, a deadlock needs no timeout.
+	localTimeout = "SET LOCAL idle_in_transaction_session_timeout = %d"
+)
+
+// A Pipeline is a [Session] of PostgreSQL that never comes with an open transaction, and keeps statements prepared.
+type Pipeline interface {
+	// Pipe sends three statements in one round trip. After one has failed, the others do not run.
+	Pipe(ctx context.Context, before, statement, after string, args ...any) error
+}
+
+var pipedInsert = fmt.Sprintf(postgresInsert, "$1", "$2", "$3::bigint", "$4::text", "convert_from($5, 'UTF8')", "$6", "$7", "convert_from($8, 'UTF8')")
+
+// A Marker is a row of triumvir_step.
+type Marker struct {
+	ID, Kind, Saga, Step string
+	AtMillis             int64
+	IsRefusal            bool
+	Value                string // the result as JSON, or the reason of the refusal
+}
+
+// inPostgres inserts the marker after another statement, and commits.
+func (m *Marker) inPostgres(ctx context.Context, conn Session, before string) error {
+	at, until, text := fmt.Sprint(m.AtMillis), m.AtMillis+markerAgeMax, postgresText
+	var err error
+	if pipeline, ok := conn.(Pipeline); ok {
+		err = pipeline.Pipe(ctx, before, pipedInsert, "COMMIT", m.ID, m.Kind, until, at, []byte(m.Saga), m.Step, m.IsRefusal, []byte(m.Value))
+	} else {
+		insert := fmt.Sprintf(postgresInsert, text(m.ID), text(m.Kind), fmt.Sprint(until), text(at), text(m.Saga), text(m.Step), m.IsRefusal, text(m.Value))
+		_, err = conn.Exec(ctx, before+"; "+insert+"; COMMIT")
+	}
+	if sqlState(err) == "22P02" && strings.Contains(err.Error(), tooOld) {
+		return errTooOld
+	}
+	return err
+}
+
+func (m *Marker) inMySQL(ctx context.Context, conn Session) error {
+	text := mysqlText
+	rows, err := conn.Exec(ctx, fmt.Sprintf(mysqlInsert, text(m.ID), text(m.Kind), m.AtMillis,
+		text(m.Saga), text(m.Step), m.IsRefusal, text(m.Value), m.AtMillis+markerAgeMax))
+	if err == nil && rows == 0 {
+		return errTooOld
+	}
+	return err
+}
+
+var errTooOld = errors.New("triumvir: " + tooOld)
+
+// isPlain reports whether a text means the same between quotes in any session.
+func isPlain(text string) bool {
+	return !strings.ContainsFunc(text, func(c rune) bool {
+		return !('a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || strings.ContainsRune(` "{}[]:,._/-`, c))
+	})
+}
+
+func postgresText(text string) string {
+	if isPlain(text) {
+		return "'" + text + "'"
+	}
+	return literal(text)
+}
+
+func mysqlText(text string) string {
+	if isPlain(text) {
+		return "'" + text + "'"
+	}
+	return fmt.Sprintf("_utf8mb4 x'%x'", text)
+}
+
+// CommitWith follows Seal, in the place of Prepare.
+func (s *Shared) CommitWith(ctx context.Context, marker *Marker) error {
+	s.turn <- struct{}{}
+	defer s.Yield()
+	s.marker = marker
+	return s.finish(ctx)
+}
+
+// markedPostgres is the transaction of a local step. Its prepare commits.
+type markedPostgres struct{ postgres }
+
+func (p markedPostgres) session() Session { return p.conn.(*Plain).Session }
+
+func (p markedPostgres) begin(ctx context.Context) error {
+	if _, isNew := p.session().(Pipeline); isNew {
+		return p.exec(ctx, "BEGIN; "+strings.Join(p.first(), "; "))
+	}
+	return p.conn.Begin(ctx, append(p.first(), "SELECT 1"))
+}
+
+func (p markedPostgres) prepare(ctx context.Context) error {
+	if err := p.guardAgain(ctx); err != nil {
+		return err
+	}
+	err := p.marker.inPostgres(ctx, p.session(), "CLOSE "+p.guard())
+	if err == nil {
+		p.release(true)
+	}
+	return err
+}
+
+// markedMySQL is the same. It uses XA only so that the server refuses a COMMIT.
+type markedMySQL struct{ *mysql }
+
+func (m markedMySQL) begin(ctx context.Context) error    { return m.start(ctx, m.Isolation) }
+func (m markedMySQL) rollBack(ctx context.Context) error { return m.end(ctx) }
+
+func (m markedMySQL) prepare(ctx context.Context) error {
+	if err := m.marker.inMySQL(ctx, m.conn); err != nil {
+		return err
+	}
+	err := m.exec(ctx, m.xa("END"), m.xa("COMMIT")+" ONE PHASE")
+	if err == nil {
+		m.release(true)
+	}
+	return err
+}

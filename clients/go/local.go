@@ -1,0 +1,141 @@
+package triumvir
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"triumvir.dev/triumvir/internal/branch"
+)
+
+// The rules are in docs/internals/local-steps.md.
+
+const (
+	sweepEvery = 5 * time.Minute
+	// Between two batches of a sweep, steps get the connection.
+	sweepPause = 20 * time.Millisecond
+)
+
+// A store is the table of markers in one database.
+type store struct {
+	branch.Markers
+	swept      atomic.Pointer[time.Time]
+	isSweeping atomic.Bool
+}
+
+// storesOf returns none for the fake, which needs no markers, and works with any database.
+func (s *Saga) storesOf(steps map[string]declaration) map[string]*store {
+	stores := map[string]*store{}
+	for _, step := range steps {
+		if d := s.client.drivers[step.database]; d != nil && s.client.fake == nil {
+			take := func(ctx context.Context) (branch.Session, error) { return d.Acquire(ctx) }
+			stores[step.database] = &store{Markers: branch.Markers{Name: step.database, Take: take}}
+		}
+	}
+	return stores
+}
+
+// decideLocal is [Transaction.decide] for a local step. Its transaction ends as committed only after its own commit.
+func (r *run) decideLocal(ctx context.Context, store *store) error {
+	t := r.t
+	// The marker is also read after the end of the attempt, and that can show what the attempt has done.
+	bounded, cancel := context.WithTimeout(ctx, t.stepTimeout+branch.CleanUp)
+	defer cancel()
+	marker, err := r.settle(bounded, store)
+	if t.currentPhase() == open {
+		t.end(ctx, aborted, nil)
+	}
+	switch {
+	case err != nil:
+	case marker.IsRefusal:
+		err = Refuse(marker.Value)
+	case !json.Valid([]byte(marker.Value)):
+		err = futile{fmt.Errorf("triumvir: %s: the marker %s in triumvir_step has no JSON", t.localAt, marker.ID)}
+	default:
+		t.stepResult = json.RawMessage(marker.Value)
+		_, err = r.client.commit(ctx, t)
+	}
+	if err != nil {
+		_, _ = t.abort(ctx, err) // If this fails, the lease runs out.
+	}
+	r.sweep(store)
+	return err
+}
+
+// settle returns the marker of the step, whichever attempt has written it. Its error is a refusal only if that needs no
+// marker.
+func (r *run) settle(ctx context.Context, store *store) (_ *branch.Marker, err error) {
+	t, local := r.t, r.claimed.Local
+	if t.localDatabase, err = store.Open(ctx); err != nil {
+		return nil, err
+	}
+	marker := &branch.Marker{ID: r.claimed.Key, Kind: r.kind, AtMillis: local.AtMillis, Saga: r.claimed.Saga, Step: r.claimed.Step}
+	if r.claimed.Failures > 0 {
+		if found, err := store.Read(ctx, marker.ID); found != nil || err != nil {
+			return found, err
+		}
+	}
+	if local.Close != nil {
+		err = Refuse(*local.Close)
+	} else if err = r.commitLocal(ctx, store, marker); err == nil {
+		return marker, nil
+	}
+	if t.refuses(err) && local.RefusalUndoes {
+		marker.IsRefusal, marker.Value = true, reasonOf(err)
+		if err = store.Write(ctx, marker); err == nil {
+			return marker, nil
+		}
+	}
+	found, failure := store.Read(ctx, marker.ID)
+	switch {
+	case failure != nil:
+		// With %v, it is neither a refusal nor fatal.
+		return nil, fmt.Errorf("%v, and the marker cannot be read: %w", err, failure)
+	case found != nil:
+		return found, nil
+	}
+	return nil, err
+}
+
+// commitLocal calls the function, and commits its work with the marker. It rolls back otherwise.
+func (r *run) commitLocal(ctx context.Context, store *store, marker *branch.Marker) error {
+	t, end := r.t, aborted
+	defer func() { t.end(ctx, end, nil) }()
+	err := t.do(ctx, r.work)
+	if err != nil {
+		return err
+	}
+	marker.Value = string(t.stepResult)
+	if shared := t.branches[t.localAt]; shared != nil {
+		err = shared.CommitWith(ctx, marker)
+	} else {
+		err = store.Write(ctx, marker)
+	}
+	if err == nil {
+		end = committed
+	}
+	return err
+}
+
+// sweep deletes the expired markers in the background, if that is due.
+func (r *run) sweep(store *store) {
+	last := store.swept.Load()
+	if r.t.localDatabase == nil || last != nil && time.Since(*last) < sweepEvery || store.isSweeping.Swap(true) {
+		return
+	}
+	now, before := time.Now(), r.claimed.Local.ExpiredBeforeMillis
+	store.swept.Store(&now)
+	spawn(&r.background, func() {
+		defer store.isSweeping.Store(false)
+		for hasMore := true; hasMore && r.running.Err() == nil; time.Sleep(sweepPause) {
+			ctx, cancel := context.WithTimeout(r.running, time.Minute)
+			var err error
+			hasMore, err = store.Sweep(ctx, r.kind, before)
+			if cancel(); err != nil && r.running.Err() == nil {
+				r.client.log().WarnContext(ctx, "triumvir: expired markers cannot be deleted", "database", store.Name, "error", err)
+			}
+		}
+	})
+}
