@@ -1,0 +1,147 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+)
+
+var (
+	databases = []string{"orders", "stock"}
+	directory string
+	replicas  [3]*process
+
+	mu      sync.Mutex
+	started []*process
+)
+
+type process struct{ kill func() }
+
+// start runs a program until it is killed with this signal.
+func start(name string, command *exec.Cmd, signal os.Signal) *process {
+	output := must(os.OpenFile(filepath.Join(directory, name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644))
+	defer output.Close()
+	command.Stdout, command.Stderr = output, output
+	check(command.Start())
+	p := &process{sync.OnceFunc(func() {
+		_ = command.Process.Signal(signal) // It may have ended by itself.
+		_ = command.Wait()
+	})}
+	mu.Lock()
+	defer mu.Unlock()
+	started = append(started, p)
+	return p
+}
+
+var cleanUp = sync.OnceFunc(func() {
+	mu.Lock() // Nothing starts any more.
+	for _, p := range slices.Backward(started) {
+		p.kill()
+	}
+	os.RemoveAll(directory)
+})
+
+// until shows the end of a log if the time runs out.
+func until(logName string, happened func() bool) {
+	for end := time.Now().Add(2 * time.Minute); !happened(); time.Sleep(100 * time.Millisecond) {
+		if time.Now().After(end) {
+			text, _ := os.ReadFile(filepath.Join(directory, logName+".log"))
+			check(fmt.Errorf("waited in vain for %s:\n%s", logName, text[max(0, len(text)-2000):]))
+		}
+	}
+}
+
+func address(above int) string { return fmt.Sprint("127.0.0.1:", *port+above) }
+
+func url(server, database string) string {
+	return fmt.Sprintf("postgres://postgres@%s/%s?sslmode=disable", address(50+slices.Index(databases, server)), database)
+}
+
+func startServers() {
+	*binary = must(exec.LookPath(*binary))
+	directory = must(os.MkdirTemp("", "triumvir-sagas-"))
+	check(os.Chmod(directory, 0o755))
+	for number, name := range databases {
+		startPostgres(name, *port+50+number)
+	}
+	for at := range replicas {
+		startReplica(at)
+	}
+	leader()
+}
+
+func startPostgres(name string, port int) {
+	data, as := filepath.Join(directory, name), &syscall.SysProcAttr{}
+	check(os.Mkdir(data, 0o700))
+	if os.Geteuid() == 0 {
+		// PostgreSQL refuses to run as root.
+		owner := must(user.Lookup("postgres"))
+		uid, gid := must(strconv.Atoi(owner.Uid)), must(strconv.Atoi(owner.Gid))
+		check(os.Chown(data, uid, gid))
+		as.Credential = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
+	}
+	command := func(program, options string) *exec.Cmd {
+		if found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/" + program); found != nil {
+			program = found[len(found)-1]
+		}
+		command := exec.Command(program, append(strings.Fields(options), "-D", data)...)
+		command.Dir, command.SysProcAttr = directory, as
+		return command
+	}
+	if output, err := command("initdb", "--auth=trust --username=postgres --no-locale -EUTF8 --no-sync").CombinedOutput(); err != nil {
+		check(errors.Join(err, errors.New(string(output))))
+	}
+	const options = "-h 127.0.0.1 -p %d --unix_socket_directories= --max_prepared_transactions=100 --max_connections=200"
+	start(name, command("postgres", fmt.Sprintf(options, port)), os.Interrupt)
+	until(name, func() bool {
+		conn, err := pgx.Connect(context.Background(), url(name, "postgres"))
+		return err == nil && conn.Close(context.Background()) == nil
+	})
+}
+
+func startReplica(at int) {
+	name := fmt.Sprint("replica-", at+1)
+	command := exec.Command(*binary, "server", "--replica", fmt.Sprint(at+1), "--http-listen", address(100+at),
+		"--initial-cluster", fmt.Sprintf("1=%s,2=%s,3=%s", address(0), address(1), address(2)), "--data", filepath.Join(directory, name))
+	for _, database := range databases {
+		command.Args = append(command.Args, "--database", database+"="+url(database, "postgres"))
+	}
+	replicas[at] = start(name, command, os.Kill)
+}
+
+// leader waits until each replica has both participants.
+func leader() (number int) {
+	number = -1
+	for number < 0 {
+		for at := range replicas {
+			until(fmt.Sprint("replica-", at+1), func() bool {
+				body := strings.NewReader(`{"participants": ["orders", "stock"]}`)
+				response, err := http.Post("http://"+address(100+at)+"/v1/transactions", "application/json", body)
+				if err != nil {
+					return false
+				}
+				defer response.Body.Close()
+				var answer struct{ Leader bool }
+				if json.NewDecoder(response.Body).Decode(&answer) == nil && answer.Leader {
+					number = at
+				}
+				return response.StatusCode == http.StatusOK
+			})
+		}
+	}
+	return number
+}
