@@ -7,14 +7,19 @@ const CONTRACT: &str = "tests/test_contract.py";
 const ONCE: &str = "tests/test_once.py";
 const REGISTERED: &str = "tests/test_registered.py";
 const CARELESS: &str = "tests/test_careless.py";
-const SAGAS: [&str; 2] = ["tests/test_sagas.py", "tests/test_saga_faults.py"];
+const LOCAL_STEPS: &str = "tests/test_local_steps.py";
+const SAGAS: [&str; 3] = [
+    "tests/test_sagas.py",
+    "tests/test_saga_faults.py",
+    "tests/test_saga_workers.py",
+];
 /// The variable with the number of random programs for each driver, and its value for a long run.
 const MANY_PROGRAMS: (&str, &str) = ("TRIUMVIR_PROGRAMS", "400");
 
 /// Proves: what the package promises beside the contract.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_package_for_python_passes_its_tests() -> anyhow::Result<()> {
-    let others = [CONTRACT, CARELESS, SAGAS[0], SAGAS[1]].map(|file| ["--ignore", file]);
+    let others = [CONTRACT, CARELESS, SAGAS[0], SAGAS[1], SAGAS[2]].map(|file| ["--ignore", file]);
     with_postgres(pytest(others.as_flattened())?).await
 }
 
@@ -30,10 +35,10 @@ async fn the_contract_holds_with_postgres() -> anyhow::Result<()> {
     with_postgres(pytest(&[CONTRACT])?).await
 }
 
-/// Proves: docs/use/contract.md holds with each driver for MariaDB and MySQL, and `once` works.
+/// Proves: docs/use/contract.md holds with each driver for MariaDB and MySQL, and `once` and local steps work.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_contract_holds_with_mysql() -> anyhow::Result<()> {
-    with_mysql(pytest(&[CONTRACT, ONCE, REGISTERED])?).await
+    with_mysql(pytest(&[CONTRACT, ONCE, REGISTERED, LOCAL_STEPS])?).await
 }
 
 /// Proves: random careless programs, and cancellations at every `await`, commit all or nothing.
@@ -63,7 +68,7 @@ async fn a_django_project_tests_with_a_cluster() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_careless_programs() -> anyhow::Result<()> {
     // These files then run all their cases with all drivers, too.
-    let files = [CARELESS, CONTRACT, ONCE, REGISTERED];
+    let files = [CARELESS, CONTRACT, ONCE, REGISTERED, LOCAL_STEPS];
     let [mut postgres, mut mysql] = [pytest(&files)?, pytest(&files)?];
     postgres.envs([MANY_PROGRAMS]);
     mysql.envs([MANY_PROGRAMS]);

@@ -93,11 +93,15 @@ def stack(request, triumvir_cluster):
     assert servers.left_prepared() == []
 
 
-def run(cluster: LocalCluster, *command: str) -> str:
-    """Runs a command of the program `triumvir`, and returns what it prints."""
+def environment_for(cluster: LocalCluster) -> dict[str, str]:
     first = int(cluster.replicas[0].rpartition(":")[2]) - 100
     replicas = ",".join(f"127.0.0.1:{port}" for port in range(first, first + 3))
-    environment = {**os.environ, "TRIUMVIR_REPLICAS": replicas}
+    return {**os.environ, "TRIUMVIR_REPLICAS": replicas}
+
+
+def run(cluster: LocalCluster, *command: str) -> str:
+    """Runs a command of the program `triumvir`, and returns what it prints."""
+    environment = environment_for(cluster)
     return subprocess.run([program(), *command], env=environment, stdout=subprocess.PIPE, check=False, text=True).stdout
 
 

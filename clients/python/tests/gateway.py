@@ -15,8 +15,11 @@ def post(replica, path, body):
 
 
 @contextmanager
-def gateway(replica, change=lambda path, answer: answer):
-    """Yields its address, and the paths that it has seen. `change` gets each status and document, and returns both."""
+def gateway(replica, change=lambda path, answer: answer, instead=lambda path, asked: None):
+    """Yields its address, and the paths that it has seen. `change` gets each status and document, and returns both.
+
+    `instead` gets each request, which it may change, and can answer it in place of the replica.
+    """
     paths = []
 
     class Handler(BaseHTTPRequestHandler):
@@ -26,7 +29,7 @@ def gateway(replica, change=lambda path, answer: answer):
         def do_POST(self):
             paths.append(self.path)
             asked = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-            status, document = change(self.path, post(replica, self.path, asked))
+            status, document = instead(self.path, asked) or change(self.path, post(replica, self.path, asked))
             body = json.dumps(document).encode()
             self.send_response(status)
             self.send_header("Content-Length", str(len(body)))

@@ -26,6 +26,16 @@ def written(saga):
     return orders
 
 
+def insertion(step, text):
+    """A saga's key may have any character."""
+    return f"insert into steps (saga, step) values ('{step.saga.encode().hex()}', '{text}')"
+
+
+def written_locally(saga):
+    query = f"select step from steps where saga = '{saga.name.encode().hex()}' order by n"
+    return [step for (step,) in servers.query("stock", query)]
+
+
 class Flow:
     def __init__(self, stack, kind=None, **options):
         create_tables()
@@ -62,8 +72,22 @@ class Flow:
 
         await self.stack.transact(nested)
 
-    def working(self, size=2):
-        return entered(self.saga.working(size), self.stack.is_async)
+    def local(self, name, then=lambda step, stock: None, undo=True, **options):
+        """The same as a local step at `stock`. `then` also gets the connection."""
+
+        def declare(decorator, text, then):
+            async def program(step, stock):
+                await self.stack.execute(stock, insertion(step, text))
+                return await done(then(step, stock))
+
+            return decorator(program if self.stack.is_async else lambda *given: at_once(program(*given)))
+
+        declared = declare(self.saga.local("stock", name=name, **{"timeout": LONG, **options}), name, then)
+        if undo:
+            declare(declared.undo, f"-{name}", lambda step, stock: None)
+
+    def working(self, size=2, **options):
+        return entered(self.saga.working(size, **{"lease": LONG, **options}), self.stack.is_async)
 
     async def start(self, key=1, *more):
         return await done(self.saga.start(key, *more))

@@ -79,21 +79,23 @@ def test_a_worker_that_wakes_after_its_successor_commits_nothing(kind, caplog):
     assert written(saga) == ["healthy"] and "a is aborted" in caplog.text
 
 
-def test_a_worker_outlasts_an_outage_and_needs_two_requests_for_a_step(kind, triumvir_cluster):
+def test_a_worker_outlasts_an_outage_and_needs_one_request_for_a_step(kind, triumvir_cluster):
     outage, useful = [(503, {}), (404, {}), (502, {}), None], []
 
     def change(path, answer):
+        if path.endswith("/renew"):
+            return answer
         if "/claims/" in path and "id" not in answer[1]:
             return (outage and outage.pop()) or answer
         useful.append("claim" if "/claims/" in path else path.rpartition("/")[2])
         return answer
 
     with gateway(triumvir_cluster.replicas[0], change) as (address, _):
-        with healthy(kind, Triumvir([address]), "abc").working(1):
+        with healthy(kind, Triumvir([address]), "abc").working(1, lease=LONG):
             assert servers.until(lambda: not outage)
             assert Triumvir().saga(kind).start(1).wait(LONG) == "done"
     # The client asks once for the kind of each database.
-    assert useful == ["claim", "transactions", "transactions", "commit", *["claim", "commit"] * 2]
+    assert useful == ["claim", "transactions", "transactions", *["commit"] * 3]
 
 
 def test_work_raises_the_refusal_of_its_first_claim(kind, triumvir_cluster):

@@ -94,8 +94,6 @@ async def test_mistakes_are_retried_and_undo_nothing(flow):
         "TV0063": lambda step: flow.saga.handle("nobody").describe(),
         "Conflict": lambda step: fail(Conflict("a lock")),
         "keys": lambda step: step.add("keys", operation=[]),
-        "no JSON value": lambda step: b"bytes",
-        "store it elsewhere": lambda step: "x" * 20_000,
         "no result of": lambda step: step.result_of("later"),
     }
     steps, is_fixed = [], False
@@ -381,6 +379,15 @@ def test_wrong_declarations_are_refused_at_once(triumvir_fake):
         "signal's name": lambda: order.handle(1).signal("../cancel"),
         "no JSON": lambda: order.start(1, float("nan")),
         "no steps": lambda: client.saga("empty").work(),
+        "no option `attempt`": lambda: order.call(name="a", attempt=5)(plain),
+        "1 to 1000000": lambda: order.call(name="a", attempts=0)(plain),
+        "at most 1 day": lambda: order.call(name="a", pause=2 * DAY)(plain),
+        "longer than `pause_max`": lambda: order.call(name="a", pause=2, pause_max=1)(plain),
+        "`version` is": lambda: client.saga("order", version=0),
+        "needs a version": lambda: order.elsewhere("charge"),
+        "name the database": lambda: order.local(plain),
+        "two arguments": lambda: order.local("stock", name="a")(plain),
+        "not registered": lambda: (one := client.saga("local")).local("stock", name="a")(lambda *_: 0) and one.work(),
         "at least one": lambda: order.work(0),
         "at most 32": lambda: [order.wait(f"w{number}") for number in range(32)],
     }.items():

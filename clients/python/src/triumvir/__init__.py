@@ -14,14 +14,14 @@
 
 from .aio import AsyncTransaction, AsyncTriumvir
 from .client import Transaction, Triumvir
-from .errors import AlreadyDone, Conflict, Error, NotPrepared, Refused, Unavailable, Unknown
+from .errors import AlreadyDone, Conflict, Error, NotPrepared, Refused, Terminated, Unavailable, Unknown
 from .receiving import message_id
 from .registered.block import Block
 from .registered.driver import Driver
 from .registered.sources import guarded
 from .sagas.aio import AsyncSaga, AsyncSagaHandle, AsyncStep
 from .sagas.attempt import Call
-from .sagas.base import SagaDescription
+from .sagas.base import FailedAttempt, SagaDescription
 from .sagas.threads import Saga, SagaHandle, Step
 
 __all__ = [
@@ -36,12 +36,14 @@ __all__ = [
     "Conflict",
     "Driver",
     "Error",
+    "FailedAttempt",
     "NotPrepared",
     "Refused",
     "Saga",
     "SagaDescription",
     "SagaHandle",
     "Step",
+    "Terminated",
     "Transaction",
     "Triumvir",
     "Unavailable",

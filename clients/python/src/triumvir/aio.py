@@ -169,11 +169,14 @@ class AsyncTriumvir(Client):
             yield transaction
         await run_async(self._call_hooks(transaction))
 
-    def saga(self, kind: str, within: Duration | None = None) -> AsyncSaga:
-        """A kind of sagas. Each is undone unless it has passed its pivot `within` this time after its start."""
+    def saga(self, kind: str, within: Duration | None = None, *, version: int | None = None) -> AsyncSaga:
+        """A kind of sagas. Each is undone unless it has passed its pivot `within` this time after its start.
+
+        New sagas get the steps of the highest `version` that a worker has declared.
+        """
         from .sagas.aio import AsyncSaga
 
-        return AsyncSaga(self, kind, within)
+        return AsyncSaga(self, kind, within, version)
 
     def join(self, txn: str) -> AsyncTransaction:
         """The transaction of another service, so that this one can work `at` its own database.

@@ -19,7 +19,7 @@ from .exchange import ABORT_PATIENCE, Cluster
 from .ids import checked_id, checked_name
 from .registered import held, sources
 from .registered.independent import independent
-from .sagas.release import release
+from .sagas.release import release, trace
 from .sagas.requests import Requests
 from .steps import Pause, Steps
 from .transaction import Branches, Phase, State
@@ -200,14 +200,15 @@ class Client:
         own, step = state.prepared, release(state, error) if state.step_millis else None
         # If this word is lost, the work is done again.
         patience = self._cluster.patience if step and "stuck" in step else ABORT_PATIENCE
+        traceback = trace(error) if step and state.has_lease and "refused" not in step else None
         named = sorted({*own, *transaction.prepared()})
         try:
-            return (yield from self._cluster.abort(transaction.id, named, patience, step))
+            return (yield from self._cluster.abort(transaction.id, named, patience, step, traceback))
         except Refused:
             if len(named) == len(own):
                 raise
         # One of the names that were given to `add` may be wrong.
-        return (yield from self._cluster.abort(transaction.id, own, patience, step))
+        return (yield from self._cluster.abort(transaction.id, own, patience, step, traceback))
 
 
 def raise_if_taken_for_dead(state: State, error: BaseException) -> None:

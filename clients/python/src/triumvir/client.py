@@ -168,11 +168,14 @@ class Triumvir(Client):
             yield transaction
         run(self._call_hooks(transaction))
 
-    def saga(self, kind: str, within: Duration | None = None) -> Saga:
-        """A kind of sagas. Each is undone unless it has passed its pivot `within` this time after its start."""
+    def saga(self, kind: str, within: Duration | None = None, *, version: int | None = None) -> Saga:
+        """A kind of sagas. Each is undone unless it has passed its pivot `within` this time after its start.
+
+        New sagas get the steps of the highest `version` that a worker has declared.
+        """
         from .sagas.threads import Saga
 
-        return Saga(self, kind, within)
+        return Saga(self, kind, within, version)
 
     def join(self, txn: str) -> Transaction:
         """The transaction of another service, so that this one can work `at` its own database.

@@ -24,6 +24,10 @@ class AlreadyDone(Error):
         return "{} has handled the message {} already".format(*self.args)
 
 
+class Terminated(Error):
+    """An operator has ended the saga where it was. It is neither done nor undone."""
+
+
 class Unavailable(Error):
     """No replica answers, or a participant is away. Nothing is committed."""
 

@@ -116,7 +116,8 @@ class Cluster:
         if not (work.parts or result):
             return
         parts = ",".join(document(name, part) for name, part in work.parts.items())
-        step = f',"step":{{"result":{result}}}' if result else ""
+        claim = f',"next":{work._state.next_claim}' if work._state.next_claim else ""
+        step = f',"step":{{"result":{result}{claim}}}' if result else ""
         body = f'{{"parts":[{parts}],"first_attempt":{json.dumps(work.first_attempt)}{step}}}'
         exchange = Exchange("commit", work.id, body, self.patience, holds_locks=bool(work.prepared()))
         status, answer = yield from self.send(exchange)
@@ -133,14 +134,21 @@ class Cluster:
             error = Conflict if answer.get("retry") == "new-transaction" else Refused
             raise error(explain(answer), answer)
         work.results.update(answer["results"])
+        work._state.next = answer.get("next") if claim else None
         if answer["applying"]:
             log.info("%s is committed, and soon visible at %s", work.id, ", ".join(answer["applying"]))
 
     def abort(
-        self, txn: str, participants: Sequence[str], patience: float, step: Mapping[str, str] | None = None
+        self,
+        txn: str,
+        participants: Sequence[str],
+        patience: float,
+        step: Mapping[str, str] | None = None,
+        traceback: str | None = None,
     ) -> Steps[Outcome]:
         """Aborts a transaction unless it is committed. Returns which of the two it is."""
-        body = json.dumps({"participants": list(participants), **({"step": step} if step else {})})
+        report = {name: value for name, value in (("step", step), ("traceback", traceback)) if value}
+        body = json.dumps({"participants": list(participants), **report})
         status, answer = yield from self.send(Exchange("abort", checked_id(txn), body, patience))
         if status not in OUTCOMES:
             if maybe_applied(answer):
@@ -169,7 +177,7 @@ class Cluster:
         try:
             return (yield from Sending(exchange, self.replicas, self.connections).run())
         except Error:
-            if exchange.call != "claim":
+            if exchange.call not in ("claim", "renew"):
                 # The next transaction asks the cluster before it begins any work.
                 self._clock = None
             raise

@@ -21,8 +21,8 @@ from .errors import Error, Refused, Unavailable, Unknown
 from .replicas import Replicas
 from .steps import Pause, Steps, Wait
 
-Call = Literal["begin", "commit", "abort", "claim", "describe", "change"]
-"""The last three are about sagas."""
+Call = Literal["begin", "commit", "abort", "claim", "renew", "describe", "change"]
+"""The last four are about sagas."""
 Reply = tuple[int, dict[str, Any]]
 
 # The calls that change something, so that an unanswered one leaves doubt.
@@ -35,6 +35,7 @@ SIGNS: dict[Call, str] = {
     "commit": "results",
     "abort": "outcome",
     "claim": "leader",
+    "renew": "lost",
     "describe": "state",
     "change": "state",
 }
@@ -49,6 +50,8 @@ PAUSE = 0.05
 PAUSE_MAX = 0.2
 # A claim goes to one replica, and is given up this long after its wait.
 CLAIM_GRACE = 4.0
+# A later answer to a renewal is of no use.
+RENEW_TIMEOUT = 1.0
 
 log = logging.getLogger("triumvir")
 
@@ -127,7 +130,7 @@ class Sending:
         order = (*self.replicas.after(self.last), *self.replicas.all()) if self.last else (self.replicas.current(),)
         self.last = replica = next(one for one in order if one not in self.open.values())
         path = "/v1/transactions" if call == "begin" else f"/v1/transactions/{quote(exchange.txn, safe='')}/{call}"
-        timeout = exchange.wait + CLAIM_GRACE if call == "claim" else ANSWER_TIMEOUT
+        timeout = {"claim": exchange.wait + CLAIM_GRACE, "renew": RENEW_TIMEOUT}.get(call, ANSWER_TIMEOUT)
         body = exchange.body.encode()
         request = Request(replica, exchange.path or path, body, self.headers, exchange.method, timeout)
         self.due = math.inf if call == "claim" else time.monotonic() + exchange.wait + HEDGE
@@ -176,7 +179,8 @@ class Sending:
             self.exchange.in_doubt |= bool(self.open)
             raise self.given_up(reason)
         # The first one tells that something is wrong. The others come several times a second.
-        log.log(logging.INFO if self.failures else logging.WARNING, "asking another replica: %s", reason)
+        is_repeated = self.failures or self.exchange.call == "renew"
+        log.log(logging.INFO if is_repeated else logging.WARNING, "asking another replica: %s", reason)
         self.failures += 1
         self.failures_in_round += 1
         self.due = now

@@ -87,6 +87,17 @@ class State:
     step_millis: int = 0
     """If it is an attempt at a step of a saga: how long it may take."""
     is_call: bool = False
+    local: str | None = None
+    """If it is the work of a local step: its only database."""
+    has_lease: bool = False
+    """Whether the cluster has granted the attempt a lease, and so knows `next`, `fatal` and `traceback`."""
+    failures: int = 0
+    """How many attempts at the step have failed before."""
+    has_wrong_result: bool = False
+    next_claim: str | None = None
+    """The JSON of a claim for the saga's next step, which goes with the commit request."""
+    next: dict[str, Any] | None = None
+    """The attempt that the answer has had."""
     result: str | None = None
     """The JSON for `step` in the commit request."""
     leak: str | None = None
@@ -195,8 +206,16 @@ class Branches:
         """The participants where the application has prepared work."""
         return [name for name, part in self.parts.items() if "prepared" in part]
 
+    def _check_not_local(self, what: str) -> None:
+        if database := self._state.local:
+            raise TypeError(
+                f"a local step works only on its own connection to {database}: move {what} into a step that is a "
+                "transaction"
+            )
+
     def _check_new(self, participant: str) -> None:
         state = self._state
+        self._check_not_local(f"the work at {participant}")
         if state.is_call:
             raise TypeError(f"a saga's call has no parts: move the work at {participant} into a step")
         if participant in self.parts or participant in state.visited or participant in state.held:

@@ -63,6 +63,8 @@ class Terms:
         self._added = savepoint and self._additions()
 
     def check_place(self) -> None:
+        if self.participant == self.state.local:
+            return
         if self.participant not in self.state.held or self.participant in self.transaction.parts:
             self.transaction._check_new(self.participant)
 

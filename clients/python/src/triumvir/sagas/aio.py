@@ -3,25 +3,33 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
+import sys
+import threading
+import traceback
 from collections.abc import AsyncIterator, Awaitable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from typing import Any
 
 from ..aio import AsyncTransaction, AsyncTriumvir, awaited
 from ..context import inside
+from ..registered.block import Block
 from ..steps import run_async
+from . import local
 from .attempt import Attempt, Call, Context
 from .base import BaseHandle, BaseSaga, End, SagaDescription
+from .claims import LEASE
 from .data import Duration, Key
-from .plan import Decorator, Plan
+from .keeper import Slot
+from .plan import Decorator, LocalDecorator, Plan
 from .worker import Worker, termination
 
 
 class AsyncStep(AsyncTransaction, Context):
-    """An attempt at a step: a transaction whose commit also moves the saga."""
+    """An attempt at a step: a transaction whose commit also moves the saga, or that of a local step."""
 
     def __init__(self, client: AsyncTriumvir, attempt: Attempt) -> None:
-        AsyncTransaction.__init__(self, client, attempt.transaction)
+        AsyncTransaction.__init__(self, client, attempt.work)
         Context.__init__(self, attempt.claim)
 
 
@@ -44,10 +52,11 @@ class AsyncSagaHandle(BaseHandle[AsyncTriumvir]):
 class AsyncSaga(BaseSaga[AsyncTriumvir]):
     """A kind of sagas. Its methods are those of `Saga`. A function that outlasts its attempt is cancelled."""
 
-    def __init__(self, client: AsyncTriumvir, kind: str, within: Duration | None) -> None:
-        super().__init__(client, Plan(kind, within, is_async=True))
+    def __init__(self, client: AsyncTriumvir, kind: str, within: Duration | None, version: int | None) -> None:
+        super().__init__(client, Plan(kind, within, version, is_async=True))
         self.step: Decorator[AsyncStep, Awaitable[Any]] = Decorator(self._plan, "step")
         self.call: Decorator[Call, Awaitable[Any]] = Decorator(self._plan, "call")
+        self.local: LocalDecorator[AsyncStep, Awaitable[Any]] = LocalDecorator(self._plan)
 
     async def start(
         self, key: Key, input: object = None, transaction: AsyncTransaction | None = None
@@ -58,57 +67,119 @@ class AsyncSaga(BaseSaga[AsyncTriumvir]):
     def handle(self, key: Key) -> AsyncSagaHandle:
         return AsyncSagaHandle(self, key)
 
-    async def work(self, tasks: int = 8) -> None:
+    async def work(self, tasks: int = 8, *, worker: str | None = None, lease: Duration = LEASE) -> None:
         """Runs steps until it is cancelled, or until SIGTERM. Only a second cancellation aborts the running ones."""
-        worker = Worker(self._client, self._plan, tasks)
-        with termination.stops(worker):
-            async with self._working(worker):
-                await self._client._run(worker.watch())
+        own = Worker(self._client, self._plan, tasks, worker, lease)
+        with termination.stops(own):
+            async with self._working(own):
+                await self._client._run(own.watch())
 
-    def working(self, tasks: int = 8) -> AbstractAsyncContextManager[None]:
-        return self._working(Worker(self._client, self._plan, tasks))
+    def working(
+        self, tasks: int = 8, *, worker: str | None = None, lease: Duration = LEASE
+    ) -> AbstractAsyncContextManager[None]:
+        return self._working(Worker(self._client, self._plan, tasks, worker, lease))
 
     @asynccontextmanager
     async def _working(self, worker: Worker) -> AsyncIterator[None]:
+        loop, slots = asyncio.get_running_loop(), worker.keeper.slots
+        tasks: set[asyncio.Task[None]] = set()
         with inside(None):
-            tasks = [asyncio.ensure_future(self._serve(worker)) for _ in range(worker.size)]
-        try:
-            yield
-        finally:
-            worker.is_stopping = True
-            await asyncio.gather(*tasks, return_exceptions=True)
+            context = contextvars.copy_context()
 
-    async def _serve(self, worker: Worker) -> None:
-        while attempt := await self._client._run(worker.next()):
-            await self._supervise(attempt)
+        def add_slot() -> None:
+            slots.append(slot := TaskSlot())
+            tasks.add(task := context.run(loop.create_task, self._serve(worker, slot)))
+            task.add_done_callback(tasks.remove)
+            task.add_done_callback(lambda _: slots.remove(slot))
+
+        with worker.keeper.keeping(lambda: loop.call_soon_threadsafe(add_slot)):
+            for _ in range(worker.size):
+                add_slot()
+            try:
+                yield
+            finally:
+                try:
+                    await run_async(worker.stop())
+                except asyncio.CancelledError:
+                    for task in tasks:
+                        task.cancel()
+                    await run_async(worker.stop())
+                    raise
+
+    async def _serve(self, worker: Worker, slot: TaskSlot) -> None:
+        while attempt := await self._client._run(worker.next(slot)):
+            await self._supervise(worker, slot, attempt)
+            worker.sweep(attempt, lambda steps: asyncio.run_coroutine_threadsafe(run_async(steps), slot.loop))
 
     async def _work_off(self) -> None:
         """Runs what is due."""
-        worker = Worker(self._client, self._plan, 1)
-        while attempt := await self._client._run(worker.claim(0)):
-            await self._supervise(attempt)
+        worker, slot = Worker(self._client, self._plan, 1, None, LEASE), TaskSlot()
+        worker.keeper.slots.append(slot)
+        with worker.keeper.keeping(lambda: None):
+            while attempt := slot.attempt or await self._client._run(worker.claim(slot, 0)):
+                await self._supervise(worker, slot, attempt)
 
-    async def _supervise(self, attempt: Attempt) -> None:
+    async def _supervise(self, worker: Worker, slot: TaskSlot, attempt: Attempt) -> None:
         # In a task of its own, a step's `CancelledError` cannot be taken for that of the worker.
-        task = asyncio.ensure_future(self._perform(attempt))
-        why = "the worker was cancelled"
+        slot.task = task = asyncio.ensure_future(self._perform(worker, slot, attempt))
         try:
-            await asyncio.wait([task], timeout=attempt.state.step_millis / 1000)
-            why = "the attempt's time has passed"
-            if not task.done() and attempt.state.phase != "open":
-                await asyncio.wait([task])
+            await asyncio.wait([task])
         finally:
-            if task.cancel(why):
+            if task.cancel("the worker was cancelled"):
                 await asyncio.wait([task])
+            # The task may have been cancelled before its start.
+            worker.finish(slot, attempt)
 
-    async def _perform(self, attempt: Attempt) -> None:
+    async def _perform(self, worker: Worker, slot: Slot, attempt: Attempt) -> None:
         client = self._client
+
+        async def work_locally(block: Block) -> None:
+            async with block._async_entered() as handle:
+                attempt.returned(await awaited(attempt.call(AsyncStep(client, attempt), handle)))
+
         try:
-            async with client._committing(attempt.transaction):
-                given = Call(attempt.claim) if attempt.is_call else AsyncStep(client, attempt)
-                attempt.returned(await awaited(attempt.function(given)))
-            await run_async(client._call_hooks(attempt.transaction))
+            try:
+                async with client._committing(attempt.transaction):
+                    if attempt.database is not None:
+                        await run_async(local.perform(worker.databases[attempt.database], attempt, work_locally))
+                    else:
+                        given = Call(attempt.claim) if attempt.is_call else AsyncStep(client, attempt)
+                        attempt.returned(await awaited(attempt.call(given)))
+                    worker.ask_for_next(slot, attempt)
+            finally:
+                worker.finish(slot, attempt)
+                if attempt.work._state.phase == "committed":
+                    await run_async(client._call_hooks(attempt.work))
         except (KeyboardInterrupt, GeneratorExit):
             raise
         except BaseException as error:
             attempt.log(error)
+
+
+class TaskSlot(Slot):
+    grace = 1.0
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.loop, self._thread = asyncio.get_running_loop(), threading.get_ident()
+        self.task: asyncio.Task[None] | None = None
+
+    def stack(self) -> str:
+        coroutine: Any = self.task and self.task.get_coro()
+        if getattr(coroutine, "cr_running", False):
+            # It blocks the event loop.
+            return "".join(traceback.format_stack(sys._current_frames().get(self._thread)))
+        frames = []
+        while frame := getattr(coroutine, "cr_frame", None):
+            frames.append((frame, frame.f_lineno))
+            coroutine = coroutine.cr_await
+        return "".join(traceback.StackSummary.extract(iter(frames)).format())
+
+    def interrupt(self, attempt: Attempt) -> None:
+        def cancel() -> None:
+            if self.task and self.attempt is attempt and attempt.is_working():
+                self.task.cancel(attempt.overdue)
+
+        # The loop may be closed.
+        with suppress(RuntimeError):
+            self.loop.call_soon_threadsafe(cancel)

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, fields
 from typing import Any, Generic, Literal, TypeVar
 
 from ..base import Client
-from ..errors import Unavailable
+from ..errors import Terminated, Unavailable
 from ..steps import Steps
 from ..transaction import Branches
 from .data import Duration, Key, saga_name, seconds, word, written
@@ -23,11 +23,26 @@ END_WAIT = 4.0
 
 
 @dataclass(frozen=True)
+class FailedAttempt:
+    """An attempt at a step, or at its compensation, that has failed. The times are the cluster's."""
+
+    step: str = ""
+    undo: bool = False
+    number: int = 0
+    worker: str | None = None
+    transaction: str | None = None
+    began_millis: int | None = None
+    ended_millis: int = 0
+    error: str = ""
+    traceback: str | None = None
+
+
+@dataclass(frozen=True)
 class SagaDescription:
     """Where a saga is. Of one that ended long ago, only `name` and `state` are known."""
 
     name: str
-    state: Literal["starting", "running", "waiting", "undoing", "stuck", "done", "undone"]
+    state: Literal["starting", "running", "waiting", "undoing", "stuck", "done", "undone", "terminated"]
     step: str | None = None
     undo: bool = False
     """Whether it goes backwards."""
@@ -41,10 +56,20 @@ class SagaDescription:
     input: Any = None
     results: dict[str, Any] = field(default_factory=dict)
     signals: dict[str, Any] = field(default_factory=dict)
+    version: int | None = None
+    """That of its plan."""
+    worker: str | None = None
+    """Who runs the current attempt."""
+    failed: list[FailedAttempt] = field(default_factory=list)
+
+
+def known(kind: type, answer: Document) -> Document:
+    return {one.name: answer[one.name] for one in fields(kind) if one.name in answer}
 
 
 def described(answer: Document) -> SagaDescription:
-    return SagaDescription(**{one.name: answer[one.name] for one in fields(SagaDescription) if one.name in answer})
+    failed = [FailedAttempt(**known(FailedAttempt, one)) for one in answer.get("failed") or ()]
+    return SagaDescription(**known(SagaDescription, {**answer, "failed": failed}))
 
 
 class BaseSaga(Generic[C]):
@@ -57,6 +82,10 @@ class BaseSaga(Generic[C]):
         """Appends a wait for the signal `name`. After `within` it is refused, or has the result `otherwise`."""
         self._plan.add_wait(name, within, otherwise, pivot)
 
+    def elsewhere(self, name: str) -> None:
+        """Appends a step that another service declares and runs. The saga needs a `version`."""
+        self._plan.add_elsewhere(name)
+
     def _start(self, key: Key, input: object, transaction: Branches | None, *, can_wait: bool) -> Steps[None]:
         if not (transaction is None or isinstance(transaction, Branches)):
             raise TypeError(f"{transaction!r:.80} is no transaction")
@@ -64,6 +93,7 @@ class BaseSaga(Generic[C]):
         if transaction := transaction or (yield from self._client._outer(can_wait=can_wait)):
             with transaction._state.watch(f"the start of {kind}"):
                 transaction._check_own("start")
+                transaction._check_not_local("the start of a saga")
                 transaction._state.starts.append((saga_name(kind, key), written("the input", input)))
         else:
             yield from self._client._sagas.start(saga_name(kind, key), written("the input", input), None)
@@ -99,6 +129,8 @@ class BaseHandle(Generic[C]):
                 raise TimeoutError(f"the state of {self.name} is unknown: {error}") from None
             if saga.state == "done" or saga.state == "undone":
                 return saga.state
+            if saga.state == "terminated":
+                raise Terminated(": ".join(filter(None, (f"an operator has terminated {self.name}", saga.cause))))
             if (left := until - time.monotonic()) <= 0:
                 words = (f"{self.name} is still {saga.state}", saga.step, saga.stuck or saga.error)
                 raise TimeoutError(": ".join(filter(None, words)))

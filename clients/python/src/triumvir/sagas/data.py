@@ -56,6 +56,12 @@ def millis(what: str, time: Duration | None, most: datetime.timedelta) -> int | 
     return max(1, round(seconds(time) * 1000))
 
 
+def count(what: str, number: int | None, most: int) -> int | None:
+    if number is not None and (isinstance(number, bool) or not isinstance(number, int) or not 1 <= number <= most):
+        raise Malformed(f"{what} is a whole number from 1 to {most}: {number!r:.80}")
+    return number
+
+
 def as_text(value: object) -> str:
     # As a number, a Decimal would come back as a float.
     if isinstance(value, (Decimal, uuid.UUID)):
@@ -73,7 +79,7 @@ def written(what: str, value: object, most: int = DATA_MAX) -> str:
     try:
         text = ENCODER.encode(value)
         size = len(text.encode())
-    except (TypeError, ValueError) as error:
+    except (TypeError, ValueError, RecursionError) as error:
         raise TypeError(f"{what} is no JSON value: {error}") from None
     if size > most:
         raise Malformed(f"{what} has {size} bytes, and may have {most}: store it elsewhere, and pass its id")

@@ -7,11 +7,14 @@ import inspect
 import json
 from collections.abc import Callable
 from datetime import timedelta
-from typing import Any, Generic, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar, overload
 
 from ..decorating import check_function
 from ..errors import Malformed
-from .data import Duration, millis, word, written
+from .data import Duration, count, millis, word, written
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
 
 A = TypeVar("A")
 R = TypeVar("R")
@@ -20,68 +23,133 @@ STEPS_MAX = 32
 OTHERWISE_MAX = 256
 TIMEOUT_MAX = timedelta(minutes=5)
 WITHIN_MAX = timedelta(days=36500)
+PAUSE_MAX = timedelta(days=1)
+ATTEMPTS_MAX = 1_000_000
+VERSION_MAX = 2**32 - 1
+POLICY = {"attempts", "deadline_millis", "pause_millis", "pause_max_millis"}
 # The default of `otherwise`, because `None` is a value.
 REFUSE: Any = object()
 
 
+class Options(TypedDict, total=False):
+    """The options of a step, a call or a local step."""
+
+    name: str | None
+    """By default that of the function. Running sagas find their code by it."""
+    pivot: bool
+    """Once it is done, the saga is never undone."""
+    retired: bool
+    """New sagas do not get it."""
+    timeout: Duration | None
+    """How long a first attempt may take. By default 10 seconds."""
+    attempts: int | None
+    """It is given up when so many attempts have failed."""
+    deadline: Duration | None
+    """It is given up if its next attempt would be due later than this after its first."""
+    pause: Duration | None
+    """After the first failure. It doubles with each further one. By default 0.1 seconds."""
+    pause_max: Duration | None
+    """By default 5 minutes."""
+
+
 class Plan:
-    def __init__(self, kind: str, within: Duration | None, *, is_async: bool) -> None:
-        self.kind = word("a saga's kind", kind)
+    def __init__(self, kind: str, within: Duration | None, version: int | None, *, is_async: bool) -> None:
+        self.kind, self.is_async = word("a saga's kind", kind), is_async
         self.steps: dict[str, dict[str, Any]] = {}
         """By name, as in a claim."""
-        self.functions: dict[tuple[str, bool], Callable[[Any], Any]] = {}
+        self.functions: dict[tuple[str, bool], Callable[..., Any]] = {}
         """By the step's name, and whether it is the compensation."""
+        self.databases: dict[str, str] = {}
+        """Those of the local steps, by the step's name."""
         self._within = millis("a saga's `within`", within, WITHIN_MAX)
-        self._is_async, self._is_sealed = is_async, False
+        self._version = count("a saga's `version`", version, VERSION_MAX)
+        self._is_sealed = False
 
-    def add_work(self, name: str, function: Callable[[Any], Any], timeout: Duration | None, **fields: Any) -> None:
-        self._check_function(name, function)
-        self._add(name, timeout_millis=millis(f"{name}: `timeout`", timeout, TIMEOUT_MAX), **fields)
+    def add_work(self, kind: str, function: Callable[..., Any], options: Options, database: str | None = None) -> str:
+        """Returns the name of the step."""
+        if not callable(function):
+            raise TypeError(f"{function!r:.80} is no function. To name a step, write `name=`")
+        if unknown := sorted(options.keys() - Options.__annotations__.keys()):
+            raise TypeError(f"a step has no option `{unknown[0]}`, only {', '.join(Options.__annotations__)}")
+        given = options.get("name")
+        name: str = getattr(function, "__name__", "") if given is None else given
+        self._check_function(name, function, is_local=kind == "local")
+        pause = millis(f"{name}: `pause`", options.get("pause"), PAUSE_MAX)
+        pause_max = millis(f"{name}: `pause_max`", options.get("pause_max"), PAUSE_MAX)
+        if pause and pause_max and pause > pause_max:
+            raise Malformed(f"{name}: `pause` is longer than `pause_max`")
+        fields = without_unset(
+            pivot=bool(options.get("pivot")),
+            retired=bool(options.get("retired")),
+            timeout_millis=millis(f"{name}: `timeout`", options.get("timeout"), TIMEOUT_MAX),
+            attempts=count(f"{name}: `attempts`", options.get("attempts"), ATTEMPTS_MAX),
+            deadline_millis=millis(f"{name}: `deadline`", options.get("deadline"), WITHIN_MAX),
+            pause_millis=pause,
+            pause_max_millis=pause_max,
+        )
+        self._add(name, kind, fields)
         self.functions[name, False] = function
+        if database is not None:
+            self.databases[name] = database
+        return name
 
-    def add_undo(self, name: str, function: Callable[[Any], Any]) -> None:
-        self._check_function(name, function)
+    def add_undo(self, name: str, function: Callable[..., Any]) -> None:
+        self._check_function(name, function, is_local=name in self.databases)
         self._check_open()
         if (name, True) in self.functions:
             raise Malformed(f"{name} has a compensation already")
         self.steps[name]["undo"], self.functions[name, True] = True, function
 
     def add_wait(self, name: str, within: Duration | None, otherwise: object, pivot: bool) -> None:
-        fields: dict[str, Any] = {"within_millis": millis(f"{name}: `within`", within, WITHIN_MAX)}
+        fields = without_unset(within_millis=millis(f"{name}: `within`", within, WITHIN_MAX), pivot=bool(pivot))
         if otherwise is not REFUSE:
             if within is None:
                 raise Malformed(f"{name}: `otherwise` needs `within`")
             fields["otherwise"] = json.loads(written(f"{name}: `otherwise`", otherwise, OTHERWISE_MAX))
-        self._add(name, kind="wait", pivot=bool(pivot), retired=False, **fields)
+        self._add(name, "wait", fields)
 
-    def seal(self) -> str:
-        """The body of a claim."""
+    def add_elsewhere(self, name: str) -> None:
+        if not self._version:
+            raise Malformed(f"{name}: a step elsewhere needs a version, as in `saga({self.kind!r}, version=1)`")
+        self._add(name, "elsewhere", {})
+
+    def seal(self) -> dict[str, Any]:
+        """What a claim says about it."""
         if not self.steps:
             raise Malformed(f"the saga {self.kind} has no steps: import the module that declares them")
         self._is_sealed = True
-        return json.dumps({"steps": list(self.steps.values()), "within_millis": self._within})
+        return without_unset(steps=list(self.steps.values()), within_millis=self._within, version=self._version)
 
-    def _add(self, name: str, **fields: Any) -> None:
+    def suits_older_replicas(self) -> bool:
+        """Those of 634e3262."""
+        return not (self._version or self.databases or any(POLICY & step.keys() for step in self.steps.values()))
+
+    def _add(self, name: str, kind: str, fields: dict[str, Any]) -> None:
         self._check_open()
         if word("a step's name", name) in self.steps:
             raise Malformed(f"two steps are named {name}: give one of them `name=`")
-        if sum(step["retired"] == fields["retired"] for step in self.steps.values()) >= STEPS_MAX:
+        if sum(step.get("retired") == fields.get("retired") for step in self.steps.values()) >= STEPS_MAX:
             raise Malformed(f"a saga has at most {STEPS_MAX} steps")
-        self.steps[name] = {"name": name, "undo": False, **fields}
+        self.steps[name] = {"name": name, "kind": kind, **fields}
 
     def _check_open(self) -> None:
         if self._is_sealed:
             raise RuntimeError(f"a worker for {self.kind} has begun without this step: declare all steps first")
 
-    def _check_function(self, name: str, function: Callable[[Any], Any]) -> None:
-        check_function(function, is_async=self._is_async)
+    def _check_function(self, name: str, function: Callable[..., Any], *, is_local: bool) -> None:
+        check_function(function, is_async=self.is_async)
         try:
-            inspect.signature(function, follow_wrapped=False).bind(None)
+            inspect.signature(function, follow_wrapped=False).bind(*[None] * (1 + is_local))
         except TypeError:
-            raise TypeError(f"{name}: the function must take one argument, the step or the call") from None
+            wanted = "two arguments, the step and the database" if is_local else "one argument, the step or the call"
+            raise TypeError(f"{name}: the function must take {wanted}") from None
         forms = (function, inspect.unwrap(function), type(function).__call__)
-        if self._is_async and not any(map(inspect.iscoroutinefunction, forms)):
+        if self.is_async and not any(map(inspect.iscoroutinefunction, forms)):
             raise TypeError(f"{name} is no `async def`: use Triumvir, not AsyncTriumvir")
+
+
+def without_unset(**fields: Any) -> dict[str, Any]:
+    return {name: value for name, value in fields.items() if value}
 
 
 class Declared(Generic[A, R]):
@@ -95,7 +163,23 @@ class Declared(Generic[A, R]):
         return self._function(attempt)
 
     def undo(self, function: Callable[[A], R]) -> Callable[[A], R]:
-        """Decorates the compensation. It is of the same kind, and runs only if this step was done."""
+        """Decorates the compensation. It is of the same kind, and runs if this step was done, or is a given-up call."""
+        self._plan.add_undo(self._name, function)
+        return function
+
+
+class DeclaredLocal(Generic[A, R]):
+    """The function of a local step."""
+
+    def __init__(self, plan: Plan, name: str, function: Callable[[A, Any], R]) -> None:
+        functools.update_wrapper(self, function)
+        self._plan, self._name, self._function = plan, name, function
+
+    def __call__(self, step: A, database: Any) -> R:
+        return self._function(step, database)
+
+    def undo(self, function: Callable[[A, Any], R]) -> Callable[[A, Any], R]:
+        """Decorates the compensation. It is a local step at the same database, and runs only if this one was done."""
         self._plan.add_undo(self._name, function)
         return function
 
@@ -107,36 +191,34 @@ class Decorator(Generic[A, R]):
         self._plan, self._kind = plan, kind
 
     @overload
-    def __call__(self, function: Callable[[A], R], /) -> Declared[A, R]: ...
+    def __call__(self, function: Callable[[A], R], /, **options: Unpack[Options]) -> Declared[A, R]: ...
 
     @overload
-    def __call__(
-        self, /, *, name: str | None = None, pivot: bool = False, retired: bool = False, timeout: Duration | None = None
-    ) -> Callable[[Callable[[A], R]], Declared[A, R]]: ...
+    def __call__(self, /, **options: Unpack[Options]) -> Callable[[Callable[[A], R]], Declared[A, R]]: ...
 
-    def __call__(
-        self,
-        function: Callable[[A], R] | None = None,
-        /,
-        *,
-        name: str | None = None,
-        pivot: bool = False,
-        retired: bool = False,
-        timeout: Duration | None = None,
-    ) -> Any:
-        """Appends a step.
-
-        - `name`: by default that of the function. Running sagas find their code by it.
-        - `pivot`: once it is done, the saga is never undone.
-        - `retired`: new sagas do not get it.
-        - `timeout`: how long a first attempt may take. By default 10 seconds.
-        """
+    def __call__(self, function: Callable[[A], R] | None = None, /, **options: Unpack[Options]) -> Any:
+        """Appends a step."""
 
         def declare(function: Callable[[A], R]) -> Declared[A, R]:
-            if not callable(function):
-                raise TypeError(f"{function!r:.80} is no function. To name a step, write `name=`")
-            own = getattr(function, "__name__", "") if name is None else name
-            self._plan.add_work(own, function, timeout, kind=self._kind, pivot=bool(pivot), retired=bool(retired))
-            return Declared(self._plan, own, function)
+            return Declared(self._plan, self._plan.add_work(self._kind, function, options), function)
 
         return declare if function is None else declare(function)
+
+
+class LocalDecorator(Generic[A, R]):
+    """`@saga.local("stock")`."""
+
+    def __init__(self, plan: Plan) -> None:
+        self._plan = plan
+
+    def __call__(
+        self, database: str, /, **options: Unpack[Options]
+    ) -> Callable[[Callable[[A, Any], R]], DeclaredLocal[A, R]]:
+        """Appends a local step at a database that is registered with the client."""
+        if not isinstance(database, str):
+            raise TypeError('name the database of a local step, as in `@order.local("stock")`')
+
+        def declare(function: Callable[[A, Any], R]) -> DeclaredLocal[A, R]:
+            return DeclaredLocal(self._plan, self._plan.add_work("local", function, options, database), function)
+
+        return declare

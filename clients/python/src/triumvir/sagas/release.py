@@ -4,11 +4,16 @@ from __future__ import annotations
 
 import traceback
 
-from ..errors import Conflict, Malformed, Refused
+from ..attempts import causes, mysql_number, sqlstate
+from ..errors import AlreadyDone, Conflict, Malformed, Refused
 from ..transaction import State
 from .data import CONTROL
 
 REASON_MAX = 1000
+# The cluster keeps so many bytes from each end of a traceback.
+TRACE_END = 2048
+# A unique violation may be a race with another transaction. It is taken for a mistake after so many failures.
+RACES_MAX = 2
 
 
 def release(state: State, error: BaseException) -> dict[str, str]:
@@ -18,8 +23,32 @@ def release(state: State, error: BaseException) -> dict[str, str]:
     elif not state.conflict and (refused := refusal(error)):
         how, why = "refused", str(refused)
     else:
-        how, why = "error", "".join(traceback.format_exception_only(type(error), error))
-    return {how: CONTROL.sub(" ", why[:REASON_MAX]).strip() or "the worker gave no reason"}
+        how = "fatal" if state.has_lease and is_fatal(state, error) else "error"
+        why = "".join(traceback.format_exception_only(type(error), error))
+    return {how: reason(why)}
+
+
+def reason(text: str) -> str:
+    return CONTROL.sub(" ", text[:REASON_MAX]).strip() or "the worker gave no reason"
+
+
+def is_fatal(state: State, error: BaseException) -> bool:
+    """Whether a retry cannot help."""
+    chain = list(causes(error))
+    if state.has_wrong_result or any(isinstance(one, AlreadyDone) for one in chain):
+        return True
+    return state.failures >= RACES_MAX and any(map(is_unique_violation, chain))
+
+
+def is_unique_violation(error: BaseException) -> bool:
+    return sqlstate(error) == "23505" or mysql_number(error) in (1062, 1586)
+
+
+def trace(error: BaseException) -> str:
+    text = "".join(traceback.format_exception(type(error), error, error.__traceback__))
+    if len(text) > 4 * TRACE_END:
+        text = text[: 2 * TRACE_END] + text[-2 * TRACE_END :]
+    return text.encode(errors="replace").decode()
 
 
 def refusal(error: BaseException) -> Refused | None:

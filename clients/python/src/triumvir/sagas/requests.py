@@ -8,7 +8,7 @@ from urllib.parse import quote
 
 from ..errors import Refused
 from ..exchange import Cluster
-from ..sending import Exchange, explain
+from ..sending import RENEW_TIMEOUT, Exchange, explain
 from ..steps import Steps
 
 Document = dict[str, Any]
@@ -34,6 +34,10 @@ class Requests:
     def claim(self, kind: str, plan: str, wait: float) -> Steps[Document]:
         """Asks only one replica: between two tries, a worker must see that it is to stop."""
         return self._ask(Exchange("claim", "", plan, patience=0, path=f"/v1/claims/{kind}{waiting(wait)}", wait=wait))
+
+    def renew(self, kind: str, attempts: list[str]) -> Steps[Document]:
+        body = json.dumps({"attempts": attempts})
+        return self._ask(Exchange("renew", "", body, RENEW_TIMEOUT, path=f"/v1/claims/{kind}/renew"))
 
     def _change(self, method: str, path: str, body: str) -> Steps[Document]:
         return self._ask(Exchange("change", "", body, self._cluster.patience, method=method, path=path))

@@ -2,27 +2,36 @@
 
 from __future__ import annotations
 
+import itertools
 import sys
 import threading
+import traceback
 from collections.abc import Iterator
+from concurrent.futures import Future
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from typing import Any
 
+from .. import background
 from ..client import Transaction, Triumvir
 from ..decorating import finished
-from ..steps import run
+from ..registered.block import Block
+from ..registered.overdue import take_away
+from ..steps import Steps, run
+from . import local
 from .attempt import Attempt, Call, Context
 from .base import BaseHandle, BaseSaga, End, SagaDescription
+from .claims import LEASE
 from .data import Duration, Key
-from .plan import Decorator, Plan
+from .keeper import Slot
+from .plan import Decorator, LocalDecorator, Plan
 from .worker import Worker, termination
 
 
 class Step(Transaction, Context):
-    """An attempt at a step: a transaction whose commit also moves the saga."""
+    """An attempt at a step: a transaction whose commit also moves the saga, or that of a local step."""
 
     def __init__(self, client: Triumvir, attempt: Attempt) -> None:
-        Transaction.__init__(self, client, attempt.transaction)
+        Transaction.__init__(self, client, attempt.work)
         Context.__init__(self, attempt.claim)
 
 
@@ -34,7 +43,10 @@ class SagaHandle(BaseHandle[Triumvir]):
         return self._client._run(self._describe())
 
     def wait(self, timeout: Duration | None = None) -> End:
-        """Waits until it is `done` or `undone`, also while it is stuck. Raises `TimeoutError` after `timeout`."""
+        """Waits until it is `done` or `undone`, also while it is stuck.
+
+        Raises `TimeoutError` after `timeout`, and `Terminated` if an operator has ended it.
+        """
         return self._client._run(self._wait(timeout))
 
     def signal(self, name: str, value: object = None) -> SagaDescription:
@@ -49,12 +61,14 @@ class SagaHandle(BaseHandle[Triumvir]):
 class Saga(BaseSaga[Triumvir]):
     """A kind of sagas. Its steps run in the order in which they are declared. Only workers need them."""
 
-    def __init__(self, client: Triumvir, kind: str, within: Duration | None) -> None:
-        super().__init__(client, Plan(kind, within, is_async=False))
+    def __init__(self, client: Triumvir, kind: str, within: Duration | None, version: int | None) -> None:
+        super().__init__(client, Plan(kind, within, version, is_async=False))
         self.step: Decorator[Step, Any] = Decorator(self._plan, "step")
         """Decorates a transaction, which commits exactly once."""
         self.call: Decorator[Call, Any] = Decorator(self._plan, "call")
         """Decorates a call of an ordinary API, which is made at least once."""
+        self.local: LocalDecorator[Step, Any] = LocalDecorator(self._plan)
+        """Decorates work in one database, which is an ordinary commit, and takes effect exactly once."""
 
     def start(self, key: Key, input: object = None, transaction: Transaction | None = None) -> SagaHandle:
         """Starts a saga, or finds the one with this key and input.
@@ -68,60 +82,118 @@ class Saga(BaseSaga[Triumvir]):
         """The saga with this key. It sends no request."""
         return SagaHandle(self, key)
 
-    def work(self, threads: int = 8) -> None:
-        """Runs steps until Ctrl-C or SIGTERM. These end the program when the running steps have ended."""
-        worker = Worker(self._client, self._plan, threads)
-        with termination.stops(worker), self._working(worker):
-            self._client._run(worker.watch())
+    def work(self, threads: int = 8, *, worker: str | None = None, lease: Duration = LEASE) -> None:
+        """Runs steps until Ctrl-C or SIGTERM. These end the program when the running steps have ended.
 
-    def working(self, threads: int = 8) -> AbstractContextManager[None]:
+        - `worker`: the name that operators see. By default the host's name and the process id.
+        - `lease`: if this process dies or freezes, another worker gets its attempts after this time.
+        """
+        own = Worker(self._client, self._plan, threads, worker, lease)
+        with termination.stops(own), self._working(own):
+            self._client._run(own.watch())
+
+    def working(
+        self, threads: int = 8, *, worker: str | None = None, lease: Duration = LEASE
+    ) -> AbstractContextManager[None]:
         """Runs steps in the background of a `with` block. Its end waits for the running ones."""
-        return self._working(Worker(self._client, self._plan, threads))
+        return self._working(Worker(self._client, self._plan, threads, worker, lease))
 
     @contextmanager
     def _working(self, worker: Worker) -> Iterator[None]:
-        started = []
-        try:
-            for number in range(worker.size):
-                name = f"triumvir-{self._plan.kind}-{number}"
-                thread = threading.Thread(target=self._serve, args=[worker], name=name, daemon=True)
-                thread.start()
-                started.append(thread)
-            yield
-        finally:
-            worker.is_stopping = True
-            for thread in started:
-                thread.join()
+        numbers = itertools.count()
 
-    def _serve(self, worker: Worker) -> None:
-        while attempt := self._client._run(worker.next()):
+        def add_slot() -> None:
+            slot, name = ThreadSlot(), f"triumvir-{self._plan.kind}-{next(numbers)}"
+            slot.thread = threading.Thread(target=self._serve, args=[worker, slot], name=name, daemon=True)
+            worker.keeper.slots.append(slot)
             try:
-                self._perform(attempt)
-            except BaseException as error:
-                attempt.log(error)
-                close_django_connections()
-        close_django_connections()
+                slot.thread.start()
+            except RuntimeError:
+                worker.keeper.slots.remove(slot)
+                raise
+
+        with worker.keeper.keeping(add_slot):
+            try:
+                for _ in range(worker.size):
+                    add_slot()
+                yield
+            finally:
+                run(worker.stop())
+
+    def _serve(self, worker: Worker, slot: Slot) -> None:
+        try:
+            while attempt := self._client._run(worker.next(slot)):
+                try:
+                    self._perform(worker, slot, attempt)
+                except BaseException as error:
+                    attempt.log(error)
+                    close_django_connections()
+                worker.sweep(attempt, in_background)
+        finally:
+            close_django_connections()
+            worker.keeper.slots.remove(slot)
 
     def _work_off(self) -> None:
         """Runs what is due, in this thread."""
-        worker = Worker(self._client, self._plan, 1)
-        while attempt := self._client._run(worker.claim(0)):
+        worker, slot = Worker(self._client, self._plan, 1, None, LEASE), ThreadSlot()
+        while attempt := slot.attempt or self._client._run(worker.claim(slot, 0)):
             try:
-                self._perform(attempt)
+                self._perform(worker, slot, attempt)
             except Exception as error:
                 attempt.log(error)
 
-    def _perform(self, attempt: Attempt) -> None:
+    def _perform(self, worker: Worker, slot: Slot, attempt: Attempt) -> None:
         client = self._client
-        with client._committing(attempt.transaction), watching_django(attempt):
-            given = Call(attempt.claim) if attempt.is_call else Step(client, attempt)
-            attempt.returned(finished(attempt.function(given)))
-        run(client._call_hooks(attempt.transaction))
+
+        def work_locally(block: Block) -> None:
+            with block._entered() as handle, watching_django(attempt, handle):
+                attempt.returned(finished(attempt.call(Step(client, attempt), handle)))
+
+        try:
+            with client._committing(attempt.transaction):
+                if attempt.database is not None:
+                    run(local.perform(worker.databases[attempt.database], attempt, work_locally))
+                else:
+                    with watching_django(attempt):
+                        given = Call(attempt.claim) if attempt.is_call else Step(client, attempt)
+                        attempt.returned(finished(attempt.call(given)))
+                worker.ask_for_next(slot, attempt)
+        finally:
+            worker.finish(slot, attempt)
+            if attempt.work._state.phase == "committed":
+                run(client._call_hooks(attempt.work))
 
 
-def watching_django(attempt: Attempt) -> AbstractContextManager[None]:
+class ThreadSlot(Slot):
+    thread: threading.Thread
+
+    def stack(self) -> str:
+        frame = sys._current_frames().get(self.thread.ident or 0)
+        return "".join(traceback.format_stack(frame)) if frame else ""
+
+    def interrupt(self, attempt: Attempt) -> None:
+        """A thread cannot be stopped, but it can lose its locks and connections."""
+        for held in [*attempt.work._state.held.values()]:
+            in_background(take_away(held))
+
+
+def in_background(steps: Steps[None]) -> Future[None]:
+    def perform() -> None:
+        try:
+            run(steps)
+        finally:
+            close_django_connections()
+
+    return background.submit(perform)
+
+
+def watching_django(attempt: Attempt, handle: object = None) -> AbstractContextManager[None]:
     if attempt.is_call or "django.db" not in sys.modules:
         return nullcontext()
+    if attempt.database is not None:
+        from ..django.local import refusing_other_writes
+
+        return refusing_other_writes(attempt.work._state, handle)
     from ..django.autocommit import refusing_autocommit
 
     return refusing_autocommit(attempt.state)

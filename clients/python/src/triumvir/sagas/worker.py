@@ -8,55 +8,86 @@ import random
 import signal
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future
 from contextlib import contextmanager
 
 from ..base import Client
 from ..errors import Unavailable
 from ..exchange import PAUSE, PAUSE_MAX
-from ..steps import Pause, Steps
+from ..steps import SHIELD_SECONDS, Pause, Steps, Wait
+from . import local
 from .attempt import Attempt
+from .claims import WARN_EVERY, Claims, new_text
+from .data import Duration
+from .keeper import Keeper, Slot
 from .plan import Plan
+from .requests import Document
 
 log = logging.getLogger("triumvir")
 
-# How long a claim waits. A worker that stops awaits the answer: a lost attempt would hold its saga until its timeout.
+# How long a claim waits. A worker that stops awaits the answer: a lost attempt would hold its saga for a while.
 CLAIM_WAIT = 1.0
-# How often `work` looks whether it is to stop, and how often a worker says that its claims fail.
+# How often `work` looks whether it is to stop, and then whether its steps have ended.
 WATCH_EVERY = 0.2
-WARN_EVERY = 30.0
+DRAIN_EVERY = 0.005
+# How often the expired markers of local steps are deleted.
+SWEEP_EVERY = 300.0
 
 
 class Worker:
     """What its threads or tasks share."""
 
-    def __init__(self, client: Client, plan: Plan, size: int) -> None:
+    def __init__(self, client: Client, plan: Plan, size: int, name: str | None, lease: Duration) -> None:
         if not isinstance(size, int) or size < 1:
             raise ValueError(f"a worker needs at least one thread or task: {size!r:.80}")
         self.size, self.is_stopping = size, False
-        self._client, self._plan, self._body = client, plan, plan.seal()
+        self.databases = {name: local.database(client, name, plan.is_async) for name in plan.databases.values()}
+        self._client, self._plan, self._claims = client, plan, Claims(client, plan, name, lease)
+        self.keeper = Keeper(client, plan.kind, size, self._claims.lease)
         self._was_accepted = False
         self._refusal: Exception | None = None
         self._warned = -math.inf
+        self._swept: dict[str, float] = {}
+        self._sweeps: dict[str, Future[None]] = {}
 
-    def claim(self, wait: float) -> Steps[Attempt | None]:
-        answer = yield from self._client._sagas.claim(self._plan.kind, self._body, wait)
-        self._was_accepted = True
-        return Attempt(self._plan, answer, self._client._state()) if "id" in answer else None
+    def claim(self, slot: Slot, wait: float) -> Steps[Attempt | None]:
+        answer = yield from self._claims.send(slot.text, wait)
+        slot.text, self._was_accepted = new_text(), True
+        return self._take(slot, answer)
 
-    def next(self) -> Steps[Attempt | None]:
-        """Waits for an attempt, through any outage. `None` if the worker stops."""
+    def next(self, slot: Slot) -> Steps[Attempt | None]:
+        """Waits for an attempt, through any outage. `None` if the slot is to end."""
         pause = PAUSE
-        while not self.is_stopping:
+        while not (slot.attempt or self.is_stopping or slot.is_abandoned):
             try:
-                if attempt := (yield from self.claim(CLAIM_WAIT)):
-                    return attempt
+                yield from self.claim(slot, CLAIM_WAIT)
                 pause = PAUSE
             except Exception as error:
                 self._note(error)
                 yield Pause(pause * random.uniform(0.5, 1))
                 pause = min(2 * pause, PAUSE_MAX)
-        return None
+        return slot.attempt
+
+    def ask_for_next(self, slot: Slot, attempt: Attempt) -> None:
+        """Before the commit request."""
+        if attempt.state.has_lease and not (self.is_stopping or slot.is_abandoned):
+            attempt.state.next_claim = self._claims.for_commit()
+
+    def finish(self, slot: Slot, attempt: Attempt) -> None:
+        """After the answer to the commit or the abort."""
+        if slot.attempt is attempt:
+            slot.attempt = None
+            self._take(slot, attempt.state.next or {})
+
+    def sweep(self, attempt: Attempt, submit: Callable[[Steps[None]], Future[None]]) -> None:
+        """Lets the expired markers at the database of a local step be deleted in the background, if that is due."""
+        name, now = attempt.database, time.monotonic()
+        if name is None or not self.databases[name].table or now - self._swept.get(name, -math.inf) < SWEEP_EVERY:
+            return
+        self._swept[name] = now
+        if name not in self._sweeps or self._sweeps[name].done():
+            self._sweeps[name] = submit(local.sweep(self.databases[name], attempt, lambda: self.is_stopping))
 
     def watch(self) -> Steps[None]:
         """Waits for the stop. Raises the refusal of a worker that was never accepted, such as a missing permission."""
@@ -64,6 +95,23 @@ class Worker:
             if self._refusal and not self._was_accepted:
                 raise self._refusal
             yield Pause(WATCH_EVERY)
+
+    def stop(self) -> Steps[None]:
+        """Waits for the running steps, except for those that hang."""
+        self.is_stopping = True
+        while self.keeper.is_busy():
+            yield Pause(DRAIN_EVERY)
+        # The application may close its pools next.
+        for sweep in [*self._sweeps.values()]:
+            yield Wait([sweep], SHIELD_SECONDS)
+
+    def _take(self, slot: Slot, answer: Document) -> Attempt | None:
+        if "id" not in answer:
+            return None
+        attempt = Attempt(self._plan, answer, self._client._state())
+        attempt.hanging_before = self.keeper.hanging_with(answer["key"])
+        slot.attempt = attempt
+        return attempt
 
     def _note(self, error: Exception) -> None:
         if not isinstance(error, Unavailable):

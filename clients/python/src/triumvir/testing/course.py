@@ -12,10 +12,14 @@ from ..errors import Refused
 from ..sagas.data import DATA_MAX, ENCODER
 from ..sagas.plan import STEPS_MAX
 from ..sagas.requests import Document
+from .plans import Plans
 
 TIMEOUT = 10_000
 BACKOFF, BACKOFF_MAX = 100, 300_000
 CALL_RETRIED_FOR = 12 * 3_600_000
+# So many pauses of a step that can be given up pass at once.
+SKIPPED_MAX = 1000
+FAILED_MAX = 10
 UNKNOWN, CONFLICT, TOO_LARGE = "TV0063", "TV0064", "TV0011"
 NO_ROOM = f"input, results and signals have {DATA_MAX} bytes together at most"
 
@@ -25,16 +29,21 @@ def refuse(name: str, why: str, code: str = CONFLICT) -> NoReturn:
 
 
 class Course:
-    def __init__(self, name: str, input: str, now: float) -> None:
-        self.name, self.input = name, input
+    def __init__(self, name: str, input: str, plans: Plans, now: float) -> None:
+        self.name, self.input, self._plans = name, input, plans
         self.txn: str | None = None
         """The attempt that is out."""
         self._steps: list[Document] = []
         self._results: dict[str, str] = {}
         self._signals: dict[str, str] = {}
-        self._at, self._back, self._has_ended = 0, False, False
+        self._at, self._back, self.has_ended = 0, False, False
         self._cause: str | None = None
         self._stuck: str | None = None
+        self._version: int | None = None
+        self._keys: dict[str, str] = {}
+        self._given_up: str | None = None
+        self._attempt: Document = {}
+        self._failed: list[Document] = []
         self._started, self._limit, self._taken_back = now, math.inf, math.inf
         self._enter(now)
 
@@ -43,10 +52,14 @@ class Course:
         self._error: str | None = None
         self._entered, self._retry_at, self._failures = now, now, 0
         self._key, self._key_expires = str(uuid.uuid4()), math.inf
+        # When the first attempt began, less the pauses that were skipped.
+        self._first: float | None = None
+        self._close: str | None = None
+        self._is_fatal = False
 
     def describe(self) -> Document:
         step = self._current()
-        if self._has_ended:
+        if self.has_ended:
             state = "undone" if self._back else "done"
         elif self._stuck or self._back:
             state = "stuck" if self._stuck else "undoing"
@@ -64,24 +77,51 @@ class Course:
             "input": json.loads(self.input),
             "results": {name: json.loads(value) for name, value in self._results.items()},
             "signals": {name: json.loads(value) for name, value in self._signals.items()},
+            "version": self._version,
+            "worker": self._attempt.get("worker") if self.txn else None,
+            "failed": self._failed[-FAILED_MAX:],
         }
 
-    def claim(self, plan: Document, txn: str, now: float) -> Document | None:
-        if not (self._steps or self._has_ended) and (steps := [one for one in plan["steps"] if not one["retired"]]):
-            self._steps, self._limit = steps, self._started + (plan["within_millis"] or math.inf)
+    def follow(self, now: float) -> None:
+        """A worker has declared a plan, or the test has stood in for a step elsewhere."""
+        if not (self._steps or self.has_ended) and (plan := self._plans.winner()):
+            self._steps, self._version = plan["steps"], plan["version"]
+            self._limit = self._started + (plan["within_millis"] or math.inf)
             self._signals = {name: value for name, value in self._signals.items() if name in self._waits()}
-            self._settle(now)
+        for at, step in enumerate(self._steps):
+            code = self._plans.code(step)
+            if step["kind"] == "elsewhere":
+                self._steps[at] = code
+            elif step["kind"] != "wait":
+                self._steps[at] = {**code, "pivot": step.get("pivot"), "undo": step.get("undo") or code.get("undo")}
+        self._settle(now)
+
+    def claim(self, plan: Document, txn: str, now: float) -> Document | None:
         step = self._current()
-        if self.txn or self._stuck or now < self._retry_at or step.get("kind") in (None, "wait"):
+        if self.txn or self._stuck or now < self._retry_at or step.get("kind") in (None, "wait", "elsewhere"):
             return None
         for code in plan["steps"]:
-            if (code["name"], code["kind"]) == (step["name"], step["kind"]) and (code["undo"] or not self._back):
-                timeout = (code["timeout_millis"] or TIMEOUT) << min(self._failures, 3)
-                self.txn, self._taken_back = txn, now + timeout
-                if step["kind"] == "call":
-                    self._key_expires = min(self._key_expires, now + CALL_RETRIED_FOR)
-                return {**self.describe(), "id": txn, "saga": self.name, "key": self._key, "timeout_millis": timeout}
+            if (code["name"], code["kind"]) == (step["name"], step["kind"]) and (code.get("undo") or not self._back):
+                return self._hand_out(code, plan, txn, now)
         return None
+
+    def _hand_out(self, code: Document, plan: Document, txn: str, now: float) -> Document:
+        timeout, name = code.get("timeout_millis", TIMEOUT) << min(self._failures, 3), code["name"]
+        self.txn, self._taken_back = txn, now + timeout
+        self._first = now if self._first is None else self._first
+        self._attempt = {"step": name, "undo": self._back, "worker": plan["worker"], "began_millis": round(now)}
+        attempt = {**self.describe(), "id": txn, "saga": self.name, "key": self._key, "timeout_millis": timeout}
+        attempt["lease_millis"] = plan["lease_millis"]
+        if self._back:
+            attempt.update(step_key=self._keys.get(name), given_up=name == self._given_up)
+        else:
+            self._keys[name] = self._key
+        if code["kind"] == "call":
+            self._key_expires = min(self._key_expires, now + CALL_RETRIED_FOR)
+        elif code["kind"] == "local":
+            undoes = not (self._back or self._is_past_pivot())
+            attempt["local"] = {"refusal_undoes": undoes, "close": self._close or (self._cause if undoes else None)}
+        return attempt
 
     def has_room_for(self, value: str) -> bool:
         values = [self.input, value, *{**self._results, **self._signals}.values()]
@@ -92,15 +132,46 @@ class Course:
         self._finish(result, now)
         self._settle(now)
 
-    def release(self, how: Mapping[str, str], now: float) -> None:
-        self.txn = None
+    def release(self, how: Mapping[str, str], now: float, traceback: str | None = None) -> None:
+        txn, self.txn = self.txn, None
         if "refused" in how:
             self._refused(how["refused"], now)
         else:
-            self._stuck, self._error = how.get("stuck"), how.get("stuck") or how["error"]
-            self._retry_at = now + min(BACKOFF_MAX, BACKOFF << self._failures)
-            self._failures += 1
+            self._stuck, self._is_fatal = how.get("stuck") or how.get("fatal"), "fatal" in how
+            self._error, self._failures = self._stuck or how["error"], self._failures + 1
+            failed = {"number": self._failures, "transaction": txn, "ended_millis": round(now), "error": self._error}
+            self._failed.append({**self._attempt, **failed, "traceback": traceback})
+            if not self._stuck:
+                self._retry(now)
         self._settle(now)
+
+    def _retry(self, now: float) -> None:
+        step = self._current()
+        first: float = now if self._first is None else self._first
+        pause: int = step.get("pause_millis", BACKOFF)
+        pause = min(step.get("pause_max_millis", max(pause, BACKOFF_MAX)), pause << min(self._failures - 1, 40))
+        attempts, deadline = step.get("attempts", math.inf), step.get("deadline_millis", math.inf)
+        self._retry_at = now + pause
+        if self._back or self._close or attempts == deadline == math.inf:
+            return
+        if self._failures >= attempts or now + pause > first + deadline:
+            self._give_up(f"{step['name']} was given up after {self._failures} attempts: {self._error}", now)
+        elif self._failures <= SKIPPED_MAX:
+            self._retry_at, self._first = now, first - pause
+
+    def _give_up(self, why: str, now: float) -> None:
+        step = self._current()
+        is_last = self._at == len(self._steps) - 1
+        if step["kind"] == "local":
+            self._close, self._retry_at = why, now
+        elif step["kind"] != "call" or self._is_past_pivot():
+            self._refused(why, now)
+        elif step.get("pivot") or (is_last and not step.get("undo")):
+            self._stuck = why
+        else:
+            self._given_up, self._at = step["name"], self._at + 1
+            self._cause, self._back = self._cause or why, True
+            self._enter(now)
 
     def signal(self, wait: str, value: str, now: float) -> None:
         if wait in self._signals:
@@ -118,6 +189,9 @@ class Course:
         if self._is_past_pivot():
             refuse(self.name, "it has passed its pivot")
         self._cause = self._cause or "cancelled"
+        if self._is_fatal and not self._back:
+            self._stuck, self._is_fatal = None, False
+            self._give_up(self._cause, now)
         self._settle(now)
 
     def pass_time(self, now: float) -> None:
@@ -128,7 +202,7 @@ class Course:
             self._settle(due)
 
     def _timer(self) -> float:
-        if self._has_ended or self._stuck:
+        if self.has_ended or self._stuck:
             return math.inf
         return self._taken_back if self.txn else min(self._time_limit(), self._wait_ends(), self._key_expires)
 
@@ -139,7 +213,7 @@ class Course:
         return self._entered + (self._current().get("within_millis") or math.inf)
 
     def _waits(self) -> list[str]:
-        return [step["name"] for step in self._steps if step["kind"] == "wait"]
+        return [step["name"] for step in self._steps if step["kind"] in ("wait", "elsewhere")]
 
     def _current(self) -> Document:
         at = self._at - self._back
@@ -147,26 +221,30 @@ class Course:
 
     def _is_past_pivot(self) -> bool:
         is_through = 0 < self._at == len(self._steps)
-        return not self._back and (is_through or any(step["pivot"] for step in self._steps[: self._at]))
+        return not self._back and (is_through or any(step.get("pivot") for step in self._steps[: self._at]))
 
     def _settle(self, now: float) -> None:
         """Does all that needs no worker."""
-        while not (self._has_ended or self.txn or self._stuck):
+        while not (self.has_ended or self.txn or self._stuck):
             if self._is_past_pivot():
                 self._cause = None
             elif self._time_limit() <= now:
                 self._cause = "the time limit has passed"
             step = self._current()
-            if self._cause and not self._back and self._key_expires == math.inf:
+            is_in_doubt = self._first is not None and step.get("kind") in ("call", "local")
+            if self._cause and not self._back and not is_in_doubt:
                 self._back = True
                 self._enter(now)
             elif not step:
-                self._has_ended = self._back or bool(self._steps)
+                self.has_ended = self._back or bool(self._steps)
                 return
-            elif self._back and not step["undo"]:
+            elif self._back and not step.get("undo"):
                 self._at -= 1
             elif self._key_expires <= now:
                 self._stuck = "the call has had no answer for 12 hours, and its key may expire"
+            elif step["kind"] == "elsewhere" and step["name"] in self._plans.stubs:
+                is_refused, text = self._plans.stubs[step["name"]]
+                (self._refused if is_refused else self._finish)(text, now)
             elif step["name"] in self._signals:
                 self._finish(self._signals[step["name"]], now)
             elif self._wait_ends() > now:

@@ -34,8 +34,9 @@ from ..errors import AlreadyDone, Conflict, Refused, Unknown
 from ..exchange import Cluster, Outcome
 from ..ids import checked_id, new_id
 from ..sagas.aio import AsyncSaga
-from ..sagas.data import Duration, seconds
-from ..sagas.release import release
+from ..sagas.data import Duration, seconds, written
+from ..sagas.markers import Marker
+from ..sagas.release import reason, release, trace
 from ..sagas.requests import Requests
 from ..sagas.threads import Saga
 from ..steps import Steps, run, run_async
@@ -44,6 +45,7 @@ from ..values import document
 from ..visit import Terms, Visit
 from . import plain
 from .held import FakeHeld
+from .local import FakeDatabase
 from .sagas import Sagas
 
 C = TypeVar("C")
@@ -79,6 +81,7 @@ class Fake:
         self._held: dict[str, list[Waiting]] = {}
         self._aborted: set[str] = set()
         self._sagas = Sagas()
+        self._markers: dict[str, Marker] = {}
         self._patches = ExitStack()
 
     def fail(self, step: Step, error: Exception, *, at: str | None = None) -> None:
@@ -101,6 +104,13 @@ class Fake:
         """Runs the steps of this kind in the caller's thread, until none is due. With asyncio, await it."""
         return saga._work_off()
 
+    def elsewhere(self, saga: Saga | AsyncSaga, step: str, result: object = None) -> None:
+        """Stands in for the service that runs this step. It has this result, or refuses if that is a `Refused`."""
+        if saga._plan.steps.get(step, {}).get("kind") != "elsewhere":
+            raise ValueError(f"{saga._plan.kind} has no step {step!r} elsewhere")
+        text = reason(str(result)) if isinstance(result, Refused) else written("the result", result)
+        self._sagas.stand_in(saga._plan.kind, step, isinstance(result, Refused), text)
+
     def advance(self, time: Duration) -> None:
         """Lets time pass for the waits, retries and time limits of sagas. It stands still until a worker runs."""
         self._sagas.advance(seconds(time))
@@ -118,6 +128,8 @@ class Fake:
             patches.enter_context(mock.patch.object(Client, "_hold", lambda client, terms: self._hold(client, terms)))
             calls = {name: getattr(self._sagas, name) for name in vars(Requests) if not name.startswith("_")}
             patches.enter_context(mock.patch.multiple(Requests, **calls))
+            database = functools.partial(FakeDatabase, self._markers, self._reach_prepare)
+            patches.enter_context(mock.patch("triumvir.sagas.local.Database", database))
             patches.enter_context(mock.patch.object(Triumvir, "_branch", self._branch))
             patches.enter_context(mock.patch.object(AsyncTriumvir, "_branch", self._async_branch))
             # The `with` block of a held connection must end in the task in which it has begun.
@@ -216,7 +228,7 @@ class Fake:
             while held:
                 yield from held.pop(0).end(None)
         except BaseException as error:
-            yield from self._abort(transaction.id, (), 0, release(transaction._state, error))
+            yield from self._abort(transaction.id, (), 0, release(transaction._state, error), trace(error))
             raise
         with self._claiming:
             for key, holder in list(self._holders.items()):
@@ -227,7 +239,12 @@ class Fake:
         self._reach("answer", txn=transaction.id)
 
     def _abort(
-        self, txn: str, participants: Sequence[str], patience: float, step: Mapping[str, str] | None = None
+        self,
+        txn: str,
+        participants: Sequence[str],
+        patience: float,
+        step: Mapping[str, str] | None = None,
+        traceback: str | None = None,
     ) -> Steps[Outcome]:
         txn = checked_id(txn)
         if any(one.id == txn for one in self.committed):
@@ -235,7 +252,7 @@ class Fake:
         self._aborted.add(txn)
         for held in self._held.pop(txn, []):
             yield from held.end(Conflict(f"transaction {txn} is aborted"))
-        self._sagas.aborted(txn, step)
+        self._sagas.aborted(txn, step, traceback)
         return "aborted"
 
     def _check(self, transaction: Branches) -> None:

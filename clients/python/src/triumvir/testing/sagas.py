@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import threading
 import time
+from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 
@@ -15,6 +16,7 @@ from ..sagas.requests import Document
 from ..steps import Pause, Steps
 from ..transaction import Branches
 from .course import NO_ROOM, TOO_LARGE, UNKNOWN, Course, refuse
+from .plans import Plans
 
 POLL = 0.005
 NO_WORKER = "no worker runs: call `fake.work(saga)` first, or wait inside `with saga.working()`"
@@ -23,6 +25,7 @@ NO_WORKER = "no worker runs: call `fake.work(saga)` first, or wait inside `with 
 class Sagas:
     def __init__(self) -> None:
         self._all: dict[str, Course] = {}
+        self._plans: defaultdict[str, Plans] = defaultdict(Plans)
         # By name, with the transaction that must commit first.
         self._starting: dict[str, tuple[str, Course]] = {}
         # The attempts that can no longer be taken back.
@@ -37,6 +40,12 @@ class Sagas:
             raise ValueError("the time cannot go back")
         self._advanced += round(seconds * 1000)
 
+    def stand_in(self, kind: str, step: str, is_refused: bool, text: str) -> None:
+        with self._now() as now:
+            self._plans[kind].stubs[step] = is_refused, text
+            for course in self._of(kind):
+                course.follow(now)
+
     def start(self, name: str, input: str, txn: str | None) -> Steps[Document]:
         yield from ()
         with self._now() as now:
@@ -46,7 +55,7 @@ class Sagas:
             if course and canonical(course.input) != canonical(input):
                 refuse(name, "it was started with another input")
             if not course:
-                starter, course = txn, Course(name, input, now)
+                starter, course = txn, Course(name, input, self._plans[name.partition("/")[0]], now)
                 if txn:
                     self._starting[name] = txn, course
                 else:
@@ -81,12 +90,20 @@ class Sagas:
         with self._now() as now:
             if wait and self._running_since is None:
                 self._running_since = time.monotonic()
-            for name, course in self._all.items():
-                if name.startswith(f"{kind}/") and (attempt := course.claim(offer, txn, now)):
+            self._plans[kind].offer(offer)
+            for course in self._of(kind):
+                course.follow(now)
+            for course in self._of(kind):
+                if attempt := course.claim(offer, txn, now):
                     return attempt
         if wait:
             yield Pause(POLL)
         return {}
+
+    def renew(self, kind: str, attempts: list[str]) -> Steps[Document]:
+        yield from ()
+        with self._now():
+            return {"lost": [txn for txn in attempts if not self._attempted(txn)]}
 
     def admit(self, transaction: Branches) -> None:
         """Refuses an attempt that must not commit."""
@@ -96,7 +113,7 @@ class Sagas:
             if not (course := self._attempted(transaction.id)):
                 refuse(transaction.id, "the attempt was taken back")
             if not course.has_room_for(transaction._state.result or "null"):
-                course.release({"stuck": NO_ROOM}, now)
+                course.release({"fatal": NO_ROOM}, now)
                 refuse(course.name, NO_ROOM, TOO_LARGE)
             self._committing.add(transaction.id)
 
@@ -106,11 +123,11 @@ class Sagas:
             if course := self._attempted(transaction.id):
                 course.commit(transaction._state.result or "null", now)
 
-    def aborted(self, txn: str, how: Mapping[str, str] | None) -> None:
+    def aborted(self, txn: str, how: Mapping[str, str] | None, traceback: str | None) -> None:
         with self._now() as now:
             self._take_starts(txn)
             if course := self._attempted(txn):
-                course.release(how or {"error": "the transaction was aborted"}, now)
+                course.release(how or {"error": "the transaction was aborted"}, now, traceback)
 
     @contextmanager
     def _now(self) -> Iterator[float]:
@@ -121,6 +138,10 @@ class Sagas:
                 if course.txn not in self._committing:
                     course.pass_time(now)
             yield now
+
+    def _of(self, kind: str) -> list[Course]:
+        """Those that have not ended."""
+        return [one for name, one in self._all.items() if name.startswith(f"{kind}/") and not one.has_ended]
 
     def _find(self, name: str) -> Course:
         return self._all.get(name) or refuse(name, "unknown saga", UNKNOWN)

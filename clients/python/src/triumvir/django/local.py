@@ -1,0 +1,173 @@
+"""Local steps of sagas with the ORM. Each runs in a block of Django's own `atomic`."""
+
+from __future__ import annotations
+
+import functools
+import re
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from typing import Any
+
+from django.conf import settings
+from django.db import connections, transaction
+
+from ..base import Client
+from ..client import Transaction
+from ..context import around
+from ..errors import NotPrepared
+from ..registered.bare import Bare, driver_for
+from ..registered.block import Block
+from ..registered.driver import Driver
+from ..registered.held import Held
+from ..steps import Steps
+from ..transaction import State
+from .atomic import _thread
+from .scope import Scope
+from .settings import client, participants
+
+# All writes of the ORM. Raw SQL can hide one, for example in a function.
+WRITE = re.compile(r"\s*(insert|update|delete|replace|merge|truncate)\b", re.IGNORECASE)
+BROKEN = (
+    "Django would roll back the step, after `set_rollback` or an error that was caught. To go on after an error, put "
+    "Django's `atomic` around it. To undo the saga, raise `Refused`"
+)
+
+
+def is_alias(owner: Client, name: str) -> bool:
+    return bool(settings.configured and owner is client() and name in connections)
+
+
+def name_of(alias: str) -> str:
+    """In the form of a participant's name. It appears only in messages."""
+    return re.sub("[^a-z0-9]", "-", alias.lower())[:40]
+
+
+def connect(held: Held) -> Steps[Driver]:
+    yield from ()
+    return Django(held)
+
+
+class Django(Driver):
+    """The package ends the transaction with its own statements. Django's block ends after that."""
+
+    shows_statements = True
+
+    def __init__(self, held: Held) -> None:
+        self.held, self.alias, self.wrapper = held, held.source, connections[held.source]
+        if not (held.visit.is_fake or transaction.get_autocommit(self.alias)):
+            raise NotPrepared(f"{self.alias}: a local step needs autocommit, which is off for this connection")
+        self.atomic, self.watching, self.is_committed = ExitStack(), ExitStack(), False
+        # A project may have put the package's `atomic` in place of Django's.
+        self.atomic.enter_context(transaction.Atomic(self.alias, True, False))
+        # Django's cursor would refuse the package's statements after an error.
+        self.connection = self.wrapper.connection
+        self.bare = (driver_for(self.connection) or Bare)(self.connection, lambda: None)
+        self.kind, self.follows_server = self.bare.kind or self.wrapper.vendor, self.bare.follows_server
+
+    def begin(self) -> None:
+        pass
+
+    def execute(self, statement: str) -> Any:
+        return self.bare.execute(statement)
+
+    def execute_all(self, statements: Sequence[str]) -> Any:
+        return self.bare.execute_all(statements)
+
+    def handle(self, block: Block) -> Any:
+        def shown(execute: Callable[..., Any], sql: Any, params: Any, *more: Any) -> Any:
+            text = sql if isinstance(sql, str) else ""
+            return block.execute(text, lambda instead: execute(sql if instead is text else instead, params, *more))
+
+        self.watching.enter_context(wrapping(self.wrapper, shown))
+        _thread.scope = LocalScope(Transaction(client(), self.held.visit.transaction), self.wrapper)
+        self.watching.callback(setattr, _thread, "scope", None)
+        return self.wrapper
+
+    def leave(self, is_failed: bool) -> None:
+        self.watching.close()
+        if not is_failed and transaction.get_rollback(self.alias):
+            self.held.watch.refuse(BROKEN)
+
+    def rollback(self) -> None:
+        pass
+
+    def commit(self) -> None:
+        self.is_committed = True
+
+    def release(self, close: bool) -> None:
+        self.watching.close()
+        state = self.held.state
+        if state.local and (self.is_committed or state.phase == "committed"):
+            # At the end of its block, Django calls the functions for `on_commit`. The report must not wait for them.
+            state.hooks.insert(0, functools.partial(self.end, close))
+        else:
+            transaction.set_rollback(True, self.alias)
+            self.end(close)
+
+    def end(self, close: bool) -> None:
+        try:
+            self.atomic.close()
+        finally:
+            if close and not self.held.visit.is_fake:
+                # Django's own `close` would give the session back to a pool.
+                self.bare.close()
+                self.wrapper.close()
+
+
+class LocalScope(Scope):
+    """In a local step, a block of the package's `atomic` is a savepoint at the step's database."""
+
+    def __init__(self, step: Transaction, connection: Any) -> None:
+        super().__init__(step, None, False, False)
+        self._connections.append(connection)
+
+    def enlist(self, aliases: Iterable[str], *_: Any, **__: Any) -> None:
+        """A write at another database that takes part is refused when it comes."""
+        state = self.transaction._state
+        if not is_inside(state):
+            raise NotPrepared("in a local step, `triumvir.django.atomic` cannot be independent")
+        for alias in {*aliases} - {self._connections[0].alias, *participants()}:
+            with state.watch(f"the block at {alias}"):
+                self.transaction._check_not_local(f"the work at {alias}")
+
+
+def is_inside(step: State) -> bool:
+    """Not in a block of `independent`."""
+    return any(entry.transaction._state is step for entry in around())
+
+
+@contextmanager
+def wrapping(connection: Any, wrapper: Callable[..., Any]) -> Iterator[None]:
+    """Django's `execute_wrapper` removes the last one, which may be a tracer's. So this one also ends itself."""
+    is_active = True
+
+    def wrap(execute: Callable[..., Any], *arguments: Any) -> Any:
+        return wrapper(execute, *arguments) if is_active else execute(*arguments)
+
+    with connection.execute_wrapper(wrap):
+        try:
+            yield
+        finally:
+            is_active = False
+
+
+@contextmanager
+def refusing_other_writes(step: State, own: object) -> Iterator[None]:
+    """Watches this thread's other connections to the databases that take part."""
+
+    def checked(execute: Callable[..., Any], sql: object, *more: Any) -> Any:
+        if isinstance(sql, str) and WRITE.match(sql) and is_inside(step):
+            why = (
+                f"Django would commit this write at {more[-1]['connection'].alias} outside the local step at "
+                f"{step.local}, and again in each retry: give it a step of its own. For work that is separate, use "
+                "`independent()`"
+            )
+            step.doom(why)
+            raise NotPrepared(why)
+        return execute(sql, *more)
+
+    with ExitStack() as stack:
+        for alias in participants() if settings.configured else ():
+            if alias in connections and connections[alias] is not own:
+                stack.enter_context(wrapping(connections[alias], checked))
+        yield

@@ -1,0 +1,75 @@
+"""What a worker says when it claims an attempt."""
+
+from __future__ import annotations
+
+import json
+import logging
+import math
+import os
+import socket
+import time
+
+from ..base import Client
+from ..errors import Malformed, Refused
+from ..steps import Steps
+from .data import CONTROL, Duration, seconds
+from .plan import Plan
+from .requests import Document
+
+log = logging.getLogger("triumvir")
+
+LEASE, LEASE_MIN, LEASE_MAX = 2.0, 0.5, 300.0
+NAME_MAX = 128
+# How often a worker repeats a warning at most.
+WARN_EVERY = 30.0
+# For how many seconds the claims are those of 634e3262, after such a replica has refused one.
+OLDER_FOR = 60.0
+
+
+class Claims:
+    def __init__(self, client: Client, plan: Plan, name: str | None, lease: Duration) -> None:
+        self.lease = seconds(lease)
+        if not LEASE_MIN <= self.lease <= LEASE_MAX:
+            raise Malformed(f"`lease` must be from {LEASE_MIN} to {LEASE_MAX:.0f} seconds: {lease}")
+        own = {"worker": checked_name(name), "lease_millis": round(self.lease * 1000)}
+        self._client, self._plan, steps = client, plan, plan.seal()
+        self._older, self._fields = json.dumps(steps), json.dumps({**steps, **own})[1:-1]
+        self._older_until = self._noticed = -math.inf
+        self._notice: str | None = None
+
+    def send(self, text: str, wait: float) -> Steps[Document]:
+        """With the same `text`, the cluster gives the same attempt again."""
+        requests, kind = self._client._sagas, self._plan.kind
+        if time.monotonic() >= self._older_until:
+            try:
+                answer = yield from requests.claim(kind, f'{{{self._fields},"claim":"{text}"}}', wait)
+            except Refused as error:
+                if "unknown field" not in str(error) or not self._plan.suits_older_replicas():
+                    raise
+                self._older_until = time.monotonic() + OLDER_FOR
+            else:
+                self._note(answer.get("notice"))
+                return answer
+        return (yield from requests.claim(kind, self._older, wait))
+
+    def for_commit(self) -> str:
+        return f'{{{self._fields},"claim":"{new_text()}","kind":"{self._plan.kind}"}}'
+
+    def _note(self, notice: str | None) -> None:
+        if not notice:
+            self._notice = None
+        elif notice != self._notice and time.monotonic() - self._noticed >= WARN_EVERY:
+            self._notice, self._noticed = notice, time.monotonic()
+            log.warning("the plan of this worker for %s: %s", self._plan.kind, notice)
+
+
+def new_text() -> str:
+    return os.urandom(16).hex()
+
+
+def checked_name(name: str | None) -> str:
+    if name is None:
+        return f"{socket.gethostname().encode('ascii', 'replace').decode()[:100]}:{os.getpid()}"
+    if not isinstance(name, str) or CONTROL.search(name) or not 1 <= len(name.encode()) <= NAME_MAX:
+        raise Malformed(f"`worker` is a name of 1 to {NAME_MAX} bytes without control characters: {name!r:.80}")
+    return name

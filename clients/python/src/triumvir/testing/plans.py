@@ -1,0 +1,43 @@
+"""Which plan the fake's new sagas of one kind get, as in docs/use/saga-plans.md."""
+
+from __future__ import annotations
+
+from ..sagas.requests import Document
+
+
+class Plans:
+    def __init__(self) -> None:
+        self._offers: list[Document] = []
+        self.stubs: dict[str, tuple[bool, str]] = {}
+        """By a step elsewhere: whether the test lets it refuse, and the reason or the JSON of its result."""
+
+    def offer(self, claim: Document) -> None:
+        """The fake's workers come one after the other. So a plan without a version replaces the earlier ones."""
+        offer = {name: claim.get(name) for name in ("version", "within_millis", "steps")}
+        self._offers = [*(one for one in self._offers if one["version"] and one != offer), offer]
+
+    def winner(self) -> Document | None:
+        version = max((one["version"] or 0 for one in self._offers), default=0)
+        rivals = [one for one in self._offers if (one["version"] or 0) == version]
+        for plan in reversed(rivals):
+            if all(contains(plan, other) for other in rivals):
+                steps = [dict(self.code(step)) for step in plan["steps"] if not step.get("retired")]
+                limit = min((one["within_millis"] for one in rivals if one["within_millis"]), default=None)
+                return {"version": plan["version"], "within_millis": limit, "steps": steps} if steps else None
+        return None
+
+    def code(self, step: Document) -> Document:
+        """What the latest worker that runs this step says about it."""
+        for one in (one for plan in reversed(self._offers) for one in plan["steps"]):
+            if (
+                one["name"] == step["name"]
+                and one["kind"] != "elsewhere"
+                and step["kind"] in (one["kind"], "elsewhere")
+            ):
+                return dict(one)
+        return step
+
+
+def contains(plan: Document, other: Document) -> bool:
+    names = iter(step["name"] for step in plan["steps"])
+    return all(step["name"] in names for step in other["steps"] if not step.get("retired"))

@@ -1,0 +1,359 @@
+"""Local steps, with PostgreSQL, MariaDB and MySQL. The long run, which sets TRIUMVIR_PROGRAMS, has all crashes."""
+
+import itertools
+import os
+import re
+import signal
+import subprocess
+import sys
+import threading
+import time
+import uuid
+from contextlib import ExitStack, nullcontext, suppress
+from pathlib import Path
+
+import local_worker
+import psycopg
+import pymysql
+import pytest
+import servers
+import stacks
+from django.db import connections, transaction
+from gateway import gateway
+from sagas import LONG, Flow, create_tables, fail, insertion, scenario, written_locally
+from servers import IS_MYSQL
+from stacks import done
+
+import triumvir.django
+from triumvir import NotPrepared, Refused, Triumvir
+from triumvir.testing import Fake
+
+DAY = 86_400_000
+PAGE = (Path(__file__).parents[3] / "docs/use/local-steps.md").read_text(encoding="utf-8")
+LIBRARIES = [*stacks.REGISTERED, *stacks.POOLS]
+THREADS = stacks.REGISTERED[0]
+ASYNC = [stack for stack in LIBRARIES if stack.name == "asyncpg-registered"]
+
+
+def using(chosen, worlds=("cluster",)):
+    cases = [pytest.param(stack, world, id=f"{stack.name}-{world}") for stack in chosen for world in worlds]
+    return lambda test: pytest.mark.parametrize(("stack", "flow"), cases, indirect=True)(scenario(test))
+
+
+@pytest.fixture(scope="module", autouse=True)
+def markers(triumvir_cluster):
+    """In `stock`, the table is that of the manual's migration."""
+    create_tables()
+    servers.query("stock", "drop table if exists triumvir_step")
+    for statement in re.search("```sql\n(.*?)```", PAGE, re.S)[1].split("\n\n")[IS_MYSQL].split(";")[:-1]:
+        servers.query("stock", statement)
+    if IS_MYSQL:
+        servers.query("stock", "grant delete on stock.triumvir_step to shop")
+
+
+@pytest.fixture(autouse=True)
+def quick_stop(monkeypatch):
+    monkeypatch.setattr("triumvir.sagas.worker.CLAIM_WAIT", 0.01)
+
+
+@pytest.fixture
+def flow(request, stack):
+    with Fake() if request.param == "fake" else nullcontext():
+        yield Flow(stack)
+
+
+def without_commits(lost):
+    """For a gateway: the cluster never hears these many reports of a result."""
+    return lambda path, asked: path.endswith("/commit") and lost and lost.pop() and (400, {"retry": "no"})
+
+
+@using(LIBRARIES)
+async def test_each_library_commits_once_or_is_undone(flow):
+    stack, hooks, text = flow.stack, [], "%s ' \\ \0 ? :a ä 😀"
+
+    async def first(step, stock):
+        step.on_commit(lambda: hooks.append(step.failures))
+        with suppress(OSError):
+            async with stack.inner(stock):
+                await stack.execute(stock, insertion(step, "inner"))
+                raise OSError
+        if not step.failures:
+            with suppress(NotPrepared):
+                await stack.execute(stock, "commit")
+        elif step.failures == 1:
+            with suppress(Exception):
+                await stack.execute(stock, "select missing")
+        return text
+
+    flow.local("a", first, pause=0.001)
+    flow.local("b", lambda step, stock: step.input or fail(Refused(step.result_of("a"))))
+    async with flow.working():
+        good, bad = await flow.start("'ä\\%😀", 1), await flow.start(2)
+        assert (await flow.reaches(good, "done")).results == {"a": text, "b": 1}
+        assert (await flow.reaches(bad, "undone")).cause == text.replace("\0", " ")
+    assert (written_locally(good), written_locally(bad), hooks) == (["a", "b"], ["a", "-a"], [2, 2])
+    query = f"select saga, refused from triumvir_step where kind = '{flow.kind}' and step = 'b' order by refused"
+    assert servers.query("stock", query) == [(good.name, False), (bad.name, True)]
+
+
+@using([THREADS, *ASYNC], worlds=("cluster", "fake"))
+async def test_what_a_local_step_may_not_do(flow):
+    stack = flow.stack
+
+    async def nested(step, database="stock"):
+        async def work(transaction):
+            async with stack.at(transaction, database) as handle:
+                await stack.execute(handle, insertion(step, "nested"))
+
+        await stack.transact(work)
+
+    async def stray(step):
+        async with stack.stray("stock"):
+            pass
+
+    cases = {
+        "the work at orders": ("running", lambda step: nested(step, "orders")),
+        "the work at keys": ("running", lambda step: step.add("keys", operations=[])),
+        "the start of a saga": ("running", lambda step: flow.start("child")),
+        "outside the transaction": ("running", stray),
+        "no JSON": ("stuck", lambda step: b"bytes"),
+        "input and results": ("stuck", lambda step: step.input),
+    }
+    flow.local("a", lambda step, stock: cases.get(step.saga_key, (0, nested))[1](step), pause=LONG)
+    async with flow.working():
+        for text, (state, _) in cases.items():
+            saga = await flow.start(text, "x" * 9000)
+            found = await flow.until(saga, lambda found: found.error or found.state == "done")
+            assert (found.state, text in found.error) == (state, True), found.error
+            if state == "stuck":
+                await done(saga.cancel())
+                await flow.until(saga, lambda found: found.state == "undone")
+            assert written_locally(saga) == []
+        await flow.reaches(saga := await flow.start("joins"), "done")
+    assert written_locally(saga) == ["a", "nested"]
+
+
+@using([THREADS], worlds=("cluster", "fake"))
+async def test_a_local_step_that_is_given_up_is_closed(flow):
+    flow.local("a")
+    flow.local("b", lambda step, stock: fail(OSError("broken")), attempts=2, pause=0.001)
+    async with flow.working():
+        found = await flow.reaches(saga := await flow.start(), "undone")
+    assert (written_locally(saga), [one.number for one in found.failed][:2]) == (["a", "-a"], [1, 2])
+
+
+@using([THREADS, *ASYNC])
+async def test_a_result_whose_report_is_lost_is_found(flow, triumvir_cluster):
+    hooks = []
+    with gateway(triumvir_cluster.replicas[0], instead=without_commits([True])) as (address, _):
+        flow.stack.client = flow.stack.new_client([address])
+        behind = Flow(flow.stack, flow.kind)
+        behind.local("a", lambda step, stock: step.on_commit(lambda: hooks.append(1)) or step.failures, attempts=1)
+        async with behind.working(1):
+            found = await flow.reaches(saga := await flow.start(), "done")
+    assert (found.results, len(found.failed), written_locally(saga), hooks) == ({"a": 0}, 1, ["a"], [1])
+
+
+@pytest.mark.parametrize("end", [Refused("sold out"), OSError(), None], ids=["refuses", "fails", "returns"])
+def test_an_earlier_attempt_has_taken_the_last_item(end):
+    """It commits after the second attempt has looked for its marker."""
+    kind, has_looked, has_committed = uuid.uuid4().hex, threading.Event(), threading.Event()
+    has_paused, ids = threading.Event(), []
+
+    def reach(*points):
+        if "marker" in points:
+            has_paused.set()
+            has_looked.wait(LONG)
+        elif "report" in points:
+            has_committed.set()
+
+    def second(step, stock):
+        has_looked.set()
+        has_committed.wait(LONG)
+        stock.run(insertion(step, "second"))
+        return end and fail(end)
+
+    def slow(step, stock):
+        ids.append(step.id)
+        stock.run(insertion(step, "a"))
+
+    client = Triumvir(databases={"stock": lambda: local_worker.Plain(reach)})
+    first = client.saga(kind)
+    other = Triumvir(databases={"stock": lambda: local_worker.Plain(lambda *_: None)}).saga(kind)
+    first.local("stock", name="a", timeout=LONG)(slow)
+    other.local(
+        "stock",
+        name="a",
+        timeout=LONG,
+    )(second)
+    saga = first.start(1)
+    with first.working(1, lease=LONG):
+        assert has_paused.wait(LONG)
+        client.abort(ids[0])
+        with other.working(1, lease=LONG):
+            assert saga.wait(LONG) == "done"
+    assert (written_locally(saga), len(saga.describe().failed)) == (["a"], 1)
+
+
+def test_a_worker_is_killed_or_paused_at_each_point():
+    cases = list(itertools.product(local_worker.POINTS, ("SIGKILL", "SIGSTOP"), (False, True)))
+    if "TRIUMVIR_PROGRAMS" not in os.environ:
+        cases = [cases[number] for number in (0, 7, 10, 13, 16)]
+    orders = [local_worker.declare(uuid.uuid4().hex) for _ in cases]
+    sagas = [order.start(1) for order in orders]
+    with ExitStack() as stack:
+        victims = []
+        for saga, (point, name, _) in zip(sagas, cases):
+            command = [sys.executable, local_worker.__file__, saga.name.partition("/")[0], point, name]
+            victims.append(stack.enter_context(subprocess.Popen(command)))
+            stack.callback(victims[-1].kill)
+        for order, saga, victim, (_, name, is_cancelled) in zip(orders, sagas, victims, cases):
+            found = os.waitid(os.P_PID, victim.pid, os.WEXITED | os.WSTOPPED | os.WNOWAIT)
+            assert found.si_status == signal.Signals[name]
+            saga.cancel() if is_cancelled else saga.signal("go")
+            stack.enter_context(order.working(1, worker="healthy"))
+        for saga, victim, (point, name, _) in zip(sagas, victims, cases):
+            if (point, name) == ("commit", "SIGSTOP"):
+                # It has the lock on the marker.
+                assert servers.until(lambda saga=saga: saga.describe().worker == "healthy")
+            else:
+                # Long before the step's timeout.
+                saga.wait(LONG / 2)
+            victim.terminate()
+            victim.send_signal(signal.SIGCONT)
+        for saga, victim in zip(sagas, victims):
+            victim.wait(LONG)
+            saga.wait(LONG)
+    for saga, case in zip(sagas, cases):
+        (point, name, is_cancelled), found = case, saga.describe()
+        if point == "refusal":
+            expected = "undone", []
+            assert is_cancelled or found.cause == "the victim refuses"
+        elif is_cancelled:
+            expected = "undone", ["a", "-a"] * (point == "report" or (point, name) == ("commit", "SIGSTOP"))
+        else:
+            expected = "done", ["a"]
+        assert (found.state, written_locally(saga)) == expected, case
+
+
+@using([THREADS])
+async def test_an_old_attempt_neither_commits_nor_refuses(flow, triumvir_cluster):
+    def older(path, answer):
+        if "local" in answer[1]:
+            answer[1]["local"]["at_millis"] -= DAY + 60_000
+        return answer
+
+    with gateway(triumvir_cluster.replicas[0], older) as (address, _):
+        flow.stack.client = flow.stack.new_client([address])
+        behind = Flow(flow.stack, flow.kind)
+        behind.local("a", lambda step, stock: step.input or fail(Refused("no")))
+        async with behind.working(1):
+            for saga in await flow.start(1, True), await flow.start(2):
+                found = await flow.until(saga, lambda found: found.error or found.state in ("done", "undone"))
+                assert (found.state, "a day old" in found.error, written_locally(saga)) == ("running", True, [])
+
+
+@using([THREADS, *ASYNC])
+async def test_expired_markers_go_and_needed_ones_stay(flow, monkeypatch):
+    monkeypatch.setattr("triumvir.sagas.markers.BATCH", 2)
+    now, other = int(time.time() * 1000), uuid.uuid4().hex
+    for kind, days in [*[(flow.kind, 8)] * 5, (flow.kind, 6), (other, 8)]:
+        values = f"'{uuid.uuid4()}', '{kind}', {now - days * DAY}, 's', 'd{days}', false, 'null'"
+        servers.query("stock", f"insert into triumvir_step values ({values})")
+    left = f"select step from triumvir_step where kind in ('{flow.kind}', '{other}') order by step"
+    flow.local("a")
+    async with flow.working():
+        await flow.reaches(saga := await flow.start(), "done")
+        await flow.until(saga, lambda _: len(servers.query("stock", left)) <= 3)
+    assert servers.query("stock", left) == [("a",), ("d6",), ("d8",)]
+
+
+def test_the_first_steps_create_the_table_if_they_may():
+    def narrow():
+        if IS_MYSQL:
+            return pymysql.connect(**servers.PYMYSQL, database="orders")
+        return psycopg.connect(dbname="orders", user="narrow")
+
+    def elsewhere(step, orders):
+        orders.cursor().execute("use stock" if IS_MYSQL else "set local search_path = ''")
+
+    def declare(connect):
+        order = Triumvir(databases={"not-a-participant": connect}).saga(kind)
+        order.local("not-a-participant", timeout=LONG, pause_max=0.2)(elsewhere)
+        return order
+
+    kind = uuid.uuid4().hex
+    servers.query("orders", "drop table if exists triumvir_step")
+    sagas = [declare(narrow).start(number) for number in range(4)]
+    with declare(narrow).working(1):
+        assert "in a migration" in servers.until(lambda: sagas[0].describe().error)
+    with declare(lambda: servers.connect("orders")).working(4):
+        assert [saga.wait(LONG) for saga in sagas] == ["done"] * 4
+    assert servers.query("orders", "select count(*) from triumvir_step") == [(4,)]
+    servers.query("orders", f"grant select, insert, delete on triumvir_step to {'shop' if IS_MYSQL else 'narrow'}")
+    with (order := declare(narrow)).working(1):
+        assert order.start(4).wait(LONG) == "done"
+
+
+@using([stack for stack in LIBRARIES if not stack.is_async and ("session" in stack.name or stack is THREADS)])
+async def test_a_thread_that_hangs_loses_its_locks(flow):
+    gate, number, began = threading.Event(), next(servers.numbers), []
+
+    async def work(step, stock):
+        await flow.stack.write(stock, number)
+        began.append(step)
+        if len(began) == 1:
+            gate.wait(LONG)
+
+    flow.local("a", work, timeout=0.5)
+    try:
+        async with flow.working(1):
+            await flow.reaches(saga := await flow.start(), "done")
+    finally:
+        gate.set()
+    assert written_locally(saga) == ["a"]
+
+
+if stacks.HAS_DJANGO:
+
+    @pytest.mark.parametrize("world", [nullcontext, Fake])
+    def test_a_local_step_with_django(world):
+        hooks, order = [], triumvir.django.client().saga(uuid.uuid4().hex)
+
+        def write(step, text, alias="stock"):
+            with connections[alias].cursor() as cursor:
+                cursor.execute(insertion(step, text))
+
+        def swallow(step):
+            with suppress(Exception), connections["stock"].cursor() as cursor:
+                cursor.execute("select missing")
+
+        mistakes = {
+            "outside the local step": triumvir.django.atomic("orders")(lambda step: write(step, "other", "orders")),
+            "set_rollback": lambda step: transaction.set_rollback(True, "stock"),
+            "the program went on": swallow,
+            "Remove the commit": lambda step: connections["stock"].cursor().execute("commit"),
+        }
+
+        @order.local("stock", timeout=LONG, pause=0.001)
+        def a(step, stock):
+            assert stock is connections["stock"] and not transaction.get_autocommit("stock")
+            write(step, "a")
+            transaction.on_commit(lambda: hooks.append(written_locally(saga)), "stock")
+            for atomic in transaction.atomic("stock"), triumvir.django.atomic():
+                with suppress(OSError), atomic:
+                    write(step, "inner")
+                    transaction.on_commit(lambda: hooks.append("inner"), "stock")
+                    raise OSError
+            for mistake in [*mistakes.values()][step.failures :][:1]:
+                mistake(step)
+
+        a.undo(lambda step, stock: write(step, "-a"))
+        order.local("stock", name="b", timeout=LONG)(lambda step, stock: write(step, "b") or fail(Refused("no")))
+        with world():
+            saga = order.start(1)
+            with order.working(1, lease=LONG):
+                assert saga.wait(LONG) == "undone"
+            errors = [one.error for one in saga.describe().failed]
+        assert len(errors) == len(mistakes) and all(text in error for text, error in zip(mistakes, errors)), errors
+        assert (written_locally(saga), hooks) == (["a", "-a"], [["a"]])

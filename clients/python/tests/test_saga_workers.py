@@ -1,0 +1,309 @@
+"""Plans, retry policies, leases, and functions that hang."""
+
+import asyncio
+import datetime
+import logging
+import sqlite3
+import subprocess
+import threading
+import time
+import uuid
+from contextlib import nullcontext
+
+import psycopg
+import pytest
+import servers
+from conftest import environment_for, run
+from gateway import gateway, post
+from sagas import LONG, Flow, fail, written
+from stacks import done
+from test_sagas import everywhere, flow, using  # noqa: F401
+
+from triumvir import AlreadyDone, Refused, Terminated, Triumvir
+from triumvir.ids import new_id
+from triumvir.testing.cluster import program
+
+# ruff: noqa: F811
+
+HOUR = datetime.timedelta(hours=1)
+
+
+@pytest.fixture
+def kind(triumvir_cluster, monkeypatch):
+    monkeypatch.setattr("triumvir.sagas.worker.CLAIM_WAIT", 0.01)
+    return uuid.uuid4().hex
+
+
+@using("psycopg")
+async def test_two_services_share_a_saga(flow):
+    orders, payments = (Flow(flow.stack, flow.kind, version=3) for _ in range(2))
+    orders.step("a")
+    orders.saga.elsewhere("b")
+    orders.step("c", lambda step: step.input or fail(Refused("no")))
+    payments.saga.elsewhere("a")
+    payments.step("b")
+    payments.saga.elsewhere("c")
+    async with orders.working():
+        good, bad = await flow.start(1, True), await flow.start(2)
+        assert (await flow.until(good, lambda found: found.step == "b")).version == 3
+        async with payments.working():
+            assert (good.wait(LONG), bad.wait(LONG)) == ("done", "undone")
+    assert (written(good), written(bad)) == (["a", "b", "c"], ["a", "b", "-b", "-a"])
+
+
+@using("psycopg")
+async def test_a_rolling_deploy_adds_a_step_and_a_compensation(flow, caplog):
+    old, new = (Flow(flow.stack, flow.kind, version=version) for version in (1, 2))
+    old.step("a", undo=None)
+    new.step("a")
+    new.step("check")
+    for code in old, new:
+        code.saga.wait("go")
+    async with old.working():
+        await flow.reaches(earlier := await flow.start("earlier"), "waiting")
+        async with new.working():
+            # One of these is the first with the new plan.
+            for number in range(1000):
+                if (await flow.reaches(await flow.start(number), "waiting")).version == 2:
+                    break
+            later = [await flow.start(f"later-{number}") for number in range(4)]
+            for saga in later:
+                await flow.reaches(saga, "waiting")
+            earlier.cancel()
+            assert earlier.wait(LONG) == "undone"
+    assert [written(saga) for saga in (earlier, *later)] == [["a", "-a"], *[["a", "check"]] * 4]
+
+
+def test_a_worker_says_once_why_its_plan_has_lost(kind, caplog):
+    orders = [Triumvir().saga(kind, version=version) for version in (1, 2)]
+    for order in orders:
+        order.wait("go")
+    with orders[0].working(), orders[1].working(1):
+        assert servers.until(lambda: "the plan of this worker" in caplog.text)
+    assert caplog.text.count("the plan of this worker") == 1
+
+
+@everywhere
+async def test_a_call_that_is_given_up_is_compensated_with_its_key(flow):
+    keys, seen = [], []
+
+    async def charge(call):
+        keys.append(call.key)
+        try:
+            raise OSError("no answer \ud800")
+        except OSError as error:
+            raise RuntimeError("the provider is down") from error
+
+    async def refund(call):
+        with pytest.raises(LookupError, match="was given up"):
+            call.result_of("charge")
+        seen.append((call.step_key, call.given_up, call.key in keys))
+
+    flow.step("a")
+    flow.add("charge", charge, "call", refund, attempts=3, pause=0.001, pause_max=0.002, deadline=HOUR)
+    async with flow.working(worker="shop-7"):
+        found = await flow.reaches(saga := await flow.start(), "undone")
+    assert (written(saga), seen, keys) == (["a", "-a"], [(keys[0], True, False)], keys[:1] * 3)
+    assert [(one.step, one.number, one.worker) for one in found.failed] == [("charge", n, "shop-7") for n in (1, 2, 3)]
+    assert all(text in found.failed[-1].traceback for text in ("OSError: no answer", "the provider is down"))
+
+
+@using("psycopg", "sqlalchemy-asyncpg-session-async-registered", "django")
+async def test_what_a_retry_cannot_cure_is_stuck(flow):
+    number = next(servers.numbers)
+    servers.query("orders", f"insert into t values ({number})")
+    mistakes = {
+        "duplicate key": (3, lambda step: flow.write(step, "a", lambda handle: flow.stack.write(handle, number))),
+        "AlreadyDone": (1, lambda step: fail(AlreadyDone("consumer", "1"))),
+        "no JSON value": (1, lambda step: b"bytes"),
+        "store it elsewhere": (1, lambda step: "x" * 20_000),
+    }
+    flow.step("a")
+
+    async def work(step):
+        return await done(mistakes[step.saga_key][1](step))
+
+    flow.add("b", work, pause=0.001)
+    async with flow.working():
+        for text, (failures, _) in mistakes.items():
+            found = await flow.reaches(saga := await flow.start(text), "stuck")
+            assert (text in found.stuck, len(found.failed)) == (True, failures)
+            await done(saga.cancel())
+            await flow.until(saga, lambda found: found.state == "undone")
+            assert written(saga) == ["a", "-a"]
+
+
+def test_a_terminated_saga_is_neither_done_nor_undone(kind, triumvir_cluster):
+    saga = Triumvir().saga(kind).start(1)
+    run(triumvir_cluster, "saga", "terminate", saga.name, "--because", "a test")
+    with pytest.raises(Terminated, match=saga.name):
+        saga.wait(LONG)
+    assert saga.describe().state == "terminated"
+
+
+def test_leases_are_renewed_while_the_worker_stops_and_past_a_silent_replica(kind, triumvir_cluster):
+    renewals, has_begun, is_over = [], threading.Event(), threading.Event()
+
+    def silent(path, asked):
+        if path.endswith("/renew"):
+            is_over.wait(LONG)
+
+    def count(path, asked):
+        if path.endswith("/renew"):
+            renewals.append(asked["attempts"])
+
+    replica = triumvir_cluster.replicas[0]
+    with gateway(replica, instead=silent) as (first, _), gateway(replica, instead=count) as (second, _):
+        order = Triumvir([first, second]).saga(kind)
+
+        @order.call(timeout=LONG)
+        def a(call):
+            has_begun.set()
+            return bool(servers.until(lambda: len(renewals) >= 2))
+
+        saga = Triumvir().saga(kind).start(1)
+        with order.working(1, lease=4):
+            assert has_begun.wait(LONG)
+        is_over.set()
+    assert (saga.describe().results, len(renewals[0])) == ({"a": True}, 1)
+
+
+def test_a_claim_whose_answer_is_lost_is_repeated_with_its_text(kind, triumvir_cluster):
+    texts, lost = [], []
+
+    def lose(path, answer):
+        return (lost.append(len(texts)) or (502, {})) if "key" in answer[1] and not lost else answer
+
+    def note(path, asked):
+        texts.extend([asked["claim"]] if "claim" in asked else [])
+
+    with gateway(triumvir_cluster.replicas[0], lose, note) as (address, _):
+        order = Triumvir([address]).saga(kind)
+        order.call(name="a", timeout=LONG)(lambda call: call.failures)
+        with order.working(1, lease=LONG):
+            saga = Triumvir().saga(kind).start(1)
+            assert saga.wait(LONG / 2) == "done"
+    assert saga.describe().results == {"a": 0}
+    assert texts[lost[0] - 1] == texts[lost[0]] and len(set(texts[: lost[0]])) == lost[0]
+
+
+def test_replicas_of_634e3262_get_nothing_new(kind, triumvir_cluster):
+    refused = []
+
+    def older(path, asked):
+        fields = {*asked, *asked.get("step", ()), *(name for step in asked.get("steps", ()) for name in step)}
+        for name in fields & {"worker", "claim", "lease_millis", "version", "attempts", "next", "fatal", "traceback"}:
+            refused.append(path.partition("?")[0])
+            return 400, {"code": "TV0010", "detail": f"unknown field `{name}`", "retry": "no"}
+
+    with gateway(triumvir_cluster.replicas[0], instead=older) as (address, _):
+        order, newer = (Triumvir([address]).saga(kind, version=version) for version in (None, 1))
+        for code in order, newer:
+            code.call(name="a", timeout=LONG)(lambda call: call.failures or b"no JSON")
+            code.call(name="b", timeout=LONG)(lambda call: None)
+        with order.working(1):
+            assert Triumvir().saga(kind).start(1).wait(LONG) == "done"
+        assert set(refused) == {f"/v1/claims/{kind}"}
+        with pytest.raises(Refused, match="unknown field"):
+            newer.work(1)
+
+
+@using("psycopg", "asyncpg", worlds=["cluster"])
+async def test_a_call_that_hangs_does_not_use_up_the_worker(flow, caplog, monkeypatch):
+    monkeypatch.setattr("triumvir.sagas.aio.TaskSlot.grace", 0.01)
+    gate, runs = threading.Event(), []
+
+    async def stubborn(call):
+        runs.append(call.saga_key)
+        while call.input and not gate.is_set():
+            try:
+                await asyncio.sleep(0.05) if flow.stack.is_async else gate.wait()
+            except asyncio.CancelledError:
+                continue
+
+    flow.add("a", stubborn, "call", timeout=0.05, pause=0.001, pause_max=0.05)
+    try:
+        async with flow.working(1):
+            await flow.until(await flow.start("hangs", True), lambda found: "still hang" in str(found.error))
+            await flow.reaches(await flow.start("healthy"), "done")
+            assert runs.count("hangs") == 3 and "in stubborn" in caplog.text and "/hangs: a still runs" in caplog.text
+            more = [await flow.start(number, True) for number in range(3)]
+            await flow.until(more[0], lambda _: any(one.levelno == logging.ERROR for one in caplog.records))
+            assert len([key for key in runs if key != "healthy"]) == 8 + 1
+    finally:
+        gate.set()
+        while flow.stack.is_async and len(asyncio.all_tasks()) > 1:
+            await asyncio.sleep(0.01)
+
+
+@using("asyncpg", worlds=["cluster"])
+async def test_a_coroutine_whose_attempt_is_lost_is_cancelled(flow):
+    async def work(step):
+        if not step.failures:
+            await flow.stack.client.abort(step.id)
+            await asyncio.Event().wait()
+
+    flow.add("a", work)
+    async with flow.working(1, lease=2):
+        assert await (await flow.start()).wait(LONG / 2) == "done"
+
+
+def test_a_step_keeps_its_prepared_work_for_longer_than_an_orphan(kind, triumvir_cluster):
+    client, name = Triumvir(), f"brief{kind}"
+    order, prepared = client.saga(kind), f"select gid from pg_prepared_xacts where database = '{name}'"
+
+    @order.step(timeout=LONG)
+    def a(step):
+        orphan = client.join(new_id(int(time.time() * 1000)))
+        for transaction in step, orphan:
+            with transaction.at(name, psycopg.connect(dbname=name)) as connection:
+                connection.execute("select txid_current()")
+        assert servers.until(lambda: orphan.id not in str(servers.query("orders", prepared)))
+        return step.failures
+
+    servers.query("orders", f"create database {name}")
+    options = ["--name", name, "--url", servers.url(name), "--journal", "database", "--orphan-after", "1s"]
+    command = [program(), "participant", "postgres", *options, "--listen", "127.0.0.1:0"]
+    with subprocess.Popen(command, env=environment_for(triumvir_cluster)) as adapter:
+        try:
+            asked = triumvir_cluster.replicas[0], "/v1/transactions", {"participants": [name]}
+            assert servers.until(lambda: post(*asked)[0] == 200)
+            with order.working(1, lease=LONG):
+                assert (saga := order.start(1)).wait(LONG) == "done"
+        finally:
+            adapter.kill()
+    assert saga.describe().results == {"a": 0}
+
+
+def test_the_fake_stands_in_for_other_services_and_skips_the_pauses_of_a_policy(triumvir_fake):
+    database = sqlite3.connect(":memory:")
+    database.execute("create table t (n)")
+    order, calls = Triumvir(databases={"stock": lambda: nullcontext(database)}).saga("order", version=1), []
+
+    @order.local("stock")
+    def reserve(step, stock):
+        stock.execute("insert into t values (1)")
+
+    reserve.undo(lambda step, stock: stock.execute("insert into t values (-1)"))
+    order.elsewhere("check")
+
+    @order.call(pause=HOUR, deadline=3.5 * HOUR)
+    def charge(call):
+        calls.append(call.result_of("check"))
+        raise OSError
+
+    charge.undo(lambda call: calls.append(call.given_up))
+    saga = order.start(1)
+    triumvir_fake.fail("commit", Refused("lost", {}))
+    for _ in range(2):
+        triumvir_fake.advance(1)
+        triumvir_fake.work(order)
+    assert saga.describe().step == "check"
+    triumvir_fake.elsewhere(order, "check", "fine")
+    triumvir_fake.work(order)
+    assert (saga.wait(0), calls) == ("undone", [*["fine"] * 4, True])
+    triumvir_fake.elsewhere(order, "check", Refused("fraud"))
+    saga = order.start(2)
+    triumvir_fake.work(order)
+    assert (saga.wait(0), saga.describe().cause) == ("undone", "fraud")
+    assert database.execute("select n from t").fetchall() == [(1,), (-1,)] * 2
