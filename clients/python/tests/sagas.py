@@ -2,6 +2,7 @@
 
 import asyncio
 import functools
+import threading
 import time
 import uuid
 
@@ -88,6 +89,14 @@ class Flow:
 
     def working(self, size=2, **options):
         return entered(self.saga.working(size, **{"lease": LONG, **options}), self.stack.is_async)
+
+    async def abandoned_runs_end(self):
+        """They would outlive the cluster."""
+        while self.stack.is_async and len(asyncio.all_tasks()) > 1:
+            await asyncio.sleep(0.01)
+        for thread in threading.enumerate():
+            if self.kind in thread.name:
+                thread.join()
 
     async def start(self, key=1, *more):
         return await done(self.saga.start(key, *more))

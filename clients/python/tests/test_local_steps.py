@@ -53,7 +53,7 @@ def markers(triumvir_cluster):
 
 @pytest.fixture(autouse=True)
 def quick_stop(monkeypatch):
-    monkeypatch.setattr("triumvir.sagas.worker.CLAIM_WAIT", 0.01)
+    monkeypatch.setattr("triumvir.sagas.worker.CLAIM_WAIT", 0.05)
 
 
 @pytest.fixture
@@ -311,6 +311,7 @@ async def test_a_thread_that_hangs_loses_its_locks(flow):
             await flow.reaches(saga := await flow.start(), "done")
     finally:
         gate.set()
+        await flow.abandoned_runs_end()
     assert written_locally(saga) == ["a"]
 
 

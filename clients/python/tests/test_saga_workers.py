@@ -214,14 +214,14 @@ async def test_a_call_that_hangs_does_not_use_up_the_worker(flow, caplog, monkey
     gate, runs = threading.Event(), []
 
     async def stubborn(call):
-        runs.append(call.saga_key)
+        runs.extend([call.saga_key] if call.input else [])
         while call.input and not gate.is_set():
             try:
                 await asyncio.sleep(0.05) if flow.stack.is_async else gate.wait()
             except asyncio.CancelledError:
                 continue
 
-    flow.add("a", stubborn, "call", timeout=0.05, pause=0.001, pause_max=0.05)
+    flow.add("a", stubborn, "call", timeout=0.05, pause=0.01)
     try:
         async with flow.working(1):
             await flow.until(await flow.start("hangs", True), lambda found: "still hang" in str(found.error))
@@ -229,11 +229,10 @@ async def test_a_call_that_hangs_does_not_use_up_the_worker(flow, caplog, monkey
             assert runs.count("hangs") == 3 and "in stubborn" in caplog.text and "/hangs: a still runs" in caplog.text
             more = [await flow.start(number, True) for number in range(3)]
             await flow.until(more[0], lambda _: any(one.levelno == logging.ERROR for one in caplog.records))
-            assert len([key for key in runs if key != "healthy"]) == 8 + 1
+            assert len(runs) == 8 + 1
     finally:
         gate.set()
-        while flow.stack.is_async and len(asyncio.all_tasks()) > 1:
-            await asyncio.sleep(0.01)
+        await flow.abandoned_runs_end()
 
 
 @using("asyncpg", worlds=["cluster"])

@@ -52,8 +52,8 @@ class Claims:
                 return answer
         return (yield from requests.claim(kind, self._older, wait))
 
-    def for_commit(self) -> str:
-        return f'{{{self._fields},"claim":"{new_text()}","kind":"{self._plan.kind}"}}'
+    def for_commit(self, text: str) -> str:
+        return f'{{{self._fields},"claim":"{text}","kind":"{self._plan.kind}"}}'
 
     def _note(self, notice: str | None) -> None:
         if not notice:

@@ -38,6 +38,8 @@ class Slot:
         self.attempt: Attempt | None = None
         self.text = new_text()
         """That of its next claim."""
+        self.is_text_out = False
+        """Whether a commit request has had it. A copy of that may get an attempt, which only this text finds."""
         self.interrupted = math.inf
         self.hanging: Attempt | None = None
         """The last attempt that has hung here."""

@@ -53,7 +53,9 @@ class Worker:
 
     def claim(self, slot: Slot, wait: float) -> Steps[Attempt | None]:
         answer = yield from self._claims.send(slot.text, wait)
-        slot.text, self._was_accepted = new_text(), True
+        self._was_accepted = True
+        if not slot.is_text_out:
+            slot.text = new_text()
         return self._take(slot, answer)
 
     def next(self, slot: Slot) -> Steps[Attempt | None]:
@@ -72,7 +74,7 @@ class Worker:
     def ask_for_next(self, slot: Slot, attempt: Attempt) -> None:
         """Before the commit request."""
         if attempt.state.has_lease and not (self.is_stopping or slot.is_abandoned):
-            attempt.state.next_claim = self._claims.for_commit()
+            attempt.state.next_claim, slot.is_text_out = self._claims.for_commit(slot.text), True
 
     def finish(self, slot: Slot, attempt: Attempt) -> None:
         """After the answer to the commit or the abort."""
@@ -110,7 +112,7 @@ class Worker:
             return None
         attempt = Attempt(self._plan, answer, self._client._state())
         attempt.hanging_before = self.keeper.hanging_with(answer["key"])
-        slot.attempt = attempt
+        slot.attempt, slot.text, slot.is_text_out = attempt, new_text(), False
         return attempt
 
     def _note(self, error: Exception) -> None:
