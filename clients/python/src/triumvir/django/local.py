@@ -13,7 +13,6 @@ from django.db import connections, transaction
 
 from ..base import Client
 from ..client import Transaction
-from ..context import around
 from ..errors import NotPrepared
 from ..registered.bare import Bare, driver_for
 from ..registered.block import Block
@@ -22,11 +21,11 @@ from ..registered.held import Held
 from ..steps import Steps
 from ..transaction import State
 from .atomic import _thread
+from .autocommit import WRITE, is_inside
+from .engines import wrappers
 from .scope import Scope
 from .settings import client, participants
 
-# All writes of the ORM. Raw SQL can hide one, for example in a function.
-WRITE = re.compile(r"\s*(insert|update|delete|replace|merge|truncate)\b", re.IGNORECASE)
 BROKEN = (
     "Django would roll back the step, after `set_rollback` or an error that was caught. To go on after an error, put "
     "Django's `atomic` around it. To undo the saga, raise `Refused`"
@@ -131,24 +130,13 @@ class LocalScope(Scope):
                 self.transaction._check_not_local(f"the work at {alias}")
 
 
-def is_inside(step: State) -> bool:
-    """Not in a block of `independent`."""
-    return any(entry.transaction._state is step for entry in around())
-
-
 @contextmanager
 def wrapping(connection: Any, wrapper: Callable[..., Any]) -> Iterator[None]:
-    """Django's `execute_wrapper` removes the last one, which may be a tracer's. So this one also ends itself."""
-    is_active = True
-
-    def wrap(execute: Callable[..., Any], *arguments: Any) -> Any:
-        return wrapper(execute, *arguments) if is_active else execute(*arguments)
-
-    with connection.execute_wrapper(wrap):
-        try:
-            yield
-        finally:
-            is_active = False
+    wrappers(connection).insert(0, wrapper)
+    try:
+        yield
+    finally:
+        wrappers(connection).remove(wrapper)
 
 
 @contextmanager
