@@ -127,7 +127,8 @@ export class Triumvir<D = Databases> {
 
   /** Declares a kind of sagas. */
   saga<Input = unknown>(kind: string, options: SagaOptions = {}): Saga<Input, D> {
-    return new Saga(this, kind, options);
+    checkOptions(options, "version", "within");
+    return new Saga(this, kind, options.within, options.version);
   }
 
   /** Closes the connections to the cluster. Idle ones do not keep the process alive. */

@@ -102,7 +102,6 @@ export class Plan {
   isSealed = false;
 
   constructor(options: SagaOptions) {
-    checkOptions(options, "version", "within");
     this.declaration = {
       version: count("a saga's `version`", options.version, VERSION_MAX),
       within_millis: millis("a saga's `within`", options.within, WITHIN_MAX),

@@ -11,7 +11,7 @@ import type { Abortable } from "../waiting";
 import type { Call, Step } from "./context";
 import { type SagaKey, sagaName, word, written } from "./data";
 import { SagaHandle } from "./handle";
-import { type Code, type LocalOptions, Plan, type SagaOptions, type StepOptions, type WaitOptions } from "./plan";
+import { type Code, type LocalOptions, Plan, type StepOptions, type WaitOptions } from "./plan";
 import type { TypedSaga } from "./typed";
 import { Worker, type WorkOptions } from "./worker";
 
@@ -26,10 +26,11 @@ export class Saga<Input = unknown, D = Databases> {
     private readonly client: Triumvir,
     /** The name of the kind, such as `order`. */
     readonly kind: string,
-    options: SagaOptions = {},
+    within?: number,
+    version?: number,
   ) {
     word("a saga's kind", kind);
-    this.plan = new Plan(options);
+    this.plan = new Plan({ within, version });
   }
 
   /**
