@@ -639,10 +639,11 @@ if not IS_MYSQL:
 
     LOCK = "lock table t in share mode"
     # One for each hook, and all in the long run.
-    HOOKS = ("psycopg", "psycopg2-autocommit", "psycopg-async", "asyncpg", "sqlalchemy-asyncpg-session-async")
+    HOOKS = ("psycopg", "psycopg2-autocommit", "psycopg-async", "asyncpg")
+    HOOKS += ("sqlalchemy-psycopg-session", "sqlalchemy-asyncpg-session-async")
     HOOKED = [stack for stack in stacks.DRIVERS if stack.name in HOOKS or "TRIUMVIR_PROGRAMS" in os.environ]
-    # asyncpg shows a statement only afterwards.
-    RESTARTING = [stack for stack in HOOKED if stack.name != "asyncpg"]
+    # asyncpg cannot tell whether it has sent a statement.
+    RESTARTING = [stack for stack in HOOKED if "asyncpg" not in stack.name]
 
     @having([*HOOKED, *stacks.REGISTERED])
     @pytest.mark.parametrize("how", ["first", "option", "late"])
@@ -652,6 +653,9 @@ if not IS_MYSQL:
             async with stack.at(transaction, "orders", **options) as orders:
                 if how == "late":
                     await stack.execute(orders, "select 1")
+                elif isinstance(stack, stacks.Alchemy):
+                    # A session begins only with its first statement.
+                    await stack.execute(orders, "set local lock_timeout = '77s'")
                 async with stack.savepoint(orders):
                     if how != "option":
                         servers.query("orders", f"insert into t values ({number})")

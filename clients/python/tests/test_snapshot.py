@@ -9,6 +9,7 @@ import psycopg
 import psycopg2.extras
 import pytest
 import servers
+import sqlalchemy
 import stacks
 from servers import numbers
 from test_contract import Order, having
@@ -116,16 +117,61 @@ def test_a_setting_on_the_driver_below_a_library_is_kept(stack):
         assert (stacks.at_once(program(None)) if is_django else Order(stack).place(program)) == "ann"
 
 
-@having([stack for stack in stacks.DRIVERS if stack.name == "sqlalchemy-asyncpg-session-async"])
-def test_a_setting_on_asyncpg_below_sqlalchemy_is_kept(stack):
+TENANT = "set local app.tenant = 'ann'"
+BELOW_ALCHEMY = [stack for stack in stacks.DRIVERS if stack.name == "sqlalchemy-asyncpg-session-async"]
+
+
+@having(BELOW_ALCHEMY)
+@pytest.mark.parametrize("how", ["driver", "prepared", "raw cursor"])
+def test_a_setting_on_asyncpg_below_sqlalchemy_is_kept(stack, how, caplog):
     async def program(transaction):
         async with stack.at(transaction, "orders", isolation="repeatable read") as orders:
             pooled = await (await orders.connection()).get_raw_connection()
-            await pooled.driver_connection.execute("set local shop.tenant = 'ann'")
+            if how == "driver":
+                await pooled.driver_connection.execute(TENANT)
+            elif how == "prepared":
+                await (await pooled.driver_connection.prepare(TENANT)).fetch()
+            else:
+                await orders.run_sync(lambda _: pooled.cursor().execute(TENANT))
             await stack.execute(orders, LOCK)
-            return await stack.execute(orders, "show shop.tenant")
+            return await stack.execute(orders, "show app.tenant")
 
     assert Order(stack).place(program) == "ann"
+    assert WARNING in caplog.text
+
+
+@having(BELOW_ALCHEMY)
+def test_asyncpg_below_sqlalchemy_is_not_refused_after_an_unseen_query(stack, caplog):
+    async def program(transaction):
+        once = ("snapshot", str(order.number))
+        async with stack.at(transaction, "orders", isolation="repeatable read", once=once) as orders:
+            await orders.run_sync(lambda session: value(session.connection().connection, "select 1"))
+            await stack.execute(orders, LOCK)
+            await stack.execute(orders, f"insert into t select {order.number} from (select count(*) from t) counted")
+
+    order = Order(stack)
+    order.place(program)
+    assert is_committed(order.number)
+    assert WARNING in caplog.text
+
+
+@having([stack for stack in stacks.DRIVERS if stack.name == "sqlalchemy-psycopg2-connection"])
+@pytest.mark.parametrize("event", ["begin", "before_cursor_execute", "after_cursor_execute", "do_execute"])
+def test_a_setting_from_a_listener_of_sqlalchemy_is_kept(stack, event, caplog):
+    def set_tenant(source, *_):
+        value(source.connection, TENANT)
+
+    async def program(transaction):
+        async with stack.at(transaction, "orders", isolation="repeatable read") as orders:
+            await stack.execute(orders, LOCK)
+            return await stack.execute(orders, "show app.tenant")
+
+    engine = stack.engines["orders"]
+    # The first connection has statements of its own.
+    engine.connect().close()
+    sqlalchemy.event.listen(engine, event, set_tenant, once=True)
+    assert Order(stack).place(program) == "ann"
+    assert WARNING in caplog.text
 
 
 @pytest.mark.parametrize("where", ["pipeline", "once", "one text"])

@@ -16,7 +16,7 @@ from ..steps import Steps, run
 from ..visit import Visit
 from . import identity, mysql, objects, sql
 from .branch import COMMITTED, FAILED, Branch, first_value, level_of, override
-from .postgres import add_logger, is_idle
+from .postgres import is_idle
 from .snapshot import Snapshot
 
 ROLLED_BACK = (
@@ -25,6 +25,12 @@ ROLLED_BACK = (
 )
 SECOND = "the session uses a second database. Give each database its own session and block"
 KINDS = {"postgresql": "postgres", "mysql": "mariadb", "mariadb": "mariadb"}
+
+
+def lends_cursors(connection: Any) -> bool:
+    """Whether listeners get the driver's cursor. What they send on it cannot be told from the statement itself."""
+    events = connection.dispatch
+    return any([*events.before_cursor_execute, *events.after_cursor_execute, *connection.dialect.dispatch.do_execute])
 
 
 class Alchemy(Branch):
@@ -153,6 +159,9 @@ class Alchemy(Branch):
                 self.has_begun = getattr(driver, "get_autocommit", bool)()
             if not connection.in_transaction():
                 connection.begin()
+            if self.snapshot:
+                # A listener for `begin` may have sent a statement just now.
+                self.snapshot.may_have_missed = not is_idle(driver) or lends_cursors(connection)
             self.execute(["BEGIN", *self.sql.first] if self.has_begun else self.sql.first)
             self.has_started = True
             run(identity.verify_in_branch(self, driver, self.ask_directly))
@@ -160,8 +169,6 @@ class Alchemy(Branch):
                 self.visit.found_changes()
             if snapshot := self.snapshot:
                 self.listen(connection, "after_cursor_execute", lambda *_: snapshot.mark())
-                # SQLAlchemy prepares its own statements, so the logger sees only those that go past it.
-                add_logger(self.changes, driver, lambda _: setattr(snapshot, "may_have_missed", True))
                 if self.is_handed_over:
                     snapshot.hand_over()
             if not self.session:

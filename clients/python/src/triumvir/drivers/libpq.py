@@ -28,13 +28,11 @@ def mark(driver: Any) -> None:
 
 
 def has_lost_mark(driver: Any, *, may_have_failed: bool) -> bool:
-    """The error of a statement that the package has seen also counts as a mark. Other drivers never lose one."""
+    """The error of a statement that the package has seen also counts as a mark. Other drivers never have one."""
     if hasattr(driver, "pgconn"):
         message = driver.pgconn.error_message.decode(errors="replace")
-    elif hasattr(driver, "get_transaction_status"):
-        message = driver.info.error_message or ""
     else:
-        return False
+        message = getattr(getattr(driver, "info", None), "error_message", None) or ""
     return not (message and (may_have_failed or NO_ALGORITHM in message))
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
+from contextlib import asynccontextmanager, closing, contextmanager, suppress
 from typing import Any
 
 from ..attempts import sqlstate
@@ -36,22 +36,6 @@ def is_idle(driver: Any) -> bool | None:
         return not driver.is_in_transaction()
     status = getattr(getattr(driver, "pgconn", None) or getattr(driver, "info", None), "transaction_status", None)
     return None if status is None else bool(status == IDLE)
-
-
-def add_logger(changes: ExitStack, driver: Any, see: Callable[[str], object]) -> None:
-    """Only asyncpg has one. It is called in the event loop's next turn after a statement."""
-
-    def logger(record: Any) -> None:
-        see(record.query)
-
-    def remove() -> None:
-        # The proxy of a pool refuses this after `close`.
-        with suppress(Exception):
-            driver.remove_query_logger(logger)
-
-    if hasattr(driver, "add_query_logger"):
-        driver.add_query_logger(logger)
-        changes.callback(remove)
 
 
 class Postgres(Branch):
@@ -320,9 +304,19 @@ class Asyncpg(Postgres):
 
     def hand_over(self) -> None:
         super().hand_over()
-        # The logger sees no prepared statement, cursor or COPY.
-        self.snapshot.may_have_missed = True
-        add_logger(self.changes, self.connection, self.snapshot.needs_restart)
+
+        def logger(record: Any) -> None:
+            # Only for the warning: it is called after a statement, and sees no prepared one, cursor or COPY.
+            self.snapshot.needs_restart(record.query)
+
+        def remove() -> None:
+            # The proxy of a pool refuses this after `close`.
+            with suppress(Exception):
+                self.connection.remove_query_logger(logger)
+
+        if hasattr(self.connection, "add_query_logger"):
+            self.connection.add_query_logger(logger)
+            self.changes.callback(remove)
 
     def flush(self) -> Steps[None]:
         if self.snapshot.is_unused:

@@ -165,4 +165,4 @@ class Snapshot:
             if len(warned) >= WARNED_MAX:
                 warned.clear()
             warned.add((name, self.early_lock))
-            log.warning("%s: %s", name, LATE_LOCK)
+            log.warning("%s: %s, or register the database and lock before the first query", name, LATE_LOCK)
