@@ -133,18 +133,20 @@ function declare() {
   });
 
   test("a lease is renewed past a silent replica, also while the worker stops", async (test) => {
-    const [silent, began] = [await shop.serve(test, ignore), gate()];
+    const [silent, began, mayEnd] = [await shop.serve(test, ignore), gate(), gate()];
     let renewals = 0;
     const count = (last, forward) => ((renewals += last === "renew"), forward());
     const [gateway] = (await behindGateway(test, count)).cluster.replicas.all;
     const own = client({ replicas: [gateway, silent] });
-    const slow = (call) => (began.open(), until(() => renewals >= 6).then(() => call.signal.aborted));
+    const slow = (call) => (began.open(), mayEnd.then(() => call.signal.aborted));
     const saga = own.saga("leased").call("slow", slow, { timeout: 300_000 }).call("later", ignore);
     const stop = working(test, saga, { concurrency: 1, worker: "shop-7" });
     const handle = await triumvir.saga("leased").start(1);
     await began;
     assert.equal((await handle.describe()).worker, "shop-7");
-    await stop();
+    const [stopped, before] = [stop(), renewals];
+    await until(() => renewals >= before + 5).finally(mayEnd.open);
+    await stopped;
     // A worker that stops takes no next step.
     const { step, worker, results } = await handle.describe();
     assert.deepEqual([step, worker, results], ["later", null, { slow: false }]);
