@@ -68,7 +68,12 @@ impl Application {
         Ok(())
     }
 
-    async fn verdict(&self, name: &str, txn: TxnId, decide: bool) -> anyhow::Result<Value> {
+    pub(crate) async fn verdict(
+        &self,
+        name: &str,
+        txn: TxnId,
+        decide: bool,
+    ) -> anyhow::Result<Value> {
         let asked = json!({"ids": [txn.to_string()], "decide": decide});
         let answer = self.post(&format!("outside/{name}/resolve"), asked).await?;
         Ok(answer["verdicts"][txn.to_string()].clone())

@@ -9,7 +9,8 @@ use triumvir_tests::{FIRST, Setup, Shop, System};
 
 use super::api::{Orders, PATIENT, call, id, step};
 
-/// Proves: a silent worker loses its attempt long before the timeout. A claim that is repeated finds its attempt, also under
+/// Proves: a silent worker loses its attempt long before the timeout, and Java's recovery spares one that has a
+/// lease. A claim that is repeated finds its attempt, also under
 /// the next leader. Each copy of a commit hands out the next step, forwards and backwards.
 #[tokio::test(flavor = "multi_thread")]
 async fn leases_lapse_and_claims_are_idempotent() -> anyhow::Result<()> {
@@ -25,6 +26,7 @@ async fn leases_lapse_and_claims_are_idempotent() -> anyhow::Result<()> {
             .to_string()
             .contains("lease")
     );
+    ensure!(orders.0.verdict("xa", id(&charge)?, true).await? == "wait");
     let both = json!({"attempts": [silent["id"], charge["id"]]});
     ensure!(orders.0.post("claims/order/renew", both).await?["lost"] == json!([silent["id"]]));
 

@@ -4,9 +4,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use tokio::sync::oneshot;
+use triumvir_protocol::sagas::Saga;
 use triumvir_protocol::{
     AbortCause, AbortReason, ClaimStep, Confirmation, Decision, Milestone, OutsideRecord, Record,
-    RecordState, Reply, TxnId,
+    RecordState, Reply, TxnId, Verdict,
 };
 use triumvir_wire::{Code, Failure, v1};
 
@@ -69,7 +70,18 @@ impl Owner {
                 scan,
                 reply,
             } => {
-                let verdict = |txn: &TxnId| coordinator.verdict(decisions, &name, *txn);
+                // Nobody needs to abort the attempt of a saga whose lease lapses by itself.
+                let has_lease = |txn| {
+                    decisions
+                        .sagas()
+                        .attempted(txn)
+                        .and_then(Saga::lease)
+                        .is_some()
+                };
+                let verdict = |txn: &TxnId| match coordinator.verdict(decisions, &name, *txn) {
+                    Verdict::NoRecord if has_lease(*txn) => Verdict::Wait,
+                    verdict => verdict,
+                };
                 let _ = reply.send(txns.iter().map(verdict).collect());
                 if let Some(scan) = scan {
                     self.outside.scans.hear(&name, scan);
