@@ -12,9 +12,11 @@ import (
 const (
 	sweptMax = 500
 
-	postgresMarkers = `CREATE TABLE IF NOT EXISTS triumvir_step (id text COLLATE "C" PRIMARY KEY, kind text COLLATE "C" NOT NULL, ` +
+	// Of two workers, the second must fail at once. With IF NOT EXISTS, its CREATE INDEX would wait for running steps, and
+	// block all others.
+	postgresMarkers = `CREATE TABLE triumvir_step (id text COLLATE "C" PRIMARY KEY, kind text COLLATE "C" NOT NULL, ` +
 		"at_millis bigint NOT NULL, saga text NOT NULL, step text NOT NULL, refused boolean NOT NULL, value text NOT NULL); " +
-		"CREATE INDEX IF NOT EXISTS triumvir_step_age ON triumvir_step (kind, at_millis)"
+		"CREATE INDEX triumvir_step_age ON triumvir_step (kind, at_millis)"
 	mysqlMarkers = "CREATE TABLE IF NOT EXISTS triumvir_step (id char(36) CHARSET ascii PRIMARY KEY, kind varchar(64) NOT NULL, " +
 		"at_millis bigint NOT NULL, saga text NOT NULL, step varchar(64) NOT NULL, refused boolean NOT NULL, " +
 		"value mediumtext NOT NULL, INDEX (kind, at_millis)) ENGINE InnoDB CHARSET utf8mb4 COLLATE utf8mb4_bin"
