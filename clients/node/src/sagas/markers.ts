@@ -8,10 +8,11 @@ import { word } from "./data";
 import { Undecided } from "./release";
 import { isPostgres, type Side } from "./side";
 
+// The loser of a race must fail. CREATE INDEX IF NOT EXISTS would wait for a paused step, and block all others.
 const POSTGRES_TABLE = [
-  'CREATE TABLE IF NOT EXISTS triumvir_step (id text COLLATE "C" PRIMARY KEY, kind text COLLATE "C" NOT NULL, ' +
+  'CREATE TABLE triumvir_step (id text COLLATE "C" PRIMARY KEY, kind text COLLATE "C" NOT NULL, ' +
     "at_millis bigint NOT NULL, saga text NOT NULL, step text NOT NULL, refused boolean NOT NULL, value text NOT NULL)",
-  "CREATE INDEX IF NOT EXISTS triumvir_step_age ON triumvir_step (kind, at_millis)",
+  "CREATE INDEX triumvir_step_age ON triumvir_step (kind, at_millis)",
 ];
 const MYSQL_TABLE =
   "CREATE TABLE IF NOT EXISTS triumvir_step (id char(36) CHARSET ascii PRIMARY KEY, kind varchar(64) NOT NULL, " +
@@ -134,7 +135,7 @@ export class Markers {
     return schema && `${isQuoted ? schema : `\`${unhex(schema).replaceAll("`", "``")}\``}.triumvir_step`;
   }
 
-  /** IF NOT EXISTS can fail if two workers do it at once. So only the table's absence afterwards counts. */
+  /** This can fail if two workers do it at once. So only the table's absence afterwards counts. */
   private async createTable(): Promise<string> {
     let statements = POSTGRES_TABLE;
     const create = async (branch: Branch) => {

@@ -31,11 +31,12 @@ DAY_MILLIS = 86_400_000
 BATCH = 1000
 
 CREATE = {
+    # The loser of a race must fail. CREATE INDEX IF NOT EXISTS would wait for a paused step, and block all others.
     "postgres": [
-        'CREATE TABLE IF NOT EXISTS triumvir_step (id text COLLATE "C" PRIMARY KEY, kind text COLLATE "C" NOT NULL, '
+        'CREATE TABLE triumvir_step (id text COLLATE "C" PRIMARY KEY, kind text COLLATE "C" NOT NULL, '
         "at_millis bigint NOT NULL, saga text NOT NULL, step text NOT NULL, refused boolean NOT NULL, "
         "value text NOT NULL)",
-        "CREATE INDEX IF NOT EXISTS triumvir_step_age ON triumvir_step (kind, at_millis)",
+        "CREATE INDEX triumvir_step_age ON triumvir_step (kind, at_millis)",
     ],
     "mariadb": [
         "CREATE TABLE IF NOT EXISTS triumvir_step (id char(36) CHARSET ascii PRIMARY KEY, kind varchar(64) NOT NULL, "

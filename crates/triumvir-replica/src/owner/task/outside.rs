@@ -6,8 +6,8 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 use triumvir_protocol::sagas::Saga;
 use triumvir_protocol::{
-    AbortCause, AbortReason, ClaimStep, Confirmation, Decision, Milestone, OutsideRecord, Record,
-    RecordState, Reply, TxnId, Verdict,
+    AbortCause, AbortReason, ClaimStep, Confirmation, Coordinator, Decision, Decisions, Milestone,
+    OutsideRecord, Record, RecordState, Reply, TxnId, Verdict,
 };
 use triumvir_wire::{Code, Failure, v1};
 
@@ -70,18 +70,6 @@ impl Owner {
                 scan,
                 reply,
             } => {
-                // Nobody needs to abort the attempt of a saga whose lease lapses by itself.
-                let has_lease = |txn| {
-                    decisions
-                        .sagas()
-                        .attempted(txn)
-                        .and_then(Saga::lease)
-                        .is_some()
-                };
-                let verdict = |txn: &TxnId| match coordinator.verdict(decisions, &name, *txn) {
-                    Verdict::NoRecord if has_lease(*txn) => Verdict::Wait,
-                    verdict => verdict,
-                };
                 let _ = reply.send(txns.iter().map(verdict).collect());
                 if let Some(scan) = scan {
                     self.outside.scans.hear(&name, scan);
@@ -229,5 +217,14 @@ impl Owner {
                 reason,
             }]);
         }
+    }
+}
+
+/// Nobody needs to abort the attempt of a saga whose lease lapses by itself.
+fn verdict(coordinator: &Coordinator, decisions: &Decisions, name: &str, txn: TxnId) -> Verdict {
+    let lease = decisions.sagas().attempted(txn).and_then(Saga::lease);
+    match coordinator.verdict(decisions, name, txn) {
+        Verdict::NoRecord if lease.is_some() => Verdict::Wait,
+        verdict => verdict,
     }
 }

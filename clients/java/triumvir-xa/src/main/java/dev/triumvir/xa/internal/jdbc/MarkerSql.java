@@ -9,10 +9,10 @@ record MarkerSql(String findSchema, String create, String insert, String delete)
     static final MarkerSql POSTGRES = new MarkerSql(
             "SELECT relnamespace::regnamespace::text FROM pg_catalog.pg_class WHERE oid = to_regclass('triumvir_step')",
             """
-            CREATE TABLE IF NOT EXISTS triumvir_step (id text COLLATE "C" PRIMARY KEY, kind text COLLATE "C" NOT NULL,
+            CREATE TABLE triumvir_step (id text COLLATE "C" PRIMARY KEY, kind text COLLATE "C" NOT NULL,
               at_millis bigint NOT NULL, saga text NOT NULL, step text NOT NULL, refused boolean NOT NULL,
               value text NOT NULL);
-            CREATE INDEX IF NOT EXISTS triumvir_step_age ON triumvir_step (kind, at_millis)""",
+            CREATE INDEX triumvir_step_age ON triumvir_step (kind, at_millis)""",
             """
             INSERT INTO %s (id, kind, at_millis, saga, step, refused, value) SELECT ?, ?, ?, ?, ?, ?, ?
             WHERE extract(epoch FROM clock_timestamp()) * 1000 < ? + 86400000
