@@ -70,6 +70,7 @@ impl Owner {
                 scan,
                 reply,
             } => {
+                let verdict = |txn: &TxnId| verdict(coordinator, decisions, &name, *txn);
                 let _ = reply.send(txns.iter().map(verdict).collect());
                 if let Some(scan) = scan {
                     self.outside.scans.hear(&name, scan);
