@@ -28,7 +28,9 @@ test("a step that prepares, and then outlasts `orphan_after`, commits", async (t
   ];
   await pool.query("create table t (n int)");
   const args = ["--replica=1", `--initial-cluster=1=${grpc}`, `--http-listen=${http}`, `--data=${data}/replica`];
-  const env = { ...process.env, TRIUMVIR_DATABASE_SLOW: url(name), TRIUMVIR_ADAPTERS_ORPHAN_AFTER: "1s" };
+  // A server refuses variables that it does not know.
+  const usual = Object.fromEntries(Object.entries(process.env).filter(([key]) => !key.startsWith("TRIUMVIR_")));
+  const env = { ...usual, TRIUMVIR_DATABASE_SLOW: url(name), TRIUMVIR_ADAPTERS_ORPHAN_AFTER: "1s" };
   const replica = spawn("triumvir", ["server", ...args], { env, stdio: "ignore" });
   const exit = once(replica, "exit");
   test.after(

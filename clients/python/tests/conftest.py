@@ -96,7 +96,9 @@ def stack(request, triumvir_cluster):
 def environment_for(cluster: LocalCluster) -> dict[str, str]:
     first = int(cluster.replicas[0].rpartition(":")[2]) - 100
     replicas = ",".join(f"127.0.0.1:{port}" for port in range(first, first + 3))
-    return {**os.environ, "TRIUMVIR_REPLICAS": replicas}
+    # A server refuses variables that it does not know.
+    own = {name: value for name, value in os.environ.items() if not name.startswith("TRIUMVIR_TEST_")}
+    return {**own, "TRIUMVIR_REPLICAS": replicas}
 
 
 def run(cluster: LocalCluster, *command: str) -> str:

@@ -284,6 +284,10 @@ def test_the_first_steps_create_the_table_if_they_may():
 
     kind = uuid.uuid4().hex
     servers.query("orders", "drop table if exists triumvir_step")
+    if IS_MYSQL:
+        # A test of `once` may have granted it.
+        servers.query("orders", "grant create on orders.* to shop")
+        servers.query("orders", "revoke create on orders.* from shop")
     sagas = [declare(narrow).start(number) for number in range(4)]
     with declare(narrow).working(1):
         assert "in a migration" in servers.until(lambda: sagas[0].describe().error)

@@ -76,7 +76,9 @@ def test_a_worker_that_wakes_after_its_successor_commits_nothing(kind, caplog):
 
     with late.working(1):
         assert saga.wait(LONG) == "done"
-    assert written(saga) == ["healthy"] and "a is aborted" in caplog.text
+    # The worker has not waited for the run that it has abandoned.
+    assert servers.until(lambda: "a is aborted" in caplog.text)
+    assert written(saga) == ["healthy"]
 
 
 def test_a_worker_outlasts_an_outage_and_needs_one_request_for_a_step(kind, triumvir_cluster):
