@@ -212,6 +212,28 @@ def test_a_rollback_that_would_undo_the_write_of_another_block_commits_nothing(s
     assert order.is_nowhere()
 
 
+@having([stack for stack in BARE if not stack.is_async])
+def test_a_cursor_is_closed_while_another_thread_runs_a_statement(stack):
+    sleep = f"select {'sleep' if IS_MYSQL else 'pg_sleep'}(0.3)"
+
+    async def closes(transaction):
+        async with stack.at(transaction, "orders") as orders:
+            while not has_slept.wait(0.01):
+                orders.cursor().close()
+
+    async def sleeps(transaction):
+        try:
+            async with stack.at(transaction, "orders") as orders:
+                await stack.execute(orders, sleep)
+        finally:
+            has_slept.set()
+        await order(transaction)
+
+    order, has_slept = Order(stack), threading.Event()
+    order.place(lambda transaction: together(stack, [closes(transaction), sleeps(transaction)]))
+    assert order.is_placed()
+
+
 @registered
 def test_blocks_at_one_database_can_run_concurrently(stack):
     order = Order(stack)

@@ -77,9 +77,21 @@ class Block:
 
     def _in_turn(self, steps: Steps[Any]) -> Steps[Any]:
         yield from self._held.take_turn()
+        self._held.sender = threading.get_ident()
         try:
             self._check()
             return (yield from steps)
+        finally:
+            self._held.sender = None
+            self._held.turn.release()
+
+    def _between_statements(self, call: Callable[[], Any]) -> Any:
+        """For what uses the connection without a statement. The values of this thread's own statement may call it."""
+        if self._held.sender == threading.get_ident():
+            return call()
+        run(self._held.take_turn())
+        try:
+            return call()
         finally:
             self._held.turn.release()
 

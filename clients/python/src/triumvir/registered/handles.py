@@ -7,7 +7,7 @@ import inspect
 from collections.abc import Callable
 from typing import Any
 
-from ..attempts import mysql_number
+from ..attempts import MYSQL_DRIVERS, mysql_number
 from ..drivers.branch import CLOSED
 from ..drivers.statements import text_of
 from ..steps import Steps
@@ -130,6 +130,10 @@ class Cursor(Proxy):
 
     def _read(self, method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         try:
+            # Even to close, MySQL's cursors read from the connection, which another thread may be using.
+            is_mysql = any(kind.__module__.startswith(MYSQL_DRIVERS) for kind in type(self._target).__mro__)
+            if is_mysql and not self._block._is_async:
+                return self._block._between_statements(lambda: method(*args, **kwargs))
             return method(*args, **kwargs)
         except Exception as error:
             # PostgreSQL itself fails the transaction.

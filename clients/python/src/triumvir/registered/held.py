@@ -51,6 +51,8 @@ class Held:
         """Whether the session must end after the PREPARE."""
         self.is_reset = self.is_spent = False
         """Whether the library's transaction has ended, and whether the connection may not be used again."""
+        self.sender: int | None = None
+        """The thread that has the turn for a statement."""
         self.is_abandoned = self.is_forsaken = False
         """Whether the transaction has failed, and whether it has then stopped waiting for the connection."""
 
