@@ -298,6 +298,86 @@ def test_07_the_isolation_level(stack):
     assert order.place(program) == "serializable"
 
 
+SERIALIZABLE = "set transaction isolation level serializable"
+
+
+@every
+def test_07_the_first_statement_sets_the_level(stack):
+    async def program(transaction):
+        async with stack.at(transaction, "orders") as orders:
+            await stack.execute(orders, SERIALIZABLE)
+            await stack.write(orders, order.second)
+            if not IS_MYSQL:
+                assert await stack.execute(orders, "show transaction_isolation") == "serializable"
+                return
+            await stack.execute(orders, f"select n from t where n = {order.number}")
+            with pytest.raises(Exception, match=r"1205|3572"):
+                servers.query("orders", f"select n from t where n = {order.number} for update nowait")
+
+    order = Order(stack)
+    if IS_MYSQL:
+        servers.query("orders", f"insert into t values ({order.number})")
+    is_unseen = stack in stacks.DRIVERS and (IS_MYSQL or "asyncpg" in stack.name)
+    with pytest.raises(NotPrepared, match="option `isolation`") if is_unseen else nullcontext():
+        order.place(program)
+    assert (order.second in order.rows()["orders"]) != is_unseen
+
+
+@having([*sample(stacks.ALL), *stacks.DJANGO])
+@pytest.mark.parametrize("is_seen", [True, False])
+def test_07_a_level_after_a_write_is_refused(stack, is_seen):
+    async def program(transaction):
+        async with stack.at(transaction, "orders") as orders:
+            await stack.write(orders if is_seen else getattr(orders, "connection", orders), order.number)
+            await stack.execute(orders, SERIALIZABLE)
+
+    order = Order(stack)
+    with pytest.raises(NotPrepared, match="option `isolation`"):
+        order.place(program)
+    assert order.is_nowhere()
+
+
+@having(stacks.DJANGO)
+def test_django_replaces_a_connection_that_was_lost_before_the_block(stack):
+    with suppress(Exception), stacks.connections["orders"].cursor() as cursor:
+        cursor.execute("kill connection_id()" if IS_MYSQL else "select pg_terminate_backend(pg_backend_pid())")
+    order = Order(stack)
+    order.place()
+    assert order.is_placed()
+
+
+@having(stacks.DJANGO)
+def test_a_cursor_of_django_outlasts_a_block(stack):
+    order = Order(stack)
+    with stacks.connections["orders"].cursor() as cursor:
+        cursor.execute("select 1 union select 2")
+        assert cursor.fetchone() == (1,)
+        order.place()
+        assert cursor.fetchone() == (2,)
+        if stack.name == "django" or not IS_MYSQL:
+            with stacks.triumvir.django.atomic("orders"):
+                cursor.execute(f"insert into t values ({order.second})")
+            assert order.second in order.rows()["orders"]
+
+
+@having(stacks.DJANGO)
+@pytest.mark.parametrize("calls", ["close", "connect", "close connect"])
+def test_django_keeps_its_session_in_a_block(stack, calls):
+    async def careless(orders):
+        for name in calls.split():
+            with suppress(NotPrepared):
+                getattr(orders, name)()
+        if "connect" in calls:
+            with suppress(Exception):
+                await stack.write(orders, order.second)
+            raise OutOfStock
+
+    order = Order(stack, careless)
+    with pytest.raises(OutOfStock) if "connect" in calls else pytest.raises(NotPrepared, match="was closed"):
+        order.place()
+    assert order.is_nowhere()
+
+
 @few_and_django
 def test_08_a_nested_call_joins(stack):
     async def program(transaction):

@@ -7,12 +7,13 @@ from contextlib import contextmanager, nullcontext, suppress
 
 import project
 import pytest
+import servers
 from asgiref.sync import sync_to_async
 from django.core.exceptions import ImproperlyConfigured
 from django.core.handlers.base import BaseHandler
-from django.db import IntegrityError, OperationalError, connections
+from django.db import DatabaseError, IntegrityError, OperationalError, connections
 from django.db import transaction as plain
-from django.db.models import F
+from django.db.models import F, signals
 from django.http import HttpResponse
 from django.template.response import SimpleTemplateResponse
 from django.test import AsyncClient, Client, TestCase, TransactionTestCase, override_settings
@@ -20,7 +21,7 @@ from django.urls import path
 from project import Item, Order
 
 from triumvir import AlreadyDone, Conflict, NotPrepared, Triumvir
-from triumvir.django import atomic, client, current
+from triumvir.django import atomic, client, current, non_atomic_requests
 from triumvir.testing import Fake
 
 pytestmark = pytest.mark.usefixtures("triumvir_cluster")
@@ -103,7 +104,7 @@ def test_a_block_inside_another_one_is_refused(shop):
 
 def test_with_the_fake_it_works_inside_the_block_of_a_test_case(shop, triumvir_fake):
     with pytest.raises(LookupError), plain.atomic("orders"), plain.atomic("stock"):
-        with atomic("orders", "stock"):
+        with pytest.warns(RuntimeWarning, match="outside a test"), atomic("orders", "stock"):
             order(1)
         assert Order.objects.count() == 1
         raise LookupError
@@ -272,7 +273,29 @@ def own(request):
     return atomic(durable=True)(view)(request, 7)
 
 
-urlpatterns = [path("<int:number>", view), path("half", half), path("own", own)]
+@non_atomic_requests
+def alone(request):
+    return view(request, 8)
+
+
+def taken(request, how):
+    order(1)
+    with suppress(DatabaseError):
+        Order.objects.create(number=1) if how != "raw" else connections["stock"].cursor().execute("select missing")
+    return Empty("", status=409) if how == "template" else HttpResponse(status=409)
+
+
+class Empty(SimpleTemplateResponse):
+    rendered_content = ""
+
+
+urlpatterns = [
+    path("taken/<how>", taken),
+    path("<int:number>", view),
+    path("half", half),
+    path("own", own),
+    path("alone", alone),
+]
 
 
 @pytest.fixture
@@ -307,8 +330,22 @@ def test_atomic_requests_are_one_transaction(shop, atomic_requests, server):
     assert (shop.orders(), shop.books()) == ([1, 5], 8)
 
 
+def test_a_view_that_catches_a_failure_can_answer_with_an_error(shop, atomic_requests):
+    assert [Client().post(f"/taken/{how}").status_code for how in ("save", "raw", "template")] == [409] * 3
+    assert (shop.orders(), shop.books()) == ([], 10)
+
+
+def test_errors_name_the_database_and_a_remedy_that_django_has(shop):
+    with pytest.raises(NotPrepared, match=r"^orders: a statement"), atomic():
+        with suppress(DatabaseError), connections["orders"].cursor() as cursor:
+            cursor.execute("select missing")
+    with pytest.raises(ValueError, match="one outermost block"), client().begin():
+        atomic(order)(1)
+        atomic(order)(2)
+
+
 def test_a_view_can_leave_out_databases(shop, atomic_requests, triumvir_fake):
-    assert [Client().post(path).content for path in ("/half", "/own")] == [b"orders", b"orders stock"]
+    assert [Client().post(path).content for path in ("/half", "/own", "/alone")] == [b"orders", b"orders stock", b""]
     assert [sorted(one.parts) for one in triumvir_fake.committed] == [["orders"], ["orders", "stock"]]
 
 
@@ -350,6 +387,15 @@ def block_of_a_test_case():
         Case._rollback_atomics(blocks)
 
 
+def test_a_test_case_warns_about_a_block_that_would_fail_elsewhere(shop, recwarn):
+    with block_of_a_test_case(), block_of_a_test_case():
+        atomic(order)(1)
+        assert not recwarn.list
+        with pytest.warns(RuntimeWarning, match="outside a test"), plain.atomic("stock"):
+            atomic(order)(2)
+
+
+@pytest.mark.filterwarnings("ignore:outside a test")
 def test_a_test_case_captures_only_the_hooks_that_would_run(shop):
     with block_of_a_test_case(), plain.atomic("orders"), plain.atomic("stock"), atomic():
         with TestCase.captureOnCommitCallbacks(using="stock") as hooks:
@@ -417,6 +463,17 @@ def test_a_block_without_names_covers_only_the_databases_of_the_test(shop, base)
     assert list(transaction.parts) == ["orders"]
 
 
+def test_a_test_database_is_refused_with_the_way_out(monkeypatch):
+    if not servers.query("orders", "select 1 from pg_database where datname = 'test_refused'"):
+        servers.query("orders", "create database test_refused")
+    connections["orders"].close()
+    monkeypatch.setitem(connections["orders"].settings_dict, "NAME", "test_refused")
+    with pytest.raises(NotPrepared, match="In a test, use"), atomic():
+        pass
+    with Fake(), atomic():
+        pass
+
+
 def test_a_nested_block_without_names_covers_all_databases(shop):
     with pytest.raises(LookupError), atomic("orders"):
         atomic(order)(1)
@@ -444,6 +501,119 @@ def test_savepoints_by_hand_in_each_database(shop, end, orders):
         for alias, savepoint in savepoints.items():
             end(savepoint, alias)
     assert (shop.orders(), shop.books()) == (orders, 10 - len(orders))
+
+
+@pytest.mark.parametrize("failing", ["orders", "stock"])
+def test_an_error_that_is_caught_in_a_nested_block_rolls_back_only_that(shop, failing):
+    with atomic():
+        order(1)
+        with pytest.raises(DatabaseError, match="is aborted"), atomic():
+            order(2)
+            with suppress(DatabaseError), connections[failing].cursor() as cursor:
+                cursor.execute("select missing")
+        order(3)
+    assert (shop.orders(), shop.books()) == ([1, 3], 8)
+
+
+def test_a_block_in_a_signal_handler_says_where_it_belongs(shop):
+    @atomic
+    def put_back(**_):
+        Item.objects.update(in_stock=F("in_stock") + 1)
+
+    order(1)
+    signals.post_delete.connect(put_back, Order)
+    try:
+        with pytest.raises(RuntimeError, match="signal handler"):
+            Order.objects.get().delete()
+        with atomic():
+            Order.objects.get().delete()
+    finally:
+        signals.post_delete.disconnect(put_back, Order)
+    assert (shop.orders(), shop.books()) == ([], 10)
+
+
+@pytest.mark.parametrize("block", [atomic, atomic("orders"), plain.atomic("orders"), lambda work: work])
+def test_independent_work_cannot_use_the_connection_of_the_block(shop, block):
+    with pytest.raises(NotPrepared, match="one connection"), atomic():
+        order(1)
+        with client().independent():
+            assert Order.objects.count() == 1
+            block(order)(2)
+    assert (shop.orders(), shop.books()) == ([], 10)
+
+
+def test_independent_work_at_another_database_commits_by_itself(shop):
+    sent = []
+    with pytest.raises(LookupError), atomic("orders") as outer:
+        with client().independent(), atomic("stock"):
+            Item.objects.update(in_stock=5)
+            plain.on_commit(lambda: sent.append("inner"))
+        plain.on_commit(lambda: sent.append("outer"))
+        Order.objects.create(number=1, item="book")
+        assert current() is outer
+        raise LookupError
+    assert (shop.orders(), shop.books(), sent) == ([], 5, ["inner"])
+
+
+def lose_first(calls):
+    calls.append(None)
+    if len(calls) == 1:
+        raise OperationalError("the connection is lost")
+
+
+@pytest.mark.parametrize("how", ["alone", "own block", "block around", "rolled back", "independent", "joined"])
+def test_no_retry_repeats_a_write_that_the_block_does_not_cover(shop, triumvir_fake, how):
+    blocks = {"own block": plain.atomic, "rolled back": plain.atomic, "joined": atomic}
+    calls, is_retried = [], how in ("rolled back", "independent", "joined")
+
+    @atomic("orders")
+    def place():
+        with client().independent() if how == "independent" else blocks.get(how, nullcontext)("stock"):
+            order(1) if how != "independent" else Item.objects.update(in_stock=9)
+            if how == "rolled back":
+                lose_first(calls)
+        lose_first(calls)
+
+    with plain.atomic("stock") if how == "block around" else nullcontext():
+        with nullcontext() if is_retried else pytest.raises(OperationalError):
+            place()
+    assert shop.books() == 9
+
+
+def test_a_retry_gets_its_arguments_as_they_were(shop, triumvir_fake):
+    @atomic("orders", "stock")
+    def sell(item, *, placed):
+        item.in_stock -= 1
+        item.save()
+        if placed.item != "sold":
+            placed.item = "sold"
+            placed.save()
+
+    triumvir_fake.fail("commit", Conflict("a lock"))
+    sell(Item.objects.get(), placed=Order(number=1))
+    assert (shop.orders(), shop.books()) == ([1], 9)
+
+
+@pytest.mark.parametrize("fails", ["in the save", "after it"])
+def test_a_retry_cannot_change_another_instance_twice(shop, triumvir_fake, fails):
+    def lose(execute, *args):
+        fails == "in the save" and lose_first(calls)
+        return execute(*args)
+
+    @atomic("stock")
+    def change(new):
+        item.in_stock = new(item.in_stock)
+        with connections["stock"].execute_wrapper(lose):
+            item.save()
+        lose_first(calls)
+
+    item, calls = Item.objects.get(), []
+    with pytest.raises(NotPrepared, match="`in_stock` may have been changed twice"):
+        change(lambda before: before - 1)
+    assert shop.books() == 10
+    calls.clear()
+    change(lambda before: 5)
+    assert shop.books() == 5
 
 
 def after_one_attempt(function, kind="step"):

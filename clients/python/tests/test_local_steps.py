@@ -333,7 +333,17 @@ if stacks.HAS_DJANGO:
             with suppress(Exception), connections["stock"].cursor() as cursor:
                 cursor.execute("select missing")
 
+        def reconnect(step):
+            connections["stock"].connect()
+            write(step, "alone")
+
+        def independent(step):
+            with triumvir.django.client().independent():
+                write(step, "joined")
+
         mistakes = {
+            "was closed": reconnect,
+            "one connection": independent,
             "outside the local step": triumvir.django.atomic("orders")(lambda step: write(step, "other", "orders")),
             "set_rollback": lambda step: transaction.set_rollback(True, "stock"),
             "the program went on": swallow,

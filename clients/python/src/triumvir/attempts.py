@@ -68,6 +68,9 @@ class Attempts:
         has_time = state.is_late or time.monotonic() <= self._until
         if not has_time or not (isinstance(error, self._retry_on) or state.conflict or may_pass(error, state)):
             raise error
+        if state.lasting:
+            log.warning("not doing the work again: %s", state.lasting)
+            raise error
         log.warning("doing the work again: %s", error)
         away = [name for cause in causes(error) if isinstance(cause, Unavailable) for name in cause.participants]
         while True:

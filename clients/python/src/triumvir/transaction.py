@@ -102,6 +102,8 @@ class State:
     """The JSON for `step` in the commit request."""
     leak: str | None = None
     """Why work may have been committed outside of it."""
+    lasting: str | None = None
+    """Why the work must not be done again."""
     hooks: list[Callable[[], object]] = field(default_factory=list)
     fates: list[Fate] = field(default_factory=list)
     process: int = field(default_factory=os.getpid)

@@ -13,9 +13,17 @@ The setting `TRIUMVIR` may have the arguments of `triumvir.Triumvir`, such as `{
 """
 
 from .atomic import atomic, current
-from .middleware import AtomicRequestsMiddleware
+from .middleware import AtomicRequestsMiddleware, non_atomic_requests
 from .mixin import BackendMixin
 from .requests import AtomicRequests
 from .settings import client
 
-__all__ = ["AtomicRequests", "AtomicRequestsMiddleware", "BackendMixin", "atomic", "client", "current"]
+__all__ = [
+    "AtomicRequests",
+    "AtomicRequestsMiddleware",
+    "BackendMixin",
+    "atomic",
+    "client",
+    "current",
+    "non_atomic_requests",
+]

@@ -15,8 +15,10 @@ from django.db.transaction import TransactionManagementError
 from ..client import Transaction
 from ..decorating import check_function, finished
 from ..receiving import Once
+from ..registered.independent import has_left
 from ..transaction import Isolation
 from ..visit import Lock
+from .retries import Retries
 from .scope import RolledBack, Scope
 from .settings import client, is_always_prompt, participants
 from .testcase import in_test_case, is_forbidden, received_in_test_case
@@ -95,13 +97,13 @@ class atomic:
             # Not `None`, which would switch it off.
             once = (message_of(*args, **kwargs) or ("", "")) if message_of else None
 
-            def attempt(transaction: Transaction, /) -> None:
-                with self._outermost(transaction, once, is_prompt=True):
+            def attempt(transaction: Transaction, /, retries: Retries) -> None:
+                with self._outermost(transaction, once, is_prompt=True) as scope, retries.attempt(scope):
                     results.append(finished(work(*args, **kwargs)))
 
-            if self._retry and not _thread.scope:
+            if self._retry and not scope_to_join():
                 with self._around():
-                    client().transact(attempt)
+                    client().transact(attempt, Retries([*args, *kwargs.values()]))
             else:
                 with self._without_retry(once):
                     results.append(finished(work(*args, **kwargs)))
@@ -133,7 +135,7 @@ class atomic:
 
     @contextmanager
     def _without_retry(self, once: Once | None) -> Iterator[Transaction]:
-        if scope := _thread.scope:
+        if scope := scope_to_join():
             if once is not None:
                 raise TransactionManagementError("only the outermost block can have `once`")
             if self._isolation and self._isolation != scope.isolation:
@@ -161,13 +163,18 @@ class atomic:
             yield
 
     @contextmanager
-    def _outermost(self, transaction: Transaction, once: Once | None, *, is_prompt: bool) -> Iterator[None]:
-        _thread.scope = scope = Scope(transaction, self._isolation, self._durable, self._from_testcase)
+    def _outermost(self, transaction: Transaction, once: Once | None, *, is_prompt: bool) -> Iterator[Scope]:
+        _thread.scope = scope = Scope(transaction, self._isolation, self._durable, self._from_testcase, _thread.scope)
         try:
             with scope.outermost(self._aliases(), once, self._lock, is_prompt):
-                yield
+                yield scope
         finally:
-            _thread.scope = None
+            _thread.scope = scope.outer
+
+
+def scope_to_join() -> Scope | None:
+    scope = _thread.scope
+    return None if scope and has_left(scope.transaction._state) else scope
 
 
 def current() -> Transaction:

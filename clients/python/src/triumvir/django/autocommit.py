@@ -13,12 +13,17 @@ from django.db import connections
 
 from ..context import around
 from ..errors import NotPrepared
+from ..registered.independent import has_left
 from ..transaction import State
 from .engines import wrappers
 from .settings import participants
 
 # All writes of the ORM. Raw SQL can hide one, for example in a function.
 WRITE = re.compile(r"\s*(insert|update|delete|replace|merge|truncate)\b", re.IGNORECASE)
+NOT_INDEPENDENT = (
+    "work in `independent()` cannot commit by itself, because Django has one connection for this alias, and the block "
+    "around it uses that. Move the work after that block, or give it an alias of its own that does not participate"
+)
 
 
 @contextmanager
@@ -45,6 +50,12 @@ def checked(step: State, participant: str, execute: Callable[..., Any], sql: obj
             step.doom(why)
             raise NotPrepared(why)
     return execute(sql, *args)
+
+
+def check_not_independent(state: State, alias: str, sql: object) -> None:
+    """For a statement on a connection that this transaction has."""
+    if has_left(state) and isinstance(sql, str) and WRITE.match(sql):
+        raise NotPrepared(f"{alias}: {NOT_INDEPENDENT}")
 
 
 def is_inside(step: State) -> bool:

@@ -3,23 +3,27 @@
 from __future__ import annotations
 
 import functools
+import warnings
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any
 
 from django.db.transaction import TransactionManagementError
 
+from ..drivers import mysql
 from ..drivers.branch import CLOSED
 from ..drivers.snapshot import Snapshot, hidden
+from ..drivers.statements import classify
 from ..steps import run
 from ..visit import Visit
 from . import hooks
-from .engines import present, redirect
+from .engines import end_session, enter, keep_session, present, redirect, test_blocks
 
 NESTED = (
-    "this block is inside a block of Django's own `atomic`, so it cannot be prepared: use it as the outermost one. For "
-    'ATOMIC_REQUESTS, add "triumvir.django.AtomicRequestsMiddleware" to MIDDLEWARE, or decorate views with '
-    "`non_atomic_requests`"
+    "this block is inside a block of Django's own `atomic`, so it cannot be prepared: use it as the outermost one. "
+    "Django opens such a block itself in `delete()`, `get_or_create()`, `update_or_create()` and the admin, so if this "
+    "is a signal handler or a `save()`, put Triumvir's `atomic` around that call. For ATOMIC_REQUESTS, add "
+    '"triumvir.django.AtomicRequestsMiddleware" to MIDDLEWARE, or decorate views with `non_atomic_requests`'
 )
 
 
@@ -33,8 +37,12 @@ def visiting(connection: Any, atomic: Any, visit: Visit, client: Any) -> Iterato
     try:
         with ExitStack() as changes:
             redirect(changes, connection, close=functools.partial(close, present(connection, "close"), visit))
-            if visit.branch and visit.branch.snapshot:
+            assert visit.branch
+            keep_session(changes, connection, visit.branch.refuse)
+            if visit.branch.snapshot:
                 changes.enter_context(connection.execute_wrapper(functools.partial(shown, visit.branch.snapshot)))
+            elif isinstance(visit.branch, mysql.Mysql) and not visit.once:
+                changes.enter_context(connection.execute_wrapper(isolating(visit.branch)))
             yield
     except BaseException as error:
         block.__exit__(type(error), error, error.__traceback__)
@@ -48,16 +56,19 @@ def opened(connection: Any, atomic: Any, visit: Visit) -> Iterator[Any]:
     """The driver's connection in a block of Django's `atomic`, which ends before the decision."""
     is_nested = connection.in_atomic_block
     if is_nested and not visit.is_fake:
-        raise RuntimeError(NESTED)
+        raise RuntimeError(f"{connection.alias}: {NESTED}")
+    if is_nested and test_blocks(connection)[-1:] != connection.atomic_blocks[-1:]:
+        # No error: the test itself may have opened that block.
+        warnings.warn(f"outside a test, this fails: {connection.alias}: {NESTED}", RuntimeWarning, stacklevel=1)
     if not is_nested and not connection.get_autocommit():
         raise TransactionManagementError("triumvir.django.atomic needs autocommit, which is off for this connection")
-    with atomic:
+    with ExitStack() as stack:
+        enter(stack, connection, atomic)
         yield connection.connection
         if not is_nested:
             visit.transaction._state.hooks.insert(0, hooks.take(connection))
         if getattr(connection, "mysql_is_mariadb", False) and not visit.is_fake:
-            # MariaDB lets others commit the branch only after its session has ended.
-            connection.close()
+            end_session(connection)
 
 
 def shown(snapshot: Snapshot, execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: Any) -> Any:
@@ -71,6 +82,23 @@ def shown(snapshot: Snapshot, execute: Callable[..., Any], sql: Any, params: Any
         result = execute(sql, params, many, context)
     snapshot.mark()
     return result
+
+
+def isolating(branch: mysql.Mysql) -> Callable[..., Any]:
+    """Lets the first statement in MariaDB or MySQL set the isolation level."""
+    is_unused = True
+
+    def wrapper(execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: Any) -> Any:
+        nonlocal is_unused
+        is_first, is_unused = is_unused, False
+        if is_first and isinstance(sql, str) and not params and classify(sql, True).isolates:
+            with context["connection"].wrap_database_errors:
+                run(mysql.isolate(branch.sql, branch.ask, branch.note, sql))
+            branch.check()
+            sql = "DO 0"
+        return execute(sql, params, many, context)
+
+    return wrapper
 
 
 def close(usual: Any, visit: Visit) -> None:

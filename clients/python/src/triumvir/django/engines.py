@@ -5,17 +5,48 @@ Earlier releases had no backends, so their programs need the second way.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from contextlib import ExitStack
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from types import MethodType
 from typing import Any
 
-from ..drivers.branch import override
+from django.db import Error
+
+from ..drivers.branch import CLOSED, override
 from .mixin import BackendMixin
 
 
 def redirect(changes: ExitStack, connection: Any, **methods: Callable[..., Any]) -> None:
     """Until `changes` is closed, the connection calls these in place of its methods."""
     override(changes, connection._triumvir.overrides if is_ours(connection) else connection, **methods)
+
+
+def keep_session(changes: ExitStack, connection: Any, refuse: Callable[[str], object]) -> None:
+    """In a new session, the rest of the block would commit by itself."""
+    # If it is no method, it looks like the refusal of a TestCase.
+    redirect(changes, connection, connect=MethodType(lambda _: refuse(CLOSED), connection))
+
+
+def enter(stack: ExitStack, connection: Any, atomic: Any) -> None:
+    """Begins a block of Django. That would keep a connection which is lost already, so no retry could succeed."""
+    try:
+        stack.enter_context(atomic)
+    except Error:
+        if not connection.in_atomic_block:
+            with suppress(Error):
+                connection.close()
+        raise
+
+
+def end_session(connection: Any) -> None:
+    """MariaDB lets others commit a branch only after its session has ended. Open cursors must not fail for that."""
+    driver = connection.connection
+    connection.close()
+    if is_ours(connection):
+        connection._triumvir.ended.add(driver)
+    else:
+        # To close, a cursor of mysqlclient asks for further results.
+        override(ExitStack(), driver, next_result=lambda: -1)
 
 
 def present(connection: Any, name: str) -> Any:
@@ -33,6 +64,15 @@ def usual(connection: Any, name: str) -> Any:
 def wrappers(connection: Any) -> Any:
     """The list of functions around each statement."""
     return connection._triumvir.wrappers if is_ours(connection) else connection.execute_wrappers
+
+
+@contextmanager
+def wrapping(connection: Any, wrapper: Callable[..., Any]) -> Iterator[None]:
+    wrappers(connection).insert(0, wrapper)
+    try:
+        yield
+    finally:
+        wrappers(connection).remove(wrapper)
 
 
 def test_blocks(connection: Any) -> list[Any]:

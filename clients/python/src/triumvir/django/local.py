@@ -21,8 +21,8 @@ from ..registered.held import Held
 from ..steps import Steps
 from ..transaction import State
 from .atomic import _thread
-from .autocommit import WRITE, is_inside
-from .engines import wrappers
+from .autocommit import WRITE, check_not_independent, is_inside
+from .engines import enter, keep_session, wrapping
 from .scope import Scope
 from .settings import client, participants
 
@@ -57,7 +57,7 @@ class Django(Driver):
             raise NotPrepared(f"{self.alias}: a local step needs autocommit, which is off for this connection")
         self.atomic, self.watching, self.is_committed = ExitStack(), ExitStack(), False
         # A project may have put the package's `atomic` in place of Django's.
-        self.atomic.enter_context(transaction.Atomic(self.alias, True, False))
+        enter(self.atomic, self.wrapper, transaction.Atomic(self.alias, True, False))
         # Django's cursor would refuse the package's statements after an error.
         self.connection = self.wrapper.connection
         self.bare = (driver_for(self.connection) or Bare)(self.connection, lambda: None)
@@ -75,9 +75,11 @@ class Django(Driver):
     def handle(self, block: Block) -> Any:
         def shown(execute: Callable[..., Any], sql: Any, params: Any, *more: Any) -> Any:
             text = sql if isinstance(sql, str) else ""
+            check_not_independent(self.held.state, self.alias, text)
             return block.execute(text, lambda instead: execute(sql if instead is text else instead, params, *more))
 
         self.watching.enter_context(wrapping(self.wrapper, shown))
+        keep_session(self.watching, self.wrapper, self.held.watch.refuse)
         _thread.scope = LocalScope(Transaction(client(), self.held.visit.transaction), self.wrapper)
         self.watching.callback(setattr, _thread, "scope", None)
         return self.wrapper
@@ -117,26 +119,15 @@ class LocalScope(Scope):
     """In a local step, a block of the package's `atomic` is a savepoint at the step's database."""
 
     def __init__(self, step: Transaction, connection: Any) -> None:
-        super().__init__(step, None, False, False)
+        super().__init__(step, None, False, False, None)
         self._connections.append(connection)
 
     def enlist(self, aliases: Iterable[str], *_: Any, **__: Any) -> None:
         """A write at another database that takes part is refused when it comes."""
         state = self.transaction._state
-        if not is_inside(state):
-            raise NotPrepared("in a local step, `triumvir.django.atomic` cannot be independent")
         for alias in {*aliases} - {self._connections[0].alias, *participants()}:
             with state.watch(f"the block at {alias}"):
                 self.transaction._check_not_local(f"the work at {alias}")
-
-
-@contextmanager
-def wrapping(connection: Any, wrapper: Callable[..., Any]) -> Iterator[None]:
-    wrappers(connection).insert(0, wrapper)
-    try:
-        yield
-    finally:
-        wrappers(connection).remove(wrapper)
 
 
 @contextmanager

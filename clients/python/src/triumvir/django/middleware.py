@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import ExitStack
-from typing import Any
+from typing import Any, TypeVar
 
 from asgiref.sync import iscoroutinefunction
 from django.apps import apps
@@ -13,9 +13,11 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import connections, transaction
 from django.utils.module_loading import import_string
 
-from .atomic import atomic
+from .atomic import atomic, scope_to_join
 from .engines import present, redirect
 from .settings import participants
+
+View = TypeVar("View", bound=Callable[..., Any])
 
 
 class AtomicRequestsMiddleware:
@@ -38,7 +40,7 @@ class AtomicRequestsMiddleware:
     def __call__(self, request: Any) -> Any:
         try:
             with self._blocks.setdefault(request, ExitStack()):
-                return self._get_response(request)
+                return answered(self._get_response(request))
         finally:
             del self._blocks[request]
 
@@ -63,8 +65,23 @@ class AtomicRequestsMiddleware:
         self._blocks[request].__exit__(type(error), error, error.__traceback__)
 
     def process_template_response(self, request: Any, response: Any) -> Any:
+        answered(response)
         self._blocks[request].close()
         return response
+
+
+def answered(response: Any) -> Any:
+    """A view that answers with an error does not claim that its work is committed."""
+    if (scope := scope_to_join()) and getattr(response, "status_code", 0) >= 400:
+        scope.accept_failure()
+    return response
+
+
+def non_atomic_requests(view: View) -> View:
+    """Exempts a view from ATOMIC_REQUESTS in all databases. Django's decorator does that for one."""
+    for alias in connections:
+        view = transaction.non_atomic_requests(alias)(view)
+    return view
 
 
 def skip_savepoint(changes: ExitStack, connection: Any) -> None:

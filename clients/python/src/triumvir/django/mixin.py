@@ -24,6 +24,8 @@ class Extension:
         self.wrappers: list[Callable[..., Any]] = []
         """Like those of `execute_wrapper`, which would remove one that a tracer has added meanwhile."""
         self.test_blocks: WeakSet[Any] = WeakSet()
+        self.ended: WeakSet[Any] = WeakSet()
+        """The connections to MariaDB whose sessions a PREPARE has ended."""
         self.lifetime = ExitStack()
 
     def execute(self, execute: Callable[..., Any], *args: Any) -> Any:
@@ -65,6 +67,10 @@ class BackendMixin:
         connection = super().get_new_connection(conn_params)  # type: ignore[misc]
         return Proxy(connection) if self.vendor == "mysql" else connection
 
+    def create_cursor(self: Any, name: str | None = None) -> Any:
+        create = functools.partial(super().create_cursor, name)  # type: ignore[misc]
+        return Cursor(self, create) if self.vendor == "mysql" else create()
+
     def savepoint(self: Any) -> Any:
         self._triumvir.note_test_block(self.alias)
         return self._triumvir_method("savepoint")()
@@ -75,10 +81,32 @@ class BackendMixin:
     set_rollback = overridable("set_rollback")
     validate_no_broken_transaction = overridable("validate_no_broken_transaction")
     on_commit = overridable("on_commit")
+    connect = overridable("connect")
     close = overridable("close")
 
     def _triumvir_method(self: Any, name: str) -> Any:
         return getattr(self._triumvir.overrides, name, None) or getattr(super(), name)
+
+
+class Cursor:
+    """A cursor for MariaDB or MySQL. If a block ends its session, it keeps its rows, and goes on in the next one."""
+
+    def __init__(self, database: Any, create: Callable[[], Any]) -> None:
+        self._database, self._create = database, create
+        self._session, self._cursor = database.connection, create()
+
+    def __getattr__(self, name: str) -> Any:
+        if name in ("execute", "executemany", "callproc") and self._session in self._database._triumvir.ended:
+            self._database.ensure_connection()
+            self._session, self._cursor = self._database.connection, self._create()
+        return getattr(object.__getattribute__(self, "_cursor"), name)
+
+    def __iter__(self) -> Any:
+        return iter(self._cursor)
+
+    def close(self) -> None:
+        if self._session not in self._database._triumvir.ended:
+            self._cursor.close()
 
 
 class Proxy:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Callable
 from typing import Any
 
@@ -11,7 +12,7 @@ from django.core.handlers.base import BaseHandler
 from django.db import transaction
 
 from .atomic import atomic
-from .middleware import atomic_aliases
+from .middleware import answered, atomic_aliases
 from .settings import participants
 
 
@@ -25,12 +26,16 @@ class AtomicRequests(AppConfig):  # type: ignore[misc]
         BaseHandler.make_view_atomic = make_view_atomic
 
 
+def answering(view: Callable[..., Any]) -> Callable[..., Any]:
+    return functools.wraps(view)(lambda *args, **kwargs: answered(view(*args, **kwargs)))
+
+
 def make_view_atomic(self: object, view: Callable[..., Any]) -> Callable[..., Any]:
     aliases = atomic_aliases(view)
     if aliases and iscoroutinefunction(view):
         raise RuntimeError("You cannot use ATOMIC_REQUESTS with async views.")
     if shared := [alias for alias in aliases if alias in participants()]:
-        view = atomic(*shared, retry=False)(view)
+        view = atomic(*shared, retry=False)(answering(view))
     for alias in aliases:
         if alias not in shared:
             view = transaction.atomic(using=alias)(view)

@@ -13,17 +13,24 @@ from django.db import DEFAULT_DB_ALIAS, connections
 from django.db.transaction import atomic as django_atomic
 
 from ..client import Transaction
-from ..drivers.branch import FAILED, Branch
+from ..drivers.branch import CLOSED, FAILED, Branch
+from ..drivers.postgres import has_failed
 from ..errors import NotPrepared
 from ..receiving import Once
 from ..steps import Steps, Together, run
 from ..visit import Lock, Visit
 from . import hooks
+from .autocommit import NOT_INDEPENDENT, check_not_independent
 from .database import visiting
 from .engines import present, redirect, usual
 from .settings import participant
 
 log = logging.getLogger("triumvir")
+
+SECOND = (
+    "another block, thread or alias already has its part of this transaction: do all its work in one outermost block, "
+    "with one alias. For work that is separate, such as that of a thread with a copied context, use `independent()`"
+)
 
 
 class RolledBack(BaseException):
@@ -43,8 +50,12 @@ class Savepoint:
 
 
 class Scope:
-    def __init__(self, transaction: Transaction, isolation: str | None, durable: bool, from_testcase: bool) -> None:
+    def __init__(
+        self, transaction: Transaction, isolation: str | None, durable: bool, from_testcase: bool, outer: Scope | None
+    ) -> None:
         self.transaction, self.isolation = transaction, isolation
+        self.outer = outer
+        """The block of which this one is independent."""
         self._branches: list[tuple[Any, Branch]] = []
         self._durable, self._from_testcase = durable, from_testcase
         self._stack = ExitStack()
@@ -80,6 +91,9 @@ class Scope:
             if broken := [connection.alias for connection in self._connections if connection.needs_rollback]:
                 if failure := self._unnoticed():
                     raise NotPrepared(f"{broken[0]}: {FAILED}") from failure
+                closed = [connection.alias for connection in self._connections if connection.closed_in_transaction]
+                if closed and not (self._is_told or self._asked):
+                    raise NotPrepared(f"{closed[0]}: {CLOSED}")
                 if not self._asked:
                     log.warning("%s is rolled back after an error at %s", self.transaction.id, broken[0])
                 raise RolledBack
@@ -88,6 +102,9 @@ class Scope:
     def _prepare(self, is_prompt: bool) -> None:
         """Prepares all databases in parallel. Otherwise, each would be prepared when its own block ends."""
         state = self.transaction._state
+        for connection, branch in self._branches:
+            if has_failed(connection.connection):
+                branch.refuse(FAILED)
         # Inside another transaction, the rest of that may take long. So may the start of a saga.
         is_prompt &= state.may_be_prompt and not state.starts and "a nested transaction" not in state.running
         if state.failure or (state.once and not is_prompt):
@@ -109,11 +126,20 @@ class Scope:
                 point.is_ours = True
             yield
 
+    def has(self, connection: Any) -> bool:
+        """Whether this block, or one around it, works on the connection."""
+        return connection in self._connections or bool(self.outer and self.outer.has(connection))
+
     def enlist(self, aliases: Iterable[str], lock: Mapping[str, Lock], once: Once | None = None) -> None:
         for connection in (connections[alias] for alias in aliases):
             if connection in self._connections:
                 continue
+            if self.has(connection):
+                raise NotPrepared(f"{connection.alias}: {NOT_INDEPENDENT}")
             name, locks = participant(connection.alias), lock.get(connection.alias, ())
+            if name in self.transaction._state.visited:
+                with self.transaction._state.watch(f"the block at {name}"):
+                    raise ValueError(f"{name}: {SECOND}")
             visit = Visit(self.transaction, name, self.isolation, savepoint=False, once=once, lock=locks)
             atomic = block(connection, True, self._durable, self._from_testcase)
             # In a TestCase, the functions for `on_commit` belong to its block.
@@ -150,6 +176,10 @@ class Scope:
             if failure and not point.is_ours:
                 # With Django alone, this block would have succeeded.
                 raise NotPrepared(FAILED) from failure
+        for other, own in point.others if point else ():
+            if not other.needs_rollback and has_failed(other.connection):
+                # It raises the server's error, while all savepoints can still be rolled back.
+                usual(other, "savepoint_commit")(own)
         usual(connection, "savepoint_commit")(sid)
         if point:
             self._forget_after(connection, sid)
@@ -189,6 +219,12 @@ class Scope:
         (self._asked.add if rollback else self._asked.discard)(connection.alias)
         self._is_told = rollback
 
+    def accept_failure(self) -> None:
+        """The application reports an error itself. So a statement that has failed needs no exception."""
+        for connection in self._connections:
+            if connection.needs_rollback or has_failed(connection.connection):
+                self.set_rollback(connection, True)
+
     def get_rollback(self) -> bool:
         return any(connection.needs_rollback for connection in self._connections)
 
@@ -227,7 +263,9 @@ class Scope:
         del transaction._state.starts[point.starts :]
 
     def _execute(self, execute: Callable[..., Any], *args: Any) -> Any:
-        is_broken = args[-1]["connection"].needs_rollback
+        connection = args[-1]["connection"]
+        check_not_independent(self.transaction._state, connection.alias, args[0])
+        is_broken = connection.needs_rollback
         try:
             return execute(*args)
         except Exception as error:

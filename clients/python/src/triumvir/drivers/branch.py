@@ -33,9 +33,13 @@ LATE_LOCK = (
     "LOCK TABLE came after the transaction's snapshot, so at this isolation level the block may have read old data. "
     "Give the statement to the option `lock` of the first block at this database"
 )
+LATE_ISOLATION = (
+    "the isolation level cannot be changed any more, because the transaction has begun. Give it to the option "
+    "`isolation` of the first block at this database, whose connection must have no open transaction"
+)
 
 # The errors of MariaDB and MySQL that show these mistakes.
-MYSQL_MISTAKES = {1399: NOT_IN_XA, 1400: ALREADY_OPEN}
+MYSQL_MISTAKES = {1399: NOT_IN_XA, 1400: ALREADY_OPEN, 1568: LATE_ISOLATION}
 # Those of PostgreSQL when the guard is closed: it does not exist, or the transaction has failed.
 POSTGRES_MISTAKES = {"34000": ROLLED_BACK, "25P02": FAILED}
 
@@ -224,6 +228,8 @@ def mistake_behind(error: BaseException, *, is_ending: bool) -> str | None:
     state = sqlstate(error)
     if state == "22P02":
         return COMMITTED if GUARD_TEXT in str(error) else LATE_LOCK if LATE_LOCK_TEXT in str(error) else None
+    if state == "25001" and "ISOLATION LEVEL" in str(error):
+        return LATE_ISOLATION
     if is_ending and state in POSTGRES_MISTAKES:
         return POSTGRES_MISTAKES[state]
     number = mysql_number(error)

@@ -10,7 +10,7 @@ from ..attempts import MYSQL_DRIVERS, mysql_number
 from ..steps import Steps
 from ..visit import Visit
 from . import sql
-from .branch import CLOSED, ROLLED_BACK, Branch, override
+from .branch import CLOSED, FAILED, LATE_ISOLATION, ROLLED_BACK, Branch, override
 
 # The errors of XA ROLLBACK that say that nothing is left: the id is unknown, or the server has rolled back itself.
 NOTHING_LEFT = (1397, 1402, 1613, 1614)
@@ -95,6 +95,29 @@ class Mysql(Branch):
         except BaseException:
             connection.close()
             raise
+
+
+def isolate(
+    statements: sql.Sql, ask: Callable[[str], Steps[str | None]], note: Callable[[str], None], text: str
+) -> Steps[None]:
+    """Begins the empty branch again, because the server accepts an isolation level only before XA START."""
+    (end, rollback, _), start = statements.rollback, statements.first[-1]
+    before = yield from ask(sql.MYSQL_ROLLBACKS)
+    try:
+        yield from ask(end)
+        yield from ask(rollback)
+        if before is None or before != (yield from ask(sql.MYSQL_ROLLBACKS)):
+            # There was work that the package has not seen.
+            note(LATE_ISOLATION)
+        yield from ask(text)
+        yield from ask(start)
+    except BaseException as error:
+        note(FAILED)
+        if isinstance(error, Exception):
+            # Later statements must not commit by themselves.
+            with suppress(Exception):
+                yield from ask(start)
+        raise
 
 
 def roll_back(statements: sql.Sql, execute: Callable[[str], object], has_started: bool) -> None:

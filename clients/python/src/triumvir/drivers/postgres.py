@@ -24,6 +24,8 @@ READ_ONLY = "default_transaction_read_only"
 # libpq's status of a session without a transaction, and psycopg2's of a connection that has sent BEGIN.
 IDLE = 0
 BEGUN = 2
+# libpq's status of a transaction after an error.
+IN_ERROR = 3
 
 # The backends that were reached without a pooler. For them, the fence needs no query.
 direct: set[int] = set()
@@ -36,6 +38,11 @@ def is_idle(driver: Any) -> bool | None:
         return not driver.is_in_transaction()
     status = getattr(getattr(driver, "pgconn", None) or getattr(driver, "info", None), "transaction_status", None)
     return None if status is None else bool(status == IDLE)
+
+
+def has_failed(driver: Any) -> bool:
+    """Whether a connection of either psycopg accepts nothing but a rollback."""
+    return getattr(getattr(driver, "info", None), "transaction_status", None) == IN_ERROR
 
 
 class Postgres(Branch):

@@ -1,8 +1,9 @@
-"""A block on the application's own connection that begins with LOCK TABLE.
+"""A block on the application's own connection that begins with LOCK TABLE, or sets its isolation level.
 
 The guard has taken PostgreSQL's snapshot, so the block would not see what was committed until it got the lock. The
 empty transaction therefore begins again, with the lock before the guard. The application's statement then finds its
-lock held. Where that is not possible, the block fails if it reads the table.
+lock held. Where that is not possible, the block fails if it reads the table. The server accepts a new level only before
+the snapshot, so that statement takes the same way.
 
 Both are right only if the package has seen all that came before the lock. Otherwise it changes nothing, and warns.
 """
@@ -57,7 +58,7 @@ class Snapshot:
         """Whether a statement may have gone past the package, for example on a cursor that is older than the block."""
         self.early_lock = ""
         """The text of a LOCK that came before any query that the package has seen."""
-        self.is_restarting = self.is_sending = self.must_refuse = False
+        self.is_restarting = self.is_sending = self.must_refuse = self.has_set_level = False
         # What a restart repeats before the guard, and after it.
         self.before: list[str] = []
         self.savepoints: list[str] = []
@@ -97,11 +98,13 @@ class Snapshot:
         # A pipeline gives no answer in time.
         self.can_restart &= not libpq.is_in_pipeline(self.driver)
         self.is_unused = found.kind not in ("work", "commit", "rollback", "forbidden")
+        self.has_set_level |= found.isolates
+        # In a transaction that the application has begun, its own query may have taken the snapshot.
+        is_first = self.branch.was_idle and not self.may_have_missed
         if found.locks_first:
             self.early_lock = text
-            # In a transaction that the application has begun, its own query may have taken the snapshot.
-            is_first = self.branch.was_idle and not self.may_have_missed
             self.must_refuse |= is_first and not self.can_restart
+        if found.locks_first or found.isolates:
             return text if is_first and self.can_restart else None
         if found.kind in ("savepoint", "release", "rollback to"):
             self.savepoints.append(text)
@@ -118,11 +121,12 @@ class Snapshot:
             self.is_restarting = False
 
     def _restart(self, lock: str) -> Steps[None]:
-        query = sql.restart_state(self.branch.visit)
+        found = classify(lock, False)
+        query = sql.restart_state(self.branch.visit, at_any_level=found.isolates)
         state = yield from self.ask(query)
         if not state or self.may_have_missed or state.split("/")[2] != self.traces:
             # The level has no snapshot, or there was work on a cursor that the package does not see.
-            self.is_unused, self.early_lock = False, lock if state else ""
+            self.is_unused, self.early_lock = False, lock if state and found.locks_first else ""
             return
         level, timeout, _ = state.split("/")
 
@@ -157,7 +161,7 @@ class Snapshot:
         """At the end. A lock that may not be the first statement gets only a warning: it can have other reasons."""
         branch, name = self.branch, self.branch.visit.participant
         level = branch.visit.isolation or branch.own_isolation()
-        may_be_late = self.early_lock or (level and "COMMITTED" not in str(level).upper())
+        may_be_late = self.early_lock or self.has_set_level or (level and "COMMITTED" not in str(level).upper())
         if self.must_refuse and (yield from branch.has_row(f"SELECT 1 WHERE {sql.HAS_OLD_READ}")):
             branch.refuse(LATE_LOCK)
         may_warn = may_be_late and (name, self.early_lock) not in warned and not branch.visit.is_fake

@@ -28,6 +28,11 @@ MYSQL_TIMEOUT_AFTER_ONCE = (
 MYSQL_RESTORE = (
     "SET innodb_lock_wait_timeout = CAST(COALESCE(@triumvir_timeout, @@innodb_lock_wait_timeout) AS UNSIGNED)"
 )
+# How often a storage engine has had something to roll back in this session.
+MYSQL_ROLLBACKS = (
+    "SELECT variable_value FROM /*M! information_schema. */ /*!80000 performance_schema. */ session_status "
+    "WHERE variable_name = 'Handler_rollback'"
+)
 
 # The tables that are locked against writers. One that the transaction has created, altered or truncated is left out.
 LOCKED = (
@@ -77,12 +82,13 @@ def postgres(visit: Terms) -> Sql:
     return Sql(first, [close, f"PREPARE TRANSACTION '{name}'"], ["ROLLBACK"])
 
 
-def restart_state(visit: Terms) -> str:
+def restart_state(visit: Terms, *, at_any_level: bool) -> str:
     """Gives `level/lock timeout/traces`, if the transaction has one snapshot, and still has its guard."""
     level = "current_setting('transaction_isolation')"
+    has_snapshot = "true" if at_any_level else f"{level} IN ('repeatable read', 'serializable')"
     return (
         f"SELECT concat_ws('/', {level}, current_setting('lock_timeout'), {TRACES}) FROM pg_catalog.pg_cursors "
-        f"WHERE name = '{guard_name(visit)}' AND {level} IN ('repeatable read', 'serializable')"
+        f"WHERE name = '{guard_name(visit)}' AND {has_snapshot}"
     )
 
 

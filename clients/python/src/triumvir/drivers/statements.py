@@ -32,6 +32,9 @@ PATTERNS = {
 KINDS = {kind: re.compile(pattern, re.S) for kind, pattern in PATTERNS.items()}
 SET_CONFIG = re.compile(r"\bset_config\s*\((?![^()]*,\s*true\s*\))")
 LEVEL = re.compile(r"isolation\s+level\s+(serializable|\w+\s+\w+)")
+ISOLATING = re.compile(
+    r"set\s+(?:(?:local|session)\s+)?(?:transaction\s.*isolation\s+level|(?:transaction|tx)_isolation)\b", re.S
+)
 CACHED_LENGTH_MAX = 2000
 
 
@@ -46,6 +49,8 @@ class Statement(NamedTuple):
     may_set_locally: bool = False
     locks_first: bool = False
     """Whether a LOCK comes before any query."""
+    isolates: bool = False
+    """Whether it sets the isolation level, and has no query."""
 
 
 def text_of(statement: Any, cursor: object) -> str:
@@ -77,7 +82,8 @@ def read(text: str, is_mysql: bool) -> Statement:
     changes_session = "set" in kinds or bool(SET_CONFIG.search(plain))
     has_nowait, may_set_locally = bool(re.search(r"\bnowait\b", plain)), "set local" in kinds or "set_config" in plain
     locks_first = kind != "forbidden" and next((one for one in kinds if one in ("lock", "work")), None) == "lock"
-    return Statement(kind, name, "lock" in kinds, has_nowait, changes_session, may_set_locally, locks_first)
+    isolates = kind in ("set", "set local", "lock") and any(ISOLATING.match(one.strip()) for one in plain.split(";"))
+    return Statement(kind, name, "lock" in kinds, has_nowait, changes_session, may_set_locally, locks_first, isolates)
 
 
 cached = functools.lru_cache(maxsize=1024)(read)

@@ -10,10 +10,12 @@ import logging
 import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from contextvars import ContextVar
 
 from ..context import Entry, around, inside
 from ..errors import Conflict
 from ..steps import run, run_async
+from ..transaction import State
 from .held import abandon_all
 
 log = logging.getLogger("triumvir")
@@ -25,6 +27,14 @@ STUCK = (
     "pool, that may have none left: give it a pool of its own, or move it to `on_commit`"
 )
 
+# The transactions around the blocks of `independent` in which the running code is.
+_left: ContextVar[tuple[State, ...]] = ContextVar("triumvir_left", default=())
+
+
+def has_left(state: State) -> bool:
+    """Whether the caller has asked to be independent of this transaction."""
+    return state in _left.get() and not any(one.transaction._state is state for one in around())
+
 
 @contextmanager
 def independent() -> Iterator[None]:
@@ -32,6 +42,8 @@ def independent() -> Iterator[None]:
         holders = {one.transaction._state: one for one in around() if isinstance(one, Entry) and is_holding(one)}
         for entry in holders.values():
             stack.enter_context(limited(entry))
+        stack.callback(_left.set, _left.get())
+        _left.set((*_left.get(), *(one.transaction._state for one in around())))
         with inside(None):
             yield
 

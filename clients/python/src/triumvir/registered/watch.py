@@ -6,11 +6,12 @@ takes the snapshot, so that LOCK TABLE can come before that.
 
 from __future__ import annotations
 
+import re
 from asyncio import CancelledError
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from ..attempts import causes, mysql_number, sqlstate
-from ..drivers import sql
+from ..drivers import mysql, sql
 from ..drivers.branch import COMMITTED, FAILED, ROLLED_BACK
 from ..drivers.postgres import is_idle
 from ..drivers.statements import Statement, classify
@@ -40,6 +41,7 @@ CONFLICT = (
     "a conflict with another transaction has failed this one. Let that error pass: the whole work must be retried"
 )
 WORK = Statement("work")
+SESSION_SAVEPOINT = re.compile(r"sa_savepoint_\d+")
 
 
 class Watch:
@@ -52,6 +54,8 @@ class Watch:
         """The error of a statement, until a rollback to a savepoint."""
         self.is_guarded = self.has_snapshot = self.has_early_lock = self.has_late_lock = False
         self.has_changed_session = False
+        self.is_unused = True
+        """Whether the application has sent nothing but savepoints."""
         self.is_committing = False
         """Whether the next releases of savepoints stand for a session's commit."""
         self._before_guard: list[Point] = []
@@ -113,11 +117,36 @@ class Watch:
                 yield from self.restore_settings(point)
                 self.savepoints.drop_after(point)
                 self.savepoints.remove(point)
+        elif statement.isolates and not values and self.can_isolate():
+            return (yield from self.isolate(text, statement))
         else:
             yield from self.before_work(statement)
             if statement.may_set_locally and self.savepoints.open and self.held.kind == "postgres":
                 yield from self.note_settings(settings.changed(text, values))
         return text
+
+    def can_isolate(self) -> bool:
+        """Whether the package must help. A session of SQLAlchemy sends its savepoint before the first statement."""
+        held, points = self.held, self.savepoints.open
+        is_plain = all(one.transaction_in is None and SESSION_SAVEPOINT.fullmatch(one.name) for one in points)
+        if held.kind == "postgres":
+            return self.is_unused and is_plain and bool(points) and not self.has_snapshot
+        return self.is_unused and is_plain and bool(held.sql.rollback) and not held.visit.once
+
+    def isolate(self, text: str, statement: Statement) -> Steps[str]:
+        """Sends the statement before the savepoints, and in MariaDB and MySQL before XA START."""
+        names = [point.name for point in self.savepoints.open]
+        if self.held.kind == "postgres":
+            yield from self.own(f"RELEASE SAVEPOINT {names[0]}")
+            yield from self.before_work(statement)
+            yield from self.own(text)
+        else:
+            yield from self.before_work(statement)
+            yield from mysql.isolate(self.held.sql, self.own, self.note, text)
+        for name in names:
+            yield from self.own(f"SAVEPOINT {name}")
+        self.check_whole()
+        return self.idle()
 
     def note_settings(self, names: list[str]) -> Steps[None]:
         for name in names:
@@ -140,7 +169,7 @@ class Watch:
             yield from self.own(*(settings.restoring(*one) for one in reversed(point.former.items())))
 
     def before_work(self, statement: Statement) -> Steps[None]:
-        held = self.held
+        held, self.is_unused = self.held, False
         self.savepoints.note_statement()
         self.has_changed_session |= statement.changes_session
         if held.kind != "postgres":
@@ -187,7 +216,7 @@ class Watch:
         self.check()
         self.check_in_transaction()
         self.savepoints.note_statement()
-        self.has_snapshot = True
+        self.has_snapshot, self.is_unused = True, False
 
     def failed(self, error: BaseException) -> None:
         """A statement has failed. If that is a rollback to a savepoint, the error before it stays."""

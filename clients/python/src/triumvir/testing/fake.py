@@ -165,6 +165,7 @@ class Fake:
             branch = plain.branch(opened, visit)
             with branch.block():
                 self._claim(visit)
+                branch.hand_over()
                 yield opened
                 self._reach_prepare(visit)
             self._keep(Waiting(visit, functools.partial(end_block, branch, block.pop_all().__exit__), None))
@@ -178,6 +179,7 @@ class Fake:
             branch = plain.branch(opened, visit)
             async with branch.async_block():
                 self._claim(visit)
+                branch.hand_over()
                 yield opened
                 self._reach_prepare(visit)
             self._keep(Waiting(visit, functools.partial(end_block, branch, block.pop_all().__aexit__), running_loop()))
