@@ -103,6 +103,16 @@ func TestTheTransactionOfALocalStep(t *testing.T) {
 	})
 }
 
+func TestAStepThatChangesItsSchemaKeepsItsMarker(t *testing.T) {
+	eachDriver(t, func(t *testing.T, s *shop) {
+		ctx, order := workingWith(t, s.Client, local(func(ctx Context, _ *Attempt) (any, error) {
+			return nil, s.orders.Exec(ctx, either("set local search_path = tenant", "use information_schema"))
+		}))
+		end := reaches(t, must(order.Start(ctx, "1", nil)), "done")
+		equal(t, []int{markersOf(end.Name), len(end.Failed)}, []int{1, 0})
+	})
+}
+
 // The first attempt takes the last item, and its report is lost. The second does not even know that it is one.
 func TestTheLastItem(t *testing.T) {
 	const odd = "it's \\ é 😀"

@@ -21,6 +21,9 @@ type Database struct {
 	Kind     string
 	Identity *struct{ Query, Value string } // absent in older clusters
 
+	// For local steps: the full name of triumvir_step.
+	markers string
+
 	// Whether the last connection that was checked led to it, in MariaDB and with autocommit.
 	isUsual atomic.Bool
 

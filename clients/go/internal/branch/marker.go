@@ -11,7 +11,7 @@ const (
 	markerAgeMax = 86_400_000
 	tooOld       = "the attempt is more than a day old by the clock of the database"
 
-	insertMarker = "INSERT INTO triumvir_step (id, kind, at_millis, saga, step, refused, value) "
+	insertMarker = "INSERT INTO %s (id, kind, at_millis, saga, step, refused, value) "
 	// For an old attempt, this fails, and does not just insert no row. So COMMIT can follow in the same round trip.
 	postgresInsert = insertMarker + "VALUES (%s, %s, (CASE WHEN date_part('epoch', clock_timestamp()) * 1000 < %s AND " +
 		"(current_setting('synchronous_commit') <> 'off' OR set_config('synchronous_commit', 'on', true) = 'on') " +
@@ -28,8 +28,6 @@ type Pipeline interface {
 	Pipe(ctx context.Context, before, statement, after string, args ...any) error
 }
 
-var pipedInsert = fmt.Sprintf(postgresInsert, "$1", "$2", "$3::bigint", "$4::text", "convert_from($5, 'UTF8')", "$6", "$7", "convert_from($8, 'UTF8')")
-
 // A Marker is a row of triumvir_step.
 type Marker struct {
 	ID, Kind, Saga, Step string
@@ -39,13 +37,14 @@ type Marker struct {
 }
 
 // inPostgres inserts the marker after another statement, and commits.
-func (m *Marker) inPostgres(ctx context.Context, conn Session, before string) error {
+func (m *Marker) inPostgres(ctx context.Context, conn Session, table, before string) error {
 	at, until, text := fmt.Sprint(m.AtMillis), m.AtMillis+markerAgeMax, postgresText
 	var err error
 	if pipeline, ok := conn.(Pipeline); ok {
-		err = pipeline.Pipe(ctx, before, pipedInsert, "COMMIT", m.ID, m.Kind, until, at, []byte(m.Saga), m.Step, m.IsRefusal, []byte(m.Value))
+		insert := fmt.Sprintf(postgresInsert, table, "$1", "$2", "$3::bigint", "$4::text", "convert_from($5, 'UTF8')", "$6", "$7", "convert_from($8, 'UTF8')")
+		err = pipeline.Pipe(ctx, before, insert, "COMMIT", m.ID, m.Kind, until, at, []byte(m.Saga), m.Step, m.IsRefusal, []byte(m.Value))
 	} else {
-		insert := fmt.Sprintf(postgresInsert, text(m.ID), text(m.Kind), fmt.Sprint(until), text(at), text(m.Saga), text(m.Step), m.IsRefusal, text(m.Value))
+		insert := fmt.Sprintf(postgresInsert, table, text(m.ID), text(m.Kind), fmt.Sprint(until), text(at), text(m.Saga), text(m.Step), m.IsRefusal, text(m.Value))
 		_, err = conn.Exec(ctx, before+"; "+insert+"; COMMIT")
 	}
 	if sqlState(err) == "22P02" && strings.Contains(err.Error(), tooOld) {
@@ -54,9 +53,9 @@ func (m *Marker) inPostgres(ctx context.Context, conn Session, before string) er
 	return err
 }
 
-func (m *Marker) inMySQL(ctx context.Context, conn Session) error {
+func (m *Marker) inMySQL(ctx context.Context, conn Session, table string) error {
 	text := mysqlText
-	rows, err := conn.Exec(ctx, fmt.Sprintf(mysqlInsert, text(m.ID), text(m.Kind), m.AtMillis,
+	rows, err := conn.Exec(ctx, fmt.Sprintf(mysqlInsert, table, text(m.ID), text(m.Kind), m.AtMillis,
 		text(m.Saga), text(m.Step), m.IsRefusal, text(m.Value), m.AtMillis+markerAgeMax))
 	if err == nil && rows == 0 {
 		return errTooOld
@@ -111,7 +110,7 @@ func (p markedPostgres) prepare(ctx context.Context) error {
 	if err := p.guardAgain(ctx); err != nil {
 		return err
 	}
-	err := p.marker.inPostgres(ctx, p.session(), "CLOSE "+p.guard())
+	err := p.marker.inPostgres(ctx, p.session(), p.Database.markers, "CLOSE "+p.guard())
 	if err == nil {
 		p.release(true)
 	}
@@ -125,7 +124,7 @@ func (m markedMySQL) begin(ctx context.Context) error    { return m.start(ctx, m
 func (m markedMySQL) rollBack(ctx context.Context) error { return m.end(ctx) }
 
 func (m markedMySQL) prepare(ctx context.Context) error {
-	if err := m.marker.inMySQL(ctx, m.conn); err != nil {
+	if err := m.marker.inMySQL(ctx, m.conn, m.Database.markers); err != nil {
 		return err
 	}
 	err := m.exec(ctx, m.xa("END"), m.xa("COMMIT")+" ONE PHASE")

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/hex"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"sync/atomic"
 )
@@ -20,6 +21,10 @@ const (
 	mysqlMarkers = "CREATE TABLE IF NOT EXISTS triumvir_step (id char(36) CHARSET ascii PRIMARY KEY, kind varchar(64) NOT NULL, " +
 		"at_millis bigint NOT NULL, saga text NOT NULL, step varchar(64) NOT NULL, refused boolean NOT NULL, " +
 		"value mediumtext NOT NULL, INDEX (kind, at_millis)) ENGINE InnoDB CHARSET utf8mb4 COLLATE utf8mb4_bin"
+
+	// A step may change the search path, or the current database. So each statement has the table's full name.
+	postgresName = "SELECT relnamespace::regnamespace || '.triumvir_step' FROM pg_catalog.pg_class WHERE oid = 'triumvir_step'::regclass"
+	mysqlName    = "SELECT CONCAT('`', REPLACE(DATABASE(), '`', '``'), '`.triumvir_step')"
 )
 
 // Markers is the table triumvir_step of one database, outside the transactions of steps.
@@ -48,6 +53,9 @@ func (m *Markers) Open(ctx context.Context) (*Database, error) {
 	if err == nil {
 		err = m.create(ctx, conn, create)
 	}
+	if err == nil {
+		database.markers, err = fullName(ctx, conn, database)
+	}
 	if err = leave(ctx, conn, database, "ROLLBACK", err); err != nil {
 		return nil, err
 	}
@@ -72,10 +80,24 @@ func (m *Markers) create(ctx context.Context, conn Session, create string) error
 	return err
 }
 
+func fullName(ctx context.Context, conn Session, database *Database) (name string, err error) {
+	if database.Kind != "postgres" {
+		return conn.Ask(ctx, mysqlName)
+	}
+	// In a transaction and with a new text, a statement can be prepared behind a pooler, too.
+	if _, err = conn.Exec(ctx, "BEGIN"); err == nil {
+		name, err = conn.Ask(ctx, fmt.Sprintf("%s -- %x", postgresName, rand.Uint64()))
+	}
+	if err == nil {
+		_, err = conn.Exec(ctx, "ROLLBACK")
+	}
+	return name, err
+}
+
 func isMissing(err error) bool { return sqlState(err) == "42P01" || mysqlNumber(err) == myNoTable }
 
 // use gives f a transaction in MariaDB and MySQL. In PostgreSQL, it sends one text.
-func (m *Markers) use(ctx context.Context, f func(conn Session, isPostgres bool) error) error {
+func (m *Markers) use(ctx context.Context, f func(conn Session, table string, isPostgres bool) error) error {
 	database, err := m.Open(ctx)
 	if err != nil {
 		return err
@@ -89,7 +111,7 @@ func (m *Markers) use(ctx context.Context, f func(conn Session, isPostgres bool)
 		err = beginMySQL(ctx, conn)
 	}
 	if err == nil {
-		err = f(conn, isPostgres)
+		err = f(conn, database.markers, isPostgres)
 	}
 	if isMissing(err) {
 		m.database.Store(nil)
@@ -109,13 +131,13 @@ func leave(ctx context.Context, conn Session, database *Database, end string, er
 // Read returns nil if no marker with this id is committed.
 func (m *Markers) Read(ctx context.Context, id string) (found *Marker, err error) {
 	var text string
-	err = m.use(ctx, func(conn Session, isPostgres bool) (err error) {
+	err = m.use(ctx, func(conn Session, table string, isPostgres bool) (err error) {
 		// In hex, the value does not depend on the session's encoding.
 		if isPostgres {
 			text, err = conn.Ask(ctx, "SELECT concat(refused::int, encode(convert_to(value, 'UTF8'), 'hex')) "+
-				"FROM triumvir_step WHERE id = "+postgresText(id))
+				"FROM "+table+" WHERE id = "+postgresText(id))
 		} else {
-			text, err = conn.Ask(ctx, "SELECT CONCAT(refused <> 0, HEX(value)) FROM triumvir_step WHERE id = "+mysqlText(id))
+			text, err = conn.Ask(ctx, "SELECT CONCAT(refused <> 0, HEX(value)) FROM "+table+" WHERE id = "+mysqlText(id))
 		}
 		return err
 	})
@@ -140,29 +162,29 @@ func beginMySQL(ctx context.Context, conn Session) error {
 
 // Write commits a marker without other work.
 func (m *Markers) Write(ctx context.Context, marker *Marker) error {
-	return m.use(ctx, func(conn Session, isPostgres bool) error {
+	return m.use(ctx, func(conn Session, table string, isPostgres bool) error {
 		if isPostgres {
 			begin := "BEGIN"
 			if _, isNew := conn.(Pipeline); !isNew {
 				// It must not commit what somebody has left open.
 				begin += "; SELECT (CASE now() WHEN statement_timestamp() THEN '1' ELSE 'a transaction is open' END)::int"
 			}
-			return marker.inPostgres(ctx, conn, begin)
+			return marker.inPostgres(ctx, conn, table, begin)
 		}
-		return marker.inMySQL(ctx, conn)
+		return marker.inMySQL(ctx, conn, table)
 	})
 }
 
 // Sweep deletes one batch of expired markers.
 func (m *Markers) Sweep(ctx context.Context, kind string, beforeMillis int64) (hasMore bool, err error) {
 	// The name of a kind is plain.
-	expired := fmt.Sprintf("triumvir_step WHERE kind = '%s' AND at_millis < %d ORDER BY at_millis LIMIT %d", kind, beforeMillis, sweptMax)
+	expired := fmt.Sprintf(" WHERE kind = '%s' AND at_millis < %d ORDER BY at_millis LIMIT %d", kind, beforeMillis, sweptMax)
 	var rows int64
-	err = m.use(ctx, func(conn Session, isPostgres bool) (err error) {
+	err = m.use(ctx, func(conn Session, table string, isPostgres bool) (err error) {
 		if isPostgres {
-			rows, err = conn.Exec(ctx, "DELETE FROM triumvir_step WHERE id = ANY (ARRAY (SELECT id FROM "+expired+"))")
+			rows, err = conn.Exec(ctx, "DELETE FROM "+table+" WHERE id = ANY (ARRAY (SELECT id FROM "+table+expired+"))")
 		} else {
-			rows, err = conn.Exec(ctx, "DELETE FROM "+expired)
+			rows, err = conn.Exec(ctx, "DELETE FROM "+table+expired)
 		}
 		return err
 	})
