@@ -61,7 +61,6 @@ pub fn pytest(args: &[&str]) -> anyhow::Result<Command> {
         .args(args);
     tests
         .env("PYTHONPATH", package.join("src"))
-        .env("PYTHONDONTWRITEBYTECODE", "1")
         .env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1");
     Ok(tests)
 }

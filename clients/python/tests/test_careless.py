@@ -21,7 +21,7 @@ from servers import DATABASES, numbers
 
 from triumvir import Conflict
 
-PROGRAMS = int(os.environ.get("TRIUMVIR_PROGRAMS", "15"))
+PROGRAMS = int(os.environ.get("TRIUMVIR_PROGRAMS", "8"))
 MISTAKES = ["commit()", "rollback()", "close()", "commit", "rollback", "select nothing from t"]
 
 

@@ -84,11 +84,7 @@ pub(crate) fn exists() -> bool {
 
 /// Compiles the program with exactly the features that `cargo install` selects, up to the generation of code.
 pub(crate) fn check_install() -> anyhow::Result<()> {
-    // It gets only the CPU time that the tests beside it do not want.
-    let mut command = process::command("nice");
-    command
-        .args(["-n", "19"])
-        .arg(cargo_command().get_program());
+    let mut command = cargo_command();
     command.args(["check", "--locked", "--package", "triumvir-cli"]);
     without_warnings(command.args(RELEASE).envs([KAFKA_FLAGS]))
 }

@@ -19,9 +19,12 @@ pub(crate) struct Args {
     /// Run everything that a commit must pass: also lints, all adapters, all packages, the model and 100 seeds
     #[arg(long, conflicts_with_all = ["filter", "servers", "long"])]
     all: bool,
-    /// Run the rest, which takes hours: every broken rule, new seeds, long chaos, other versions of servers, containers
+    /// Run the rest, which takes hours: slow tests, every broken rule, new seeds, long chaos, other versions of servers, containers
     #[arg(long, conflicts_with_all = ["filter", "servers"])]
     long: bool,
+    /// Run only the slow tests, with which `--long` begins
+    #[arg(long, conflicts_with_all = ["filter", "servers", "all", "long"])]
+    slow: bool,
     /// Run only the tests of databases, against the oldest or the newest servers that the documents name
     #[arg(long, value_enum)]
     servers: Option<Servers>,
@@ -31,7 +34,7 @@ pub(crate) fn run_tests(args: &Args) -> anyhow::Result<()> {
     let mut steps = Steps::default();
     if args.all {
         all::add(&mut steps);
-    } else if !args.long && args.servers.is_none() && args.filter.is_none() {
+    } else if !args.long && !args.slow && args.servers.is_none() && args.filter.is_none() {
         first::add(&mut steps);
         steps.remark(first::WHAT_ALL_ADDS);
     } else {
@@ -51,6 +54,7 @@ fn add_selected(args: &Args, steps: &mut Steps) {
     };
     match (args.servers, args.filter.as_deref()) {
         (Some(servers), _) => long::with_servers(&suite, servers, steps),
+        (None, None) if args.slow => long::slow(&suite, steps),
         (None, None) => long::add(&suite, steps),
         (None, Some("clients/java")) => long::java(&suite, steps),
         (None, Some(name)) if name.contains("containers") => long::containers(&suite, steps),

@@ -35,14 +35,10 @@ pub(crate) fn add(steps: &mut Steps) {
     steps.run("references", || references::check(&suite.binary));
     steps.run("the site in the release archive", release::check_archive);
     let model = model::begin_short();
-    steps.run("tests", || run(&mut suite.of(&first::the_rest())));
+    let tests = format!("({}) - {}", first::the_rest(), sets::slow());
+    steps.run("tests", || run(&mut suite.of(&tests)));
     suite.with_mysql(sets::MYSQL, steps);
-    // The tests of Java need no cargo, and leave a core idle.
-    let install = std::thread::spawn(build::check_install);
     steps.run("Java", || run(&mut suite.java()));
-    steps.run("the build of `cargo install`", || {
-        install.join().expect("it does not panic")
-    });
     let documentation = || run(&mut build::cargo(&["test", "--doc", "--quiet"]));
     steps.run("examples in documentation", documentation);
     steps.run("simulator, 90 more seeds", simulate::other_fixed_seeds);

@@ -8,7 +8,7 @@ use crate::engine::Engine;
 use crate::process::{self, run};
 use crate::servers::{self, Servers};
 use crate::steps::Steps;
-use crate::{chaos_mutants, interfaces, simulate, upgrade};
+use crate::{build, chaos_mutants, interfaces, simulate, upgrade};
 
 /// The tests of PostgreSQL use the server in the directory that this variable names.
 const POSTGRES: &str = "TRIUMVIR_TEST_POSTGRES";
@@ -20,6 +20,8 @@ const KUBERNETES: &str = "TRIUMVIR_TEST_KUBERNETES";
 const DIRECTORY: &str = "TRIUMVIR_TEST_DIRECTORY";
 
 pub(super) fn add(suite: &Suite, steps: &mut Steps) {
+    steps.run("the build of `cargo install`", build::check_install);
+    slow(suite, steps);
     steps.run("broken rules and soak", || {
         run(suite.of(sets::USUAL).args(["--profile", "long"]))
     });
@@ -38,6 +40,10 @@ pub(super) fn add(suite: &Suite, steps: &mut Steps) {
     suite.with_mysql(sets::MARIADB, steps);
     with_servers(suite, Servers::Oldest, steps);
     with_servers(suite, Servers::Newest, steps);
+}
+
+pub(super) fn slow(suite: &Suite, steps: &mut Steps) {
+    steps.run("slow tests", || run(&mut suite.of(&sets::slow())));
 }
 
 pub(super) fn java(suite: &Suite, steps: &mut Steps) {
