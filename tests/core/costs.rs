@@ -4,9 +4,12 @@
 
 use anyhow::{Context as _, ensure};
 use procfs::process::Process;
+use serde_json::json;
 use triumvir_client::{Mode, put};
 use triumvir_testkit::{Cluster, ProcessName, ProcessSlot};
 use triumvir_tests::{PARTICIPANTS, Setup, System};
+
+use super::sagas::api::{Orders, call, id};
 
 /// Transactions run one after the other, so that no two share a batch.
 const COMMITS: u32 = 50;
@@ -172,5 +175,30 @@ async fn buy(system: &System, mode: Mode, number: u32) -> anyhow::Result<()> {
     let transaction = system.client.transaction().mode(mode);
     let transaction = transaction.at(orders, put(key.clone(), "1"));
     transaction.at(stock, put(key, "1")).commit().await?;
+    Ok(())
+}
+
+/// Proves: a step of a saga costs one Raft entry while the same worker has the next.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_step_replicates_one_entry() -> anyhow::Result<()> {
+    const STEPS: u32 = 30;
+    let setup = Setup::clear_text().replicas_with(&["--retention", "100years"]);
+    let mut system = System::start_with(setup).await?;
+    let (leader, _) = system.roles().await?;
+    let orders = Orders::at(&system, &leader)?;
+    let steps: Vec<_> = (0..=STEPS)
+        .map(|number| call(&format!("s{number}")))
+        .collect();
+    orders.start("1").await?;
+    let mut attempt = orders.claim(&steps, "s0").await?;
+    let before = system.wait_status(&leader).await?.applied;
+    for number in 1..=STEPS {
+        let next = json!({"kind": "order", "claim": number.to_string(), "steps": steps});
+        let body = json!({"parts": [], "step": {"next": next}});
+        attempt = orders.0.commit(id(&attempt)?, body).await?.1["next"].take();
+        ensure!(attempt["step"] == format!("s{number}"), "{attempt}");
+    }
+    let entries = system.wait_status(&leader).await?.applied - before;
+    ensure!(entries <= u64::from(STEPS + STEPS / 5), "{entries} entries");
     Ok(())
 }

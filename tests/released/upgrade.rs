@@ -9,9 +9,12 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, ensure};
 use futures::future::try_join_all;
+use serde_json::json;
 use triumvir_client::{draw_txn, prepared};
 use triumvir_testkit::{Faults, ProcessName};
 use triumvir_tests::{Load, PARTICIPANTS, Setup, Shop, System, binary, orders, replicas, stock};
+
+use crate::core::sagas::api::{Orders, PATIENT, add, call, check_counters, step};
 
 /// The variable with the path of an earlier version's binary.
 const EARLIER: &str = "TRIUMVIR_EARLIER_BIN";
@@ -172,4 +175,51 @@ async fn a_cluster_with_hosted_adapters_is_upgraded_under_load() -> anyhow::Resu
         committed.get()
     );
     Ok(())
+}
+
+/// Proves: sagas go on while the replicas are upgraded. An attempt that is out meanwhile commits, and each replica serves
+/// the workers of its own version, whichever version leads. Afterwards these sagas end, forwards and backwards.
+#[tokio::test(flavor = "multi_thread")]
+async fn sagas_go_on_through_an_upgrade() -> anyhow::Result<()> {
+    let setup = Setup::clear_text().binary(earlier_binary().unwrap_or_else(binary));
+    let mut system = System::start_with(setup).await?;
+    let steps = [
+        step("reserve"),
+        call("charge"),
+        json!({"name": "paid", "kind": "wait"}),
+        step("ship"),
+    ];
+    let all = replicas();
+    for (number, replica) in all.iter().enumerate() {
+        let (key, other) = (number.to_string(), &all[(number + 1) % all.len()]);
+        let (own, other) = (Orders::at(&system, replica)?, Orders::at(&system, other)?);
+        own.start(&key).await?;
+        let out = own.claim(&steps, "reserve").await?;
+        replace(&mut system, replica, Version::Later).await?;
+        system.cluster.wait_ready().await?;
+        ensure!(other.commit(&out, add(1)).await? == 200);
+        let leased =
+            json!({"steps": steps, "worker": "later", "claim": key, "lease_millis": PATIENT});
+        own.run_as(&leased, "charge", json!([])).await?;
+        other.wait_for(&key, "state", "waiting").await?;
+    }
+    let later = system.wait_status(&all[0]).await?.feature_level_max;
+    system.wait_level(later).await?;
+
+    let orders = Orders::at(&system, &all[0])?;
+    ensure!(orders.post("0/cancel", json!({})).await? == 200);
+    orders.run(&steps, "undo charge", json!([])).await?;
+    orders.run(&steps, "undo reserve", add(-1)).await?;
+    orders.wait_for("0", "state", "undone").await?;
+    for key in ["1", "2"] {
+        ensure!(
+            orders
+                .post(&format!("{key}/signals/paid"), json!({}))
+                .await?
+                == 200
+        );
+        orders.run(&steps, "ship", add(10)).await?;
+        orders.wait_for(key, "state", "done").await?;
+    }
+    check_counters(&system, 22).await
 }

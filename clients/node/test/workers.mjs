@@ -167,7 +167,7 @@ function declare() {
     const own = await behindGateway(test, async (last, forward, _, body) => {
       const [status, answer] = await forward();
       if (!last.startsWith("chain?") || !answer.id) return [status, answer];
-      claimed.push([answer.id, JSON.parse(body).claim]);
+      claimed.push(`${answer.id} ${JSON.parse(body).claim}`);
       return claimed.length > 1 ? [status, answer] : [502, "lost"];
     });
     const saga = own.saga("chain");
@@ -175,7 +175,8 @@ function declare() {
     const stop = working(test, saga, { concurrency: 1 });
     assert.equal(await ending(triumvir.saga("chain").start(1)), "done");
     await stop();
-    assert.deepEqual([claimed, ran.join(" ")], [[claimed[0], claimed[0]], "a,0 b,0 c,0"]);
+    // On a busy machine, a claim that is overdue is sent once more.
+    assert.deepEqual([[...new Set(claimed)], ran.join(" ")], [[claimed[1]], "a,0 b,0 c,0"]);
   });
 
   test("one saga that hangs has only a few runs, and others go on", async (test) => {

@@ -30,7 +30,7 @@ pub(crate) fn add(facts: &Facts, findings: &mut Vec<Finding>) {
                     "a saga of the kind {name} has waited for a worker for more than five minutes"
                 ),
                 "no worker runs, all are busy, or none has the step's code",
-                "start workers of the application",
+                &format!("start workers of the application. If they run, {list} {quoted} --unserved` shows the steps that they lack"),
             ));
         }
         if kind.failing > 0 {
@@ -56,7 +56,7 @@ fn about_plans(kind: &SagaKind) -> impl Iterator<Item = Finding> {
             &format!("new sagas of the kind {name} wait, because they can get the plan of no running worker"),
             &kind.blocked,
             &format!(
-                "`triumvir saga plans --kind {quoted}` shows the plans. Let each service list all steps, under a higher version. After a rollback, add `--forget`"
+                "`triumvir saga plans --kind {quoted}` shows the plans. Let each service list all steps, also those of the others. To reorder steps, raise the version. After a rollback, or if a service is gone for good, add `--forget`"
             ),
         )
     });

@@ -208,6 +208,8 @@ rules! {
     call_for_ever,
     /// S10: a cancel undoes a saga after its pivot.
     undo_after_pivot,
+    /// S10: only the pivots in a saga's own plan count.
+    late_pivot_ignored,
     /// S11: a saga goes on where it needs an operator.
     never_stuck,
     /// S12: a signal is dropped unless the saga is at its wait.
@@ -228,6 +230,8 @@ rules! {
     plan_replaced,
     /// S15: skip ends the current step, whichever it names.
     skip_any_step,
+    /// S15: a call or a local step is skipped while a paused worker can still finish it.
+    skip_beside_attempt,
     /// S16: sagas go on after a restore.
     restored_saga_runs,
     /// S16: an operator resumes a saga before the restore is closed.
@@ -238,12 +242,22 @@ rules! {
     lower_version_wins,
     /// S17: a new saga gets a plan that lacks a step of another one.
     shorter_plan_wins,
+    /// S17: a higher version removes the steps of another service.
+    other_service_ignored,
+    /// S17: a new saga gets a step that its service has retired, because another service still lists it.
+    retired_step_returns,
+    /// S17: a service's time limit applies only under its own version.
+    limit_of_one_version,
     /// S18: only the compensations in a saga's own plan run.
     late_undo_ignored,
+    /// S18: a saga waits for a compensation that a higher version has removed.
+    outdated_undo_counts,
     /// S19: a call that is given up counts as refused.
     given_up_is_refused,
     /// S19: a call is compensated while a worker that has lost its lease may still make it.
     undo_before_quiet,
+    /// S19: an operator's retry ends that wait.
+    retry_before_quiet,
     /// S19: a saga is undone although its pivot may have happened.
     pivot_given_up,
     /// S20: a local step is given up without asking its database.

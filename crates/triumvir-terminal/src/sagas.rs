@@ -75,9 +75,13 @@ pub fn reasons(saga: &SagaView) -> impl Iterator<Item = (&'static str, &str)> {
         .unheard
         .iter()
         .map(|wait| ("unheard signal", Some(wait)));
-    all.into_iter()
-        .chain(unheard)
-        .filter_map(|(label, text)| Some((label, text?.as_str())))
+    let texts = all.into_iter().chain(unheard);
+    let unserved = saga
+        .unserved
+        .then_some(("unserved", "no running worker has this step"));
+    unserved
+        .into_iter()
+        .chain(texts.filter_map(|(label, text)| Some((label, text?.as_str()))))
 }
 
 /// What the saga waits for, and what to do.
@@ -101,6 +105,9 @@ pub fn advice(saga: &SagaView) -> &'static str {
         }
         "stuck" => "Look at your data, and repair the cause. Then retry or skip the step.",
         "waiting" => "It waits for a signal, or until its time runs out.",
+        _ if saga.unserved => {
+            "Start a worker that has the step. If a deploy has removed it or its compensation, deploy it again as retired, or skip it."
+        }
         _ if saga.transaction.is_some() => {
             "A worker has claimed the step, and its transaction has not ended."
         }

@@ -7,7 +7,7 @@ use crate::test::Suite;
 /// The latest revision that counts as released.
 pub(crate) const LAST_RELEASE: &str = "634e3262";
 
-/// The first release whose replicas host adapters.
+/// The first release whose replicas host adapters, and run sagas.
 const HOSTING: &str = "634e3262";
 
 /// The process test reads the path of the earlier binary from this variable.
@@ -31,9 +31,9 @@ pub(crate) fn from(revision: &str, suite: &Suite) -> anyhow::Result<()> {
     let mut tests = "test(/^released::upgrade::/)".to_owned();
     if git(&["merge-base", "--is-ancestor", HOSTING, revision]).is_err() {
         eprintln!(
-            "{revision} is older than {HOSTING}, so the test with hosted adapters does not run"
+            "{revision} is older than {HOSTING}, so the tests with hosted adapters and sagas do not run"
         );
-        tests += " - test(hosted)";
+        tests += " - test(/hosted|sagas/)";
     }
     run(suite.of(&tests).env(EARLIER, earlier))
 }

@@ -8,6 +8,7 @@ use triumvir_testkit::ProcessName;
 use triumvir_tests::{FIRST, Setup, Shop, System};
 
 use super::api::{Orders, PATIENT, call, id, step};
+use super::commands::check;
 
 /// Proves: a silent worker loses its attempt long before the timeout, and Java's recovery spares one that has a
 /// lease. A claim that is repeated finds its attempt, also under
@@ -66,4 +67,22 @@ async fn a_slow_step_is_no_orphan() -> anyhow::Result<()> {
     let parts = json!([{"at": "orders", "prepared": true}, {"at": "stock", "prepared": true}]);
     ensure!(orders.commit(&slow, parts).await? == 200);
     shop.check(id(&slow)?, true).await
+}
+
+/// Proves: a local step whose worker may only be paused is skipped only with `--force`.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_skip_does_not_pass_a_paused_worker() -> anyhow::Result<()> {
+    let system = System::start_with(Setup::clear_text()).await?;
+    let orders = Orders::at(&system, &FIRST)?;
+    let claim = json!({"lease_millis": 500, "steps": [{"name": "book", "kind": "local"}]});
+    orders.start("1").await?;
+    orders.claim_as(&claim, "book").await?;
+    orders.wait_for("1", "failures", 1).await?;
+    let skip = "skip order/1 --step book --as refused --because gone";
+    let forced = format!("{skip} --force");
+    check(
+        &system,
+        &[(skip, 5, "may still finish it"), (&forced, 0, "undone")],
+    )
+    .await
 }

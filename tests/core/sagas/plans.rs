@@ -79,6 +79,7 @@ async fn a_new_step_is_not_skipped_in_a_rolling_deploy() -> anyhow::Result<()> {
     orders.start("1").await?;
     orders.run_as(&old, "reserve", json!([])).await?;
     let ship = orders.claim_as(&new, "ship").await?;
+    check(&system, &[("list --step reserve", 0, "order/1")]).await?;
     orders.abort(&ship, json!({"refused": "no"})).await?;
     orders.run_as(&new, "undo reserve", json!([])).await?;
 
@@ -126,4 +127,79 @@ async fn plans_without_a_version_follow_their_workers() -> anyhow::Result<()> {
     let audit = system.run(&["cluster", "audit"]).await?.stdout;
     ensure!(audit.contains("no worker has its step check"), "{audit}");
     Ok(())
+}
+
+/// The plan of a service. It has each step with a minus elsewhere.
+fn service(version: u32, steps: &str) -> Value {
+    let step = |name: &str| name.strip_prefix('-').map_or_else(|| call(name), elsewhere);
+    json!({"version": version, "steps": steps.split(' ').map(step).collect::<Vec<_>>()})
+}
+
+/// Claims with `running` until the cluster has only so many plans.
+async fn wait_plans(system: &System, running: &[&Value], count: usize) -> anyhow::Result<()> {
+    let orders = Orders::at(system, &FIRST)?;
+    triumvir_tests::wait("plans to be withdrawn", async || {
+        for claim in running {
+            orders.ask(claim).await?;
+        }
+        let plans = system.client.sagas().plans("order", false).await?;
+        Ok((plans.len() == count).then_some(()).ok_or(plans))
+    })
+    .await
+}
+
+/// Proves: a service that raises its version takes neither a step nor the time limit from another one, even if that is
+/// down. A step stays retired after its service has deleted it, although the other one still lists it.
+#[tokio::test(flavor = "multi_thread")]
+async fn each_service_decides_about_its_own_steps() -> anyhow::Result<()> {
+    let system = System::start_with(Setup::clear_text()).await?;
+    let orders = Orders::at(&system, &FIRST)?;
+    let mut payments = service(2, "-reserve -old fee -ship");
+    payments["within_millis"] = 86_400_000.into();
+    orders.ask(&payments).await?;
+    check_refused(&orders, &service(3, "reserve old ship"), "has the step fee").await?;
+    let mut retiring = service(4, "reserve old -fee ship");
+    retiring["steps"][1]["retired"] = true.into();
+    wait_plans(&system, &[&retiring], 2).await?;
+
+    let stock = service(4, "reserve -fee ship");
+    orders.start("1").await?;
+    orders.claim_as(&stock, "reserve").await?;
+    ensure!(orders.get("1").await?["within_millis"] == payments["within_millis"]);
+    payments["version"] = 5.into();
+    wait_plans(&system, &[&stock, &payments], 3).await?;
+    orders.start("2").await?;
+    orders.ask(&payments).await?;
+    let steps = orders.wait_for("2", "step", "reserve").await?["steps"].to_string();
+    ensure!(steps.contains("fee") && !steps.contains("old"), "{steps}");
+    Ok(())
+}
+
+/// Proves: after a rollback, new sagas wait for no compensation that it has removed. Open sagas whose step it has removed
+/// are listed, and can be skipped together.
+#[tokio::test(flavor = "multi_thread")]
+async fn sagas_end_after_a_rollback() -> anyhow::Result<()> {
+    let system = System::start_with(Setup::clear_text()).await?;
+    let orders = Orders::at(&system, &FIRST)?;
+    let (new, mut old) = (service(1, "reserve mail ship"), service(2, "reserve ship"));
+    old["steps"][0]["undo"] = false.into();
+    orders.start("1").await?;
+    orders.run_as(&new, "reserve", json!([])).await?;
+    orders.start("2").await?;
+    orders.run_as(&old, "reserve", json!([])).await?;
+    let ship = orders.claim_as(&old, "ship").await?;
+    orders.abort(&ship, json!({"refused": "no"})).await?;
+    orders.wait_for("2", "state", "undone").await?;
+
+    orders.wait_for("1", "unserved", true).await?;
+    let skip = "skip --unserved --kind order --step mail --as done --because rollback";
+    let commands = [
+        ("list --unserved", 0, "no running worker has this step"),
+        ("show order/1", 0, "--step mail --as done"),
+        (&*format!("{skip} --undo --yes"), 0, "skipped 0 sagas"),
+        (&*format!("{skip} --yes"), 0, "skipped 1 saga"),
+    ];
+    check(&system, &commands).await?;
+    orders.run_as(&old, "ship", json!([])).await?;
+    orders.wait_for("1", "state", "done").await.map(drop)
 }

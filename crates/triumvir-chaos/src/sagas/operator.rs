@@ -88,6 +88,7 @@ impl Sagas<'_> {
                 break;
             }
             let skip = SagaSkip {
+                force: false,
                 step: saga.step,
                 undo: saga.undo,
                 refused: !is_shown,

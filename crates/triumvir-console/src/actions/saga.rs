@@ -197,6 +197,7 @@ pub(super) async fn act(
                 _ => return Err("choose how it counts".to_owned().into()),
             };
             let skip = SagaSkip {
+                force: false,
                 step: step.clone(),
                 undo: *undo,
                 refused,

@@ -14,9 +14,10 @@ use crate::source::Source;
 use crate::words::segment;
 
 /// The values of `show`, with their headings.
-const SHOWN: [(&str, &str); 4] = [
+const SHOWN: [(&str, &str); 5] = [
     ("stuck", "Stuck"),
     ("failing", "Last attempt failed"),
+    ("unserved", "No worker has the step"),
     ("open", "Open"),
     ("all", "Open and ended"),
 ];
@@ -102,7 +103,7 @@ impl Filter {
     async fn groups(&self, source: &Source) -> Result<Vec<Group>, Failure> {
         let (shown, limit) = match SHOWN.iter().position(|(show, _)| *show == self.show) {
             Some(at) => (&SHOWN[at..=at], ROWS),
-            None => (&SHOWN[..3], FIRST_ROWS),
+            None => (&SHOWN[..4], FIRST_ROWS),
         };
         let mut groups: Vec<Group> = Vec::new();
         for &(show, heading) in shown {
@@ -111,6 +112,7 @@ impl Filter {
                 step: self.step.trim().to_owned(),
                 stuck: show == "stuck",
                 failing: show == "failing",
+                unserved: show == "unserved",
                 ended: show == "all",
                 limit,
                 after: self.after.clone(),

@@ -107,6 +107,13 @@ runs! {
     with_a_new_version: rolling_deploy(1), UNDONE;
     with_late_compensations: late_compensations(), UNDONE;
     with_steps_elsewhere: services(), UNDONE, EARLY, GIVEN_UP;
+    with_services_that_deploy_apart: services_that_deploy_apart(), UNDONE;
+    with_retired_steps: retired_steps(), UNDONE;
+    with_a_shared_time_limit: shared_time_limit(), UNDONE;
+    with_removed_compensations: removed_compensations(), UNDONE;
+    with_late_pivots: late_pivots(), UNDONE;
+    with_skipped_local_steps: skipped_local_steps(), SKIPPED;
+    with_impatient_operators: impatient_operators(), GIVEN_UP;
     with_misspelt_signals: misspelt_signals();
     with_terminations: terminations(), TERMINATED;
 }
@@ -151,11 +158,18 @@ mutants! {
     s16_resume_before_close: resume_before_close, restores(ThreePhase, 2), ORDER;
     s16_restore_drops_commit: restore_drops_commit, restores(TwoPhase, 0), ORDER;
     s12_unheard_signal_lost: unheard_signal_lost, misspelt_signals(), HEARD;
+    s10_late_pivot_ignored: late_pivot_ignored, late_pivots(), PIVOT;
+    s15_skip_beside_attempt: skip_beside_attempt, skipped_local_steps(), ORDER;
     s17_lower_version_wins: lower_version_wins, rolling_deploy(1), OUTCOME;
     s17_shorter_plan_wins: shorter_plan_wins, rolling_deploy(0), OUTCOME;
     s18_late_undo_ignored: late_undo_ignored, late_compensations(), OUTCOME;
+    s17_other_service_ignored: other_service_ignored, services_that_deploy_apart(), OUTCOME;
+    s17_retired_step_returns: retired_step_returns, retired_steps(), GOES_ON;
+    s17_limit_of_one_version: limit_of_one_version, shared_time_limit(), CAUSE;
+    s18_outdated_undo_counts: outdated_undo_counts, removed_compensations(), ORDER;
     s19_given_up_is_refused: given_up_is_refused, given_up(&["charge", "ship"]), OUTCOME;
     s19_undo_before_quiet: undo_before_quiet, given_up(&["charge", "ship"]), OUTCOME;
+    s19_retry_before_quiet: retry_before_quiet, impatient_operators(), OUTCOME;
     s19_pivot_given_up: pivot_given_up, given_up(&["reserve", "pay"]), PIVOT;
     s20_local_given_up_unasked: local_given_up_unasked, local_steps(), OUTCOME;
     s21_fixed_lease: fixed_lease, blocked_renewals(), ATTEMPTS;

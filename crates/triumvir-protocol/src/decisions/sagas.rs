@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use super::{Decisions, Effect, Ended, RecordState};
 use crate::coordinator::record_decides;
-use crate::sagas::{Binding, NO_VALUE, Refusal, Release, Saga, SagaName, SagaRecord, Sagas, Task};
+use crate::sagas::{
+    Binding, NO_VALUE, Refusal, Release, Saga, SagaName, SagaRecord, Sagas, StepKind, Task,
+};
 use crate::{AbortReason, AuditEntry, Decision, Digest, Horizon, TxnId};
 
 /// The digest of a transaction without parts. It is no hash, so no content has it.
@@ -75,7 +77,7 @@ impl Decisions {
                 Err(Refusal::RestoreOpen)
             }
             SagaRecord::Retry(name) => self.apply_to(&name, |saga| {
-                saga.retry(now);
+                saga.retry(rules, now);
                 Ok(())
             }),
             SagaRecord::Skip(name, skip) => {
@@ -167,12 +169,10 @@ impl Decisions {
         change: impl FnOnce(&mut Saga) -> T,
     ) -> Option<T> {
         let mut saga = self.sagas.get(name)?.clone();
+        let declared = self.sagas.declared_for(name.kind());
+        saga.find_pivots(self.rules, declared);
         let result = change(&mut saga);
-        saga.settle(
-            self.rules,
-            self.sagas.declared_for(name.kind()),
-            self.sagas.now,
-        );
+        saga.settle(self.rules, declared, self.sagas.now);
         self.sagas.put(name, Some(saga));
         Some(result)
     }
@@ -396,7 +396,12 @@ impl Decisions {
                 }
                 _ => "the transaction was aborted".to_owned(),
             };
-            return self.release_sagas(txn, &Release::Error(why.into()), None);
+            // An abort does not stop the worker of a local step.
+            let how = match self.sagas.attempted(txn) {
+                Some(saga) if saga.is_at(StepKind::Local) => Release::Lapsed,
+                _ => Release::Error,
+            };
+            return self.release_sagas(txn, &how(why.into()), None);
         }
         for name in self.bound_sagas(txn) {
             self.change_saga(&name, |saga| {

@@ -84,13 +84,27 @@ impl Saga {
     /// On the way back, passes the steps for which neither the plan nor any worker has a compensation.
     fn find_compensation(&mut self, rules: Rules, declared: &Declared) {
         while let Some(step) = self.current().filter(|step| self.back && !step.undo) {
-            match declared.compensated(step) {
+            match declared.compensated(rules, step) {
                 Some(own) if !rules.late_undo_ignored() => self.redefine(Step {
                     kind: own.kind,
                     undo: true,
                     ..step.clone()
                 }),
                 _ => self.at -= 1,
+            }
+        }
+    }
+
+    /// Takes over the pivots that were declared after it got its plan.
+    pub(crate) fn find_pivots(&mut self, rules: Rules, declared: &Declared) {
+        let is_open = !self.back && self.ended.is_none() && !rules.late_pivot_ignored();
+        let Some(plan) = self.plan.as_mut().filter(|_| is_open) else {
+            return;
+        };
+        for name in declared.pivots() {
+            let is_new = |step: &Step| step.name == *name && !step.pivot;
+            if let Some(at) = plan.steps.iter().position(is_new) {
+                Arc::make_mut(plan).steps[at].pivot = true;
             }
         }
     }
@@ -196,7 +210,7 @@ impl Saga {
                 if !keeps_signals || rules.unheard_signal_lost() {
                     self.signals.retain(|(wait, _)| plan.wait(wait).is_some());
                 }
-                self.plan = Some(declared.complete(plan));
+                self.plan = Some(declared.complete(rules, plan));
             }
             Offer::Step(step) => {
                 let unknown = Step::new(&step.name, StepKind::Elsewhere).task(false);
@@ -298,7 +312,7 @@ impl Saga {
         Ok(())
     }
 
-    pub(crate) fn retry(&mut self, now: u64) {
+    pub(crate) fn retry(&mut self, rules: Rules, now: u64) {
         // The lost cluster may have handed the call out.
         let may_be_called = std::mem::take(&mut self.restored)
             && self
@@ -312,7 +326,9 @@ impl Saga {
                 self.called = Some(now);
             }
         }
-        (self.retry_at, self.due) = (None, now);
+        // Before its first attempt, a compensation waits for the call that was given up.
+        let waits = self.back && self.failures == 0 && !rules.retry_before_quiet();
+        (self.retry_at, self.due) = (self.quiet.filter(|at| waits && *at > now), now);
     }
 
     /// Drops the attempt that is out. The caller aborts it.
@@ -336,8 +352,10 @@ impl Saga {
                 .then_some(())
                 .ok_or(Refusal::OtherStep);
         }
+        let is_checked = !skip.force && !self.restored && !rules.skip_beside_attempt();
         match skip.result {
             _ if self.attempt.is_some() => return Err(Refusal::Undecided),
+            _ if is_checked && self.has_stray_attempt(now) => return Err(Refusal::StrayAttempt),
             Some(result) if !self.has_room_for(&result) => return Err(Refusal::TooLarge),
             Some(result) => self.finish(None, result, now),
             None if self.back || self.is_past_pivot() => return Err(Refusal::NoWayBack),

@@ -1,5 +1,6 @@
 //! The plans that workers have declared for one kind of sagas, and which of them new sagas may get.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -11,37 +12,108 @@ use crate::Rules;
 pub struct Declared(pub BTreeMap<Arc<Plan>, bool>);
 
 impl Declared {
-    /// A declared plan because of which new sagas must not get `plan`.
-    pub fn objection(&self, rules: Rules, plan: &Plan) -> Option<&Arc<Plan>> {
-        self.0.keys().find(|other| {
-            other.version > plan.version && !rules.lower_version_wins()
-                || other.version == plan.version
-                    && plan.skips(other).is_some()
-                    && !rules.shorter_plan_wins()
+    fn plans(&self) -> impl Iterator<Item = &Plan> {
+        self.0.keys().map(Arc::as_ref)
+    }
+
+    /// A declared plan because of which new sagas must not get `plan`. Unless it has a higher version, also the step that
+    /// they would skip.
+    pub fn objection(&self, rules: Rules, plan: &Plan) -> Option<(&Plan, Option<&Step>)> {
+        self.plans().find_map(|other| {
+            let step = match other.version.cmp(&plan.version) {
+                Ordering::Greater => return (!rules.lower_version_wins()).then_some((other, None)),
+                Ordering::Equal if rules.shorter_plan_wins() => None,
+                Ordering::Equal => self.skipped(plan, other),
+                Ordering::Less if rules.other_service_ignored() => None,
+                Ordering::Less => self.taken_from(other, plan),
+            };
+            Some((other, Some(step?)))
         })
     }
 
-    /// What a saga keeps of `plan`. Services that share a version share the time limit.
-    pub(super) fn complete(&self, plan: &Arc<Plan>) -> Arc<Plan> {
-        let shares = |other: &&Arc<Plan>| plan.version > 0 && other.version == plan.version;
-        let limits = self.0.keys().filter(shares);
-        let within = plan
-            .within
-            .or_else(|| limits.filter_map(|other| other.within).min());
-        if within == plan.within && plan.retired.is_empty() {
-            return plan.clone();
-        }
+    /// The first step of `other` that is not retired, and that `plan` does not have in the same order.
+    pub fn skipped<'a>(&self, plan: &Plan, other: &'a Plan) -> Option<&'a Step> {
+        let mut own = plan.steps.iter();
+        other.steps.iter().find(|step| {
+            let is_it = |one: &Step| one.name == step.name;
+            match plan.step(&step.name) {
+                None => !self.is_retired(&step.name),
+                Some(_) => !plan.retired.iter().any(is_it) && !own.any(is_it),
+            }
+        })
+    }
+
+    /// A step that `plan` lacks, and may not remove, because it belongs to the service of `other`.
+    fn taken_from<'a>(&self, other: &'a Plan, plan: &Plan) -> Option<&'a Step> {
+        let mut own = other
+            .steps
+            .iter()
+            .filter(|step| step.kind != StepKind::Elsewhere);
+        own.find(|step| plan.step(&step.name).is_none() && !self.is_retired(&step.name))
+            .filter(|_| self.speaks_beside(other, plan))
+    }
+
+    /// Whether a service has retired its step `name`, and no higher version runs it again.
+    fn is_retired(&self, name: &str) -> bool {
+        let version = |steps: fn(&Plan) -> &[Step]| {
+            let is_it = |step: &Step| *step.name == *name && step.kind != StepKind::Elsewhere;
+            let owners = self.plans().filter(|plan| steps(plan).iter().any(is_it));
+            owners.map(|plan| plan.version).max()
+        };
+        version(|plan| &plan.retired).is_some_and(|last| Some(last) >= version(|plan| &plan.steps))
+    }
+
+    /// Whether the service of `plan` has declared a higher version.
+    pub fn is_outdated(&self, plan: &Plan) -> bool {
+        self.plans()
+            .any(|other| other.version > plan.version && !other.is_of_other_service(plan))
+    }
+
+    /// Whether `other` is the current plan of another service than that of `plan`.
+    fn speaks_beside(&self, other: &Plan, plan: &Plan) -> bool {
+        other.is_of_other_service(plan) && !self.is_outdated(other)
+    }
+
+    /// What a saga keeps of `plan`. Each service decides about its own steps, and each can set the time limit.
+    pub(super) fn complete(&self, rules: Rules, plan: &Plan) -> Arc<Plan> {
+        let limits = self.plans().filter_map(|other| {
+            let counts = other.version == plan.version || !rules.limit_of_one_version();
+            other
+                .within
+                .filter(|_| counts && self.speaks_beside(other, plan))
+        });
+        let stays = |step: &&Step| {
+            step.kind != StepKind::Elsewhere
+                || !self.is_retired(&step.name)
+                || rules.retired_step_returns()
+        };
         Arc::new(Plan {
-            steps: plan.steps.clone(),
-            within,
+            steps: plan.steps.iter().filter(stays).cloned().collect(),
+            within: limits.chain(plan.within).min(),
             version: plan.version,
             retired: Vec::new(),
         })
     }
 
-    /// `step` as a worker has it that can compensate it.
-    pub(super) fn compensated(&self, step: &Step) -> Option<&Step> {
-        let mut named = self.0.keys().filter_map(|plan| plan.step(&step.name));
-        named.find(|own| own.undo && [own.kind, StepKind::Elsewhere].contains(&step.kind))
+    /// `step` as a worker has it that can compensate it. The highest version that runs the step decides.
+    pub fn compensated(&self, rules: Rules, step: &Step) -> Option<&Step> {
+        let fits = |own: &&Step| {
+            own.kind != StepKind::Elsewhere && [own.kind, StepKind::Elsewhere].contains(&step.kind)
+        };
+        let named = self
+            .plans()
+            .filter_map(|plan| Some((plan.version, plan.step(&step.name).filter(fits)?)));
+        let counted = named.filter(|(_, own)| own.undo || !rules.outdated_undo_counts());
+        let (_, own) = counted.max_by_key(|(version, own)| (*version, own.undo))?;
+        own.undo.then_some(own)
+    }
+
+    /// The names of the steps that the current plan of some service marks as its pivot.
+    pub(super) fn pivots(&self) -> impl Iterator<Item = &Arc<str>> {
+        let marked = self.plans().flat_map(move |plan| {
+            let steps = plan.steps.iter().chain(&plan.retired);
+            steps.filter(move |step| step.pivot && !self.is_outdated(plan))
+        });
+        marked.map(|step| &step.name)
     }
 }

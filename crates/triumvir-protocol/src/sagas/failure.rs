@@ -10,6 +10,8 @@ const PAUSE: u64 = 100;
 const PAUSE_MAX: u64 = 300_000;
 /// A saga remembers its first failed attempt and the latest ones, so many in all.
 const FAILED_MAX: usize = 10;
+/// A database refuses the marker of an attempt that is older than this: a day.
+const MARKER_AGE_MAX: u64 = 24 * 3600 * 1000;
 
 /// How a step is retried.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
@@ -122,7 +124,13 @@ impl Saga {
             Release::Error(_) if rules.error_undoes() => {
                 return self.refuse(rules, Some(txn), why, now);
             }
-            Release::Error(_) => {}
+            Release::Error(_) => {
+                let until = attempt
+                    .as_ref()
+                    .filter(|_| by.is_some())
+                    .map(|one| one.until);
+                self.quiet = self.quiet.max(until.filter(|until| *until <= now));
+            }
             Release::Lapsed(_) => {
                 self.lapses = self.lapses.saturating_add(1);
                 self.quiet = self.quiet.max(attempt.map(|attempt| attempt.until));
@@ -148,11 +156,21 @@ impl Saga {
         }
     }
 
+    /// Whether an attempt that was taken back can still take effect, because its worker may only be paused.
+    pub(super) fn has_stray_attempt(&self, now: u64) -> bool {
+        let lasts = match self.current().map(|step| step.kind) {
+            Some(StepKind::Call) => 0,
+            Some(StepKind::Local) => MARKER_AGE_MAX,
+            _ => return false,
+        };
+        self.quiet.is_some_and(|at| now < at.saturating_add(lasts))
+    }
+
     /// Whether the saga can be undone without an answer of the current step.
     pub(super) fn may_give_up(&self, rules: Rules, declared: &Declared) -> bool {
         let is_last = self.at + 1 == self.steps().len();
         let may_be_final = self.current().is_some_and(|step| {
-            let has_undo = step.undo || declared.compensated(step).is_some();
+            let has_undo = step.undo || declared.compensated(rules, step).is_some();
             step.kind == StepKind::Call && (step.pivot || is_last && !has_undo)
         });
         !self.back && !self.is_past_pivot() && (!may_be_final || rules.pivot_given_up())
@@ -183,6 +201,7 @@ impl Saga {
         self.cause.get_or_insert(why);
         self.note(MoveKind::GivenUp, txn, None, now);
         (self.at, self.back, self.retry_at) = (self.at + 1, true, quiet);
+        self.quiet = quiet;
         true
     }
 }

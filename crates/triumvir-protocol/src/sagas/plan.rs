@@ -103,12 +103,28 @@ impl Plan {
         all.find(|step| *step.name == *name)
     }
 
-    /// The first step of `other` that this plan has neither in the same order nor retired.
-    pub fn skips<'a>(&self, other: &'a Self) -> Option<&'a Step> {
-        let mut own = self.steps.iter();
-        other.steps.iter().find(|step| {
-            let is_it = |one: &Step| one.name == step.name;
-            !self.retired.iter().any(is_it) && !own.any(is_it)
-        })
+    /// The names of the steps whose code it has.
+    fn coded(&self) -> impl Iterator<Item = &Arc<str>> {
+        let all = self.steps.iter().chain(&self.retired);
+        all.filter(|step| !matches!(step.kind, StepKind::Wait | StepKind::Elsewhere))
+            .map(|step| &step.name)
+    }
+
+    fn elsewhere(&self) -> impl Iterator<Item = &Arc<str>> {
+        let steps = self.steps.iter();
+        steps
+            .filter(|step| step.kind == StepKind::Elsewhere)
+            .map(|step| &step.name)
+    }
+
+    /// Whether two services share a saga with these plans. If not, one plan is a change of the other.
+    pub fn is_of_other_service(&self, other: &Self) -> bool {
+        let runs = |plan: &Self, name: &Arc<str>| plan.coded().any(|own| own == name);
+        let leaves = |from: &Self, to: &Self| from.elsewhere().any(|name| runs(to, name));
+        if self.coded().any(|name| runs(other, name)) {
+            return leaves(self, other) && leaves(other, self);
+        }
+        self.elsewhere().chain(other.elsewhere()).next().is_some()
+            && self.coded().chain(other.coded()).next().is_some()
     }
 }

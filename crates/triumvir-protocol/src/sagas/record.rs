@@ -142,6 +142,8 @@ pub struct Skip {
     pub result: Option<Arc<str>>,
     /// For people.
     pub because: Arc<str>,
+    /// The operator knows that no worker is still at an attempt that was taken back.
+    pub force: bool,
 }
 
 /// Why a record was refused.
@@ -183,6 +185,11 @@ pub enum Refusal {
     /// A call is repeated, so it must not be taken for a transaction.
     #[error("a call has no parts, and neither has a local step")]
     CallWithParts,
+    /// A call or a local step could take effect after the skip.
+    #[error(
+        "a worker has lost an attempt at this step, and may still finish it. Cancel the saga instead. Or end the workers that `triumvir saga show` names, look at your data again, and skip with `--force`"
+    )]
+    StrayAttempt,
     /// An attempt of the lost cluster may still commit.
     #[error("a step from before the restore may still commit: run `triumvir backup close` first")]
     RestoreOpen,

@@ -62,7 +62,7 @@ pub struct Saga {
     pub began: Option<u64>,
     /// How many attempts at the current step have lost their lease.
     pub lapses: u32,
-    /// When the time of the last of them is over.
+    /// When the time of the last attempt is over that has lost its lease, or was overdue.
     pub quiet: Option<u64>,
     /// Why the current step is not to be retried.
     pub given_up: Option<Arc<str>>,
@@ -207,15 +207,21 @@ impl Saga {
         !self.back && (is_through || self.steps().iter().take(self.at).any(|step| step.pivot))
     }
 
-    /// Whether it may still need the step `name`, or its compensation.
+    /// Whether it may still need the step `name`, or the compensation in its plan.
     pub fn may_run(&self, name: &str) -> bool {
+        self.may_need(name, |step| step.undo)
+    }
+
+    /// The same, if `has_undo` says which steps have a compensation.
+    #[doc(hidden)]
+    pub fn may_need(&self, name: &str, has_undo: impl Fn(&Step) -> bool) -> bool {
         let mut named = self
             .steps()
             .iter()
             .enumerate()
             .filter(|(_, step)| *step.name == *name);
         named.any(|(at, step)| match at < self.at {
-            true => step.undo && !self.is_past_pivot(),
+            true => has_undo(step) && !self.is_past_pivot(),
             false => !self.back,
         })
     }

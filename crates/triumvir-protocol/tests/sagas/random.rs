@@ -171,6 +171,7 @@ impl Dice {
                 SagaRecord::Skip(
                     name,
                     Skip {
+                        force: self.pick(&[false, true]),
                         step,
                         undo,
                         result,

@@ -100,6 +100,7 @@ pub fn skip(wire: &v1::SagaSkip) -> Result<Skip, Failure> {
         because: because("a skip", &wire.because)?,
         step: word("a step's name", &wire.step)?,
         undo: wire.undo,
+        force: wire.force,
         result: (!wire.refused)
             .then(|| value("result", &wire.result))
             .transpose()?,

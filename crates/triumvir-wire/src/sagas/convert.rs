@@ -164,6 +164,7 @@ impl From<&Skip> for v1::SagaSkip {
             refused: skip.result.is_none(),
             result: skip.result.as_deref().unwrap_or_default().into(),
             because: skip.because.to_string(),
+            force: skip.force,
         }
     }
 }
@@ -175,6 +176,7 @@ impl From<v1::SagaSkip> for Skip {
             undo: skip.undo,
             result: (!skip.refused).then(|| skip.result.into()),
             because: skip.because.into(),
+            force: skip.force,
         }
     }
 }

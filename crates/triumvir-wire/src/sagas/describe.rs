@@ -1,7 +1,7 @@
 //! What callers are told about sagas.
 
 use triumvir_protocol::sagas::{
-    FailedAttempt, Kind, Move, Plan, Saga, SagaName, SagaState, Sagas, StepKind, Tombstone,
+    FailedAttempt, Kind, Move, Plan, Saga, SagaName, SagaState, Sagas, Step, StepKind, Tombstone,
 };
 
 use crate::{ids, v1};
@@ -143,18 +143,17 @@ pub fn attempt(sagas: &Sagas, name: &SagaName, now: u64) -> Option<v1::SagaAttem
     })
 }
 
-/// Why new sagas do not get `plan` while `other` is declared.
-pub fn objection(plan: &Plan, other: &Plan) -> String {
+/// Why new sagas do not get `plan` while `other` is declared. They would skip `step`, or it has a higher version.
+pub fn objection(plan: &Plan, (other, step): (&Plan, Option<&Step>)) -> String {
     let names: Vec<_> = other.steps.iter().map(|step| &*step.name).collect();
-    let names = names.join(", ");
-    match plan.skips(other).filter(|_| other.version == plan.version) {
-        None => format!(
-            "version {} is declared, with the steps {names}",
-            other.version
+    let (names, version) = (names.join(", "), other.version);
+    match step.map(|step| &step.name) {
+        None => format!("version {version} is declared, with the steps {names}"),
+        Some(step) if version < plan.version => format!(
+            "another service has the step {step} in its version {version}, and this plan lacks it: list it as elsewhere"
         ),
         Some(step) => format!(
-            "another plan without a higher version has the steps {names}, and this one lacks {} at that place",
-            step.name
+            "another plan without a higher version has the steps {names}, and this one lacks {step} at that place"
         ),
     }
 }

@@ -29,6 +29,7 @@ pub struct SagaView {
     pub due_millis: Option<u64>,
     pub worker: Option<String>,
     pub unheard: Vec<String>,
+    pub unserved: bool,
     /// `None` in a list, and for a saga that ended long ago.
     #[serde(flatten)]
     pub details: Option<SagaDetails>,
@@ -68,6 +69,7 @@ pub struct PlanView {
     pub version: Option<u32>,
     pub steps: Vec<StepView>,
     pub retired: Vec<String>,
+    pub within_millis: Option<u64>,
     pub objection: Option<String>,
     pub running: bool,
     pub worker: Option<String>,
@@ -190,6 +192,7 @@ impl From<v1::SagaDescription> for SagaView {
             due_millis: set(wire.due_millis),
             worker: set(wire.worker),
             unheard: wire.unheard,
+            unserved: wire.unserved,
             details,
         }
     }
@@ -250,6 +253,7 @@ impl From<v1::DeclaredPlan> for PlanView {
             version: set(plan.version),
             steps: steps.into_iter().map(step).collect(),
             retired: retired.into_iter().map(|one| one.name).collect(),
+            within_millis: plan.within_millis,
             objection: set(wire.objection),
             running: wire.running,
             worker: set(wire.worker),

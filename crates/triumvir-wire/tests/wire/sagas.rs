@@ -60,6 +60,7 @@ fn records() -> Vec<SagaRecord> {
         value: "7".into(),
     };
     let skip = Skip {
+        force: false,
         step: "charge".into(),
         undo: true,
         result: Some("null".into()),

@@ -31,8 +31,11 @@ pub(crate) struct Args {
     /// Only those whose last attempt has failed. With --stuck: both
     #[arg(long)]
     failing: bool,
+    /// Only those whose step no running worker has. With --stuck or --failing: both
+    #[arg(long)]
+    unserved: bool,
     /// Also the last 10,000 that have ended
-    #[arg(long, conflicts_with_all = ["step", "stuck", "failing"])]
+    #[arg(long, conflicts_with_all = ["step", "stuck", "failing", "unserved"])]
     ended: bool,
     /// The maximum number of sagas, in the order of their names
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
@@ -56,6 +59,7 @@ pub(super) async fn run(args: Args, client: &Client, output: &Output) -> anyhow:
         step: args.step.unwrap_or_default(),
         stuck: args.stuck,
         failing: args.failing,
+        unserved: args.unserved,
         ended: args.ended,
         limit: args.limit,
         after: args.after.unwrap_or_default(),

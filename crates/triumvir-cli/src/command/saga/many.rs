@@ -1,4 +1,4 @@
-//! `triumvir saga retry`, `cancel` and `terminate`, which act on one saga or on many.
+//! `triumvir saga retry`, `cancel`, `terminate` and `skip`, which act on one saga or on many.
 
 use std::process::ExitCode;
 
@@ -7,7 +7,7 @@ use serde_json::json;
 use triumvir_client::{Applied, Client, Code};
 use triumvir_terminal::sagas::number;
 use triumvir_wire::sagas::SagaView;
-use triumvir_wire::v1::{ListSagasRequest, SagaDescription};
+use triumvir_wire::v1::{ListSagasRequest, SagaDescription, SagaSkip};
 
 use super::arguments::{name, word};
 use crate::exit::Exit;
@@ -33,6 +33,9 @@ pub(crate) struct Selection {
     /// All sagas whose last attempt has failed, and that are not stuck
     #[arg(long, group = "which")]
     failing: bool,
+    /// All sagas of a kind whose step no running worker has
+    #[arg(long, group = "which", requires = "kind")]
+    unserved: bool,
     /// All open sagas of a kind that are not stuck
     #[arg(long, group = "which", requires = "kind")]
     open: bool,
@@ -53,6 +56,7 @@ pub(super) enum Verb<'a> {
     Retry,
     Cancel(&'a str),
     Terminate(&'a str),
+    Skip(&'a SagaSkip),
 }
 
 impl Verb<'_> {
@@ -65,6 +69,7 @@ impl Verb<'_> {
             Self::Retry => client.sagas().retry(name).await,
             Self::Cancel(because) => client.sagas().cancel_because(name, because).await,
             Self::Terminate(because) => client.sagas().terminate(name, because).await,
+            Self::Skip(skip) => client.sagas().skip(name, skip.clone()).await,
         }
     }
 
@@ -86,23 +91,32 @@ impl Verb<'_> {
                 "terminated",
                 "they then stay half done: no compensation runs",
             ],
+            Self::Skip(_) => ["skip", "skipped", "nothing checks a skip against your data"],
         }
     }
 }
 
 impl Selection {
     /// The sagas, and a remark on the stuck ones that are left out.
-    async fn find(&self, client: &Client) -> Result<(Vec<SagaView>, String), Failure> {
+    async fn find(
+        &self,
+        verb: Verb<'_>,
+        client: &Client,
+    ) -> Result<(Vec<SagaView>, String), Failure> {
         let request = ListSagasRequest {
             kind: self.kind.clone().unwrap_or_default(),
             stuck: self.stuck || self.restored,
             failing: self.failing,
+            unserved: self.unserved,
             limit: u32::MAX,
             ..ListSagasRequest::default()
         };
         let wants_stuck = request.stuck;
         let mut all = super::list::fetch(client, request).await?.sagas;
         all.retain(|saga| saga.state != "starting" && (self.at.is_none() || saga.step == self.at));
+        if let Verb::Skip(skip) = verb {
+            all.retain(|saga| saga.step.as_ref() == Some(&skip.step) && saga.undo == skip.undo);
+        }
         let is_meant =
             |saga: &SagaView| saga.stuck.is_some() == wants_stuck && saga.restored == self.restored;
         let (chosen, others): (Vec<_>, Vec<_>) = all.into_iter().partition(is_meant);
@@ -126,11 +140,11 @@ pub(super) async fn run(
     client: &Client,
     output: &Output,
 ) -> anyhow::Result<ExitCode> {
-    let (chosen, remark) = selection.find(client).await?;
+    let (chosen, remark) = selection.find(verb, client).await?;
     let ([word, done, caution], all) = (verb.words(), number(chosen.len() as u64));
     if !selection.yes && !chosen.is_empty() {
         let failure = Failure::usage(format!("nothing was done: --yes would {word} {all}"));
-        let is_harmless = matches!(verb, Verb::Retry) && (selection.failing || selection.open);
+        let is_harmless = matches!(verb, Verb::Retry) && !selection.stuck && !selection.restored;
         return Err(if is_harmless {
             failure
         } else {
@@ -145,7 +159,10 @@ pub(super) async fn run(
         match answer {
             Ok(_) => accepted += 1,
             // It has ended or passed its pivot.
-            Err(failure) if failure.code == Code::SagaConflict && !matches!(verb, Verb::Retry) => {
+            Err(failure)
+                if failure.code == Code::SagaConflict
+                    && matches!(verb, Verb::Cancel(_) | Verb::Terminate(_)) =>
+            {
                 refused += 1
             }
             Err(failure) if accepted == 0 => return Err(Failure::from(failure).into()),

@@ -65,7 +65,8 @@ saga stays stuck until `triumvir saga retry`, so that you can skip several steps
 
 Examples:
   triumvir saga skip order/42 --step charge --as done --result '\"ch_1\"' --because 'it is paid'
-  triumvir saga skip order/42 --step charge --undo --as done --because 'refunded by hand'";
+  triumvir saga skip order/42 --step charge --undo --as done --because 'refunded by hand'
+  triumvir saga skip --unserved --kind order --step mail --as done --because 'rolled back' --yes";
 
 /// The commands below `triumvir saga`.
 #[derive(Debug, clap::Subcommand)]
@@ -124,7 +125,7 @@ pub(crate) enum SagaCommand {
     Retry(Selection),
     /// Show the plans that workers have declared, and which ones new sagas get
     Plans(plans::Args),
-    /// End the current step of a saga without running it
+    /// End the current step of sagas without running it
     #[command(after_help = SKIP_HELP)]
     Skip(SkipArgs),
 }
@@ -149,7 +150,7 @@ pub(crate) struct Awaited {
 #[derive(Debug, clap::Args)]
 pub(crate) struct SkipArgs {
     #[command(flatten)]
-    saga: Named,
+    sagas: Selection,
     /// The current step. It is named, so that a retried command does not skip the next one
     #[arg(long, value_parser = word)]
     step: String,
@@ -165,6 +166,9 @@ pub(crate) struct SkipArgs {
     /// Why, for the audit log
     #[arg(long, value_name = "TEXT")]
     because: String,
+    /// Also if a worker has lost an attempt at this call or local step. End that worker first, or it may still finish the step
+    #[arg(long)]
+    force: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
@@ -213,7 +217,9 @@ pub(crate) async fn run(
         }
         SagaCommand::Retry(sagas) => return act(&sagas, Verb::Retry, client, output).await,
         SagaCommand::Plans(args) => return plans::run(args, client, output).await,
-        SagaCommand::Skip(args) => sagas.skip(&args.saga.name, args.skip()?).await,
+        SagaCommand::Skip(args) => {
+            return act(&args.sagas, Verb::Skip(&args.skip()?), client, output).await;
+        }
     };
     show(changed.map_err(Failure::from)?, None, client, output).await
 }
@@ -274,6 +280,7 @@ impl SkipArgs {
             refused,
             result: self.result.clone().unwrap_or_default(),
             because: self.because.clone(),
+            force: self.force,
         })
     }
 }

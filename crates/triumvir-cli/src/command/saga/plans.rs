@@ -10,6 +10,7 @@ use super::arguments::word;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::view;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -37,11 +38,14 @@ fn text(plans: &[PlanView], output: &Output) -> String {
     if plans.is_empty() {
         return "no worker has declared a plan".to_owned();
     }
-    let step = |step: &StepView| match step.kind {
-        "step" => step.name.clone(),
-        kind => format!("{} ({kind})", step.name),
-    };
-    let mut table = output.table(["kind", "version", "steps", "workers", "for new sagas"]);
+    let mut table = output.table([
+        "kind",
+        "version",
+        "steps",
+        "time limit",
+        "workers",
+        "for new sagas",
+    ]);
     for plan in plans {
         let retired = plan.retired.iter().map(|name| format!("{name} (retired)"));
         let steps: Vec<_> = plan.steps.iter().map(step).chain(retired).collect();
@@ -50,6 +54,7 @@ fn text(plans: &[PlanView], output: &Output) -> String {
             plan.version
                 .map_or("none".to_owned(), |version| version.to_string()),
             steps.join(", "),
+            plan.within_millis.map(view::millis).unwrap_or_default(),
             match (&plan.worker, plan.running) {
                 (_, false) => "gone".to_owned(),
                 (None, true) => "running".to_owned(),
@@ -61,4 +66,21 @@ fn text(plans: &[PlanView], output: &Output) -> String {
         ]);
     }
     table.trim_fmt()
+}
+
+/// `ship`, or `charge (call, undo)`.
+fn step(step: &StepView) -> String {
+    let marks = [
+        (step.kind, step.kind != "step"),
+        ("undo", step.undo),
+        ("pivot", step.pivot),
+    ];
+    let marks: Vec<_> = marks
+        .iter()
+        .filter_map(|(mark, has)| has.then_some(*mark))
+        .collect();
+    match marks.is_empty() {
+        true => step.name.clone(),
+        false => format!("{} ({})", step.name, marks.join(", ")),
+    }
 }

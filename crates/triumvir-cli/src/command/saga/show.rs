@@ -87,13 +87,16 @@ fn commands(saga: &SagaView) -> Vec<(String, String)> {
         )
     };
     match (sagas::state(saga), &saga.step) {
-        ("stuck", Some(step)) => {
+        (state, Some(step)) if state == "stuck" || saga.unserved => {
             let undo = if saga.undo { " --undo" } else { "" };
             let skip = |end| format!(" --step {step}{undo} --as {end} --because 'TEXT'");
-            let mut all = vec![
-                command("to run it", "retry", ""),
-                command("if it has happened", "skip", &skip("done")),
-            ];
+            let mut all = match saga.unserved {
+                true => vec![command("to go on without it", "skip", &skip("done"))],
+                false => vec![
+                    command("to run it", "retry", ""),
+                    command("if it has happened", "skip", &skip("done")),
+                ],
+            };
             if sagas::may_refuse(saga) {
                 all.push(command(
                     "to undo the steps before it",

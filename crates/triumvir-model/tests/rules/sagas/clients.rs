@@ -47,13 +47,14 @@ impl State {
         Some(saga.current()?.task(saga.back))
     }
 
-    fn skip(&mut self, Task { step, undo, .. }: Task, is_done: bool) -> bool {
+    fn skip(&mut self, Task { step, undo, .. }: Task, is_done: bool, force: bool) -> bool {
         let (result, because) = (is_done.then(|| NO_VALUE.into()), "seen".into());
         let skip = Skip {
             step,
             undo,
             result,
             because,
+            force,
         };
         self.world.skip = Some(skip.clone());
         self.record(SagaRecord::Skip(name(), skip))
@@ -65,8 +66,10 @@ impl State {
             self.world.lists[1] = self.world.lists[0].clone();
         }
         match self.current() {
-            Some(task) if self.world.shows(&task) > 0 => self.skip(task, true),
-            Some(task) if !task.undo && self.world.has_compensated() => self.skip(task, false),
+            Some(task) if self.world.shows(&task) > 0 => self.skip(task, true, true),
+            Some(task) if !task.undo && self.world.has_compensated() => {
+                self.skip(task, false, false)
+            }
             _ => self.record(SagaRecord::Retry(name())),
         }
     }
@@ -221,7 +224,10 @@ impl Run {
                     .current()
                     .filter(|task| state.world.shows(task) == 0)?;
                 state.world.append(&task);
-                state.skip(task, true).then_some(())?;
+                state.skip(task, true, false).then_some(())?;
+            }
+            OperatorRetries if state.saga()?.stuck.is_none() => {
+                _ = state.record(SagaRecord::Retry(name()))
             }
             SkipIsRetried => _ = state.record(SagaRecord::Skip(name(), state.world.skip.clone()?)),
             _ => return None,

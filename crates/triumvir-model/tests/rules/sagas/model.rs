@@ -53,7 +53,7 @@ impl Run {
     fn disturbing(&self, state: &State) -> Vec<Event> {
         let mut events = vec![AttemptTimesOut, DayPasses, HorizonPasses, LeaderChanges];
         events.extend([Backup, Restore, ClaimsWithOtherCode, ClaimsWithOtherPlan]);
-        events.extend([Cancel, OperatorDoesTheStep, SkipIsRetried]);
+        events.extend([Cancel, OperatorDoesTheStep, OperatorRetries, SkipIsRetried]);
         events.extend([
             LeaseLapses,
             ClaimsWithOutdatedPlan,
@@ -156,9 +156,10 @@ impl Model for Run {
 
     fn init_states(&self) -> Vec<State> {
         let mut state = State::new(self.rules);
-        if self.by.is_some() {
+        if self.by.is_some() && self.declared.is_empty() {
             state.declare(&self.plan);
         }
+        self.declared.iter().for_each(|plan| state.declare(plan));
         if self.is_started {
             state.start("1", false);
         }

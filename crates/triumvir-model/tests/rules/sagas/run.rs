@@ -21,6 +21,8 @@ pub(super) struct Run {
     pub(super) offered: Option<Arc<Plan>>,
     /// The plan of workers from before a deployment.
     pub(super) outdated: Option<Arc<Plan>>,
+    /// The plans that are declared at first, if those are others.
+    pub(super) declared: Vec<Arc<Plan>>,
     /// The terms of attempts. Without them, the records are those of feature level 7.
     pub(super) by: Option<Claimant>,
     /// Breaks a rule of the workers: they report the refusal of a local step without a marker.
@@ -93,5 +95,6 @@ pub(super) enum Event {
     Cancel,
     Terminate,
     OperatorDoesTheStep,
+    OperatorRetries,
     SkipIsRetried,
 }

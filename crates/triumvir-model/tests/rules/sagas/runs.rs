@@ -39,6 +39,7 @@ fn run(steps: &[&str], disturbances: usize, allows: fn(&Event) -> bool) -> Run {
         }),
         offered: None,
         outdated: None,
+        declared: Vec::new(),
         by: None,
         refusal_unmarked: false,
         mode: Mode::ThreePhase,
@@ -225,10 +226,21 @@ pub(super) fn given_up(steps: &[&str]) -> Run {
     with_terms(Some(2), atomic(steps, 3, allows))
 }
 
+pub(super) fn impatient_operators() -> Run {
+    let allows: fn(&Event) -> bool = any_of!(LeaseLapses | OperatorRetries);
+    with_terms(Some(1), atomic(&["charge", "ship"], 3, allows))
+}
+
 pub(super) fn local_steps() -> Run {
     let allows: fn(&Event) -> bool =
         any_of!(Fails | FailsForGood | LeaseLapses | Refuses | Cancel | DayPasses);
     with_terms(Some(2), atomic(&["book", "file"], 3, allows))
+}
+
+pub(super) fn skipped_local_steps() -> Run {
+    let allows: fn(&Event) -> bool =
+        any_of!(FailsForGood | LeaseLapses | AttemptTimesOut | OperatorDoesTheStep);
+    with_terms(None, atomic(&["book", "file"], 3, allows))
 }
 
 pub(super) fn restored_local_steps() -> Run {
@@ -258,6 +270,16 @@ pub(super) fn late_compensations() -> Run {
     run
 }
 
+/// The saga's plan is from before `ship` was the pivot.
+pub(super) fn late_pivots() -> Run {
+    let mut run = with_terms(
+        None,
+        atomic(&["reserve", "ship", "mail"], 2, any_of!(Refuses | Cancel)),
+    );
+    run.offered = changed(&run, |plan| plan.steps[1].pivot = false);
+    run
+}
+
 /// The first worker knows only the names of the steps.
 pub(super) fn services() -> Run {
     let allows: fn(&Event) -> bool = any_of!(Signal | Refuses | Cancel | Fails);
@@ -270,6 +292,65 @@ pub(super) fn services() -> Run {
             *step = Step::new(&step.name, StepKind::Elsewhere);
         }
     });
+    run
+}
+
+/// The plan of a service that runs only its `own` steps.
+fn service(version: u32, steps: &[&str], own: &[&str]) -> Plan {
+    let steps = steps.iter().map(|name| match own.contains(name) {
+        true => step(name),
+        false => Step::new(name, StepKind::Elsewhere),
+    });
+    Plan {
+        steps: steps.collect(),
+        version,
+        ..Plan::default()
+    }
+}
+
+/// One service has added `check`. The other one raises its version twice, and knows that step only the second time.
+pub(super) fn services_that_deploy_apart() -> Run {
+    let (all, own) = (["reserve", "check", "ship"], ["reserve", "ship"]);
+    let mut run = with_terms(
+        None,
+        atomic(&all, 2, any_of!(ClaimsWithOutdatedPlan | Cancel)),
+    );
+    run.declared = vec![service(2, &all, &["check"]).into()];
+    run.outdated = Some(service(3, &own, &own).into());
+    run.offered = Some(service(4, &all, &own).into());
+    run
+}
+
+/// One service has retired `check`, which the other one still lists.
+pub(super) fn retired_steps() -> Run {
+    let steps = ["reserve", "ship"];
+    let mut run = with_terms(None, atomic(&steps, 2, any_of!(Refuses | Cancel)));
+    let mut owner = service(1, &steps, &["reserve"]);
+    owner.retired.push(step("check"));
+    run.declared = vec![owner.into()];
+    run.offered = Some(service(1, &["reserve", "check", "ship"], &["ship"]).into());
+    run
+}
+
+/// One service has the time limit, and the other one a higher version.
+pub(super) fn shared_time_limit() -> Run {
+    let (steps, mut run) = (["charge", "ship", "mail"], with_terms(None, time_limit()));
+    let mut limited = service(1, &steps, &["charge"]);
+    limited.within = run.plan.within;
+    run.declared = vec![limited.into()];
+    run.offered = Some(service(2, &steps, &["ship", "mail"]).into());
+    run
+}
+
+/// The version before had a compensation for `check`.
+pub(super) fn removed_compensations() -> Run {
+    let mut run = with_terms(
+        None,
+        atomic(&["reserve", "check", "ship"], 2, any_of!(Refuses | Cancel)),
+    );
+    run.declared
+        .extend(changed(&run, |plan| plan.steps[1].undo = true));
+    Arc::make_mut(&mut run.plan).version = 1;
     run
 }
 

@@ -16,7 +16,7 @@ use super::forward::{Call, Leader};
 use super::sagas::{end_of_wait, forward, millis_until};
 use crate::state::sagas::{ReleaseCall, SagaCall, WorkerCall, permit};
 
-/// If a commit has not moved its saga within this time, its worker gets no next step.
+/// For how long the answer to a commit waits for the next step, which is normally applied in the same round.
 const NEXT_WAIT: Duration = Duration::from_secs(1);
 const RENEWED_MAX: usize = 10_000;
 
@@ -144,12 +144,8 @@ impl TransactionsService {
         claim: &Claim,
     ) -> Result<v1::AdvanceResponse, Failure> {
         let next = async {
-            let until = Instant::now() + NEXT_WAIT;
-            let claimed = tokio::time::timeout_at(
-                until + NEXT_WAIT,
-                self.claim_here(claim, Some(txn), until),
-            );
-            claimed.await.ok()??.ok()?.attempt
+            let claimed = self.claim_here(claim, Some(txn), call.deadline());
+            claimed.await?.ok()?.attempt
         };
         // The claim reaches the owner first. It is dropped if the attempt does not commit.
         let mut next = std::pin::pin!(futures::future::maybe_done(next));
@@ -157,7 +153,7 @@ impl TransactionsService {
         let commit = self.commit_step(call.clone(), commit).await?;
         let outcome = commit.outcome.as_ref().map(v1::Outcome::decision);
         if outcome == Some(v1::Decision::Commit) {
-            next.as_mut().await;
+            let _ = tokio::time::timeout(NEXT_WAIT, next.as_mut()).await;
         }
         Ok(v1::AdvanceResponse {
             commit: Some(commit),

@@ -44,6 +44,7 @@ pub(super) struct Filter {
     step: String,
     stuck: bool,
     failing: bool,
+    unserved: bool,
     ended: bool,
     limit: Option<u32>,
     after: String,
@@ -77,6 +78,8 @@ struct Skip {
     #[serde(default)]
     result: Box<RawValue>,
     because: String,
+    #[serde(default)]
+    force: bool,
 }
 
 #[derive(PartialEq, Deserialize)]
@@ -159,6 +162,7 @@ pub(super) async fn list(
         step: asked.step,
         stuck: asked.stuck,
         failing: asked.failing,
+        unserved: asked.unserved,
         ended: asked.ended,
         limit: asked.limit.unwrap_or_default(),
         after: asked.after,
@@ -267,6 +271,7 @@ pub(super) async fn skip(
         refused: asked.counts_as == SkippedAs::Refused,
         result: asked.result.get().into(),
         because: asked.because,
+        force: asked.force,
     });
     let request = v1::ResolveSagaRequest {
         name: named(path)?.saga(),

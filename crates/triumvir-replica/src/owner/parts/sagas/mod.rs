@@ -76,9 +76,11 @@ impl Sagas {
                 Ok(()) => self.on_change(cx, notices, change, reply),
                 Err(failure) => drop(reply.send(Err(failure))),
             },
-            SagaCall::Describe(name, until, reply) => self.readers.on_call(cx, name, until, reply),
+            SagaCall::Describe(name, until, reply) => {
+                self.readers.on_call(cx, &self.plans, name, until, reply)
+            }
             SagaCall::List(request, reply) => {
-                drop(reply.send(Ok(readers::list(cx, &request, self.kinds(cx)))));
+                drop(reply.send(Ok(readers::list(cx, &self.plans, &request, self.kinds(cx)))));
             }
             SagaCall::Plans(kind, forget, reply) => self.on_plans(cx, &kind, forget, reply),
             SagaCall::Claim(call) => self.on_claim(cx, call),
@@ -276,7 +278,8 @@ impl Sagas {
             Some(Proposed::Change(name, reply)) => {
                 self.starting.remove(&name);
                 let applied = applied.map_err(|refusal| refusals::failure(&name, refusal));
-                let _ = reply.send(applied.and_then(|()| readers::describe(cx, &name)));
+                let _ =
+                    reply.send(applied.and_then(|()| readers::describe(cx, &self.plans, &name)));
             }
             Some(Proposed::Claim(assigned)) => {
                 if let Some(txn) = self.workers.on_applied(cx, assigned) {
@@ -334,7 +337,7 @@ impl Sagas {
 
     /// Proposes what is due, and answers those whose saga has ended. `may_move` is false while the log may be an old copy.
     pub(crate) fn advance(&mut self, cx: &mut Context<'_>, may_move: bool) {
-        self.readers.answer_ended(cx);
+        self.readers.answer_ended(cx, &self.plans);
         if may_move && !cx.shutdown.is_draining() {
             for (record, assigned) in self.workers.assign(cx) {
                 self.propose(cx, record, Proposed::Claim(assigned));
@@ -357,7 +360,7 @@ impl Sagas {
         notices: &mut AbortNotices,
         may_move: bool,
     ) {
-        self.readers.sweep(cx);
+        self.readers.sweep(cx, &self.plans);
         self.workers.sweep(cx);
         let Some(coordinator) = cx.coordinator.filter(|_| may_move) else {
             return;

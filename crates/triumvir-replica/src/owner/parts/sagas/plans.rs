@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use triumvir_protocol::sagas::{Declared, Plan, SagaRecord, Step};
+use triumvir_protocol::sagas::{Declared, Plan, Saga, SagaName, SagaRecord, Step, StepKind};
 use triumvir_wire::sagas::{Worker, objection};
 use triumvir_wire::{Code, Failure, v1};
 
+use super::has_plan_level;
 use crate::owner::context::Context;
 
 /// A plan whose workers have been silent for so long has none.
@@ -146,8 +147,15 @@ impl Plans {
             return Some(declare(key, true));
         }
         let running = || others().filter(|other| self.runs(kind, other));
-        let is_highest = others().all(|other| other.version <= plan.version);
-        let patience = if lasts && is_highest && !running().any(|other| replaces(other, plan)) {
+        let is_current = !declared.is_outdated(plan);
+        let replaces = |new: &Arc<Plan>| {
+            new.version == plan.version
+                && !new.is_of_other_service(plan)
+                && declared.skipped(new, plan).is_none()
+        };
+        let is_needed =
+            is_current && !running().any(replaces) || self.keeps_retired(kind, declared, plan);
+        let patience = if lasts && is_needed {
             return None;
         } else if running().next().is_none() {
             UNUSED
@@ -161,7 +169,7 @@ impl Plans {
         }
         let record = SagaRecord::Withdraw(kind.clone(), plan.clone());
         let skipped = running()
-            .map(|other| other.skips(plan).filter(|_| is_highest))
+            .map(|other| declared.skipped(other, plan).filter(|_| is_current))
             .collect::<Option<Vec<_>>>();
         let Some(step) = skipped.as_deref().and_then(<[_]>::first) else {
             return Some((key, record));
@@ -173,6 +181,38 @@ impl Plans {
         tracing::warn!("{action}");
         let (by, action, record) = ("the cluster".into(), action.into(), record.into());
         Some((key, SagaRecord::Audited { by, action, record }))
+    }
+
+    /// Whether a step that `plan` has retired would return without it, because another plan still lists that step.
+    fn keeps_retired(&self, kind: &Arc<str>, declared: &Declared, plan: &Arc<Plan>) -> bool {
+        let others = || declared.0.keys().filter(|other| *other != plan);
+        plan.retired.iter().any(|Step { name, .. }| {
+            let decides = |other: &Arc<Plan>| {
+                let own = other
+                    .step(name)
+                    .filter(|own| own.kind != StepKind::Elsewhere);
+                own.is_some() && other.version >= plan.version && self.runs(kind, other)
+            };
+            others().any(|other| other.steps.iter().any(|step| step.name == *name))
+                && !others().any(decides)
+        })
+    }
+
+    /// Whether the step of this saga is due, and no worker that runs has it.
+    pub(super) fn is_unserved(&self, cx: &Context<'_>, name: &SagaName, saga: &Saga) -> bool {
+        let Some(Some(task)) = saga.need().filter(|_| has_plan_level(cx)) else {
+            return false;
+        };
+        let has_it = |step: &Step| {
+            step.kind != StepKind::Elsewhere
+                && [step.kind, StepKind::Elsewhere].contains(&task.kind)
+                && (step.undo || !task.undo)
+        };
+        let kind: Arc<str> = name.kind().into();
+        let mut plans = cx.decisions.sagas().declared_for(&kind).0.keys();
+        !plans.any(|plan| {
+            plan.step(&task.step).is_some_and(has_it) && self.silence(&kind, plan) < GONE
+        })
     }
 
     /// The declared plans of `kind` whose workers are gone.
@@ -235,13 +275,4 @@ fn are_apart(one: &Plan, other: &Plan) -> bool {
         !plan.steps.is_empty() && plan.steps.iter().all(|step| to.step(&step.name).is_none())
     };
     is_foreign(one, other) && is_foreign(other, one)
-}
-
-/// Whether `new` says all that the log needs of `old`.
-fn replaces(new: &Plan, old: &Plan) -> bool {
-    let keeps_undo = |step: &Step| !step.undo || new.step(&step.name).is_some_and(|own| own.undo);
-    new.version == old.version
-        && new.skips(old).is_none()
-        && old.steps.iter().all(keeps_undo)
-        && (old.within.is_none() || new.within.is_some())
 }

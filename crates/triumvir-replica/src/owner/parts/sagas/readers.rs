@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 
 use tokio::time::Instant;
-use triumvir_protocol::sagas::{Refusal, Saga, SagaName};
+use triumvir_protocol::sagas::{Refusal, Saga, SagaName, Step};
 use triumvir_wire::{Code, Failure, sagas, v1};
 
+use super::plans::Plans;
 use super::{WAITERS_MAX, refusals};
 use crate::owner::context::Context;
 use crate::state::sagas::Answer;
@@ -26,12 +27,13 @@ impl Readers {
     pub(super) fn on_call(
         &mut self,
         cx: &Context<'_>,
+        plans: &Plans,
         name: SagaName,
         until: Instant,
         reply: Answer<v1::SagaDescription>,
     ) {
         if !is_open(cx, &name) || until <= Instant::now() {
-            let _ = reply.send(describe(cx, &name));
+            let _ = reply.send(describe(cx, plans, &name));
         } else if self.count >= WAITERS_MAX {
             let _ = reply.send(Err(Code::Busy.into()));
         } else {
@@ -40,7 +42,7 @@ impl Readers {
         }
     }
 
-    pub(super) fn answer_ended(&mut self, cx: &Context<'_>) {
+    pub(super) fn answer_ended(&mut self, cx: &Context<'_>, plans: &Plans) {
         let ended = cx.decisions.sagas().ended();
         let answered = std::mem::replace(&mut self.answered, ended.back().cloned());
         for name in ended
@@ -50,13 +52,13 @@ impl Readers {
         {
             for (_, reply) in self.waiting.remove(name).unwrap_or_default() {
                 self.count -= 1;
-                let _ = reply.send(describe(cx, name));
+                let _ = reply.send(describe(cx, plans, name));
             }
         }
     }
 
     /// Answers those whose time has passed, or whose saga is gone because its start was aborted.
-    pub(super) fn sweep(&mut self, cx: &Context<'_>) {
+    pub(super) fn sweep(&mut self, cx: &Context<'_>, plans: &Plans) {
         let now = Instant::now();
         self.waiting.retain(|name, callers| {
             let is_open = is_open(cx, name);
@@ -64,7 +66,7 @@ impl Readers {
                 !is_open || *until <= now || reply.is_closed()
             }) {
                 self.count -= 1;
-                let _ = reply.send(describe(cx, name));
+                let _ = reply.send(describe(cx, plans, name));
             }
             !callers.is_empty()
         });
@@ -78,15 +80,23 @@ fn is_open(cx: &Context<'_>, name: &SagaName) -> bool {
         .is_some_and(|saga| saga.ended.is_none())
 }
 
-pub(super) fn describe(cx: &Context<'_>, name: &SagaName) -> Result<v1::SagaDescription, Failure> {
+pub(super) fn describe(
+    cx: &Context<'_>,
+    plans: &Plans,
+    name: &SagaName,
+) -> Result<v1::SagaDescription, Failure> {
     let table = cx.decisions.sagas();
-    let whole = table.get(name).map(|saga| sagas::description(name, saga));
+    let whole = table.get(name).map(|saga| v1::SagaDescription {
+        unserved: plans.is_unserved(cx, name, saga),
+        ..sagas::description(name, saga)
+    });
     let found = whole.or_else(|| Some(sagas::buried(name, table.tombstone(name)?)));
     found.ok_or_else(|| refusals::failure(name, Refusal::Unknown))
 }
 
 pub(super) fn list(
     cx: &Context<'_>,
+    plans: &Plans,
     request: &v1::ListSagasRequest,
     kinds: Vec<v1::SagaKind>,
 ) -> v1::ListSagasResponse {
@@ -103,12 +113,15 @@ pub(super) fn list(
     let after = SagaName(request.after.as_str().max(&prefix).into());
     let named = table.all().range((Excluded(after), Unbounded));
     let named = named.take_while(|(name, _)| name.0.starts_with(&prefix));
-    let mut found = named.filter(|(_, saga)| is_selected(request, saga));
+    let mut found = named.filter(|(name, saga)| is_selected(cx, plans, request, name, saga));
     v1::ListSagasResponse {
         sagas: found
             .by_ref()
             .take(limit)
-            .map(|(name, saga)| sagas::summary(name, saga))
+            .map(|(name, saga)| v1::SagaDescription {
+                unserved: plans.is_unserved(cx, name, saga),
+                ..sagas::summary(name, saga)
+            })
             .collect(),
         more: found.next().is_some(),
         kinds,
@@ -116,9 +129,21 @@ pub(super) fn list(
     }
 }
 
-fn is_selected(request: &v1::ListSagasRequest, saga: &Saga) -> bool {
-    let is_troubled = request.stuck && saga.stuck.is_some() || request.failing && saga.failures > 0;
+fn is_selected(
+    cx: &Context<'_>,
+    plans: &Plans,
+    request: &v1::ListSagasRequest,
+    name: &SagaName,
+    saga: &Saga,
+) -> bool {
+    let is_troubled = request.stuck && saga.stuck.is_some()
+        || request.failing && saga.failures > 0
+        || request.unserved && plans.is_unserved(cx, name, saga);
+    let has_undo = |step: &Step| {
+        let declared = cx.decisions.sagas().declared_for(name.kind());
+        step.undo || declared.compensated(cx.rules, step).is_some()
+    };
     (request.ended || saga.ended.is_none())
-        && (is_troubled || !request.stuck && !request.failing)
-        && (request.step.is_empty() || saga.may_run(&request.step))
+        && (is_troubled || !request.stuck && !request.failing && !request.unserved)
+        && (request.step.is_empty() || saga.may_need(&request.step, has_undo))
 }
