@@ -6,7 +6,7 @@ mod long;
 pub(crate) mod sets;
 mod suite;
 
-pub(crate) use self::suite::Suite;
+pub(crate) use self::suite::{BINARY, Suite};
 use crate::process::run;
 use crate::servers::Servers;
 use crate::steps::Steps;

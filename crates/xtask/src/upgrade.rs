@@ -2,7 +2,7 @@
 
 use crate::earlier;
 use crate::process::{git, run};
-use crate::test::Suite;
+use crate::test::{BINARY, Suite};
 
 /// The latest revision that counts as released.
 pub(crate) const LAST_RELEASE: &str = "634e3262";
@@ -29,7 +29,12 @@ pub(crate) fn from(revision: &str, suite: &Suite) -> anyhow::Result<()> {
     let features = ["--features", "triumvir-cli/failpoints"];
     let earlier = earlier::build(revision, "debug", &features)?;
     let mut tests = "test(/^released::upgrade::/)".to_owned();
-    if git(&["merge-base", "--is-ancestor", HOSTING, revision]).is_err() {
+    if git(&["merge-base", "--is-ancestor", HOSTING, revision]).is_ok() {
+        // Applications may be upgraded before their cluster.
+        run(suite
+            .of("test(/^released::programs::/)")
+            .env(BINARY, &earlier))?;
+    } else {
         eprintln!(
             "{revision} is older than {HOSTING}, so the tests with hosted adapters and sagas do not run"
         );

@@ -9,7 +9,7 @@ use crate::steps::Steps;
 use crate::{build, java, servers, tools};
 
 /// The process tests read the path of the binary from this variable.
-pub(super) const BINARY: &str = "TRIUMVIR_BIN";
+pub(crate) const BINARY: &str = "TRIUMVIR_BIN";
 
 /// The tests of MariaDB use the MySQL server in the directory that this variable names.
 pub(super) const MYSQL: &str = "TRIUMVIR_TEST_MYSQL";
