@@ -109,6 +109,27 @@ func Test07TheIsolationLevel(t *testing.T) {
 	})
 }
 
+func Test07SetTransaction(t *testing.T) {
+	each(t, func(t *testing.T, s *stack) {
+		err := client.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
+			return s.pools["orders"].at(ctx, txn, "orders", func(h handle) error {
+				var level string
+				if err := h.exec("set transaction isolation level serializable"); err != nil {
+					return err
+				}
+				ok(t, h.ask("show transaction_isolation", &level))
+				equal(t, level, "serializable")
+				return nil
+			})
+		})
+		if either(true, false) {
+			ok(t, err)
+		} else {
+			fails(t, err, triumvir.ErrNotPrepared, "option triumvir.Isolation")
+		}
+	})
+}
+
 func Test08NestedCalls(t *testing.T) {
 	each(t, func(t *testing.T, s *stack) {
 		joined, alone, attempts := newRow(), newRow(), 0

@@ -87,6 +87,13 @@ func TestATransactionThatWasLeftInThePoolIsNotPrepared(t *testing.T) {
 	must(db.Exec("begin"))
 	must(db.Exec(r.insert()))
 	fails(t, atOrders(t, db, func(*sql.Tx) error { return nil }), triumvir.ErrNotPrepared, "open transaction")
+	if isMySQL {
+		// The server refuses the level before it refuses XA START.
+		must(db.Exec("begin"))
+		fails(t, client.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
+			return txn.At(ctx, "orders", db, func(*sql.Tx) error { return nil }, triumvir.Isolation(sql.LevelSerializable))
+		}), triumvir.ErrNotPrepared, "open transaction")
+	}
 	r.isNowhere(t)
 }
 

@@ -92,6 +92,26 @@ func TestRegistered07TheIsolationLevel(t *testing.T) {
 	})
 }
 
+func TestRegistered07SetTransaction(t *testing.T) {
+	const set = "set transaction isolation level serializable"
+	eachDriver(t, func(t *testing.T, s *shop) {
+		var level string
+		err := s.Transact(t.Context(), func(ctx Context, _ *Transaction) error {
+			return cmp.Or(s.orders.Exec(ctx, set), s.orders.Ask(ctx, "show transaction_isolation", &level))
+		})
+		if either(true, false) {
+			ok(t, err)
+			equal(t, level, "serializable")
+		} else {
+			fails(t, err, triumvir.ErrNotPrepared, "option triumvir.Isolation")
+		}
+		s.refuses(triumvir.ErrNotPrepared, "option triumvir.Isolation", s.ignoring(set))
+		fails(t, s.Transact(t.Context(), func(ctx Context, _ *Transaction) error {
+			return s.orders.Inner(ctx, func(h Handle) error { return h.Exec(ctx, set) })
+		}), triumvir.ErrNotPrepared, "option triumvir.Isolation")
+	})
+}
+
 func TestRegistered08NestedCallsAndInnerTransactions(t *testing.T) {
 	eachShop(t, func(t *testing.T, s *shop) {
 		joined, kept, lost := newRow(), newRow(), newRow()

@@ -98,7 +98,11 @@ func (b *Branch) Begin(ctx context.Context, conn Conn) error {
 		return err
 	}
 	b.conn, b.key = conn, conn.Key()
-	return b.interrupted(ctx, b.explain(b.begin(ctx)))
+	err := b.begin(ctx)
+	if mysqlNumber(err) == myInProgress {
+		return fmt.Errorf("%w (%w)", b.named(AlreadyOpen), err)
+	}
+	return b.interrupted(ctx, b.explain(err))
 }
 
 // Work calls the application. Its own error wins over a mistake that it has made before.
@@ -283,6 +287,8 @@ func (b *Branch) explain(err error) error {
 		mistake = Committed
 	case number == myOutside:
 		mistake = AlreadyOpen
+	case number == myInProgress, state == "25001" && strings.Contains(text, "SET TRANSACTION ISOLATION LEVEL"):
+		mistake = lateLevel
 	case state == "25P02":
 		mistake = Failed
 	case number == myWrongState && strings.Contains(text, "ROLLBACK ONLY"):

@@ -38,6 +38,8 @@ const (
 	mixed    = "a rollback to a savepoint would also undo statements from outside its block or its Tx. Run them before or after it"
 	lateLock = "LOCK TABLE comes after Once or a savepoint has taken the snapshot, so this isolation level would read old " +
 		"data. Use read committed, or give Once to another database"
+	lateLevel = "SET TRANSACTION comes after the transaction has begun. For an isolation level, give the option " +
+		"triumvir.Isolation to the first block at this database"
 	// It names no code: a loop that looks for one would never end.
 	spoiled = "a conflict with another transaction has ended this attempt, and only a new one can succeed. Return this error"
 	cutOff  = "the end of a context has interrupted a statement. That has cost the connection, and all savepoints with it. " +
@@ -56,6 +58,7 @@ const (
 	myDeadlock    = 1213
 	myWrongState  = 1399
 	myOutside     = 1400
+	myInProgress  = 1568
 )
 
 var (
