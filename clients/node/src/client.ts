@@ -191,12 +191,14 @@ export class Triumvir<D = Databases> {
     // A caller that retries by itself does not say why, and its PREPAREs may be slow.
     let isPrompt = first === undefined;
     let reserved: readonly string[] = [...(options.databases ?? [])].sort();
+    const saves: State["saves"] = new Map();
     for (;;) {
       let state: State | undefined;
       try {
         state = new State(cluster, cluster.localId() ?? (await cluster.fetchId(signal)), first);
         first = state.firstAttempt;
         state.isPrompt = isPrompt;
+        state.saves = saves;
         state.holdings.reserved = reserved;
         state.holdings.isRetried = performance.now() < until;
         for (const name of options.databases ?? []) state.required.add(name);

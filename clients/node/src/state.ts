@@ -1,4 +1,5 @@
 import type { Cluster } from "./cluster/cluster";
+import type { Save } from "./drivers/objects";
 import { AlreadyDone, NotPrepared, shown } from "./errors";
 import { Holdings } from "./holdings";
 import type { Key } from "./receiving";
@@ -49,6 +50,8 @@ export class State {
   readonly starts: { name: string; input: string }[] = [];
   /** How many parts, hooks and starts were added. A savepoint cannot take them back. */
   additions = 0;
+  /** The objects of ORMs that it has saved, and the attempts before it. */
+  saves = new Map<object, Save>();
   once?: { participant: string; key: Key };
   /** Settles when the phase is no longer `committing`. */
   decision?: Promise<void>;

@@ -6,6 +6,7 @@ import "./careless.mjs";
 import "./registered.mjs";
 import "./inner.mjs";
 import "./orms.mjs";
+import "./objects.mjs";
 import "./sessions.mjs";
 import "./failures.mjs";
 import "./once.mjs";

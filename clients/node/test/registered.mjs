@@ -21,7 +21,7 @@ import {
   saying,
   until,
 } from "./shop.mjs";
-import { plain, withRegistered } from "./stacks.mjs";
+import { plain, registered, withRegistered } from "./stacks.mjs";
 
 withRegistered("registered databases", (stack) => {
   const { client: triumvir, library, run } = stack;
@@ -130,6 +130,18 @@ test("a transaction fails if it names a database and has no block there", async 
   await assert.rejects(triumvir.transact(work, { databases: ["orders", "stock"] }), mistake(/names stock/));
   await triumvir.transact(work, { databases: ["orders"] });
   await assertRows(n, [n], []);
+});
+
+test("SET TRANSACTION as the first statement sets the level, or its error names the option", async () => {
+  for (const { client, run, value, rows } of Object.values(registered)) {
+    const work = async (db) => {
+      await run(db, "set transaction isolation level serializable");
+      return value.call({ rows }, run(db, "select current_setting('transaction_isolation')"));
+    };
+    const level = client.transact((t) => t.at("orders", work));
+    if (isMysql) await assert.rejects(level, saying(/the option `isolation`/));
+    else assert.equal(await level, "serializable");
+  }
 });
 
 test("wrong uses of registered databases", async () => {

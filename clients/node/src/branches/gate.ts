@@ -6,6 +6,7 @@ import { inside, scopes } from "../context";
 import type { Gate, StatementDetails } from "../drivers/driver";
 import { causes, serverCode, shown } from "../errors";
 import { noteErrorOfBlock, noteRefusedLock } from "../retries";
+import type { State } from "../state";
 import { briefly, deferred, ignore } from "../waiting";
 import type { Branch } from "./branch";
 import * as mistakes from "./mistakes";
@@ -33,6 +34,10 @@ export class BranchGate implements Gate {
   private ahead?: Promise<unknown>;
 
   constructor(private readonly branch: Branch) {}
+
+  get state(): State {
+    return this.branch.visit.state;
+  }
 
   get isOpen(): boolean {
     return !this.isClosed && this.blocks > 0;

@@ -18,6 +18,9 @@ export const OUTER_HANDLE =
   "Send that statement before or after the inner transaction, or through its handle";
 export const TEMPORARY_FUNCTION =
   "this `findOrCreate` needs a temporary function, which PostgreSQL cannot prepare. Use `findCreateFind`";
+export const SAVED_BEFORE =
+  "the retry saves an object that a failed attempt has changed, so a write could be lost or doubled. " +
+  "Load or create the object inside the function of `transact`";
 export const INCURABLE = "a conflict has ended this attempt, and only a retry of the whole transaction can succeed";
 export const LATE_LOCK =
   "LOCK TABLE comes after the snapshot, so the transaction could read old rows. " +

@@ -4,6 +4,7 @@ import { TEMPORARY_FUNCTION } from "../branches/mistakes";
 import { refuseStray } from "../context";
 import { inTurn, isSelect, type Library, type Method, type Native } from "./driver";
 import { Level } from "./levels";
+import { markUnstored, noteSave, type Save } from "./objects";
 
 const KINDS: Partial<Record<string, "postgres" | "mariadb">> = {
   postgres: "postgres",
@@ -76,9 +77,11 @@ export const sequelize: Library = {
         const rowsOf = (sql: string) => send(sql, { ...options, type: isSelect(sql) ? "SELECT" : "RAW" });
         const query = inTurn(rowsOf, kind === "postgres");
         const traits = { isInTransaction: true, showsStatements: true, hasHooks: true };
+        const unmark = markUnstored(root.level.gate);
         const failure = await work({ ...traits, handle: transaction, query, isolation, connection, close }).catch(
           Array.of,
         );
+        unmark();
         root.isEnding = true;
         handles.delete(connection);
         await (failure ? rollback() : commit());
@@ -104,8 +107,11 @@ function wrapQuery(database: Native, handles: WeakMap<object, Handle>): Method {
     const values = given.bind ?? given.values ?? options.bind ?? options.replacements;
     const sendAs = (query = sql) => send(given.query ? { ...given, query } : query, { ...options, ...ONCE });
     const run = () => level.run(!isRead, sql, sendAs, { values });
+    const save = saveOf(level, options);
     // `findOrCreate` goes on after a duplicate key.
-    return options.exception && options.type === "INSERT" ? level.gate.savepoint(run) : run();
+    const result = await (options.exception && options.type === "INSERT" ? level.gate.savepoint(run) : run());
+    if (save) for (const field of options.fields) save.stored.add(field);
+    return result;
   };
   database.query = (sql: unknown, options: Native) => {
     const handle = handles.get(options?.transaction);
@@ -116,6 +122,13 @@ function wrapQuery(database: Native, handles: WeakMap<object, Handle>): Method {
     });
   };
   return send;
+}
+
+/** Notes the query of an instance's `save`. That of `increment` has no fields, and can be repeated. */
+function saveOf({ gate }: Level, { instance, fields, type }: Native): Save | undefined {
+  if (!instance?.dataValues || !Array.isArray(fields) || (type !== "INSERT" && type !== "UPDATE")) return undefined;
+  const changes = (instance.changed() || []).map((field: string) => [field, instance.getDataValue(field)]);
+  return noteSave(gate, instance, instance.constructor.name, Object.fromEntries(changes), instance.dataValues);
 }
 
 function insertOf(temporaryFunction: string): string | undefined {

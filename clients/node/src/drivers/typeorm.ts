@@ -8,11 +8,26 @@ import type { Library, Native } from "./driver";
 import { Level } from "./levels";
 import { mysql2 } from "./mysql2";
 import { watched, type Wire } from "./native";
+import { noteSave } from "./objects";
 import { pg } from "./pg";
 
 const WIRES: Partial<Record<string, Wire>> = { postgres: pg, mysql: mysql2, mariadb: mysql2 };
 /** The inner transaction whose statement or event runs now. Subscribers get the branch's own manager also there. */
 const acting = new AsyncLocalStorage<Level>();
+/** By the query runners of branches. */
+const gates = new WeakMap<object, BranchGate>();
+
+const subscriber = {
+  beforeUpdate({ queryRunner, metadata, entity, databaseEntity }: Native): void {
+    const gate = gates.get(queryRunner);
+    // Only `save` has both entities.
+    if (!gate || !entity || !databaseEntity) return;
+    const values = metadata.columns
+      .filter((column: Native) => !column.isVersion && !column.isUpdateDate)
+      .map((column: Native) => [column.propertyPath, column.getEntityValue(entity)]);
+    noteSave(gate, entity, metadata.name, Object.fromEntries(values));
+  },
+};
 
 export const typeorm: Library = {
   recognises: (source) => typeof source.createQueryRunner === "function" && Boolean(source.manager),
@@ -25,6 +40,9 @@ export const typeorm: Library = {
       async withSession(work, gate) {
         const runner = source.createQueryRunner("master");
         const connection = await runner.connect();
+        gates.set(runner, gate as BranchGate);
+        // `initialize` replaces the list.
+        if (!source.subscribers.includes(subscriber)) source.subscribers.unshift(subscriber);
         const watch = watched(wire, connection, gate as BranchGate, connection.query.bind(connection));
         const [query, stream, release] = ["query", "stream", "release"].map((name) => runner[name].bind(runner));
         const [hasAsked, outcome] = [deferred<void>(), deferred<void>()];
