@@ -346,6 +346,18 @@ def test_django_replaces_a_connection_that_was_lost_before_the_block(stack):
     assert order.is_placed()
 
 
+if IS_MYSQL:  # For PostgreSQL, see test_django_adoption.py.
+
+    @having(stacks.DJANGO)
+    def test_an_open_block_of_django_cannot_become_an_xa_transaction(stack):
+        number = next(numbers)
+        with stacks.plain.atomic("orders"):
+            stacks.connections["orders"].cursor().execute(f"insert into t values ({number})")
+            with pytest.raises(RuntimeError, match="only PostgreSQL"), stacks.triumvir.django.atomic():
+                pass
+        assert servers.rows(number, number) == {"orders": {number}, "stock": set()}
+
+
 @having(stacks.DJANGO)
 def test_a_cursor_of_django_outlasts_a_block(stack):
     order = Order(stack)

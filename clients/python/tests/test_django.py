@@ -94,9 +94,9 @@ def test_hooks_do_not_run_without_a_commit(shop):
     assert sent == []
 
 
-def test_a_block_inside_another_one_is_refused(shop):
-    with pytest.raises(RuntimeError, match="non_atomic_requests"), plain.atomic("orders"), atomic("orders"):
-        order(1)
+def test_a_block_inside_those_of_two_databases_is_refused(shop):
+    with pytest.raises(RuntimeError, match="non_atomic_requests"), plain.atomic("orders"), plain.atomic("stock"):
+        atomic(order)(1)
     with pytest.raises(TypeError, match="name the databases"):
         atomic(["orders"])
     assert shop.orders() == []
@@ -391,7 +391,7 @@ def test_a_test_case_warns_about_a_block_that_would_fail_elsewhere(shop, recwarn
     with block_of_a_test_case(), block_of_a_test_case():
         atomic(order)(1)
         assert not recwarn.list
-        with pytest.warns(RuntimeWarning, match="outside a test"), plain.atomic("stock"):
+        with pytest.warns(RuntimeWarning, match="outside a test"), plain.atomic("stock"), plain.atomic("orders"):
             atomic(order)(2)
 
 
@@ -515,7 +515,7 @@ def test_an_error_that_is_caught_in_a_nested_block_rolls_back_only_that(shop, fa
     assert (shop.orders(), shop.books()) == ([1, 3], 8)
 
 
-def test_a_block_in_a_signal_handler_says_where_it_belongs(shop):
+def test_a_block_in_a_signal_handler_works_or_says_where_it_belongs(shop, backends):
     @atomic
     def put_back(**_):
         Item.objects.update(in_stock=F("in_stock") + 1)
@@ -523,9 +523,10 @@ def test_a_block_in_a_signal_handler_says_where_it_belongs(shop):
     order(1)
     signals.post_delete.connect(put_back, Order)
     try:
-        with pytest.raises(RuntimeError, match="signal handler"):
-            Order.objects.get().delete()
-        with atomic():
+        if backends == project.BUILT_IN:
+            with pytest.raises(RuntimeError, match=r"engine.*signal handler"):
+                Order.objects.get().delete()
+        with atomic() if backends == project.BUILT_IN else nullcontext():
             Order.objects.get().delete()
     finally:
         signals.post_delete.disconnect(put_back, Order)

@@ -117,6 +117,8 @@ class Visit(Terms):
     """Whether the connection's own `with` block closes it."""
     is_managed = False
     """Whether that block also ends the transaction."""
+    is_adopted = False
+    """Whether that block has begun earlier and may go on, so that only it may roll back."""
     branch: Branch | None = None
 
     def check_place(self) -> None:

@@ -18,6 +18,7 @@ from ..receiving import Once
 from ..registered.independent import has_left
 from ..transaction import Isolation
 from ..visit import Lock
+from .adoption import adopt, find_host
 from .retries import Retries
 from .scope import RolledBack, Scope
 from .settings import client, is_always_prompt, participants
@@ -46,7 +47,8 @@ class atomic:
     """Commits what is done in all of these databases, or nothing. Use it in place of Django's `atomic`.
 
     Without names, it covers all databases that take part. Inside another block, it is a savepoint in all of them.
-    Functions for `on_commit` run after the decision.
+    Inside Django's own block on PostgreSQL, all of them commit when that ends. Functions for `on_commit` run after the
+    decision.
 
     With `retry`, a decorated function is called again if a failure may pass. That is the default only if the databases
     are named. A `with` block raises the error, such as `triumvir.Conflict`.
@@ -96,12 +98,13 @@ class atomic:
             results: list[R] = []
             # Not `None`, which would switch it off.
             once = (message_of(*args, **kwargs) or ("", "")) if message_of else None
+            host, refusal = self._find_host(once)
 
             def attempt(transaction: Transaction, /, retries: Retries) -> None:
-                with self._outermost(transaction, once, is_prompt=True) as scope, retries.attempt(scope):
+                with self._outermost(transaction, once, refusal, is_prompt=True) as scope, retries.attempt(scope):
                     results.append(finished(work(*args, **kwargs)))
 
-            if self._retry and not scope_to_join():
+            if self._retry and not (host or scope_to_join()):
                 with self._around():
                     client().transact(attempt, Retries([*args, *kwargs.values()]))
             else:
@@ -133,8 +136,21 @@ class atomic:
         # If a test allows none, Django says so.
         return [alias for alias in participants() if not is_forbidden(connections[alias])] or list(participants())
 
+    def _find_host(self, once: Once | None) -> tuple[Any, str | None]:
+        if scope_to_join():
+            return None, None
+        has_options = bool(self._durable or self._isolation or self._lock or once is not None)
+        return find_host(self._aliases(), must_be_outermost=has_options)
+
+    def _in_test_case(self) -> bool:
+        return any(in_test_case(connections[alias]) for alias in self._aliases())
+
     @contextmanager
     def _without_retry(self, once: Once | None) -> Iterator[Transaction]:
+        host, refusal = self._find_host(once)
+        # In a TestCase, nothing shows the end of a block without a savepoint.
+        if host and not self._in_test_case():
+            adopt(host, self._aliases(), entered)
         if scope := scope_to_join():
             if once is not None:
                 raise TransactionManagementError("only the outermost block can have `once`")
@@ -148,13 +164,13 @@ class atomic:
         else:
             with self._around(), client().begin() as transaction:
                 # Without a retry, work whose PREPARE is slow could never commit.
-                with self._outermost(transaction, once, is_prompt=is_always_prompt()):
+                with self._outermost(transaction, once, refusal, is_prompt=is_always_prompt()):
                     yield transaction
 
     @contextmanager
     def _around(self) -> Iterator[None]:
         with ExitStack() as stack, suppress(RolledBack):
-            if any(in_test_case(connections[alias]) for alias in self._aliases()):
+            if self._in_test_case():
                 # A TestCase commits nothing, so it needs no cluster.
                 from ..testing.fake import Fake
 
@@ -163,13 +179,22 @@ class atomic:
             yield
 
     @contextmanager
-    def _outermost(self, transaction: Transaction, once: Once | None, *, is_prompt: bool) -> Iterator[Scope]:
-        _thread.scope = scope = Scope(transaction, self._isolation, self._durable, self._from_testcase, _thread.scope)
-        try:
-            with scope.outermost(self._aliases(), once, self._lock, is_prompt):
-                yield scope
-        finally:
-            _thread.scope = scope.outer
+    def _outermost(
+        self, transaction: Transaction, once: Once | None, refusal: str | None, *, is_prompt: bool
+    ) -> Iterator[Scope]:
+        scope = Scope(transaction, self._isolation, self._durable, self._from_testcase, _thread.scope)
+        scope.refusal = refusal
+        with entered(scope), scope.outermost(self._aliases(), once, self._lock, is_prompt):
+            yield scope
+
+
+@contextmanager
+def entered(scope: Scope) -> Iterator[None]:
+    _thread.scope = scope
+    try:
+        yield
+    finally:
+        _thread.scope = scope.outer
 
 
 def scope_to_join() -> Scope | None:

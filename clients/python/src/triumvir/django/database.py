@@ -17,21 +17,23 @@ from ..drivers.statements import classify
 from ..steps import run
 from ..visit import Visit
 from . import hooks
-from .engines import end_session, enter, keep_session, present, redirect, test_blocks
+from .engines import end_session, enter, keep_session, present, redirect
+from .testcase import in_own_block
 
 NESTED = (
-    "this block is inside a block of Django's own `atomic`, so it cannot be prepared: use it as the outermost one. "
-    "Django opens such a block itself in `delete()`, `get_or_create()`, `update_or_create()` and the admin, so if this "
-    "is a signal handler or a `save()`, put Triumvir's `atomic` around that call. For ATOMIC_REQUESTS, add "
+    "this block is inside a block of Django's own `atomic`, and cannot join that, because {}. Use it as the outermost "
+    "one. Django opens such a block itself in `delete()`, `get_or_create()`, `update_or_create()` and the admin, so if "
+    "this is a signal handler or a `save()`, put Triumvir's `atomic` around that call. For ATOMIC_REQUESTS, add "
     '"triumvir.django.AtomicRequestsMiddleware" to MIDDLEWARE, or decorate views with `non_atomic_requests`'
 )
+NOT_COVERED = "the transaction around it has begun without this database"
 
 
 @contextmanager
-def visiting(connection: Any, atomic: Any, visit: Visit, client: Any) -> Iterator[None]:
+def visiting(connection: Any, opening: Any, visit: Visit, client: Any, wrap: Callable[..., Any]) -> Iterator[None]:
     """The branch. The errors of its own statements get Django's classes, as those of a commit do."""
     visit.is_managed = visit.is_closed_after = True
-    block = client._visit(visit, opened(connection, atomic, visit))
+    block = client._visit(visit, opening)
     with connection.wrap_database_errors:
         block.__enter__()
     try:
@@ -40,9 +42,9 @@ def visiting(connection: Any, atomic: Any, visit: Visit, client: Any) -> Iterato
             assert visit.branch
             keep_session(changes, connection, visit.branch.refuse)
             if visit.branch.snapshot:
-                changes.enter_context(connection.execute_wrapper(functools.partial(shown, visit.branch.snapshot)))
+                changes.enter_context(wrap(connection, functools.partial(shown, visit.branch.snapshot)))
             elif isinstance(visit.branch, mysql.Mysql) and not visit.once:
-                changes.enter_context(connection.execute_wrapper(isolating(visit.branch)))
+                changes.enter_context(wrap(connection, isolating(visit.branch)))
             yield
     except BaseException as error:
         block.__exit__(type(error), error, error.__traceback__)
@@ -52,14 +54,15 @@ def visiting(connection: Any, atomic: Any, visit: Visit, client: Any) -> Iterato
 
 
 @contextmanager
-def opened(connection: Any, atomic: Any, visit: Visit) -> Iterator[Any]:
+def opened(connection: Any, atomic: Any, visit: Visit, refusal: str | None) -> Iterator[Any]:
     """The driver's connection in a block of Django's `atomic`, which ends before the decision."""
     is_nested = connection.in_atomic_block
+    why = f"{connection.alias}: {NESTED.format(refusal or NOT_COVERED)}"
     if is_nested and not visit.is_fake:
-        raise RuntimeError(f"{connection.alias}: {NESTED}")
-    if is_nested and test_blocks(connection)[-1:] != connection.atomic_blocks[-1:]:
+        raise RuntimeError(why)
+    if refusal and in_own_block(connection):
         # No error: the test itself may have opened that block.
-        warnings.warn(f"outside a test, this fails: {connection.alias}: {NESTED}", RuntimeWarning, stacklevel=1)
+        warnings.warn(f"outside a test, this fails: {why}", RuntimeWarning, stacklevel=1)
     if not is_nested and not connection.get_autocommit():
         raise TransactionManagementError("triumvir.django.atomic needs autocommit, which is off for this connection")
     with ExitStack() as stack:

@@ -81,6 +81,8 @@ class BackendMixin:
     set_rollback = overridable("set_rollback")
     validate_no_broken_transaction = overridable("validate_no_broken_transaction")
     on_commit = overridable("on_commit")
+    commit = overridable("commit")
+    rollback = overridable("rollback")
     connect = overridable("connect")
     close = overridable("close")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass
 from typing import Any
 
@@ -21,7 +21,7 @@ from ..steps import Steps, Together, run
 from ..visit import Lock, Visit
 from . import hooks
 from .autocommit import NOT_INDEPENDENT, check_not_independent
-from .database import visiting
+from .database import NOT_COVERED, opened, visiting
 from .engines import present, redirect, usual
 from .settings import participant
 
@@ -56,6 +56,8 @@ class Scope:
         self.transaction, self.isolation = transaction, isolation
         self.outer = outer
         """The block of which this one is independent."""
+        self.refusal: str | None = NOT_COVERED
+        """Why a database must not be in a block of Django's own. In a TestCase, there may be no reason."""
         self._branches: list[tuple[Any, Branch]] = []
         self._durable, self._from_testcase = durable, from_testcase
         self._stack = ExitStack()
@@ -83,6 +85,7 @@ class Scope:
                 # The last to begin is prepared first. Then the next delivery finds whatever a crash leaves.
                 self.enlist((alias for alias in aliases if alias != aliases[0]), lock)
                 self.enlist(aliases[:1], lock, once)
+            self.refusal = NOT_COVERED
             if not self._connections:
                 raise ValueError("no database participates: see DATABASES and TRIUMVIR in the settings")
             if connections[DEFAULT_DB_ALIAS] not in self._connections:
@@ -141,11 +144,11 @@ class Scope:
                 with self.transaction._state.watch(f"the block at {name}"):
                     raise ValueError(f"{name}: {SECOND}")
             visit = Visit(self.transaction, name, self.isolation, savepoint=False, once=once, lock=locks)
-            atomic = block(connection, True, self._durable, self._from_testcase)
-            # In a TestCase, the functions for `on_commit` belong to its block.
+            opening = self._opened(connection, visit)
+            # The functions for `on_commit` belong to a block that is open already, such as that of a TestCase.
             on_commit = functools.partial(self._on_commit, connection, not connection.in_atomic_block)
-            self._stack.enter_context(visiting(connection, atomic, visit, self.transaction._client))
-            self._stack.enter_context(connection.execute_wrapper(self._execute))
+            self._stack.enter_context(visiting(connection, opening, visit, self.transaction._client, self._wrapping))
+            self._stack.enter_context(self._wrapping(connection, self._execute))
             if visit.branch and not visit.is_fake:
                 self._branches.append((connection, visit.branch))
             for point in self._savepoints.values():
@@ -156,6 +159,12 @@ class Scope:
             bound = {method.__name__: functools.partial(method, connection) for method in methods}
             bound["validate_no_broken_transaction"] = functools.partial(self._validate, connection)
             redirect(self._stack, connection, get_rollback=self.get_rollback, on_commit=on_commit, **bound)
+
+    def _opened(self, connection: Any, visit: Visit) -> AbstractContextManager[Any]:
+        return opened(connection, block(connection, True, self._durable, self._from_testcase), visit, self.refusal)
+
+    def _wrapping(self, connection: Any, wrapper: Callable[..., Any]) -> Any:
+        return connection.execute_wrapper(wrapper)
 
     def savepoint(self, connection: Any) -> Any:
         sid = usual(connection, "savepoint")()

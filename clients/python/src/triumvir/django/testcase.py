@@ -20,6 +20,11 @@ def in_test_case(connection: Any) -> bool:
     return bool(test_blocks(connection))
 
 
+def in_own_block(connection: Any) -> bool:
+    """Whether a block of Django is open that does not belong to a TestCase."""
+    return bool(connection.in_atomic_block and test_blocks(connection)[-1:] != connection.atomic_blocks[-1:])
+
+
 def received_in_test_case(aliases: Iterable[str]) -> ChainMap[tuple[str, str], str]:
     """The messages of `once`. Like rows, they are forgotten with the block of the test or of its class."""
     blocks = (one for alias in sorted(aliases) for one in reversed(test_blocks(connections[alias])))

@@ -134,7 +134,7 @@ class Branch:
         """Rolls back, and never touches the connection again."""
         was_open, self.is_open = self.is_open, False
         self.changes.close()
-        if not was_open or (self.visit.is_fake and self.visit.is_managed):
+        if not was_open or self.visit.is_adopted or (self.visit.is_fake and self.visit.is_managed):
             return
         try:
             yield from self.roll_back()

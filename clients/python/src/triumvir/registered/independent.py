@@ -29,6 +29,12 @@ STUCK = (
 
 # The transactions around the blocks of `independent` in which the running code is.
 _left: ContextVar[tuple[State, ...]] = ContextVar("triumvir_left", default=())
+_is_independent: ContextVar[bool] = ContextVar("triumvir_independent", default=False)
+
+
+def is_independent() -> bool:
+    """Whether the caller is in a block of `independent`, also one without a transaction around it."""
+    return _is_independent.get()
 
 
 def has_left(state: State) -> bool:
@@ -44,6 +50,8 @@ def independent() -> Iterator[None]:
             stack.enter_context(limited(entry))
         stack.callback(_left.set, _left.get())
         _left.set((*_left.get(), *(one.transaction._state for one in around())))
+        stack.callback(_is_independent.set, _is_independent.get())
+        _is_independent.set(True)
         with inside(None):
             yield
 
