@@ -328,7 +328,8 @@ def test_07_the_first_statement_sets_the_level(stack):
 def test_07_a_level_after_a_write_is_refused(stack, is_seen):
     async def program(transaction):
         async with stack.at(transaction, "orders") as orders:
-            await stack.write(orders if is_seen else getattr(orders, "connection", orders), order.number)
+            # Below Django's connection is the driver's.
+            await stack.write(orders if is_seen or stack not in stacks.DJANGO else orders.connection, order.number)
             await stack.execute(orders, SERIALIZABLE)
 
     order = Order(stack)
