@@ -596,7 +596,7 @@ def test_a_retry_gets_its_arguments_as_they_were(shop, triumvir_fake):
 
 
 @pytest.mark.parametrize("fails", ["in the save", "after it"])
-def test_a_retry_cannot_change_another_instance_twice(shop, triumvir_fake, fails):
+def test_a_retry_cannot_change_another_instance_twice(shop, triumvir_fake, fails, backends, caplog):
     def lose(execute, *args):
         fails == "in the save" and lose_first(calls)
         return execute(*args)
@@ -609,9 +609,13 @@ def test_a_retry_cannot_change_another_instance_twice(shop, triumvir_fake, fails
         lose_first(calls)
 
     item, calls = Item.objects.get(), []
-    with pytest.raises(NotPrepared, match="`in_stock` may have been changed twice"):
-        change(lambda before: before - 1)
-    assert shop.books() == 10
+    if backends == project.OURS:
+        with pytest.raises(NotPrepared, match="`in_stock` may have been changed twice"):
+            change(lambda before: before - 1)
+        assert shop.books() == 10
+    else:
+        change(lambda before: 20 + len(calls))
+        assert shop.books() > 20 and "`in_stock` may have been changed twice" in caplog.text
     calls.clear()
     change(lambda before: 5)
     assert shop.books() == 5

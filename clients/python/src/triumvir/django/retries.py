@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import logging
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -17,8 +18,10 @@ from ..errors import NotPrepared
 from ..registered.independent import has_left
 from ..transaction import State
 from .autocommit import WRITE
-from .engines import usual, wrapping
+from .engines import is_ours, usual, wrapping
 from .scope import Scope
+
+log = logging.getLogger("triumvir")
 
 
 class Thread(threading.local):
@@ -61,7 +64,7 @@ class Retries:
                         stack.enter_context(wrapping(connection, watch))
             yield
 
-    def check(self, instance: Any) -> None:
+    def check(self, instance: Any, alias: str) -> None:
         """An instance that gets the same values as in the failed attempt has not built on that."""
         if instance._state not in self._stale:
             return
@@ -72,6 +75,9 @@ class Retries:
                     f"this {type(instance).__name__} was saved by an attempt that was rolled back, so its `{name}` may "
                     "have been changed twice. Load it inside the function, or pass it as an argument"
                 )
+                if not is_ours(connections[alias]):
+                    # Programs for earlier releases may be correct, for example if the value is the time.
+                    return log.warning("%s", why)
                 self._state.doom(why)
                 raise NotPrepared(why)
 
@@ -108,9 +114,9 @@ def note_lasting(state: State, alias: str) -> None:
     state.lasting = f"its write at {alias} is not part of the transaction, and would be done twice"
 
 
-def before_save(instance: Any, **_: object) -> None:
+def before_save(instance: Any, using: str, **_: object) -> None:
     if _thread.retries:
-        _thread.retries.check(instance)
+        _thread.retries.check(instance, using)
         # The save itself may fail.
         _thread.retries.note(instance)
 
