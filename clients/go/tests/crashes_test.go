@@ -66,7 +66,7 @@ type steppedConn struct {
 }
 
 func (c *steppedConn) Exec(ctx Context, text string) (rows int64, err error) {
-	isMarker := strings.Contains(text, "INSERT INTO triumvir_step")
+	isMarker := strings.Contains(text, ".triumvir_step (id, kind, ")
 	if isMarker && strings.Contains(text, "sold out") {
 		c.isRefusal = true
 		c.reach("before-refusal")
