@@ -17,27 +17,29 @@ pub(crate) const TOO_OLD: &str = "test(only_old_versions)";
 /// server, package and feature keeps quicker tests in `--all`.
 const SLOW: &[&str] = &[
     // Each starts Java or Erlang, most of them several times.
-    "^brokers::activemq::crashes::(classic_|the_receipts)",
+    "^brokers::activemq::(crashes::(classic_|the_receipts)|sending::classic_)",
     "^brokers::commands::(classic|kafka)_",
-    "^brokers::kafka::(crashes|logins)::",
+    "^brokers::kafka::(crashes|late|logins)::",
     "^brokers::rabbitmq::(a_message_|a_server_|messages_that_|messages_without_|orders_)",
-    "^brokers::shop::",
+    "^brokers::(shop::|receiving::each_message_from_(classic|rabbitmq)_)",
     "^operations::(chaos::kinds::|conformance::rabbitmq_)",
     // These repeat a suite or a case with a second server, or from a second starting point.
-    "^clients::(python::the_contract_holds|languages::node)_with_mysql$",
+    "^clients::(python::the_contract_holds|languages::(go|node))_with_mysql$",
     "^databases::half_alive::(new_connections_fail|writes_fail|the_journal_is_changed)::postgres$",
     "^databases::mariadb::(by_hand::a_commit_|application::(a_vote_outlives_|work_without_))",
     "^core::faults::majority::calls_end_in_time_with_only_a_follower_left$",
     "^demo::(the_audit_of_mariadb|the_benchmark_kills)_",
-    "^databases::dumps::.*::mariadb$",
+    "^databases::dumps::(.*::mariadb$|repairs::(following_|the_lists_))",
     "^(databases::postgres::restore|operations::recovery::steps)::restored_(from_a_folder|from_nothing|during_)",
     // These compile programs, generate requests, or take many pictures.
     "^clients::patterns::",
     "^databases::postgres::frameworks::",
     "^core::http::the_server_matches_its_openapi_description$",
-    "^operations::console::(pages_fit_|a_participant_that_is_away|only_its_own|what_can_be_repaired)",
-    // These wait for long timeouts of the product.
+    "^operations::console::(pages_fit_|a_participant_that_is_away|what_can_be_repaired|ten_thousand_|outside::|commits::a_transaction_is_found)",
+    // These wait for long timeouts of the product, or for many of them.
     "^databases::hosted::(dev::dev_replaces_|settings::wrong_)",
+    "^databases::postgres::server::lost_connections_",
+    "^databases::copies::postgres::a_standby_goes_on_from_every_step$",
     "^operations::allow_chaos::(partitions|processes)_",
     // Seeds with broken rules.
     "^(the_rules_of_copies_are|each_rule_about_outside_resources_is)_needed$",
