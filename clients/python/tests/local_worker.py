@@ -9,6 +9,7 @@ import sys
 import servers
 
 from triumvir import Driver, Refused, Triumvir
+from triumvir.sagas.keeper import Keeper
 
 POINTS = ("work", "marker", "commit", "report", "refusal")
 
@@ -72,6 +73,8 @@ def main(kind, point, name):
             left.clear()
             signal.raise_signal(getattr(signal, name))
 
+    # Its one thread goes on with a lapsed lease. Otherwise, it would race with the closing of its connection.
+    Keeper._watch = lambda *_: None
     declare(kind, reach, refuses=point == "refusal").work(1, worker="victim", lease=1)
 
 

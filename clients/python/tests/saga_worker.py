@@ -10,6 +10,7 @@ import sys
 import psycopg
 
 from triumvir import AsyncTriumvir, Triumvir
+from triumvir.sagas import keeper
 
 WRITE = "insert into steps (saga, step) select %(saga)s, %(by)s from pg_advisory_xact_lock(hashtext(%(saga)s::text))"
 
@@ -29,16 +30,18 @@ def main(kind, style, name, timeout):
     async def coroutine(step):
         await asyncio.to_thread(Triumvir().transact, lambda joined: write(joined, step.saga, "victim", send))
 
+    # A second thread could run the step beside a slow one, and send the signal again.
+    keeper.ABANDONED_PER_SLOT = 0
     # A shell's background job inherits that it is ignored.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     if style == "asyncio":
         saga = AsyncTriumvir().saga(kind)
         saga.step(name="a", timeout=float(timeout))(coroutine)
-        asyncio.run(saga.work(1))
+        asyncio.run(saga.work(1, lease=float(timeout)))
     else:
         saga = Triumvir().saga(kind)
         saga.step(name="a", timeout=float(timeout))(lambda step: write(step, step.saga, "victim", send))
-        saga.work(1)
+        saga.work(1, lease=float(timeout))
 
 
 if __name__ == "__main__":

@@ -181,11 +181,7 @@ def test_an_earlier_attempt_has_taken_the_last_item(end):
     first = client.saga(kind)
     other = Triumvir(databases={"stock": lambda: local_worker.Plain(lambda *_: None)}).saga(kind)
     first.local("stock", name="a", timeout=LONG)(slow)
-    other.local(
-        "stock",
-        name="a",
-        timeout=LONG,
-    )(second)
+    other.local("stock", name="a", timeout=LONG)(second)
     saga = first.start(1)
     with first.working(1, lease=LONG):
         assert has_paused.wait(LONG)
@@ -211,7 +207,7 @@ def test_a_worker_is_killed_or_paused_at_each_point():
             found = os.waitid(os.P_PID, victim.pid, os.WEXITED | os.WSTOPPED | os.WNOWAIT)
             assert found.si_status == signal.Signals[name]
             saga.cancel() if is_cancelled else saga.signal("go")
-            stack.enter_context(order.working(1, worker="healthy"))
+            stack.enter_context(order.working(1, worker="healthy", lease=LONG))
         for saga, victim, (point, name, _) in zip(sagas, victims, cases):
             if (point, name) == ("commit", "SIGSTOP"):
                 # It has the lock on the marker.
@@ -289,7 +285,7 @@ def test_the_first_steps_create_the_table_if_they_may():
         servers.query("orders", "grant create on orders.* to shop")
         servers.query("orders", "revoke create on orders.* from shop")
     sagas = [declare(narrow).start(number) for number in range(4)]
-    with declare(narrow).working(1):
+    with declare(narrow).working(1, lease=LONG):
         assert "in a migration" in servers.until(lambda: sagas[0].describe().error)
     with declare(lambda: servers.connect("orders")).working(4):
         assert [saga.wait(LONG) for saga in sagas] == ["done"] * 4

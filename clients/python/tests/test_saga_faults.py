@@ -85,7 +85,8 @@ def test_a_worker_outlasts_an_outage_and_needs_one_request_for_a_step(kind, triu
     outage, useful = [(503, {}), (404, {}), (502, {}), None], []
 
     def change(path, answer):
-        if path.endswith("/renew"):
+        # During an election, a request is sent again.
+        if path.endswith("/renew") or answer[1].get("retry") == "same-request":
             return answer
         if "/claims/" in path and "id" not in answer[1]:
             return (outage and outage.pop()) or answer

@@ -21,6 +21,7 @@ from test_sagas import everywhere, flow, using  # noqa: F401
 
 from triumvir import AlreadyDone, Refused, Terminated, Triumvir
 from triumvir.ids import new_id
+from triumvir.sagas.attempt import Attempt
 from triumvir.testing.cluster import program
 
 # ruff: noqa: F811
@@ -141,7 +142,8 @@ def test_a_terminated_saga_is_neither_done_nor_undone(kind, triumvir_cluster):
     assert saga.describe().state == "terminated"
 
 
-def test_leases_are_renewed_while_the_worker_stops_and_past_a_silent_replica(kind, triumvir_cluster):
+def test_leases_are_renewed_while_the_worker_stops_and_past_a_silent_replica(kind, triumvir_cluster, monkeypatch):
+    monkeypatch.setattr("triumvir.sagas.keeper.RENEW_AFTER", 0)
     renewals, has_begun, is_over = [], threading.Event(), threading.Event()
 
     def silent(path, asked):
@@ -162,7 +164,7 @@ def test_leases_are_renewed_while_the_worker_stops_and_past_a_silent_replica(kin
             return bool(servers.until(lambda: len(renewals) >= 2))
 
         saga = Triumvir().saga(kind).start(1)
-        with order.working(1, lease=4):
+        with order.working(1, lease=LONG):
             assert has_begun.wait(LONG)
         is_over.set()
     assert (saga.describe().results, len(renewals[0])) == ({"a": True}, 1)
@@ -172,6 +174,9 @@ def test_a_claim_whose_answer_is_lost_is_repeated_with_its_text(kind, triumvir_c
     texts, lost = [], []
 
     def lose(path, answer):
+        if path.startswith(f"/v1/claims/{kind}?") and answer[0] != 200:
+            # A claim that fails during an election keeps its text, too.
+            del texts[-1]
         return (lost.append(len(texts)) or (502, {})) if "key" in answer[1] and not lost else answer
 
     def note(path, asked):
@@ -211,17 +216,23 @@ def test_replicas_of_634e3262_get_nothing_new(kind, triumvir_cluster):
 @using("psycopg", "asyncpg", worlds=["cluster"])
 async def test_a_call_that_hangs_does_not_use_up_the_worker(flow, caplog, monkeypatch):
     monkeypatch.setattr("triumvir.sagas.aio.TaskSlot.grace", 0.01)
-    gate, runs = threading.Event(), []
+    gate, runs, attempts, usual = threading.Event(), [], [], Attempt.call
+    monkeypatch.setattr(Attempt, "call", lambda attempt, call: attempts.append(attempt) or usual(attempt, call))
 
     async def stubborn(call):
-        runs.extend([call.saga_key] if call.input else [])
+        if call.input:
+            runs.append(call.saga_key)
+            # The time passes only now. With a short timeout, a slow attempt would count as one that hangs.
+            attempt = attempts[-1]
+            await done(flow.stack.client.abort(attempt.transaction.id))
+            attempt.deadline = 0
         while call.input and not gate.is_set():
             try:
                 await asyncio.sleep(0.05) if flow.stack.is_async else gate.wait()
             except asyncio.CancelledError:
                 continue
 
-    flow.add("a", stubborn, "call", timeout=0.05, pause=0.01)
+    flow.add("a", stubborn, "call", pause=0.01)
     try:
         async with flow.working(1):
             await flow.until(await flow.start("hangs", True), lambda found: "still hang" in str(found.error))

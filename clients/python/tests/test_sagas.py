@@ -292,7 +292,7 @@ async def test_only_a_second_cancellation_of_the_worker_aborts_a_step(flow):
     began, gates = asyncio.Queue(), [asyncio.Event(), asyncio.Event()]
     flow.step("a", lambda step: began.put_nowait(step) or gates[step.input].wait())
     first, second = [await flow.start(number, number) for number in range(2)]
-    worker = asyncio.ensure_future(flow.saga.work(2))
+    worker = asyncio.ensure_future(flow.saga.work(2, lease=LONG))
     for _ in gates:
         await began.get()
     worker.cancel()

@@ -38,7 +38,14 @@ class SagaWorkersTest extends SagaScenario {
             return answer;
         });
         gateway.loseFirstCommitAnswer(gateway::forward);
-        work(declare(gateway).threads(1).call("a", NOTHING).call("b", NOTHING).step("c", NOTHING));
+        work(declare(gateway)
+                .threads(1)
+                .call("a", NOTHING)
+                .timeout(LONG)
+                .call("b", NOTHING)
+                .timeout(LONG)
+                .step("c", NOTHING)
+                .timeout(LONG));
 
         SagaStatus end = run(client, "1");
         assertThat(end.state()).isEqualTo(State.DONE);
