@@ -50,6 +50,7 @@ func TestLocalStepsWithEachLibrary(t *testing.T) {
 		ctx, order := workingWith(t, own, first, second)
 		end := reaches(t, must(order.Start(ctx, odd, nil)), "undone")
 		contains(t, end.Cause, regexp.QuoteMeta(odd))
+		until(t, "the hook has run", func() bool { return hooks.Load() > 0 })
 		equal(t, []int{markersOf(end.Name), int(hooks.Load()), len(end.Failed)}, []int{3, 1, 0})
 		equal(t, sessions[0], sessions[1])
 		kept.isIn(t, "orders")

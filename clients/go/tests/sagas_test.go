@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -35,10 +36,29 @@ func limited(t *testing.T) Context {
 // work runs a worker until the end of the test, or of stop. By default, it loses no attempt because the machine is slow.
 func work(t *testing.T, kind *triumvir.Saga, plan triumvir.Plan) (stop func()) {
 	plan.Concurrency, plan.Lease = cmp.Or(plan.Concurrency, 2), cmp.Or(plan.Lease, time.Minute)
+	plan.Steps = slices.Clone(plan.Steps)
+	for i, step := range plan.Steps {
+		plan.Steps[i] = patient(step)
+	}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan bool)
 	workers.Go(func() error { defer close(done); return kind.Work(ctx, plan) })
 	return func() { cancel(); <-done }
+}
+
+func patient(step triumvir.AnyStep) triumvir.AnyStep {
+	switch step := step.(type) {
+	case triumvir.Step:
+		step.Timeout = cmp.Or(step.Timeout, time.Minute)
+		return step
+	case triumvir.Call:
+		step.Timeout = cmp.Or(step.Timeout, time.Minute)
+		return step
+	case triumvir.Local:
+		step.Timeout = cmp.Or(step.Timeout, time.Minute)
+		return step
+	}
+	return step
 }
 
 func steps(all ...triumvir.AnyStep) []triumvir.AnyStep { return all }

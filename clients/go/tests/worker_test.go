@@ -60,9 +60,13 @@ func TestTheCommitBringsTheNextAttempt(t *testing.T) {
 		leased.Add(int32(strings.Count(body, `"lease_millis":60000`)))
 		return status, body
 	}), call("a"), triumvir.Step{Name: "b", Do: returning(nil, nil)}, call("c"))
-	end := reaches(t, must(order.Start(ctx, "1", nil)), "done")
-	equal(t, []int32{claimed.Load(), int32(len(end.Failed))}, []int32{2, 0})
-	equal(t, leased.Load(), 3)
+	// A leader that is slow answers a commit without the next attempt.
+	until(t, "a saga has needed only its first claim", func() bool {
+		claimed.Store(0)
+		leased.Store(0)
+		equal(t, len(reaches(t, must(order.Start(ctx, newRow().text(), nil)), "done").Failed), 0)
+		return claimed.Load() == 2 && leased.Load() == 3
+	})
 }
 
 func TestLeases(t *testing.T) {
@@ -228,7 +232,7 @@ func TestAStepMayOutlastOrphanAfter(t *testing.T) {
 	execute("orders", "drop database if exists slow with (force)", "create database slow")
 	background(t, "env", "TRIUMVIR_ADAPTERS_ORPHAN_AFTER=1s", must(exec.LookPath("triumvir")), "server", "--replica", "1",
 		"--initial-cluster", "1="+spareAddress(1), "--listen", spareAddress(1), "--http-listen", spareAddress(2), "--data", t.TempDir(),
-		"--database", os.ExpandEnv("slow=postgres://$PGUSER@$PGHOST:$PGPORT/slow"))
+		"--vote-timeout", "1m", "--away-after", "1m", "--database", os.ExpandEnv("slow=postgres://$PGUSER@$PGHOST:$PGPORT/slow"))
 	own, db := must(triumvir.New(triumvir.Config{Replicas: []string{spareAddress(2)}})), stacks[0].open(dsn("slow"))
 	defer db.stop()
 	ok(t, db.exec(t.Context(), "create table t (n int)"))

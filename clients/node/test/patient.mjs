@@ -31,7 +31,8 @@ test("a step that prepares, and then outlasts `orphan_after`, commits", async (t
   // A server refuses variables that it does not know.
   const usual = Object.fromEntries(Object.entries(process.env).filter(([key]) => !key.startsWith("TRIUMVIR_")));
   const env = { ...usual, TRIUMVIR_DATABASE_SLOW: url(name), TRIUMVIR_ADAPTERS_ORPHAN_AFTER: "1s" };
-  const replica = spawn("triumvir", ["server", ...args], { env, stdio: "ignore" });
+  const patience = ["--vote-timeout=1m", "--away-after=1m", "--applied-wait=1m"];
+  const replica = spawn("triumvir", ["server", ...args, ...patience], { env, stdio: "ignore" });
   const exit = once(replica, "exit");
   test.after(
     () => (replica.kill("SIGKILL"), exit.then(() => Promise.all([pool.end(), rm(data, { recursive: true })]))),

@@ -7,7 +7,8 @@ import { withPool } from "./stacks.mjs";
 
 withPool("sagas", (stack) => {
   const [controller, workers] = [new AbortController(), []];
-  const working = (saga) => (workers.push(saga.work({ concurrency: 2, signal: controller.signal })), saga);
+  const options = { concurrency: 2, lease: 60_000, signal: controller.signal };
+  const working = (saga) => (workers.push(saga.work(options)), saga);
   after(() => (controller.abort(), Promise.all(workers)));
 
   test("steps commit once, and a refusal runs the compensations", async () => {
