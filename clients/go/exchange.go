@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"strings"
 	"time"
-	"unicode"
 )
 
 const (
@@ -140,8 +139,10 @@ func (c *Client) ask(ctx context.Context, replica string, e *exchange) (*answer,
 		return nil, err
 	}
 	request.Header.Set("Content-Type", "application/json")
-	if e.call == callCommit && c.config.Trace != nil {
-		c.trace(request)
+	if e.call == callCommit {
+		for name, value := range traceOf(ctx, c.config.Trace) {
+			request.Header.Set(name, value)
+		}
 	}
 	response, err := c.config.Transport.RoundTrip(request)
 	if err != nil && c.fake != nil {
@@ -170,15 +171,19 @@ func (c *Client) ask(ctx context.Context, replica string, e *exchange) (*answer,
 	return nil, refusedf("%v", err)
 }
 
-// trace adds the application's trace context. It comes from outside, and must not make the request invalid.
-func (c *Client) trace(request *http.Request) {
-	given := http.Header{}
-	c.config.Trace(request.Context(), given)
-	for _, name := range []string{"Traceparent", "Tracestate"} {
-		if value := given.Get(name); value != "" && !strings.ContainsFunc(value, unicode.IsControl) {
-			request.Header.Set(name, value)
+// traceOf returns the application's trace context. It comes from outside, and must not make a request invalid.
+func traceOf(ctx context.Context, write func(context.Context, http.Header)) map[string]string {
+	if write == nil {
+		return nil
+	}
+	given, trace := http.Header{}, map[string]string{}
+	write(ctx, given)
+	for _, name := range []string{"traceparent", "tracestate"} {
+		if value := given.Get(name); value != "" && isText(value) {
+			trace[name] = value
 		}
 	}
+	return trace
 }
 
 // A backoff is a pause that doubles, by default up to a second.

@@ -70,11 +70,14 @@ type FailedAttempt struct {
 
 // Handle returns the saga with this key. It sends no request.
 func (s *Saga) Handle(key string) *SagaHandle {
-	err := checkWord("a saga's kind", s.kind)
+	return &SagaHandle{s.client, "/v1/sagas/" + s.kind + "/" + url.PathEscape(key), checkSaga(s.kind, key)}
+}
+
+func checkSaga(kind, key string) error {
 	if key == "" || key == "." || key == ".." || len(key) > keyMax || !isText(key) {
-		err = refusedf("a saga's key has 1 to %d bytes of UTF-8 without control characters, and is not . or ..: %.80q", keyMax, key)
+		return refusedf("a saga's key has 1 to %d bytes of UTF-8 without control characters, and is not . or ..: %.80q", keyMax, key)
 	}
-	return &SagaHandle{s.client, "/v1/sagas/" + s.kind + "/" + url.PathEscape(key), err}
+	return checkWord("a saga's kind", kind)
 }
 
 // Start starts a saga, or finds the one with this key and input. The input is sent as JSON.

@@ -26,6 +26,7 @@ type handle struct {
 	ask              func(query string, into *string) error
 	leaveOpen        func(query string) error
 	commit, rollback func() error
+	execer           triumvir.Execer
 }
 
 // A pool has a guard and one connection, so a test meets whatever an earlier block has left on it.
@@ -135,7 +136,7 @@ func sqlPool(db *sql.DB) pool {
 					exec:      func(text string, args ...any) error { return errorOf(tx.ExecContext(ctx, text, args...)) },
 					ask:       func(text string, into *string) error { return tx.QueryRow(text).Scan(into) },
 					leaveOpen: func(text string) error { return errorOf(tx.Query(text)) },
-					commit:    tx.Commit, rollback: tx.Rollback,
+					commit:    tx.Commit, rollback: tx.Rollback, execer: tx,
 				})
 			}, options...)
 		},
@@ -157,6 +158,7 @@ func gormPool(dsn string) pool {
 				leaveOpen: func(text string) error { return errorOf(tx.Raw(text).Rows()) },
 				commit:    func() error { return tx.Commit().Error },
 				rollback:  func() error { return tx.Rollback().Error },
+				execer:    tx.Statement.ConnPool,
 			})
 		}, options...)
 	}
@@ -176,6 +178,7 @@ func pgxPool(dsn string) pool {
 					leaveOpen: func(text string) error { return errorOf(tx.Query(ctx, text)) },
 					commit:    func() error { return tx.Commit(ctx) },
 					rollback:  func() error { return tx.Rollback(ctx) },
+					execer:    triumvirpgx.Execer(tx),
 				})
 			}, options...)
 		},

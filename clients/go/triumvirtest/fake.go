@@ -109,6 +109,7 @@ type fakeCluster struct {
 	fields    []string
 	begun     int
 	committed []Commit
+	relayed   []Row
 	failures  map[Point][]error
 	outcomes  map[string]triumvir.Outcome
 	held      map[string]map[string]func(commit bool) error // by id and participant

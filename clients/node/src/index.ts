@@ -18,6 +18,7 @@ export {
   Unknown,
 } from "./errors";
 export { messageId } from "./messages";
+export { type Outbox, outbox } from "./outbox";
 export type { Once } from "./receiving";
 export type { Call, Step } from "./sagas/context";
 export type { FailedAttempt, SagaDescription, SagaHandle } from "./sagas/handle";

@@ -14,6 +14,7 @@ import "./sagas.mjs";
 import "./workers.mjs";
 import "./local.mjs";
 import "./crashes.mjs";
+import "./outbox.mjs";
 import "./fake.mjs";
 import "./programs.mjs";
 import { isMysql } from "./server.mjs";

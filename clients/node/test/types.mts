@@ -9,6 +9,7 @@ import type * as pg from "pg";
 import type { Sql } from "postgres";
 import type * as sequelize from "sequelize";
 import { type ConnectionOf, type Driver, guarded, type HandleOf, managed, type Transaction, Triumvir } from "triumvir";
+import { outbox } from "triumvir";
 import type { Fake } from "triumvir/testing";
 import type { DataSource, EntityManager } from "typeorm";
 
@@ -49,6 +50,12 @@ export async function registered(pool: pg.Pool, stock: Prisma, older: (t: Transa
   await client.join("").at("orders", (db) => db.query(""));
   await count(client, pool, {} as Fake);
   return client.transact((t) => t.at("stock", (db) => db.t.count()));
+}
+
+export async function written(all: [pg.PoolClient, Knex.Transaction, Sql, EntityManager, Tables]): Promise<void> {
+  for (const one of all) await outbox(one).publish("events", { to: "orders", data: 1 }, { to: "orders", data: 2 });
+  // @ts-expect-error: a message needs a destination.
+  await outbox(all[0]).publish("events", { data: 1 });
 }
 
 export async function count(triumvir: Triumvir, pool: pg.Pool, fake: Fake): Promise<number> {

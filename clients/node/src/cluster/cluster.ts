@@ -23,10 +23,11 @@ export const ABORT_PATIENCE = 3000;
 // What the status of the answer to an abort says.
 const OUTCOMES: Partial<Record<number, Outcome>> = { 200: "aborted", 409: "committed", 410: "expired" };
 
-/** What the fake does in place of the table of `once`, and of PREPARE. */
+/** What the fake does in place of the table of `once`, of PREPARE, and of a mock's outbox. */
 export interface StandIn {
   claim(visit: Visit): void;
   hold(visit: Visit, branch?: Branch): void;
+  keepRow(at: string, part: string): Promise<void>;
 }
 
 export type Log = Pick<Cluster, "warn" | "error">;

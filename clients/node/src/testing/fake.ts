@@ -5,12 +5,14 @@ import { substitute } from "../client";
 import { newId } from "../cluster/clock";
 import { Cluster, type StandIn } from "../cluster/cluster";
 import type { Exchange, Outcome } from "../cluster/exchange";
+import { around } from "../context";
 import { AlreadyDone, type Answer, Conflict, shown, Unknown } from "../errors";
+import { faultOf } from "../parts";
 import type { Release } from "../sagas/release";
 import type { State } from "../state";
 import { Transaction } from "../transaction";
 import { refuse } from "./course";
-import { faultOf } from "./parts";
+import { deliver, drain, type OutboxRow } from "./relay";
 import { FakeSagas } from "./sagas";
 
 const MOMENTS = ["begin", "prepare", "commit", "answer"] as const;
@@ -35,6 +37,11 @@ export class Fake {
   readonly committed: Transaction[] = [];
   /** The inputs of the started sagas, by `KIND/KEY`. */
   readonly started = new Map<string, unknown>();
+  /**
+   * The rows of the outbox that the fake has delivered. One that `outbox` writes to a mock is delivered at once, or else
+   * when the transaction or the step around it commits.
+   */
+  readonly relayed: OutboxRow[] = [];
   /** In place of the table of `once`: by `CONSUMER ID`, the id of the committed transaction. */
   readonly received = new Map<string, string>();
   /** The fields that a part may have. Others are refused as misspelt, so add those of your own participants. */
@@ -66,6 +73,14 @@ export class Fake {
   advance(millis: number): void {
     if (!Number.isFinite(millis) || millis < 0) throw new TypeError(`${shown(millis)} is no number of milliseconds`);
     this.cluster.sagas.advance(millis);
+  }
+
+  /**
+   * Delivers the committed rows of the outbox in `database`, and deletes them. That is any object that a client could
+   * register. It starts and signals sagas, and only records messages. It rejects at a row that it cannot deliver.
+   */
+  relay(database: object): Promise<void> {
+    return drain(this.cluster, database, (at, part) => this.cluster.deliver(at, part));
   }
 
   /** Removes the fake, and rolls back what a service has joined and nobody has committed. */
@@ -103,6 +118,16 @@ class FakeCluster extends Cluster implements StandIn {
     this.reach("prepare", id, visit.participant);
     this.checkOpen(id);
     this.held.set(id, [...(this.held.get(id) ?? []), { visit, branch }]);
+  }
+
+  async keepRow(at: string, part: string): Promise<void> {
+    const state = around();
+    if (state) new Transaction(state).onCommit(() => this.deliver(at, part));
+    else await this.deliver(at, part);
+  }
+
+  async deliver(at: string, part: string): Promise<void> {
+    this.fake.relayed.push(await deliver(this, at, part));
   }
 
   override async fetchId(): Promise<string> {

@@ -1,2 +1,3 @@
 export { LocalCluster } from "./cluster";
 export { Fake, type Moment } from "./fake";
+export type { OutboxRow } from "./relay";

@@ -2,4 +2,4 @@
 package generated
 
 //go:generate go run github.com/sqlc-dev/sqlc/cmd/sqlc@v1.30.0 generate
-//go:generate go tool ent generate ./ent/schema
+//go:generate go tool ent generate --feature sql/execquery ./ent/schema

@@ -38,6 +38,8 @@ type Handle struct {
 	Exec  func(ctx Context, statement string) error
 	Ask   func(ctx Context, query string, into *string) error
 	Inner func(ctx Context, body func(Handle) error) error
+
+	Execer triumvir.Execer // for the outbox
 }
 
 // A Database is a pool with its library.
@@ -102,6 +104,7 @@ type sqlHandle interface {
 }
 
 func ofSQL(db sqlHandle) (h Handle) {
+	h.Execer = db
 	h.Write = func(ctx Context, n int64) error { return errorOf(db.ExecContext(ctx, insert, n)) }
 	h.Exec = func(ctx Context, text string) error { return errorOf(db.ExecContext(ctx, text)) }
 	h.Ask = func(ctx Context, text string, into *string) error { return db.QueryRowContext(ctx, text).Scan(into) }
@@ -152,6 +155,7 @@ type item struct {
 func (item) TableName() string { return "t" }
 
 func ofSqlx(db sqlx.ExtContext) (h Handle) {
+	h.Execer = db
 	h.Write = func(ctx Context, n int64) error {
 		return errorOf(sqlx.NamedExecContext(ctx, db, "insert into t values (:n)", item{N: n}))
 	}
@@ -172,10 +176,17 @@ func ofSqlx(db sqlx.ExtContext) (h Handle) {
 }
 
 func ofBun(db bun.IDB) Handle {
+	var execer triumvir.Execer
+	if tx, isTx := db.(bun.Tx); isTx {
+		execer = tx.Tx
+	} else {
+		execer = db.(*bun.DB).DB
+	}
 	return Handle{
-		Write: func(ctx Context, n int64) error { return errorOf(db.NewInsert().Model(&item{N: n}).Exec(ctx)) },
-		Exec:  func(ctx Context, text string) error { return errorOf(db.ExecContext(ctx, text)) },
-		Ask:   func(ctx Context, text string, into *string) error { return db.NewRaw(text).Scan(ctx, into) },
+		Execer: execer,
+		Write:  func(ctx Context, n int64) error { return errorOf(db.NewInsert().Model(&item{N: n}).Exec(ctx)) },
+		Exec:   func(ctx Context, text string) error { return errorOf(db.ExecContext(ctx, text)) },
+		Ask:    func(ctx Context, text string, into *string) error { return db.NewRaw(text).Scan(ctx, into) },
 		Inner: func(ctx Context, body func(Handle) error) error {
 			return db.RunInTx(ctx, nil, func(_ Context, tx bun.Tx) error { return body(ofBun(tx)) })
 		},
@@ -184,6 +195,7 @@ func ofBun(db bun.IDB) Handle {
 
 // ofEnt uses the driver through which all code that ent generates reaches the database.
 func ofEnt(db dialect.ExecQuerier) (h Handle) {
+	h.Execer = db.(triumvir.Execer)
 	h.Write = func(ctx Context, n int64) error {
 		text, args := entsql.Dialect(Either(dialect.Postgres, dialect.MySQL)).Insert("t").Columns("n").Values(n).Query()
 		return db.Exec(ctx, text, args, nil)
@@ -220,8 +232,9 @@ func withGORM(prepares bool) func(*sql.DB) Handle {
 
 func ofGORM(db *gorm.DB) Handle {
 	return Handle{
-		Write: func(ctx Context, n int64) error { return db.WithContext(ctx).Create(&item{N: n}).Error },
-		Exec:  func(ctx Context, text string) error { return db.WithContext(ctx).Exec(text).Error },
+		Execer: db.Statement.ConnPool,
+		Write:  func(ctx Context, n int64) error { return db.WithContext(ctx).Create(&item{N: n}).Error },
+		Exec:   func(ctx Context, text string) error { return db.WithContext(ctx).Exec(text).Error },
 		Ask: func(ctx Context, text string, into *string) error {
 			return db.WithContext(ctx).Raw(text).Scan(into).Error
 		},
@@ -246,9 +259,10 @@ type pgxHandle interface {
 
 func ofPgx(db pgxHandle) Handle {
 	return Handle{
-		Write: func(ctx Context, n int64) error { return errorOf(db.Exec(ctx, insert, n)) },
-		Exec:  func(ctx Context, text string) error { return errorOf(db.Exec(ctx, text)) },
-		Ask:   func(ctx Context, text string, into *string) error { return db.QueryRow(ctx, text).Scan(into) },
+		Execer: triumvirpgx.Execer(db),
+		Write:  func(ctx Context, n int64) error { return errorOf(db.Exec(ctx, insert, n)) },
+		Exec:   func(ctx Context, text string) error { return errorOf(db.Exec(ctx, text)) },
+		Ask:    func(ctx Context, text string, into *string) error { return db.QueryRow(ctx, text).Scan(into) },
 		Inner: func(ctx Context, body func(Handle) error) error {
 			return pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error { return body(ofPgx(tx)) })
 		},

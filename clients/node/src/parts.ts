@@ -1,6 +1,6 @@
-// What no participant accepts. The fake does not know their kinds.
+// What no participant accepts. Neither the fake nor the outbox knows their kinds.
 
-import type { Message, Part } from "../values";
+import type { Message, Part } from "./values";
 
 // For the parts that are lists: the field that an entry needs, and those that it may have.
 const ENTRIES = {
@@ -21,7 +21,9 @@ export function faultOf(part: Part, fields: ReadonlySet<string>): string | undef
   return part.publish?.map(faultOfMessage).find(Boolean);
 }
 
-function faultOfMessage({ data, base64, tombstone, key, partition, headers }: Message): string | undefined {
+function faultOfMessage({ to, data, base64, tombstone, key, partition, headers = {} }: Message): string | undefined {
+  if (typeof to !== "string" || !to) return "`to` is text";
+  if (Object(headers) !== headers || Array.isArray(headers)) return "`headers` is an object";
   if ([data !== undefined, base64 != null, tombstone].filter(Boolean).length !== 1) {
     return "a message has one of `data`, `base64` and `tombstone`";
   }
@@ -29,5 +31,5 @@ function faultOfMessage({ data, base64, tombstone, key, partition, headers }: Me
   if (partition != null && partition >>> 0 !== partition) return "`partition` is a number, 0 or more";
   if (base64 && Buffer.from(String(base64), "base64").toString("base64") !== base64) return "`base64` is not valid";
   const isText = (value: unknown) => typeof value === "string" || /^([\da-f]{2})*$/i.test(Object(value).hex);
-  return [key ?? "", ...Object.values(headers ?? {})].every(isText) ? undefined : "`key` and headers are text or bytes";
+  return [key ?? "", ...Object.values(headers)].every(isText) ? undefined : "`key` and headers are text or bytes";
 }

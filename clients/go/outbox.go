@@ -1,0 +1,105 @@
+package triumvir
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"maps"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode/utf8"
+)
+
+const (
+	messagesMax = 1000
+	partMax     = 2 << 20
+
+	insertRow = "INSERT INTO triumvir_outbox (at, part) VALUES "
+)
+
+var brokerPattern = regexp.MustCompile(`^[a-z0-9-]{1,40}$`)
+
+// An Execer is the transaction in which an [Outbox] writes: a [sql.Tx], that of sqlx, or a result of [Wrap] with the
+// context of a transaction. For bun, pass tx.Tx, for GORM tx.Statement.ConnPool, and for pgx triumvirpgx.Execer(tx).
+type Execer interface {
+	ExecContext(ctx context.Context, statement string, args ...any) (sql.Result, error)
+}
+
+// An Outbox inserts rows into the table triumvir_outbox, which the cluster delivers if their transaction commits. It
+// needs no [Client], and is safe for concurrent use. Its zero value is for PostgreSQL.
+//
+// Its methods write nothing, and return [ErrRefused], for a row that no cluster would deliver.
+type Outbox struct {
+	// MySQL says that the database is MariaDB or MySQL.
+	MySQL bool
+	// Trace is as in [Config]. Each message without the header traceparent gets the trace context.
+	Trace func(ctx context.Context, header http.Header)
+}
+
+// Publish writes one row with 1 to 1,000 messages, and at most 2 MiB, for the broker with this participant's name.
+func (o Outbox) Publish(ctx context.Context, tx Execer, participant string, messages ...Message) error {
+	if !brokerPattern.MatchString(participant) {
+		return refusedf("the name of a broker has 1 to 40 lowercase letters, digits and hyphens: %.80q", participant)
+	}
+	if len(messages) == 0 || len(messages) > messagesMax {
+		return refusedf("a row of the outbox has 1 to %d messages, not %d", messagesMax, len(messages))
+	}
+	list, err := exact{}.encode(o.traced(ctx, messages))
+	if err != nil {
+		return refusedf("%s: a message cannot be written: %v", participant, err)
+	}
+	if !utf8.Valid(list) {
+		return refusedf("%s: the JSON of a message is not UTF-8", participant)
+	}
+	return o.insert(ctx, tx, participant, fields{"publish": list})
+}
+
+// Start writes a row that starts a saga, as [Saga.Start] does.
+func (o Outbox) Start(ctx context.Context, tx Execer, kind, key string, input any) error {
+	encoded, err := encodeData("the input", input, dataMax)
+	if err = cmp.Or(checkSaga(kind, key), err); err != nil {
+		return err
+	}
+	return o.insert(ctx, tx, "saga."+kind, fields{"start": mustEncode(fields{"key": mustEncode(key), "input": encoded})})
+}
+
+// Signal writes a row that gives the [Wait] with this name its result, as [SagaHandle.Signal] does.
+func (o Outbox) Signal(ctx context.Context, tx Execer, kind, key, name string, value any) error {
+	encoded, err := encodeData("the signal", value, dataMax)
+	if err = cmp.Or(checkSaga(kind, key), checkWord("a signal's name", name), err); err != nil {
+		return err
+	}
+	signal := fields{"key": mustEncode(key), "name": mustEncode(name), "value": encoded}
+	return o.insert(ctx, tx, "saga."+kind, fields{"signal": mustEncode(signal)})
+}
+
+func (o Outbox) insert(ctx context.Context, tx Execer, at string, part fields) error {
+	text, values := mustEncode(part), "($1, $2)"
+	if len(text) > partMax {
+		return refusedf("a row of the outbox has %d bytes, and may have %d", len(text), partMax)
+	}
+	if o.MySQL {
+		values = "(?, ?)"
+	}
+	_, err := tx.ExecContext(ctx, insertRow+values, at, string(text))
+	return err
+}
+
+// traced does not change the application's messages.
+func (o Outbox) traced(ctx context.Context, messages []Message) []Message {
+	trace := traceOf(ctx, o.Trace)
+	if trace["traceparent"] == "" {
+		return messages
+	}
+	messages = slices.Clone(messages)
+	isParent := func(name string) bool { return strings.EqualFold(name, "traceparent") }
+	for i, message := range messages {
+		if !slices.ContainsFunc(slices.Collect(maps.Keys(message.Headers)), isParent) {
+			messages[i].Headers = maps.Clone(trace)
+			maps.Copy(messages[i].Headers, message.Headers)
+		}
+	}
+	return messages
+}

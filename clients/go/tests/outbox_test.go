@@ -1,0 +1,206 @@
+package tests
+
+import (
+	"cmp"
+	"database/sql"
+	"encoding/json"
+	"math"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"entgo.io/ent/dialect"
+	entsql "entgo.io/ent/dialect/sql"
+
+	"triumvir.dev/triumvir"
+	"triumvir.dev/triumvir/tests/internal/generated/ent"
+	"triumvir.dev/triumvir/triumvirtest"
+)
+
+type Row = triumvirtest.Row
+
+const (
+	hostile     = "'); drop table t; -- \\' \" ? $1 :x @y %s <é> 😀 \x00"
+	hostileJSON = `"'); drop table t; -- \\' \" ? $1 :x @y %s <é> 😀 \u0000"`
+)
+
+var outbox = triumvir.Outbox{MySQL: isMySQL}
+
+func newOutbox(database string) {
+	execute(database, "drop table if exists triumvir_outbox", "create table triumvir_outbox "+either(
+		"(id bigint generated always as identity, at text not null, part text not null)",
+		"(id bigint auto_increment primary key, at varchar(200) not null, part longtext not null) charset utf8mb4"))
+}
+
+// takeRows empties the outbox.
+func takeRows(t *testing.T) (all []Row) {
+	t.Helper()
+	settle(t)
+	rows := must(auditors["orders"].Query("select at, part from triumvir_outbox order by id"))
+	defer rows.Close()
+	for rows.Next() {
+		var row Row
+		ok(t, rows.Scan(&row.At, &row.Part))
+		all = append(all, row)
+	}
+	ok(t, rows.Err())
+	execute("orders", "delete from triumvir_outbox")
+	return all
+}
+
+// writeThree writes threeRows.
+func writeThree(ctx Context, tx triumvir.Execer) error {
+	return cmp.Or(
+		outbox.Publish(ctx, tx, "events",
+			triumvir.Message{To: "orders", Key: "4'2", Data: hostile, Headers: map[string]string{"kind": "?"}},
+			triumvir.Message{To: "raw", Data: []byte{0, 255}}),
+		outbox.Start(ctx, tx, "order", "a/'b", []any{uint64(math.MaxUint64), hostile}),
+		outbox.Signal(ctx, tx, "order", "a/'b", "paid", nil))
+}
+
+var threeRows = []Row{
+	{At: "events", Part: `{"publish":[{"data":` + hostileJSON + `,"headers":{"kind":"?"},"key":"4'2","to":"orders"},{"base64":"AP8=","to":"raw"}]}`},
+	{At: "saga.order", Part: `{"start":{"input":[18446744073709551615,` + hostileJSON + `],"key":"a/'b"}}`},
+	{At: "saga.order", Part: `{"signal":{"key":"a/'b","name":"paid","value":null}}`},
+}
+
+// followsItsTransaction expects that run ends its transaction as its body says.
+func followsItsTransaction(t *testing.T, run func(body func(Context, triumvir.Execer) error) error) {
+	t.Helper()
+	fails(t, run(func(ctx Context, tx triumvir.Execer) error { return cmp.Or(writeThree(ctx, tx), errOutOfStock) }), errOutOfStock, "")
+	equal(t, takeRows(t), nil)
+	ok(t, run(writeThree))
+	equal(t, takeRows(t), threeRows)
+}
+
+func TestTheOutboxWithEachLibrary(t *testing.T) {
+	newOutbox("orders")
+	eachShop(t, func(t *testing.T, s *shop) {
+		followsItsTransaction(t, func(body func(Context, triumvir.Execer) error) error {
+			return s.orders.Inner(t.Context(), func(h Handle) error { return body(t.Context(), h.Execer) })
+		})
+		followsItsTransaction(t, func(body func(Context, triumvir.Execer) error) error {
+			return s.Transact(t.Context(), s.order(newRow(), func(ctx Context, _ *Transaction) error { return body(ctx, s.orders.Execer) }))
+		})
+		ctx, order := workingWith(t, s.Client, local(func(ctx Context, a *Attempt) (any, error) {
+			return nil, cmp.Or(writeThree(ctx, s.orders.Execer), map[string]error{"undone": triumvir.Refuse("no")}[a.SagaKey()])
+		}))
+		for _, end := range []string{"undone", "done"} {
+			reaches(t, must(order.Start(ctx, end, nil)), end)
+		}
+		equal(t, takeRows(t), threeRows)
+	})
+}
+
+func TestTheOutboxWithEnt(t *testing.T) {
+	newOutbox("orders")
+	pool := must(sql.Open(either("pgx", "mysql"), dsn("orders")))
+	defer pool.Close()
+	db := ent.NewClient(ent.Driver(entsql.OpenDB(either(dialect.Postgres, dialect.MySQL), pool)))
+	followsItsTransaction(t, func(body func(Context, triumvir.Execer) error) error {
+		tx := must(db.Tx(t.Context()))
+		defer tx.Rollback()
+		if err := body(t.Context(), tx); err != nil {
+			return err
+		}
+		return tx.Commit()
+	})
+}
+
+func TestTheOutboxInABlockOfAt(t *testing.T) {
+	newOutbox("orders")
+	each(t, func(t *testing.T, s *stack) {
+		followsItsTransaction(t, func(body func(Context, triumvir.Execer) error) error {
+			return client.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
+				return s.pools["orders"].at(ctx, txn, "orders", func(h handle) error { return body(ctx, h.execer) })
+			})
+		})
+	})
+}
+
+func TestTheOutboxRefusesWhatIsNeverDelivered(t *testing.T) {
+	newOutbox("orders")
+	ctx, db := t.Context(), auditors["orders"]
+	publish := func(data any) error { return outbox.Publish(ctx, db, "events", triumvir.Message{To: "a", Data: data}) }
+	one := triumvir.Message{To: "a", Data: 1}
+	const room = 2<<20 - len(`{"publish":[{"data":"","to":"a"}]}`)
+	for pattern, err := range map[string]error{
+		`hyphens: "Events"`:     outbox.Publish(ctx, db, "Events", one),
+		`hyphens: "saga.order"`: outbox.Publish(ctx, db, "saga.order", one),
+		"not 0":                 outbox.Publish(ctx, db, "events"),
+		"not 1001":              outbox.Publish(ctx, db, "events", slices.Repeat([]triumvir.Message{one}, 1001)...),
+		"has To":                publish(nil),
+		"NaN":                   publish(math.NaN()),
+		`"\\xff" is not UTF-8`:  publish("\xff"),
+		"JSON .* is not UTF-8":  publish(json.RawMessage("\"\xff\"")),
+		"end of JSON":           publish(json.RawMessage("{")),
+		"2097153 bytes":         publish(strings.Repeat("a", room+1)),
+		`kind has .*"a b"`:      outbox.Start(ctx, db, "a b", "1", nil),
+		`key has .*"\.\."`:      outbox.Start(ctx, db, "order", "..", nil),
+		"input is no JSON":      outbox.Start(ctx, db, "order", "1", func() {}),
+		"input has 16385":       outbox.Start(ctx, db, "order", "1", strings.Repeat("a", 16383)),
+		`key has .*""`:          outbox.Signal(ctx, db, "order", "", "paid", nil),
+		"name has":              outbox.Signal(ctx, db, "order", "1", "../cancel", nil),
+		"signal has 16385":      outbox.Signal(ctx, db, "order", "1", "paid", strings.Repeat("a", 16383)),
+	} {
+		fails(t, err, triumvir.ErrRefused, pattern)
+	}
+	equal(t, takeRows(t), nil)
+	ok(t, cmp.Or(publish(strings.Repeat("a", room)), outbox.Publish(ctx, db, "events", slices.Repeat([]triumvir.Message{one}, 1000)...)))
+	equal(t, len(takeRows(t)[0].Part), 2<<20)
+}
+
+func TestMessagesOfTheOutboxHaveTheTraceContext(t *testing.T) {
+	fake := triumvirtest.NewFake(t)
+	traced := triumvir.Outbox{Trace: func(_ Context, header http.Header) {
+		header.Set("traceparent", "00-a-b-01")
+		header.Set("tracestate", "a\nb")
+		header.Set("baggage", "secret")
+	}}
+	messages := []triumvir.Message{
+		{To: "a", Data: 1, Headers: map[string]string{"kind": "book"}},
+		{To: "a", Data: 2, Headers: map[string]string{"Traceparent": "own"}},
+	}
+	ok(t, traced.Publish(t.Context(), fake, "events", messages...))
+	equal(t, fake.Relayed()[0].Part, `{"publish":[{"data":1,"headers":{"kind":"book","traceparent":"00-a-b-01"},"to":"a"},`+
+		`{"data":2,"headers":{"Traceparent":"own"},"to":"a"}]}`)
+	equal(t, len(messages[0].Headers), 1)
+}
+
+// isPaid expects the saga of threeRows.
+func isPaid(t *testing.T, order *triumvir.Saga) {
+	t.Helper()
+	end := reaches(t, order.Handle("a/'b"), "done")
+	var number uint64
+	var text string
+	ok(t, json.Unmarshal(end.Input, &[]any{&number, &text}))
+	equal(t, []any{number, text, string(end.Results["paid"])}, []any{uint64(math.MaxUint64), hostile, "null"})
+}
+
+var payment = triumvir.Plan{Steps: steps(triumvir.Wait{Name: "paid"})}
+
+func TestTheFakeRelaysCommittedRows(t *testing.T) {
+	newOutbox("orders")
+	ctx, s, fake := t.Context(), plainShop(t), triumvirtest.NewFake(t)
+	for _, end := range []error{errOutOfStock, nil} {
+		equal(t, s.orders.Inner(ctx, func(h Handle) error { return cmp.Or(writeThree(ctx, h.Execer), end) }), end)
+	}
+	ok(t, cmp.Or(fake.Relay(ctx, auditors["orders"]), fake.Run(ctx, fake.Client.Saga("order"), payment)))
+	equal(t, fake.Relayed(), threeRows)
+	isPaid(t, fake.Client.Saga("order"))
+	ok(t, outbox.Start(ctx, s.orders.Execer, "order", "a/'b", "another"))
+	fails(t, fake.Relay(ctx, auditors["orders"]), nil, "cannot be delivered.*another input")
+	equal(t, len(takeRows(t)), 1)
+}
+
+func TestTheFakeTakesRowsWithoutADatabase(t *testing.T) {
+	ctx, fake := t.Context(), triumvirtest.NewFake(t)
+	fake.Fail(triumvirtest.AtCommit, triumvir.ErrConflict)
+	ok(t, fake.Client.Transact(ctx, func(ctx Context, txn *Transaction) error { return cmp.Or(writeThree(ctx, fake), putKey(ctx, txn)) }))
+	equal(t, fake.Relayed(), threeRows)
+	ok(t, fake.Run(ctx, fake.Client.Saga("order"), payment))
+	isPaid(t, fake.Client.Saga("order"))
+	fails(t, outbox.Signal(ctx, fake, "order", "other", "paid", nil), nil, "no saga")
+	fails(t, errorOf(fake.ExecContext(ctx, "delete from t")), nil, "only rows of the outbox")
+}

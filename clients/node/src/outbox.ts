@@ -1,0 +1,78 @@
+// Writes rows of the table `triumvir_outbox`. What no cluster would deliver is refused here, where the mistake is made.
+
+import { substitute } from "./client";
+import { traceContext } from "./cluster/trace";
+import { insertRow } from "./drivers/outbox";
+import { Malformed, shown } from "./errors";
+import { faultOf } from "./parts";
+import { keyOf, type SagaKey, sagaName, word, written } from "./sagas/data";
+import { document, type Message, writtenPart } from "./values";
+
+const MESSAGES_MAX = 1000;
+const PART_MAX = 2 * 1024 * 1024;
+const PUBLISH = new Set(["publish"]);
+// It does not show the object, which may have a password.
+const UNSUPPORTED =
+  "`outbox` needs a connection of pg or mysql2, or a transaction of Prisma, TypeORM, Sequelize, Drizzle, Kysely, Knex " +
+  "or postgres.js, and no promise";
+
+/**
+ * The outbox, as one transaction writes it. Each call inserts one row, which the cluster delivers if that transaction
+ * commits. For a row that no cluster would deliver, it writes nothing, and rejects with `Malformed` or a `TypeError`.
+ */
+export interface Outbox {
+  /**
+   * Publishes 1 to 1,000 messages, with at most 2 MiB, through the broker `participant`. Each one without the header
+   * `traceparent` gets the trace context of OpenTelemetry.
+   */
+  publish(participant: string, ...messages: Message[]): Promise<void>;
+  /** Starts a saga, as `Saga.start` does. */
+  start(kind: string, key: SagaKey, input?: unknown): Promise<void>;
+  /** Gives a saga's wait `name` its result, as `SagaHandle.signal` does. */
+  signal(kind: string, key: SagaKey, name: string, value?: unknown): Promise<void>;
+}
+
+/**
+ * Returns the outbox in the database of `transaction`. That is a connection of pg or mysql2, a transaction of Prisma,
+ * TypeORM, Sequelize, Drizzle, Kysely, Knex or postgres.js, or the handle of a block or a local step. It needs no client.
+ */
+export function outbox(transaction: object): Outbox {
+  async function write(at: string, part: string): Promise<void> {
+    const size = Buffer.byteLength(part);
+    if (size > PART_MAX) throw new Malformed(`a row of the outbox has ${size} bytes, and may have ${PART_MAX}`);
+    const inserted = insertRow(transaction, at, part);
+    if (inserted) return void (await inserted);
+    const fake = substitute.cluster?.standIn;
+    if (!fake || Object(transaction) !== transaction || "then" in transaction) throw new TypeError(UNSUPPORTED);
+    await fake.keepRow(at, part);
+  }
+  function toSaga(kind: string, key: SagaKey, deed: string, fields: Record<string, string>): Promise<void> {
+    const text = JSON.stringify(keyOf(sagaName(word("a saga's kind", kind), key)));
+    return write(`saga.${kind}`, document({ [deed]: document({ key: text, ...fields }) }));
+  }
+  return {
+    publish: async (participant, ...messages) => write(participant, published(participant, messages)),
+    start: async (kind, key, input) => toSaga(kind, key, "start", { input: written("the input", input) }),
+    signal: async (kind, key, name, value) =>
+      toSaga(kind, key, "signal", { name: `"${word("a signal's name", name)}"`, value: written("the signal", value) }),
+  };
+}
+
+function published(participant: string, messages: Message[]): string {
+  if (typeof participant !== "string" || !/^[a-z0-9-]{1,40}$/.test(participant)) {
+    throw new Malformed(`a broker's name has 1 to 40 lowercase letters, digits and hyphens: ${shown(participant)}`);
+  }
+  if (!messages.length || messages.length > MESSAGES_MAX) {
+    throw new Malformed(`a row of the outbox has 1 to ${MESSAGES_MAX} messages, not ${messages.length}`);
+  }
+  if (messages.some(Array.isArray)) throw new TypeError("pass each message as an argument, not an array of them");
+  const textOf = (publish: Message[]) => document(writtenPart(participant, { publish }));
+  const part = textOf(messages);
+  const fault = faultOf(JSON.parse(part), PUBLISH);
+  if (fault) throw new Malformed(`${participant}: ${fault}`);
+  const { traceparent, tracestate } = traceContext();
+  if (!traceparent) return part;
+  const hasOwn = ({ headers = {} }: Message) => Object.keys(headers).some((name) => /^traceparent$/i.test(name));
+  const trace = { traceparent, tracestate };
+  return textOf(messages.map((one) => (hasOwn(one) ? one : { ...one, headers: { ...trace, ...one.headers } })));
+}

@@ -1,0 +1,64 @@
+// Delivers rows of the outbox in place of a cluster.
+
+import { newId } from "../cluster/clock";
+import type { Cluster } from "../cluster/cluster";
+import { shown } from "../errors";
+import { sagaPath } from "../sagas/data";
+import { Side } from "../sagas/side";
+import { State } from "../state";
+import { type Message, parsed } from "../values";
+
+/** A row of the outbox, with the fields of its part. */
+export interface OutboxRow {
+  /** A broker, or `saga.KIND`. */
+  at: string;
+  /** The messages for a broker. */
+  publish?: Message[];
+  /** The start of a saga. */
+  start?: Record<string, unknown>;
+  /** A signal for a saga. */
+  signal?: Record<string, unknown>;
+}
+
+export async function deliver(cluster: Cluster, at: string, part: string): Promise<OutboxRow> {
+  const row: OutboxRow = { at, ...(parsed(part) as object) };
+  const { publish, start, signal } = row;
+  const kind = /^saga\.(.+)/.exec(at)?.[1];
+  if (kind && start) await cluster.start(`${kind}/${start.key}`, JSON.stringify(start.input ?? null), null);
+  else if (kind && signal) {
+    const path = `${sagaPath(`${kind}/${signal.key}`)}/signals/${signal.name}`;
+    await cluster.ask({ call: "change", method: "POST", path, body: JSON.stringify(signal.value ?? null) });
+  } else if (kind || !publish?.length) {
+    throw new TypeError(`${at}: a broker needs \`publish\`, and a saga \`start\` or \`signal\`: ${shown(part)}`);
+  }
+  return row;
+}
+
+/** Gives each committed row to `take`, and then deletes it. */
+export async function drain(
+  cluster: Cluster,
+  database: object,
+  take: (at: string, part: string) => Promise<void>,
+): Promise<void> {
+  // As for a local step, which needs no participant either.
+  const step = {
+    millis: 60_000,
+    isCall: false,
+    database: "outbox",
+    isLeased: false,
+    failures: 0,
+    next: () => undefined,
+  };
+  const side = new Side(Object.assign(new State(cluster, newId(Date.now())), { step }), { outbox: database });
+  const ask = (sql: (isPostgres: boolean) => string) => side.ask(new AbortController().signal, (is) => [sql(is)]);
+  const row = "concat(id, ' ', at, ' ', part)";
+  // In hex, the text does not depend on the library or on the session's encoding.
+  const hex = (isPostgres: boolean) => (isPostgres ? `encode(convert_to(${row}, 'UTF8'), 'hex')` : `HEX(${row})`);
+  for (;;) {
+    const found = await ask((isPostgres) => `SELECT ${hex(isPostgres)} FROM triumvir_outbox ORDER BY id LIMIT 1`);
+    if (!found) return;
+    const [id, at, ...part] = Buffer.from(found, "hex").toString().split(" ");
+    await take(at, part.join(" "));
+    await ask(() => `DELETE FROM triumvir_outbox WHERE id = ${BigInt(id)}`);
+  }
+}
