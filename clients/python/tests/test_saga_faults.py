@@ -64,7 +64,9 @@ def test_another_worker_gets_the_step_and_its_locks(kind, name):
     assert written(saga) == ["healthy"]
 
 
-def test_a_worker_that_wakes_after_its_successor_commits_nothing(kind, caplog):
+def test_a_worker_that_wakes_after_its_successor_commits_nothing(kind, caplog, monkeypatch):
+    # With another thread, the late worker would compete with its successor.
+    monkeypatch.setattr("triumvir.sagas.keeper.ABANDONED_PER_SLOT", 0)
     order, late = healthy(kind, Triumvir()), Triumvir().saga(kind)
     saga = order.start(1)
 
@@ -76,7 +78,7 @@ def test_a_worker_that_wakes_after_its_successor_commits_nothing(kind, caplog):
 
     with late.working(1):
         assert saga.wait(LONG) == "done"
-    # The worker has not waited for the run that it has abandoned.
+    # The worker has not waited for the run that hangs.
     assert servers.until(lambda: "a is aborted" in caplog.text)
     assert written(saga) == ["healthy"]
 

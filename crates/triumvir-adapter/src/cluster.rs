@@ -224,7 +224,8 @@ impl Cluster {
     /// # Errors
     ///
     /// The cluster does not answer.
-    pub(crate) async fn report_action(&self, by: &str, action: &str) -> Result<(), Failure> {
+    #[doc(hidden)]
+    pub async fn report_action(&self, by: &str, action: &str) -> Result<(), Failure> {
         let (cluster, participant) = (&self.name, &self.participant);
         let action = format!("at {participant}: {action}");
         self.client

@@ -21,6 +21,7 @@ mod finish;
 mod journal;
 mod namesake;
 mod orphans;
+mod queries;
 mod resource;
 mod vote;
 mod xid;

@@ -32,7 +32,7 @@ use crate::{Journal, MariadbConfig};
 /// A MariaDB database that takes part in transactions.
 #[derive(Clone, Debug)]
 pub struct Mariadb {
-    adapter: Arc<MariadbAdapter>,
+    pub(crate) adapter: Arc<MariadbAdapter>,
 }
 
 /// Why the adapter cannot start. It has not connected yet.

@@ -23,6 +23,7 @@ mod finish;
 mod journal;
 mod name;
 mod orphans;
+mod queries;
 mod resource;
 mod vote;
 

@@ -270,6 +270,10 @@ impl Resource for Postgres {
 
     async fn prepare(&self, branch: BranchId, work: Payload) -> Result<Prepared, Refusal> {
         let adapter = &self.adapter;
+        if (adapter.frame.session()).is_ok_and(|session| !session.facts.can_prepare) {
+            let detail = Problem::PreparedTransactionsOff.to_string();
+            return Err(Refusal::new("prepared-transactions-off", detail));
+        }
         adapter.wait_until_server_is_checked().await?;
         match part::parse(&work)? {
             Part::Prepared(pieces) => adapter.vote(branch.txn, &pieces).await,

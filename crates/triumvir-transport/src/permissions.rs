@@ -79,6 +79,8 @@ const TABLE: &[(&str, &[Role])] = &[
     ("/triumvir.v1.Maintenance/Resume", &[Operator]),
     ("/triumvir.v1.PreparedWork/ListPrepared", &[Operator]),
     ("/triumvir.v1.PreparedWork/Settle", &[Operator]),
+    ("/triumvir.v1.Outbox/Describe", &[Operator]),
+    ("/triumvir.v1.Outbox/Repair", &[Operator]),
 
     // Each replica only under its own id.
     ("/triumvir.v1.Replication/Append", &[Replica]),

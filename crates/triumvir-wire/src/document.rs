@@ -41,7 +41,7 @@ pub fn check(kind: &str, payload: &[u8]) -> Result<(), String> {
             ("postgres" | "mariadb", "prepared") => known::<prepared::Pieces>(text),
             ("postgres" | "mariadb", "sql") => known::<sql::Statements>(text),
             ("kv", "operations") => known::<Vec<kv::Operation>>(text),
-            ("activemq" | "kafka" | "nats" | "rabbitmq", "publish") => {
+            ("activemq" | "kafka" | "nats" | "rabbitmq" | "redis" | "webhook", "publish") => {
                 let messages = serde_json::from_str::<publish::Messages<'_>>(text);
                 messages.and_then(|messages| {
                     let mut messages = messages.0.iter();

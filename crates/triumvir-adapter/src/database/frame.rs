@@ -37,6 +37,8 @@ pub struct Frame<S: Server, F> {
     /// Connections for the adapter's own questions. The one that holds the lock runs nothing else: a question that
     /// takes too long would cost the lock.
     questions: Pool<S::Connection>,
+    /// Those for [`Queries`](super::Queries).
+    queries: Pool<S::Connection>,
     /// Held while an operator's question is answered. It can take long and must delay nothing else, so it gets a
     /// connection of its own. There is only one at a time.
     pub(super) operators: tokio::sync::Mutex<()>,
@@ -141,6 +143,7 @@ impl<S: Server, F: Clone> Frame<S, F> {
             journal: folder.journal(),
             unresolved: Unresolved::default(),
             questions: Pool::new(2),
+            queries: Pool::new(4),
             operators: tokio::sync::Mutex::default(),
             rounds: Arc::default(),
             orphans: Mutex::default(),
@@ -179,6 +182,18 @@ impl<S: Server, F: Clone> Frame<S, F> {
     ) -> Result<Lent<'_, S::Connection>, DatabaseError<S::Code>> {
         let open = S::connect(&session.facts);
         self.questions.take(session.number, open).await
+    }
+
+    /// A connection for [`Queries`](super::Queries). Give it back only after an answer.
+    ///
+    /// # Errors
+    ///
+    /// It cannot be opened.
+    #[doc(hidden)]
+    pub async fn querier(&self) -> Result<Lent<'_, S::Connection>, DatabaseError<S::Code>> {
+        let session = self.session()?;
+        let open = S::connect(&session.facts);
+        self.queries.take(session.number, open).await
     }
 
     /// See [`Resource::trouble`](triumvir_participant::Resource::trouble).

@@ -15,6 +15,7 @@ mod frame;
 mod operators;
 mod orphans;
 mod pool;
+mod queries;
 mod session;
 mod statement;
 
@@ -33,6 +34,8 @@ pub use error::DatabaseError;
 pub use frame::{Frame, Step, Voting, search};
 pub use orphans::{Orphan, Round, Verdict};
 pub use pool::{Connection, Lent, Pool};
+#[doc(hidden)]
+pub use queries::{Queries, TextRow};
 pub use session::{Health, Missed, Session};
 pub use statement::{Dialect, without_values};
 

@@ -75,6 +75,8 @@ pub struct Facts {
     holder_since: String,
     /// Whether the participant's journal is in this database.
     pub(crate) has_journal: bool,
+    /// Whether the server allows prepared transactions. Only a restart changes that.
+    pub(crate) can_prepare: bool,
     /// The server's system identifier. A server that was created again, for example to load a
     /// backup, has another one.
     pub(crate) system: u64,
@@ -276,7 +278,8 @@ impl NameLock {
         let client = &connection.client;
         let since = connection.run_as_login(client.query_one_scalar(SINCE, &[]));
         let holder_since = since.await?;
-        let query = format!("{FACTS}, {}", if has_journal { NO_LOG } else { LOG });
+        let (log, from) = if has_journal { (NO_LOG, "") } else { LOG };
+        let query = format!("{FACTS}, {log}, current_setting('max_prepared_transactions') {from}");
         let row = connection.run(client.query_one(&query, &[])).await?;
         let text = |at: usize| row.try_get::<_, String>(at).unwrap_or_default();
         let timeline = u32::from_str_radix(text(8).get(..8).unwrap_or_default(), 16);
@@ -306,6 +309,7 @@ impl NameLock {
             holder: connection.pid,
             holder_since,
             has_journal,
+            can_prepare: text(12) != "0",
             system,
             timeline,
             user: text(2),
@@ -374,10 +378,13 @@ const FACTS: &str = "\
         (select count(*) > 0 from pg_settings where setting <> '' and name in ('recovery_target', \
             'recovery_target_lsn', 'recovery_target_name', 'recovery_target_time', 'recovery_target_xid'))::text";
 
-/// The further columns of [`FACTS`]: where the server's log is.
-const LOG: &str = "\
+/// The further columns of [`FACTS`]: where the server's log is, and their source.
+const LOG: (&str, &str) = (
+    "\
     pg_walfile_name(pg_current_wal_lsn()), (pg_current_wal_lsn() - '0/0')::bigint, \
-    checkpoint.timeline_id::bigint, (checkpoint.redo_lsn - '0/0')::bigint from pg_control_checkpoint() as checkpoint";
+    checkpoint.timeline_id::bigint, (checkpoint.redo_lsn - '0/0')::bigint",
+    "from pg_control_checkpoint() as checkpoint",
+);
 
 /// The same for a journal in the database, which needs none of that. Amazon Aurora refuses those functions.
 const NO_LOG: &str = "'', 0::bigint, 0::bigint, 0::bigint";

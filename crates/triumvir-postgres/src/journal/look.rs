@@ -23,7 +23,7 @@ const FACTS: &str = "\
                 and has_schema_privilege(n.oid, 'usage') and has_table_privilege(c.oid, 'select') \
                 and to_regclass(format('%I.triumvir_journal', n.nspname)) is not null \
             order by pg_table_is_visible(c.oid) desc, n.nspname), \
-        (select count(*) from pg_prepared_xacts) >= current_setting('max_prepared_transactions')::int";
+        (select count(*) from pg_prepared_xacts) >= greatest(1, current_setting('max_prepared_transactions')::int)";
 
 /// Takes the lock that a write needs. Autovacuum yields to it. The first statement makes this a transaction block.
 const WRITABLE: &str =

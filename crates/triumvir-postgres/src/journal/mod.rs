@@ -42,6 +42,8 @@ pub struct Journal {
     call_timeout: Duration,
     /// Whether the database also has the participant's work.
     has_work: bool,
+    /// Whether the server must allow prepared transactions.
+    needs_prepare: bool,
     /// How long that work may wait for its commit request.
     orphan_after: Duration,
 }
@@ -76,6 +78,7 @@ impl Journal {
             },
             call_timeout,
             has_work: false,
+            needs_prepare: false,
             orphan_after: Duration::MAX,
         })
     }
@@ -84,7 +87,18 @@ impl Journal {
     pub(crate) fn with_work(self, orphan_after: Duration) -> Self {
         Self {
             has_work: true,
+            needs_prepare: true,
             orphan_after,
+            ..self
+        }
+    }
+
+    /// A database with an outbox is of use without prepared transactions.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_outbox(self, has_outbox: bool) -> Self {
+        Self {
+            needs_prepare: self.needs_prepare && !has_outbox,
             ..self
         }
     }
@@ -186,7 +200,7 @@ impl JournalServer for Journal {
     async fn open(&self) -> Result<Link, Missed<String>> {
         let connection = self.name_lock.servers.connect().await.map_err(as_text)?;
         match name_lock::problem(&connection).await? {
-            Some(Problem::PreparedTransactionsOff) if !self.has_work => {}
+            Some(Problem::PreparedTransactionsOff) if !self.needs_prepare => {}
             Some(problem) => return Err(Missed::Problem(problem.to_string())),
             None => {}
         }

@@ -66,6 +66,7 @@ pub(crate) struct WorkerCall {
     pub(crate) nonce: u64,
     /// It wants only the step that follows this attempt.
     pub(crate) after: Option<TxnId>,
+    pub(crate) since: Instant,
     pub(crate) until: Instant,
     pub(crate) reply: Answer<v1::ClaimResponse>,
 }

@@ -57,6 +57,7 @@ impl TransactionsService {
                 by: claim.by.clone(),
                 nonce: claim.nonce,
                 after,
+                since: Instant::now(),
                 until,
                 reply,
             })

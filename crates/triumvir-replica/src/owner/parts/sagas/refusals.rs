@@ -71,7 +71,11 @@ pub(super) fn of_vote(cx: &Context<'_>, by: ParticipantId, reason: &NoReason) ->
         ("postgres" | "mariadb", "rows") | ("kv", "minimum" | "maximum" | "expectation") => {
             Release::Refused(why)
         }
-        ("postgres" | "mariadb" | "kv" | "activemq" | "kafka" | "nats" | "rabbitmq", _)
+        (
+            "postgres" | "mariadb" | "kv" | "activemq" | "kafka" | "nats" | "rabbitmq" | "redis"
+            | "webhook",
+            _,
+        )
         | (_, "malformed" | "results-too-large" | "not-permitted" | "other-content") => {
             Release::Error(why)
         }

@@ -125,7 +125,10 @@ impl Workers {
                 claims.push(claim(cx, found, call));
             }
         }
-        for (worker, calls) in &mut self.idle {
+        // The longest wait wins. In a fixed order, broken code could take every attempt from the code that replaces it.
+        let mut idle: Vec<_> = self.idle.iter_mut().collect();
+        idle.sort_by_key(|(_, calls)| calls.front().map(|call| call.since));
+        for (worker, calls) in idle {
             while !calls.is_empty()
                 && let Some(found) = oldest(cx, worker, &self.reserved)
                     .or_else(|| expected(cx, &self.expected, worker, &self.reserved))
