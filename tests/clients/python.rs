@@ -8,6 +8,7 @@ const ONCE: &str = "tests/test_once.py";
 const REGISTERED: &str = "tests/test_registered.py";
 const CARELESS: &str = "tests/test_careless.py";
 const LOCAL_STEPS: &str = "tests/test_local_steps.py";
+const OUTBOX: &str = "tests/test_outbox.py";
 const SAGAS: [&str; 3] = [
     "tests/test_sagas.py",
     "tests/test_saga_faults.py",
@@ -35,10 +36,10 @@ async fn the_contract_holds_with_postgres() -> anyhow::Result<()> {
     with_postgres(pytest(&[CONTRACT])?).await
 }
 
-/// Proves: docs/use/contract.md holds with each driver for MariaDB and MySQL, and `once` and local steps work.
+/// Proves: docs/use/contract.md holds with each driver for MariaDB and MySQL, and `once`, local steps and outboxes work.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_contract_holds_with_mysql() -> anyhow::Result<()> {
-    with_mysql(pytest(&[CONTRACT, ONCE, REGISTERED, LOCAL_STEPS])?).await
+    with_mysql(pytest(&[CONTRACT, ONCE, REGISTERED, LOCAL_STEPS, OUTBOX])?).await
 }
 
 /// Proves: random careless programs, and cancellations at every `await`, commit all or nothing.

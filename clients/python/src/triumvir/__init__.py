@@ -15,6 +15,7 @@
 from .aio import AsyncTransaction, AsyncTriumvir
 from .client import Transaction, Triumvir
 from .errors import AlreadyDone, Conflict, Error, NotPrepared, Refused, Terminated, Unavailable, Unknown
+from .outbox import AsyncOutbox, Outbox
 from .receiving import message_id
 from .registered.block import Block
 from .registered.driver import Driver
@@ -26,6 +27,7 @@ from .sagas.threads import Saga, SagaHandle, Step
 
 __all__ = [
     "AlreadyDone",
+    "AsyncOutbox",
     "AsyncSaga",
     "AsyncSagaHandle",
     "AsyncStep",
@@ -38,6 +40,7 @@ __all__ = [
     "Error",
     "FailedAttempt",
     "NotPrepared",
+    "Outbox",
     "Refused",
     "Saga",
     "SagaDescription",

@@ -129,7 +129,9 @@ def run(steps: Steps[T]) -> T:
                 result = step.block() if issubclass(type(step), Step) else step
                 if hasattr(type(result), "__await__"):
                     drop(result)
-                    raise TypeError("this connection is for asyncio: use AsyncTriumvir and `async with`")
+                    raise TypeError(
+                        "this connection is for asyncio: use AsyncTriumvir and `async with`, or AsyncOutbox"
+                    )
             except BaseException as error:
                 step = steps.throw(error)
             else:

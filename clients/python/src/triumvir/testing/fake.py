@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import base64
 import difflib
 import functools
 import json
-import re
 import threading
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, MutableMapping, Sequence
@@ -33,6 +31,8 @@ from ..drivers.branch import Branch
 from ..errors import AlreadyDone, Conflict, Refused, Unknown
 from ..exchange import Cluster, Outcome
 from ..ids import checked_id, new_id
+from ..messages import ALLOWED, NEEDED, wrong_message
+from ..outbox import AsyncOutbox, BaseOutbox, Outbox
 from ..sagas.aio import AsyncSaga
 from ..sagas.data import Duration, seconds, written
 from ..sagas.markers import Marker
@@ -46,6 +46,7 @@ from ..visit import Terms, Visit
 from . import plain
 from .held import FakeHeld
 from .local import FakeDatabase
+from .relay import Relay, Row
 from .sagas import Sagas
 
 C = TypeVar("C")
@@ -53,7 +54,7 @@ Step = Literal["begin", "prepare", "commit", "answer"]
 
 # For the parts that are lists: the fields that an entry needs, and those that it may have.
 ENTRIES = {
-    "publish": ({"to"}, {"data", "base64", "tombstone", "key", "partition", "headers"}),
+    "publish": (NEEDED, ALLOWED),
     "sql": ({"text"}, {"params", "expect_rows"}),
 }
 
@@ -81,6 +82,7 @@ class Fake:
         self._held: dict[str, list[Waiting]] = {}
         self._aborted: set[str] = set()
         self._sagas = Sagas()
+        self._relay = Relay(self._sagas)
         self._markers: dict[str, Marker] = {}
         self._patches = ExitStack()
 
@@ -103,6 +105,20 @@ class Fake:
     def work(self, saga: Saga | AsyncSaga) -> Awaitable[None] | None:
         """Runs the steps of this kind in the caller's thread, until none is due. With asyncio, await it."""
         return saga._work_off()
+
+    @overload
+    def relay(self, outbox: Outbox) -> list[Row]: ...
+
+    @overload
+    def relay(self, outbox: AsyncOutbox) -> Awaitable[list[Row]]: ...
+
+    def relay(self, outbox: Outbox | AsyncOutbox) -> Awaitable[list[Row]] | list[Row]:
+        """Takes the rows out of an outbox, and returns each as `(at, part)`. With asyncio, await it.
+
+        Those for sagas start or signal them. It reads and deletes on the connection of `outbox`, and does not commit.
+        """
+        steps = self._relay.deliver(outbox._connection)
+        return run_async(steps) if isinstance(outbox, AsyncOutbox) else run(steps)
 
     def elsewhere(self, saga: Saga | AsyncSaga, step: str, result: object = None) -> None:
         """Stands in for the service that runs this step. It has this result, or refuses if that is a `Refused`."""
@@ -128,6 +144,7 @@ class Fake:
             patches.enter_context(mock.patch.object(Client, "_hold", lambda client, terms: self._hold(client, terms)))
             calls = {name: getattr(self._sagas, name) for name in vars(Requests) if not name.startswith("_")}
             patches.enter_context(mock.patch.multiple(Requests, **calls))
+            patches.enter_context(mock.patch.object(BaseOutbox, "_insert", self._relay.beside(BaseOutbox._insert)))
             database = functools.partial(FakeDatabase, self._markers, self._reach_prepare)
             patches.enter_context(mock.patch("triumvir.sagas.local.Database", database))
             patches.enter_context(mock.patch.object(Triumvir, "_branch", self._branch))
@@ -281,30 +298,6 @@ class Fake:
             if not all(isinstance(one, dict) and needed <= one.keys() <= needed | allowed for one in entries):
                 return f"`{field}` is a list of dictionaries with {sorted(needed)}, and perhaps {sorted(allowed)}"
         return next(filter(None, map(wrong_message, part.get("publish", ()))), None)
-
-
-def wrong_message(message: dict[str, Any]) -> str | None:
-    """What no broker takes. The fake does not know which one a participant has."""
-    key, partition, headers = message.get("key"), message.get("partition"), message.get("headers", {})
-    is_tombstone = message.get("tombstone", False)
-    if ["data" in message, message.get("base64") is not None, is_tombstone is not False].count(True) != 1:
-        return "a message has one of `data`, `base64` and `tombstone`"
-    if is_tombstone is not False and (is_tombstone is not True or key is None):
-        return "a tombstone is `True`, and needs a `key`"
-    if partition is not None and not (type(partition) is int and 0 <= partition < 2**32):
-        return "`partition` is a number, 0 or more"
-    if not (isinstance(headers, dict) and all(map(is_text_or_hex, ["" if key is None else key, *headers.values()]))):
-        return "`key` and the values in `headers` are text or bytes"
-    try:
-        base64.b64decode(message.get("base64") or "", validate=True)
-    except (TypeError, ValueError):
-        return "`base64` is not valid"
-    return None
-
-
-def is_text_or_hex(value: Any) -> bool:
-    digits = value["hex"] if isinstance(value, dict) and value.keys() == {"hex"} else None
-    return isinstance(value, str) or (isinstance(digits, str) and bool(re.fullmatch("([0-9a-fA-F]{2})*", digits)))
 
 
 def identify(cluster: Cluster) -> Steps[str]:

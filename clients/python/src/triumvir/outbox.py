@@ -1,0 +1,152 @@
+"""Writes rows of the table `triumvir_outbox` on the application's connection, as in docs/use/outbox.md."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from .errors import Malformed
+from .ids import NAME
+from .messages import ALLOWED, NEEDED, wrong_message
+from .sagas.data import ENCODER, Key, saga_name, word, written
+from .sending import trace_context
+from .steps import Steps, run, run_async
+from .values import encoded, write
+
+Message = Mapping[str, Any]
+
+INSERT = "INSERT INTO triumvir_outbox (at, part) VALUES ({}, {})"
+MESSAGES_MAX = 1000
+PART_MAX = 2 << 20
+
+
+class BaseOutbox:
+    def __init__(self, connection: Any) -> None:
+        if not (is_alchemy(connection) or hasattr(connection, "cursor")):
+            raise TypeError(
+                f"{type(connection).__name__} is no connection or session: pass the one that has your transaction, "
+                "and not a pool, an engine or a cursor"
+            )
+        self._given = connection
+
+    @property
+    def _connection(self) -> Any:
+        return self._given
+
+    def _publish(self, participant: str, messages: Sequence[Message]) -> Steps[None]:
+        if not isinstance(participant, str) or not NAME.fullmatch(participant):
+            raise Malformed(
+                f"{participant!r:.80} is not the name of a participant, which has 1 to 40 lowercase letters, digits "
+                "and hyphens"
+            )
+        # The value, also of a member of an enumeration.
+        at = "".join(participant)
+        if not 1 <= len(messages) <= MESSAGES_MAX:
+            raise Malformed(f"{at}: there are {len(messages)} messages, and a row has 1 to {MESSAGES_MAX}")
+        parent = trace_context().get("traceparent")
+        part = '{"publish":[' + ",".join(message_text(at, one, parent) for one in messages) + "]}"
+        if len(part) > PART_MAX:
+            raise Malformed(f"{at}: the messages have {len(part)} bytes as JSON, and may have {PART_MAX}")
+        return self._insert(at, part)
+
+    def _start(self, kind: str, key: Key, input: object) -> Steps[None]:
+        return self._for_saga(kind, key, "start", f'"input":{written("the input", input)}')
+
+    def _signal(self, kind: str, key: Key, name: str, value: object) -> Steps[None]:
+        wait = word("a signal's name", name)
+        return self._for_saga(kind, key, "signal", f'"name":"{wait}","value":{written("the signal", value)}')
+
+    def _for_saga(self, kind: str, key: Key, verb: str, fields: str) -> Steps[None]:
+        kind, _, text = saga_name(word("a saga's kind", kind), key).partition("/")
+        part = f'{{"{verb}":{{"key":{json.dumps(text)},{fields}}}}}'
+        # ASCII arrives exactly, whatever the character set of the connection.
+        return self._insert(f"saga.{kind}", re.sub(r"[^\x00-\x7f]+", lambda found: json.dumps(found[0])[1:-1], part))
+
+    def _insert(self, at: str, part: str) -> Steps[None]:
+        yield from execute(self._connection, INSERT, at, part)
+
+
+class Outbox(BaseOutbox):
+    """The outbox in the database of a connection, or of a session of SQLAlchemy. It needs no cluster.
+
+    Each call is one INSERT, which commits or rolls back with the connection's other statements.
+    """
+
+    def publish(self, participant: str, *messages: Message) -> None:
+        """Publishes messages such as `{"to": "orders.created", "data": 42}` through the adapter of a broker."""
+        run(self._publish(participant, messages))
+
+    def start(self, kind: str, key: Key, input: object = None) -> None:
+        """Starts a saga of this kind."""
+        run(self._start(kind, key, input))
+
+    def signal(self, kind: str, key: Key, name: str, value: object = None) -> None:
+        """Gives the wait `name` of a saga its result."""
+        run(self._signal(kind, key, name, value))
+
+
+class AsyncOutbox(BaseOutbox):
+    """`Outbox` for asyncio."""
+
+    async def publish(self, participant: str, *messages: Message) -> None:
+        """Publishes messages such as `{"to": "orders.created", "data": 42}` through the adapter of a broker."""
+        await run_async(self._publish(participant, messages))
+
+    async def start(self, kind: str, key: Key, input: object = None) -> None:
+        """Starts a saga of this kind."""
+        await run_async(self._start(kind, key, input))
+
+    async def signal(self, kind: str, key: Key, name: str, value: object = None) -> None:
+        """Gives the wait `name` of a saga its result."""
+        await run_async(self._signal(kind, key, name, value))
+
+
+def message_text(at: str, message: Message, traceparent: str | None) -> str:
+    if not isinstance(message, Mapping):
+        raise TypeError(f"{at}: a message is a dictionary, and each is an argument of its own: {message!r:.80}")
+    if message.get("data", 0) is None:
+        raise TypeError(f'{at}: `data` is None. Write `b"null"` for JSON, `b""` for no content, or `tombstone`')
+    fields = encoded(message)
+    if traceparent and isinstance(headers := fields.get("headers", {}), Mapping):
+        fields["headers"] = {"traceparent": traceparent, **headers}
+    try:
+        text = write(fields, "publish", at)
+        fields = json.loads(text)
+        # Half of a surrogate pair has no UTF-8.
+        ENCODER.encode(fields).encode()
+    except (UnicodeError, RecursionError) as error:
+        raise TypeError(f"{at}: a message is no JSON value: {error}") from None
+    if not NEEDED <= fields.keys() <= NEEDED | ALLOWED:
+        raise Malformed(f"{at}: a message has `to`, and perhaps {sorted(ALLOWED)}, but this one has {list(fields)}")
+    if wrong := wrong_message(fields) if isinstance(fields["to"], str) and fields["to"] else "`to` must be text":
+        raise Malformed(f"{at}: {wrong}")
+    return text
+
+
+def is_alchemy(connection: Any) -> bool:
+    return hasattr(connection, "get_bind") or hasattr(connection, "exec_driver_sql")
+
+
+def execute(connection: Any, statement: str, *values: object) -> Steps[list[Any]]:
+    """Runs a statement that has `{}` for each value, and returns its rows."""
+    places = range(1, len(values) + 1)
+    if is_alchemy(connection):
+        from sqlalchemy import text
+
+        # The order of messages depends on the locks that the transaction has taken before.
+        if getattr(connection, "autoflush", False):
+            yield connection.flush()
+        named = {f"p{place}": value for place, value in zip(places, values)}
+        result = yield connection.execute(text(statement.format(*(f":{name}" for name in named))), named)
+        return list(result) if result.returns_rows else []
+    if hasattr(connection, "fetchval"):
+        return list((yield connection.fetch(statement.format(*(f"${place}" for place in places)), *values)))
+    mark = "?" if hasattr(connection, "set_authorizer") else "%s"
+    cursor = yield connection.cursor()
+    try:
+        yield cursor.execute(statement.format(*(mark for _ in places)), values)
+        return list((yield cursor.fetchall())) if cursor.description else []
+    finally:
+        yield cursor.close()
