@@ -75,6 +75,9 @@ pub(crate) enum Command {
     /// Start, show and repair sagas
     #[command(subcommand)]
     Saga(command::saga::SagaCommand),
+    /// Create the table of an outbox, show its backlog, and retry or drop its bad rows
+    #[command(after_help = command::outbox::HELP)]
+    Outbox(command::outbox::Args),
     /// Show in the browser what waits, what fails, and what to do
     #[command(after_help = console::HELP)]
     Console(console::Args),

@@ -124,6 +124,7 @@ async fn run(cli: Cli, output: &Output) -> anyhow::Result<ExitCode> {
         Command::Hold(args) => command::hold::run(&args, globals).await,
         Command::Outside(outside) => command::outside::run(&outside, globals, output).await,
         Command::Saga(saga) => command::saga::run(saga, globals, output).await,
+        Command::Outbox(args) => command::outbox::run(args, globals, output).await,
         Command::Kv(kv) => command::kv::run(&kv, globals, output).await,
         Command::Cluster(ClusterCommand::Status) => command::cluster::status(globals, output).await,
         Command::Cluster(ClusterCommand::Audit) => command::audit::run(globals, output).await,

@@ -17,7 +17,8 @@ const FEATURES: &str = "triumvir-cli/failpoints,triumvir-cli/adapters,triumvir-c
     triumvir-tests/all";
 
 /// What those features mean for the crates of the first tier.
-const FEATURES_OF_FIRST: &str = "triumvir-adapter/failpoints,triumvir-messages/failpoints,triumvir-participant/mutants,\
+const FEATURES_OF_FIRST: &str = "triumvir-adapter/failpoints,triumvir-messages/failpoints,triumvir-outbox/failpoints,\
+    triumvir-participant/mutants,\
     triumvir-replica/failpoints,triumvir-service/failpoints";
 
 /// The packages that the first tier leaves out. They need the client of a broker or of MariaDB, or take long.

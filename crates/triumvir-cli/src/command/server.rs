@@ -72,6 +72,7 @@ pub(crate) struct ServerExtra {
     log: String,
     log_format: LogFormat,
     database: BTreeMap<String, Database>,
+    outbox: hosted::Outboxes,
     adapters: Adapters,
 }
 
@@ -82,6 +83,7 @@ impl Default for ServerExtra {
             log,
             log_format,
             database: BTreeMap::new(),
+            outbox: BTreeMap::new(),
             adapters: Adapters::default(),
         }
     }
@@ -178,7 +180,11 @@ pub(crate) async fn run(settings: &Settings<Server>, output: &Output) -> anyhow:
     let (log, log_format) = (extra.log.clone(), extra.log_format);
     LogSettings { log, log_format }.install()?;
     let (signals, support) = (Signals::new()?, effective.support()?);
-    let tables = (effective.extra.adapters, effective.extra.database);
+    let tables = (
+        effective.extra.adapters,
+        effective.extra.database,
+        effective.extra.outbox,
+    );
     let (first, settings) = ((settings.file.clone(), tables), settings.clone());
     let had_content = Cell::new(!settings.file.as_deref().is_some_and(is_empty));
     let again = move || reload(&settings, &had_content);
@@ -217,7 +223,7 @@ fn reload(
     let extra = layers.extract()?.extra;
     match missing.first() {
         Some(key) => Err(Failure::usage(format!("{key} must be set"))),
-        None => Ok((extra.adapters, extra.database)),
+        None => Ok((extra.adapters, extra.database, extra.outbox)),
     }
 }
 

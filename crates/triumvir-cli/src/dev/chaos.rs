@@ -10,7 +10,7 @@ use crate::output::Output;
 pub(crate) async fn host_databases(args: &mut Args, output: &Output) {
     for (name, url) in args.participants().to_vec() {
         let checked = match url.split(':').next() {
-            Some("postgres" | "postgresql") => hosted::check_postgres(&name, &url).await,
+            Some("postgres" | "postgresql") => hosted::check_postgres(&name, &url, false).await,
             #[cfg(feature = "mariadb")]
             Some("mysql") => hosted::check_mariadb(&name, &url).await,
             _ => continue,

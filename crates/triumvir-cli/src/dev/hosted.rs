@@ -9,6 +9,7 @@ use triumvir_adapter::database::Missed;
 use triumvir_postgres::{Postgres, PostgresConfig};
 use triumvir_testkit::Metrics;
 
+use super::outbox::{self, Outbox};
 use super::{CHECK_MAX, Participant, Ports, Store};
 use crate::failure::Failure;
 use crate::output::Output;
@@ -23,12 +24,14 @@ pub(super) struct Hosted {
     pub(super) id: String,
     /// Their names and URLs.
     pub(super) databases: Vec<(String, String)>,
+    pub(super) outboxes: Vec<Outbox>,
 }
 
 impl Hosted {
     /// Hosts each database that has no directory in `data` yet, and can hold the journal.
     pub(super) async fn choose(
         participants: &[Participant],
+        outboxes: &[Outbox],
         data: &Path,
         output: &Output,
     ) -> anyhow::Result<Self> {
@@ -36,9 +39,10 @@ impl Hosted {
         for Participant { name, store } in participants {
             let (url, checked) = match store {
                 _ if data.join(name).exists() => continue,
-                Store::Postgres(url) if url.contains("://") => {
-                    (url, check_postgres(name, url).await)
-                }
+                Store::Postgres(url) if url.contains("://") => (
+                    url,
+                    check_postgres(name, url, outbox::has(outboxes, name)).await,
+                ),
                 #[cfg(feature = "mariadb")]
                 Store::Mariadb(url) => (url, check_mariadb(name, url).await),
                 _ => continue,
@@ -57,8 +61,18 @@ impl Hosted {
                 }
             }
         }
-        let id = id(data)?;
-        Ok(Self { id, databases })
+        let hosted = Self {
+            id: id(data)?,
+            databases,
+            outboxes: outboxes.to_vec(),
+        };
+        match outboxes.iter().find(|one| !hosted.has(&one.database)) {
+            None => Ok(hosted),
+            Some(Outbox { database, .. }) => Err(Failure::usage(format!(
+                "--outbox: {database} is not a database that keeps its own journal"
+            ))
+            .into()),
+        }
     }
 
     pub(super) fn has(&self, name: &str) -> bool {
@@ -82,13 +96,17 @@ impl Hosted {
     }
 }
 
-pub(super) async fn check_postgres(name: &str, url: &str) -> Result<(), Missed<String>> {
+pub(super) async fn check_postgres(
+    name: &str,
+    url: &str,
+    has_outbox: bool,
+) -> Result<(), Missed<String>> {
     let config = PostgresConfig {
         url: url.to_owned(),
         call_timeout: CHECK_MAX,
         ..PostgresConfig::default()
     };
-    let journal = Postgres::journal(name, &config);
+    let journal = Postgres::journal(name, &config).map(|one| one.with_outbox(has_outbox));
     dev::check(&journal.map_err(|error| Missed::Database(error.to_string()))?).await
 }
 

@@ -5,6 +5,7 @@ pub(crate) mod chaos;
 mod guide;
 mod hosted;
 mod last_folder;
+mod outbox;
 mod process;
 
 use std::collections::HashSet;
@@ -69,6 +70,9 @@ pub(crate) struct Args {
     /// A participant: NAME=postgres://… or NAME=mysql://… for a database, NAME=kafka://…, NAME=activemq://…, NAME=nats://… or NAME=amqp://… for a message broker, NAME=http://… for a service, NAME=kv for a key-value store
     #[arg(long = "participant", value_name = "NAME=WHAT", value_parser = participant)]
     participants: Vec<Participant>,
+    /// Relay the table triumvir_outbox of a database to brokers and sagas, such as orders=events,saga.order
+    #[arg(long = "outbox", value_name = "NAME=LIST", value_parser = outbox::parse)]
+    outboxes: Vec<outbox::Outbox>,
     /// The directory for data and logs
     #[arg(long, value_name = "DIR", default_value = "triumvir-data/dev")]
     data: PathBuf,
@@ -151,8 +155,12 @@ pub(crate) async fn run(args: &Args, output: &Output) -> anyhow::Result<ExitCode
     let ports = Ports(args.port);
     check_names(&args.participants)?;
     check_ports(ports)?;
+    outbox::check(&args.outboxes, &args.participants)?;
+    // A database with an outbox needs no prepared transactions. `Hosted::choose` checks the rest.
     for participant in &args.participants {
-        check(participant).await?;
+        if !outbox::has(&args.outboxes, &participant.name) {
+            check(participant).await?;
+        }
     }
     let mut builder = DirBuilder::new();
     builder.recursive(true).mode(0o700).create(&args.data)?;
@@ -165,7 +173,7 @@ pub(crate) async fn run(args: &Args, output: &Output) -> anyhow::Result<ExitCode
             data.display()
         ));
     }
-    let hosted = Hosted::choose(&args.participants, &data, output).await?;
+    let hosted = Hosted::choose(&args.participants, &args.outboxes, &data, output).await?;
     last_folder::remember(&args.participants, &data);
     let group = ProcessGroup::new()?;
     let mut signals = Signals::new()?;

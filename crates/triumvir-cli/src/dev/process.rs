@@ -158,6 +158,9 @@ fn spawn(
             command.args(["--adapters-dev", &hosted.id, "--adapters-allow-sql"]);
             command.args(["--adapters-orphan-after", ORPHAN_AFTER]);
             command.args(["--adapters-takeover-after", TAKEOVER_AFTER]);
+            for one in &hosted.outboxes {
+                command.arg(format!("--outbox={}={}", one.database, one.destinations));
+            }
             for (name, url) in &hosted.databases {
                 command.env(database_variable(name), url);
             }

@@ -161,6 +161,9 @@ fn argument(key: &'static Key, default: Option<&serde_json::Value>) -> Arg {
     if key.kind == Kind::Databases {
         argument = argument.env(None::<&str>).action(ArgAction::Append);
     }
+    if key.kind == Kind::Lists {
+        argument = argument.action(ArgAction::Append);
+    }
     if let Some((section, _)) = key.path.split_once('.') {
         argument = argument.help_heading(format!("Options of [{section}]"));
     }
@@ -200,7 +203,11 @@ impl<P: Process> FromArgMatches for Settings<P> {
                 _ => continue,
             };
             let texts = matches.get_many::<String>(key.path).into_iter().flatten();
-            given.extend(texts.cloned().map(|text| Given { key, source, text }));
+            let mut texts: Vec<_> = texts.cloned().collect();
+            if key.kind == Kind::Lists {
+                texts = vec![texts.join(";")];
+            }
+            given.extend(texts.into_iter().map(|text| Given { key, source, text }));
         }
         Ok(Self {
             file: matches.get_one::<PathBuf>("config").cloned(),

@@ -31,6 +31,8 @@ pub(crate) enum Kind {
     List,
     /// Pairs NAME=TEXT, separated by commas.
     Map,
+    /// NAME=LIST, separated by semicolons. The flag can be repeated.
+    Lists,
     /// NAME=URL, once for each table. The flag can be repeated, and each name has a variable of its own.
     Databases,
 }
@@ -116,6 +118,7 @@ impl Key {
             Kind::List => Ok(Value::from(
                 items(text).map(Value::from).collect::<Vec<_>>(),
             )),
+            Kind::Lists => lists(text),
             Kind::Map => {
                 let mut map = Dict::new();
                 for part in items(text) {
@@ -131,6 +134,19 @@ impl Key {
             }
         }
     }
+}
+
+fn lists(text: &str) -> Result<Value, String> {
+    let mut map = Dict::new();
+    for part in text.split(';').filter(|part| !part.trim().is_empty()) {
+        let pair = part.split_once('=').filter(|(_, list)| !list.contains('='));
+        let (name, list) = pair.ok_or("NAME=A,B,…, with semicolons between several")?;
+        let list = Value::from(items(list).map(Value::from).collect::<Vec<_>>());
+        if map.insert(name.trim().to_owned(), list).is_some() {
+            return Err(format!("a text with one list for {}", name.trim()));
+        }
+    }
+    Ok(Value::from(map))
 }
 
 fn parse<T: FromStr>(text: &str, expected: &str) -> Result<T, String> {

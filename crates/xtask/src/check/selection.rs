@@ -33,6 +33,7 @@ const ROWS: &[(&str, &[&str])] = &[
     ("crates/triumvir-nats/", &["package(=triumvir-nats) | test(/nats|^brokers::limits::|^databases::copies::messages::/)"]),
     ("crates/triumvir-rabbitmq/", &["package(=triumvir-rabbitmq) | test(rabbitmq)"]),
     ("crates/triumvir-service/", &["package(=triumvir-service) | test(/^(core|databases::copies)::service::|^operations::conformance::.*service/)"]),
+    ("crates/triumvir-outbox/", &["package(=triumvir-outbox) | test(outbox)"]),
     ("crates/triumvir-console/", &["package(=triumvir-console) | test(/^operations::console::/)"]),
     ("crates/triumvir-conformance/", &["package(=triumvir-conformance) | test(conformance)"]),
     ("crates/triumvir-demo/", &["package(=triumvir-demo) | test(/^demo::/)"]),

@@ -33,6 +33,8 @@ pub(crate) struct Surroundings {
     pub(crate) settings: copies::Settings,
     pub(crate) host: Arc<dyn Host>,
     pub(crate) services: Services,
+    /// The destinations of the database's outbox.
+    pub(crate) outbox: Vec<String>,
 }
 
 /// The services of the process, which the holder serves on the participant's port.
@@ -66,6 +68,7 @@ impl Running {
                 dev: None,
             },
             services: Services(self.support.clone()),
+            outbox: Vec::new(),
         })?;
         let problem = async {
             let has_begun = |state: &State| {

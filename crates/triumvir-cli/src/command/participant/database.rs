@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use triumvir_adapter::copies::{self, JournalServer, Term};
-use triumvir_adapter::database::Command;
+use triumvir_adapter::database::{Command, Queries};
 use triumvir_participant::{Config, DataFolder, Runtime};
 
 use super::copy::{self, Surroundings};
 use super::reload::{Copies, Recipe, url_of};
-use super::{Running, derive, first_connection_max, start_failure};
+use super::{Running, derive, first_connection_max, outbox, start_failure};
 use crate::allow_chaos;
 use crate::exit::Exit;
 use crate::failure::Failure;
@@ -29,6 +29,7 @@ pub(super) trait Common: Clone + Send + Sync + 'static {
     fn call_timeout(&self) -> Duration;
     fn journal(&self) -> Place;
     fn takeover_after(&self) -> Duration;
+    fn outbox(&self) -> &[String];
 }
 
 /// Where the journal of a database's adapter is.
@@ -40,7 +41,7 @@ pub(crate) enum Place {
     Database,
 }
 
-/// The settings of [`Common::journal`] and [`Common::takeover_after`].
+/// The settings of [`Common::journal`], [`Common::takeover_after`] and [`Common::outbox`].
 pub(super) const JOURNAL_KEYS: &[Key] = &[
     Key::new(
         "journal",
@@ -50,6 +51,13 @@ pub(super) const JOURNAL_KEYS: &[Key] = &[
          number of copies can run: one works, and the others take over if it is lost",
     ),
     copy::TAKEOVER_AFTER,
+    Key::new(
+        "outbox",
+        Kind::List,
+        "LIST",
+        "With --journal database: relay the rows of the table triumvir_outbox to these destinations. Each is the name of a \
+         broker's participant, or saga.KIND",
+    ),
 ];
 
 /// Starts a copy of the adapter that `adapter` makes in each term.
@@ -57,19 +65,21 @@ pub(super) const JOURNAL_KEYS: &[Key] = &[
 /// # Errors
 ///
 /// A setting is wrong, or the port is taken.
-pub(super) fn start_copy<S: JournalServer, A: Command, E: std::error::Error>(
-    around: Surroundings,
+pub(super) fn start_copy<S: JournalServer, A: Command + Queries, E: std::error::Error>(
+    mut around: Surroundings,
     journal: Result<S, E>,
     adapter: impl Fn(&Config, &DataFolder, S::Facts) -> Result<A, E> + Send + Sync + 'static,
 ) -> anyhow::Result<copies::Running> {
     let journal = journal.map_err(|error| Failure::usage(error.to_string()))?;
+    let outbox = outbox::config(&around.settings.participant, &around.outbox)?;
+    around.settings.survives = outbox::survives;
     let build = move |Term {
                           config,
                           folder,
                           facts,
                       }| {
         let adapter = adapter(&config, &folder, facts).map_err(|error| error.to_string())?;
-        let builder = Runtime::builder(config, folder, adapter.clone());
+        let builder = outbox::builder(config, folder, adapter.clone(), &outbox)?;
         Ok(around.services.add_to(builder.serve(adapter.service())))
     };
     copies::Running::start(around.settings, journal, around.host, build).map_err(start_failure)
@@ -99,6 +109,9 @@ where
     if effective.extra.url().is_empty() && !settings.dump {
         return Err(effective.refusal("url must be set").into());
     }
+    if !effective.extra.outbox().is_empty() && effective.extra.journal() != Place::Database {
+        return Err(effective.refusal("outbox needs --journal database").into());
+    }
     let begun = Running::begin(
         effective,
         settings.dump,
@@ -111,7 +124,8 @@ where
     };
     if extra.journal() == Place::Database {
         let takeover_after = extra.takeover_after();
-        let start = |around| {
+        let start = |mut around: Surroundings| {
+            around.outbox = extra.outbox().to_vec();
             Copies::apart(Recipe {
                 around,
                 url: extra.url().to_owned(),

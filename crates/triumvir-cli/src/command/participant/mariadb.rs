@@ -53,6 +53,7 @@ pub(crate) struct MariadbExtra {
     http_listen: Option<SocketAddr>,
     url: String,
     journal: Place,
+    outbox: Vec<String>,
     #[serde(with = "humantime_serde")]
     takeover_after: Duration,
     connections: usize,
@@ -75,6 +76,7 @@ impl Default for MariadbExtra {
             log_format,
             http_listen: None,
             journal: Place::default(),
+            outbox: Vec::new(),
             takeover_after: copies::TAKEOVER_AFTER,
             url,
             connections,
@@ -127,6 +129,10 @@ impl Common for MariadbExtra {
 
     fn takeover_after(&self) -> Duration {
         self.takeover_after
+    }
+
+    fn outbox(&self) -> &[String] {
+        &self.outbox
     }
 }
 

@@ -45,6 +45,11 @@ pub(crate) mod nats {
     feature = "service"
 )))]
 mod not_built;
+#[cfg(feature = "outbox")]
+mod outbox;
+#[cfg(not(feature = "outbox"))]
+#[path = "no_outbox.rs"]
+mod outbox;
 pub(crate) mod postgres;
 #[cfg(feature = "rabbitmq")]
 pub(crate) mod rabbitmq;

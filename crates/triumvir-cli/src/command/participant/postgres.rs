@@ -58,6 +58,7 @@ pub(crate) struct PostgresExtra {
     http_listen: Option<SocketAddr>,
     url: String,
     journal: Place,
+    outbox: Vec<String>,
     #[serde(with = "humantime_serde")]
     takeover_after: Duration,
     replication_url: Option<String>,
@@ -85,6 +86,7 @@ impl Default for PostgresExtra {
             log_format,
             http_listen: None,
             journal: Place::default(),
+            outbox: Vec::new(),
             takeover_after: copies::TAKEOVER_AFTER,
             url,
             replication_url,
@@ -129,6 +131,10 @@ impl Common for PostgresExtra {
 
     fn takeover_after(&self) -> Duration {
         self.takeover_after
+    }
+
+    fn outbox(&self) -> &[String] {
+        &self.outbox
     }
 }
 
@@ -180,6 +186,7 @@ pub(crate) fn start_copy(
     database: PostgresConfig,
 ) -> anyhow::Result<copies::Running> {
     let journal = Postgres::journal(&around.settings.participant.name, &database);
+    let journal = journal.map(|journal| journal.with_outbox(!around.outbox.is_empty()));
     database::start_copy(around, journal, move |config, folder, facts| {
         Postgres::in_term(config, folder, facts, database.clone())
     })

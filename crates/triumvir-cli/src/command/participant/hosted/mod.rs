@@ -22,8 +22,11 @@ use super::{labels, mariadb, postgres};
 use crate::command::server::CERTIFICATE as OWN_CERTIFICATE;
 use crate::failure::Failure;
 
-/// The tables `[adapters]` and `[database.NAME]`.
-pub(crate) type Tables = (Adapters, BTreeMap<String, Database>);
+/// The destinations of each database's outbox.
+pub(crate) type Outboxes = BTreeMap<String, Vec<String>>;
+
+/// The tables `[adapters]`, `[database.NAME]` and `[outbox]`.
+pub(crate) type Tables = (Adapters, BTreeMap<String, Database>, Outboxes);
 
 /// Starts a copy for each database. When the configuration `file` or a file with a URL changes, `read` returns the tables
 /// again.
@@ -37,7 +40,11 @@ pub(crate) fn start(
     (file, tables): (Option<PathBuf>, Tables),
     read: impl Fn() -> Result<Tables, Failure> + Send + 'static,
 ) -> anyhow::Result<Copies> {
-    let reading = move |(defaults, databases): Tables| {
+    let reading = move |(defaults, databases, outboxes): Tables| {
+        if let Some(name) = outboxes.keys().find(|name| !databases.contains_key(*name)) {
+            let failure = Failure::usage(format!("outbox: there is no database {name}"));
+            return Err(failure.next(advice(name)));
+        }
         if !databases.is_empty() {
             // A wrong --tls must not look like a problem of a database.
             let own = replica.credentials();
@@ -47,7 +54,8 @@ pub(crate) fn start(
         check_ports(&replica, &databases)?;
         let files = databases.values().filter_map(|one| one.url_file.clone());
         let recipes = databases.iter().map(|(name, database)| {
-            let recipe = recipe(&replica, name, database, &defaults, &support);
+            let outbox = outboxes.get(name).map_or(&[][..], Vec::as_slice);
+            let recipe = recipe(&replica, name, (database, outbox), &defaults, &support);
             (name.clone(), recipe)
         });
         Ok::<_, Failure>(Reading {
@@ -84,7 +92,7 @@ fn check_ports(replica: &Replica, databases: &BTreeMap<String, Database>) -> Res
 fn recipe(
     replica: &Replica,
     name: &str,
-    database: &Database,
+    (database, outbox): (&Database, &[String]),
     defaults: &Adapters,
     support: &SupportServer<SupportService>,
 ) -> Result<Recipe, Failure> {
@@ -102,7 +110,9 @@ fn recipe(
         },
         host: labels::host(name),
         services: Services(support.clone()),
+        outbox: outbox.to_vec(),
     };
+    super::outbox::config(&around.settings.participant, outbox)?;
     let (adapter, name) = (adapter(&url, database, own.clone())?, name.to_owned());
     let start = move |around, url: &str| -> anyhow::Result<copies::Running> {
         let copy = adapter(around, url).map_err(|error| Failure::of(&error).next(advice(&name)))?;
@@ -118,7 +128,7 @@ fn recipe(
         url,
         has_work: true,
         call_timeout: own.call_timeout,
-        settings: format!("{own:?} {:?}", database.port),
+        settings: format!("{own:?} {:?} {outbox:?}", database.port),
         start: Arc::new(start),
     })
 }

@@ -20,6 +20,7 @@ const fn key(path: &'static str, kind: Kind, value: &'static str, help: &'static
 #[rustfmt::skip]
 pub(crate) const KEYS: &[Key] = &[
     key("database", Kind::Databases, "NAME=URL", "A database that takes part as the participant NAME: postgres://ROLE@HOST/DATABASE, mysql://USER@HOST/DATABASE, or file:PATH of a file with the URL. Repeat it for each database, and give all replicas the same ones [variables: TRIUMVIR_DATABASE_NAME]"),
+    key("outbox", Kind::Lists, "NAME=LIST", "Relay the rows of the table triumvir_outbox in the database NAME to these destinations, such as orders=events,saga.order. Each is the name of a broker's participant, or saga.KIND. Repeat it for each database, or separate them by semicolons"),
     key("adapters.tls", Kind::Path, "DIR", "The directory that has the certificate of each database in participant-NAME [default: that of --tls, or the one above it]"),
     key("adapters.allow_sql", Kind::Switch, "BOOL", "PostgreSQL: run the SQL statements that commit requests contain. MariaDB and MySQL always do"),
     key("adapters.connections", Kind::Number, "N", "The size of each pool of connections to a database"),

@@ -105,7 +105,8 @@ impl Recipe {
                     call_timeout,
                     ..PostgresConfig::default()
                 };
-                see(Postgres::journal(name, &config)).await
+                let has_outbox = !self.around.outbox.is_empty();
+                see(Postgres::journal(name, &config).map(|one| one.with_outbox(has_outbox))).await
             }
             _ => see(triumvir_postgres::Journal::new(name, &url, call_timeout)).await,
         }

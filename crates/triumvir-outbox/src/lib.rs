@@ -1,0 +1,27 @@
+//! Relays the rows of an application's outbox table to brokers and sagas, exactly once. docs/internals/outbox.md says why
+//! that holds.
+//!
+//! | module | job |
+//! |---|---|
+//! | [`table`], [`sql`] | what the relay needs from `triumvir_outbox`, and the statements for that |
+//! | `part` | reads what a row says |
+//! | `relay` | one task for each destination, which commits batches of rows |
+//! | `batches` | the batches that have not been cleared away, in memory and in the journal |
+//! | `resource` | votes on batches, and leaves all other work to the database's adapter |
+//! | `monitor`, `service` | findings and metrics, and the calls of operators |
+
+mod batches;
+mod destination;
+mod monitor;
+mod part;
+mod relay;
+mod resource;
+mod service;
+mod shared;
+pub mod sql;
+pub mod table;
+
+pub use batches::survives;
+pub use destination::Destination;
+pub use resource::WithOutbox;
+pub use shared::OutboxConfig;

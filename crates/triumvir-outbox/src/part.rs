@@ -1,0 +1,192 @@
+//! Reads the column `part` of a row.
+
+use std::borrow::Cow;
+
+use serde::Deserialize;
+use serde_json::Value as Json;
+use serde_json::value::RawValue;
+use triumvir_wire::document::Object;
+use triumvir_wire::document::publish::{Messages, Record, Value};
+use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
+use triumvir_wire::sagas;
+
+use crate::table::Row;
+
+/// One message of a row.
+#[derive(Debug)]
+pub(crate) struct Message<'a> {
+    /// Its JSON, as the destination gets it.
+    pub(crate) json: Cow<'a, str>,
+    pub(crate) record: Record,
+}
+
+/// What a row asks of a saga.
+#[derive(PartialEq, Eq, Debug)]
+pub(crate) struct SagaCall {
+    /// `KIND/KEY`.
+    pub(crate) saga: String,
+    /// The name of the signal. `None` for a start.
+    pub(crate) signal: Option<String>,
+    /// The input, or the signal's value.
+    pub(crate) value: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Publish<'a> {
+    #[serde(borrow)]
+    publish: Messages<'a>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "lowercase")]
+enum Saga {
+    Start {
+        key: String,
+        input: Option<Box<RawValue>>,
+    },
+    Signal {
+        key: String,
+        name: String,
+        value: Option<Box<RawValue>>,
+    },
+}
+
+fn read<'a, T: Deserialize<'a>>(row: &'a Row, form: &str) -> Result<T, String> {
+    if row.bytes > PAYLOAD_BYTES_MAX {
+        let bytes = row.bytes;
+        return Err(format!(
+            "the part has {bytes} bytes; the maximum is {PAYLOAD_BYTES_MAX}"
+        ));
+    }
+    // A file that was saved on Windows may begin with a byte order mark.
+    let part = row.part.strip_prefix("\u{feff}".as_bytes());
+    let part = part.unwrap_or(&row.part);
+    match part.trim_ascii_start().first() {
+        Some(b'{') => serde_json::from_slice(part).map_err(|error| error.to_string()),
+        _ => Err("it is no JSON object".to_owned()),
+    }
+    .map_err(|why| format!("the part is not {form}: {why}"))
+}
+
+/// The messages of a row. Without `has_keys`, their keys only order the rows, and are not sent.
+pub(crate) fn messages(row: &Row, has_keys: bool) -> Result<Vec<Message<'_>>, String> {
+    let Publish { publish } = read(row, r#"{"publish": [MESSAGE, …]}"#)?;
+    let messages = (1..).zip(publish.0).map(|(number, json): (u32, _)| {
+        message(json.get(), has_keys).map_err(|error| format!("message {number}: {error}"))
+    });
+    messages.collect()
+}
+
+fn message(json: &str, has_keys: bool) -> serde_json::Result<Message<'_>> {
+    let record: Record = serde_json::from_str(json)?;
+    // A tombstone is nothing without its key, and the broker says so.
+    if has_keys || record.key.is_none() || record.value.is_none() {
+        let json = json.into();
+        return Ok(Message { json, record });
+    }
+    let Object(mut fields) = serde_json::from_str(json)?;
+    fields.remove("key");
+    let json = serde_json::to_string(&fields)?.into();
+    Ok(Message { json, record })
+}
+
+/// What a row asks of a saga of this kind.
+pub(crate) fn saga_call(row: &Row, kind: &str) -> Result<SagaCall, String> {
+    let form =
+        r#"{"start": {"key": …, "input": …}} or {"signal": {"key": …, "name": …, "value": …}}"#;
+    let (key, signal, field, value) = match read(row, form)? {
+        Saga::Start { key, input } => (key, None, "input", input),
+        Saga::Signal { key, name, value } => (key, Some(name), "value", value),
+    };
+    let saga = format!("{kind}/{key}");
+    sagas::name(&saga).map_err(|failure| failure.detail)?;
+    let value = sagas::value(field, value.as_deref().map_or("", RawValue::get));
+    Ok(SagaCall {
+        saga,
+        signal,
+        value: value.map_err(|failure| failure.detail)?.to_string(),
+    })
+}
+
+/// The keys of a row, also of a bad one, as far as it is JSON.
+pub(crate) fn keys(row: &Row) -> Vec<Vec<u8>> {
+    let part = row.part.strip_prefix("\u{feff}".as_bytes());
+    let part: Json = serde_json::from_slice(part.unwrap_or(&row.part)).unwrap_or_default();
+    let messages = part["publish"].as_array().into_iter().flatten();
+    let keyed = messages.chain([&part["publish"], &part["start"], &part["signal"]]);
+    let key = |key: &Json| match Value::deserialize(key) {
+        Ok(key) => Some(key.as_bytes().to_vec()),
+        Err(_) => key.is_number().then(|| key.to_string().into_bytes()),
+    };
+    keyed.filter_map(|one| key(&one["key"])).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn row(part: &str) -> Row {
+        Row {
+            id: 1,
+            created: 0,
+            bytes: part.len(),
+            part: part.into(),
+        }
+    }
+
+    #[test]
+    fn a_message_is_sent_as_it_was_written_and_loses_only_a_key_that_cannot_be_carried() {
+        let row = row(
+            "\u{feff} {\"publish\": [{\"to\": \"t\", \"key\": \"k\", \"data\": {\"b\": 1.50, \"a\": 2}}]}\r\n",
+        );
+        let sent = |has_keys| messages(&row, has_keys).unwrap()[0].json.to_string();
+        assert_eq!(
+            sent(true),
+            r#"{"to": "t", "key": "k", "data": {"b": 1.50, "a": 2}}"#
+        );
+        assert_eq!(sent(false), r#"{"data":{"b": 1.50, "a": 2},"to":"t"}"#);
+    }
+
+    #[test]
+    fn a_row_carries_nothing_but_messages() {
+        for part in [
+            "",
+            "null",
+            r#"[[{"to": "t", "data": 1}]]"#,
+            r#"{"publish": []}"#,
+            r#"{"publish": [{"to": "t"}]}"#,
+            r#"{"sql": [{"text": "select 1"}]}"#,
+            r#"{"publish": [{"to": "t", "data": 1}], "sql": []}"#,
+            r#"{"publish": [{"to": "t", "data": 1}]}, {"#,
+        ] {
+            assert!(messages(&row(part), true).is_err(), "{part}");
+        }
+    }
+
+    #[test]
+    fn starts_and_signals_are_checked() {
+        let call = |part| saga_call(&row(part), "order");
+        let start = call(r#"{"start": {"key": "4/2", "input": {"b": 1.50}}}"#).unwrap();
+        assert_eq!(
+            (&*start.saga, start.signal, &*start.value),
+            ("order/4/2", None, r#"{"b":1.50}"#)
+        );
+        let signal = call(r#"{"signal": {"key": "1", "name": "paid"}}"#).unwrap();
+        assert_eq!(
+            (signal.signal.unwrap(), &*signal.value),
+            ("paid".into(), "null")
+        );
+        assert!(call(r#"{"start": {"key": ""}}"#).is_err());
+        assert!(call(r#"{"cancel": {"key": "1"}}"#).is_err());
+    }
+
+    #[test]
+    fn a_bad_row_has_the_keys_that_it_was_meant_to_have() {
+        let found = |part| keys(&row(part));
+        let part = r#"{"publish": [{"key": "a"}, {"key": 42}, {"key": {"hex": "62"}}, 7]}"#;
+        assert_eq!(found(part), [&b"a"[..], b"42", b"b"]);
+        assert_eq!(found(r#"{"signal": {"key": "a"}}"#), [b"a"]);
+        assert!(found("{").is_empty());
+    }
+}

@@ -1,0 +1,147 @@
+//! Marks bad rows, and the later rows with their keys, so that neither is read again.
+//!
+//! Operators change the bad rows at any time, also with SQL. Then, and in each new term, all waiting rows become ready
+//! again, and those that must still wait are marked anew.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher as _, RandomState};
+use std::time::Duration;
+
+use tokio::time::Instant;
+use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
+
+use crate::part;
+use crate::table::{Answer, Range, Row, State, Table, Tally};
+
+/// How often the bad rows are compared with the known ones, unless that takes more than one part in [`SHARE`] of the time.
+const COMPARE_EVERY: Duration = Duration::from_secs(1);
+const SHARE: u32 = 20;
+const PAGE: usize = 1000;
+/// How many characters of a cause are kept.
+const CAUSE_MAX: usize = 1000;
+
+#[derive(Debug, Default)]
+pub(super) struct Held {
+    /// The bad rows, and when to compare them next. `None` if the table may differ from what is known here.
+    known: Option<(Tally, Instant)>,
+    /// For the hash of each key that must wait: the first row that has it, and the bad row for which that waits.
+    keys: HashMap<u64, (i64, i64)>,
+    hasher: RandomState,
+    /// What is to be marked.
+    bad: Vec<(i64, Option<String>)>,
+    waiting: Vec<(i64, Option<String>)>,
+}
+
+impl Held {
+    /// Begins anew if the bad rows have changed, and says so. Then rows may be ready that were not.
+    pub(super) async fn refresh(&mut self, table: &impl Table, at: &str) -> Answer<bool> {
+        let (began, bad) = (Instant::now(), Range::all(at, State::Bad));
+        if let Some((known, due)) = &mut self.known {
+            if began < *due {
+                return Ok(false);
+            }
+            // A statement that had timed out may have marked a row.
+            let waiting = Range::all(at, State::Waiting);
+            let is_stray = known.count == 0 && table.tally(waiting, 1).await?.count > 0;
+            if !is_stray && table.tally(bad, known.count + 1).await? == *known {
+                *due = began + COMPARE_EVERY.max(began.elapsed() * SHARE);
+                return Ok(false);
+            }
+        }
+        *self = Self::default();
+        release(table, at).await?;
+        let (mut range, mut tally) = (bad, Tally::default());
+        loop {
+            let rows = table.read(range, PAGE, PAYLOAD_BYTES_MAX).await?;
+            let Some(last) = rows.last() else { break };
+            range.after = last.id;
+            for row in &rows {
+                add(&mut tally, row.id);
+                self.hold(&self.hashes(row), row.id, row.id);
+            }
+        }
+        self.known = Some((tally, Instant::now() + COMPARE_EVERY));
+        Ok(true)
+    }
+
+    /// What `row` says, unless it must wait or is bad. Pass the rows in order, and then call [`Self::mark`].
+    pub(super) fn admit<P>(
+        &mut self,
+        row: &Row,
+        read: impl FnOnce() -> Result<P, String>,
+    ) -> Option<P> {
+        if !self.keys.is_empty() {
+            let hashes = self.hashes(row);
+            let mut earlier = hashes.iter().filter_map(|hash| self.keys.get(hash));
+            if let Some(&(_, bad)) = earlier.find(|(first, _)| *first < row.id) {
+                self.hold(&hashes, row.id, bad);
+                let why = format!("it waits for the bad row {bad}");
+                self.waiting.push((row.id, Some(why)));
+                return None;
+            }
+        }
+        read().map_err(|cause| self.refuse(row, &cause)).ok()
+    }
+
+    /// Notes that `row` is bad. Call [`Self::mark`] next.
+    pub(super) fn refuse(&mut self, row: &Row, cause: &str) {
+        self.hold(&self.hashes(row), row.id, row.id);
+        // The database may have an encoding that lacks a character.
+        let escape = |letter: char| match letter {
+            ' '..='~' => letter.to_string(),
+            '…' => "...".to_owned(),
+            _ => letter.escape_default().to_string(),
+        };
+        let cause = cause.chars().take(CAUSE_MAX).map(escape).collect();
+        self.bad.push((row.id, Some(cause)));
+    }
+
+    /// Writes what was noted into the table.
+    pub(super) async fn mark(&mut self, table: &impl Table, at: &str) -> Answer<()> {
+        let [bad, waiting] = [&mut self.bad, &mut self.waiting].map(std::mem::take);
+        let mut known = self.known.take();
+        if let Some((first, _)) = bad.first() {
+            tracing::warn!(at, first, rows = bad.len(), "rows of the outbox are bad");
+        }
+        table.mark(at, (State::Ready, State::Bad), &bad).await?;
+        let states = (State::Ready, State::Waiting);
+        table.mark(at, states, &waiting).await?;
+        if let Some((tally, _)) = &mut known {
+            bad.iter().for_each(|(id, _)| add(tally, *id));
+        }
+        self.known = known;
+        Ok(())
+    }
+
+    fn hashes(&self, row: &Row) -> Vec<u64> {
+        let keys = part::keys(row).into_iter();
+        keys.map(|key| self.hasher.hash_one(key)).collect()
+    }
+
+    fn hold(&mut self, hashes: &[u64], id: i64, bad: i64) {
+        for hash in hashes {
+            let first = self.keys.entry(*hash).or_insert((id, bad));
+            *first = (id, bad).min(*first);
+        }
+    }
+}
+
+fn add(tally: &mut Tally, id: i64) {
+    tally.count += 1;
+    tally.sum += i128::from(id);
+}
+
+/// Makes all waiting rows ready.
+async fn release(table: &impl Table, at: &str) -> Answer<()> {
+    let mut range = Range::all(at, State::Waiting);
+    loop {
+        let rows = table.list(range, PAGE, 0).await?;
+        let Some(last) = rows.last() else {
+            return Ok(());
+        };
+        range.after = last.id;
+        let rows: Vec<_> = rows.iter().map(|row| (row.id, None)).collect();
+        let states = (State::Waiting, State::Ready);
+        table.mark(at, states, &rows).await?;
+    }
+}

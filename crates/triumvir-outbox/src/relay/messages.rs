@@ -1,0 +1,167 @@
+//! Merges rows into one part for a broker, and finds the row for which the broker refuses it.
+
+use std::collections::HashMap;
+
+use triumvir_client::{AbortCause, Code, CommitError, NoReason, draw_txn, payload};
+use triumvir_wire::document::publish::{MESSAGES_MAX, Record, Value};
+use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
+
+use super::Relay;
+use crate::part::{self, Message};
+use crate::table::{Answer, Row, Table};
+
+const BEGIN: &str = r#"{"publish":["#;
+const END: &str = "]}";
+/// How many refusals are remembered.
+const REFUSALS_MAX: usize = 1000;
+
+/// What the broker has said about a destination that it lacks, or whose limits a message breaks. That holds for the other
+/// rows that existed then, so they are not tried one by one.
+#[derive(Debug, Default)]
+pub(super) struct Refusals(HashMap<Shape, Refusal>);
+
+/// All that such a refusal depends on, but for the size.
+type Shape = (String, Option<u32>, bool);
+
+#[derive(Debug)]
+struct Refusal {
+    bytes: usize,
+    /// The highest id that was read before.
+    up_to: i64,
+    cause: String,
+}
+
+fn shape(record: &Record) -> Shape {
+    (record.to.clone(), record.partition, record.key.is_some())
+}
+
+fn bytes(record: &Record) -> usize {
+    let headers = record.headers.iter();
+    let headers = headers.map(|(name, value)| name.len() + value.as_bytes().len());
+    let values = record.key.iter().chain(&record.value).map(Value::as_bytes);
+    values.map(<[u8]>::len).chain(headers).sum()
+}
+
+impl Refusals {
+    fn check(&self, row: &Row, messages: &[Message<'_>]) -> Result<(), String> {
+        for Message { record, .. } in messages.iter().filter(|_| !self.0.is_empty()) {
+            if let Some(known) = self.0.get(&shape(record))
+                && row.id <= known.up_to
+                && bytes(record) >= known.bytes
+            {
+                return Err(known.cause.clone());
+            }
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, record: &Record, up_to: i64, cause: &str) {
+        if self.0.len() >= REFUSALS_MAX {
+            self.0.clear();
+        }
+        let refusal = Refusal {
+            bytes: bytes(record),
+            up_to,
+            cause: cause.to_owned(),
+        };
+        self.0.insert(shape(record), refusal);
+    }
+}
+
+/// A row that is to be sent, with its messages.
+type Admitted<'a> = (&'a Row, Vec<Message<'a>>);
+
+impl<T: Table> Relay<T> {
+    /// Publishes the first `rows`. Returns whether none of them is still ready.
+    pub(super) async fn publish(&mut self, rows: &[Row], has_keys: bool) -> Answer<bool> {
+        let mut admitted: Vec<Admitted<'_>> = Vec::new();
+        for row in rows {
+            let read = || {
+                let messages = part::messages(row, has_keys)?;
+                self.refusals.check(row, &messages).map(|()| messages)
+            };
+            admitted.extend(self.held.admit(row, read).map(|read| (row, read)));
+        }
+        self.held.mark(&self.shared.table, self.at.name()).await?;
+        let (part, count) = merge(&admitted);
+        let batch = &admitted[..count];
+        if batch.is_empty() {
+            return Ok(true);
+        }
+        let transaction = self.shared.client.transaction();
+        let transaction = transaction.at(self.at.name(), payload(part));
+        let rows = batch.iter().map(row_of);
+        match self.commit(draw_txn(), transaction, rows).await {
+            Ok(()) => Ok(count == admitted.len()),
+            Err(error) => self.blame(batch, &error).await.map(|()| false),
+        }
+    }
+
+    /// Marks the row that has caused `error`, or halves the next batch until that row is alone. Fails if it was no row.
+    async fn blame(&mut self, batch: &[Admitted<'_>], error: &CommitError) -> Answer<()> {
+        let (code, detail) = match error {
+            CommitError::Aborted {
+                cause:
+                    AbortCause::No {
+                        participant,
+                        reason: NoReason::Resource { code, detail, .. },
+                    },
+                ..
+            } if participant == self.at.name()
+                && ["malformed", "no-destination"].contains(&&**code) =>
+            {
+                (&**code, &**detail)
+            }
+            CommitError::Refused(failure)
+                if [Code::Malformed, Code::PayloadTooLarge].contains(&failure.code) =>
+            {
+                ("", &*failure.detail)
+            }
+            CommitError::Aborted { cause, .. } => return Err(cause.to_string()),
+            error => return Err(error.to_string()),
+        };
+        match (named(batch, detail).filter(|_| code == "malformed"), batch) {
+            (Some((row, cause)), _) => self.held.refuse(row, &cause),
+            (None, [(row, messages)]) => {
+                if let ("no-destination", [only]) = (code, &messages[..]) {
+                    self.refusals.add(&only.record, self.floor.seen(), detail);
+                }
+                self.held.refuse(row, detail);
+            }
+            (None, _) => self.limit = batch.len().div_ceil(2),
+        }
+        self.held.mark(&self.shared.table, self.at.name()).await
+    }
+}
+
+fn row_of<'a>((row, _): &Admitted<'a>) -> &'a Row {
+    row
+}
+
+/// The part with the messages of as many rows as fit, and the number of these rows. No row is split.
+fn merge(rows: &[Admitted<'_>]) -> (String, usize) {
+    let (mut part, mut messages, mut count) = (BEGIN.to_owned(), 0, 0);
+    for (_, own) in rows {
+        let bytes: usize = own.iter().map(|message| message.json.len() + 1).sum();
+        messages += own.len();
+        if count > 0
+            && (messages > MESSAGES_MAX || part.len() + bytes + END.len() > PAYLOAD_BYTES_MAX)
+        {
+            break;
+        }
+        own.iter().for_each(|one| part.extend([&one.json, ","]));
+        count += 1;
+    }
+    part.pop();
+    (part + END, count)
+}
+
+/// The row of the message that a refusal such as `message 7: …` names, and the refusal in the numbers of that row.
+fn named<'a>(batch: &[Admitted<'a>], detail: &str) -> Option<(&'a Row, String)> {
+    let (number, why) = detail.strip_prefix("message ")?.split_once(": ")?;
+    let mut all = batch
+        .iter()
+        .flat_map(|(row, messages)| (1..=messages.len()).map(move |own| (*row, own)));
+    let (row, own) = all.nth(number.parse::<usize>().ok()?.checked_sub(1)?)?;
+    Some((row, format!("message {own}: {why}")))
+}

@@ -1,0 +1,112 @@
+//! Starts and signals sagas. The starts of a batch hold only if it commits. A signal is idempotent, so it needs no transaction.
+
+use std::collections::HashSet;
+
+use futures::future::join_all;
+use triumvir_client::{Code, Failure, draw_txn};
+
+use super::Relay;
+use crate::batches::Batch;
+use crate::part::{self, SagaCall};
+use crate::table::{Answer, Row, State, Table};
+
+/// How many calls are made at the same time.
+const CALLS_MAX: usize = 100;
+
+/// The refusals that the row has caused.
+const OF_THE_ROW: [Code; 4] = [
+    Code::Malformed,
+    Code::RequestTooLarge,
+    Code::SagaConflict,
+    Code::UnknownSaga,
+];
+
+impl<T: Table> Relay<T> {
+    /// Makes the calls of the first `rows`. Returns whether none of them is still ready.
+    pub(super) async fn call_sagas(&mut self, kind: &str, rows: &[Row]) -> Answer<bool> {
+        let (mut starts, mut signals, mut is_complete) = (Vec::new(), Vec::new(), true);
+        let mut sagas = HashSet::new();
+        for row in rows {
+            let Some(call) = self.held.admit(row, || part::saga_call(row, kind)) else {
+                continue;
+            };
+            // The calls for one saga keep their order.
+            is_complete = sagas.len() < CALLS_MAX && sagas.insert(call.saga.clone());
+            match (is_complete, &call.signal) {
+                (false, _) => break,
+                (true, None) => starts.push((row, call)),
+                (true, Some(_)) => signals.push((row, call)),
+            }
+        }
+        self.held.mark(&self.shared.table, self.at.name()).await?;
+        let signalled = self.signal(&signals).await;
+        self.start(&starts).await.and(signalled)?;
+        Ok(is_complete)
+    }
+
+    async fn start(&mut self, calls: &[(&Row, SagaCall)]) -> Answer<()> {
+        let (client, txn) = (self.shared.client.clone(), draw_txn());
+        let mut starting = Vec::new();
+        for (_, call) in calls {
+            starting.push(client.sagas().start_in(txn, &call.saga, &call.value));
+        }
+        let (started, failure) = self.sort_out(calls, join_all(starting).await);
+        let marked = self.held.mark(&self.shared.table, self.at.name()).await;
+        // A start without an answer may hold, and its row would stay.
+        let is_unsure = failure
+            .as_ref()
+            .is_some_and(|one| one.code != Code::TooManySagas);
+        let ended = match started.is_empty() || is_unsure {
+            true => Err(None),
+            false => {
+                let commit = self.commit(txn, client.transaction(), started.into_iter());
+                commit.await.map_err(|error| Some(error.to_string()))
+            }
+        };
+        if ended.is_err() && !calls.is_empty() {
+            // Otherwise these sagas could not be started again until the cluster gives the transaction up.
+            let _ = client.decide(txn).await;
+        }
+        let failure = failure.map(|failure| failure.to_string());
+        failure.or(ended.err().flatten()).map_or(marked, Err)
+    }
+
+    async fn signal(&mut self, calls: &[(&Row, SagaCall)]) -> Answer<()> {
+        let shared = self.shared.clone();
+        let mut signalling = Vec::new();
+        for (_, call) in calls {
+            let name = call.signal.as_deref().unwrap_or_default();
+            signalling.push(shared.client.sagas().signal(&call.saga, name, &call.value));
+        }
+        let (sent, failure) = self.sort_out(calls, join_all(signalling).await);
+        let Batch {
+            at, ids, newest, ..
+        } = Batch::of(self.at.name(), sent.into_iter());
+        self.held.mark(&shared.table, &at).await?;
+        shared.table.delete(&at, &State::ALL, &ids, newest).await?;
+        self.count(ids.len());
+        failure.map_or(Ok(()), |failure| Err(failure.to_string()))
+    }
+
+    /// Returns the rows whose calls have succeeded, and the worst failure that no row has caused.
+    fn sort_out<'a, A>(
+        &mut self,
+        calls: &[(&'a Row, SagaCall)],
+        answers: Vec<Result<A, Failure>>,
+    ) -> (Vec<&'a Row>, Option<Failure>) {
+        let (mut done, mut worst) = (Vec::new(), None);
+        for ((row, _), answer) in calls.iter().zip(answers) {
+            match answer {
+                Ok(_) => done.push(*row),
+                Err(failure) if OF_THE_ROW.contains(&failure.code) => {
+                    self.held.refuse(row, &failure.detail);
+                }
+                Err(failure) if failure.code == Code::TooManySagas => {
+                    _ = worst.get_or_insert(failure)
+                }
+                Err(failure) => worst = Some(failure),
+            }
+        }
+        (done, worst)
+    }
+}

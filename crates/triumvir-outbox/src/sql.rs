@@ -1,0 +1,311 @@
+//! The table in PostgreSQL, MariaDB and MySQL. Every text is sent as hexadecimal digits, so that it stays text.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+use std::str::FromStr;
+
+use triumvir_adapter::database::{Dialect, Queries, TextRow};
+
+use crate::table::{Answer, Entry, Range, Row, State, Table, Tally};
+
+/// The definition for PostgreSQL. With a second index on `id`, the planner could read past other destinations' rows.
+pub const POSTGRES: &str = r#"CREATE TABLE triumvir_outbox (
+    id bigint GENERATED ALWAYS AS IDENTITY,
+    at text COLLATE "C" NOT NULL,
+    part text NOT NULL,
+    created timestamptz NOT NULL DEFAULT clock_timestamp(),
+    state text COLLATE "C" NOT NULL DEFAULT 'ready' CHECK (state IN ('ready', 'bad', 'waiting')),
+    error text,
+    PRIMARY KEY (at, state, id)
+) WITH (autovacuum_vacuum_scale_factor = 0.02);
+"#;
+
+/// The definition for MariaDB and MySQL.
+pub const MYSQL: &str = "CREATE TABLE triumvir_outbox (
+    id bigint NOT NULL AUTO_INCREMENT PRIMARY KEY,
+    at varchar(200) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin NOT NULL,
+    part longtext CHARACTER SET utf8mb4 COLLATE utf8mb4_bin NOT NULL,
+    created datetime(6) NOT NULL DEFAULT (utc_timestamp(6)),
+    state enum('ready', 'bad', 'waiting') NOT NULL DEFAULT 'ready',
+    error text CHARACTER SET utf8mb4,
+    KEY queue (at, state, id)
+) ENGINE = InnoDB;
+";
+
+/// Larger parts are read by a second query, which knows how many of them fit.
+const INLINE_BYTES: usize = 4 << 10;
+/// Larger parts are not read at all. The server's packets may have 8 MiB.
+const READ_BYTES_MAX: usize = 6 << 20;
+/// How many ids one statement names. MariaDB turns a list of 1,000 into a join, which may lock other rows.
+const AT_ONCE: usize = 500;
+const WRITERS_MAX: usize = 1000;
+const OTHERS_MAX: usize = 10;
+
+/// The ids of the transactions that have the lock which an INSERT takes before it draws an id. Null for one that has none yet.
+const POSTGRES_WRITERS: &str = "\
+    with held as materialized (select * from pg_locks) \
+    select own.transactionid from held writer left join held own \
+        on own.virtualtransaction = writer.virtualtransaction and own.locktype = 'transactionid' and own.mode = 'ExclusiveLock' \
+    where writer.locktype = 'relation' and writer.mode = 'RowExclusiveLock' and writer.relation = 'triumvir_outbox'::regclass \
+        and writer.database = (select oid from pg_database where datname = current_database())";
+
+/// What differs between the servers.
+struct Words {
+    /// The table, for a query by destination and state.
+    queue: &'static str,
+    /// The table as `o`, for a change by ids.
+    by_id: &'static str,
+    delete: &'static str,
+    /// The part, as text.
+    part: &'static str,
+    /// The column `created` and the present time, in microseconds.
+    created: &'static str,
+    now: &'static str,
+    /// Around several statements that are one transaction.
+    together: (&'static str, &'static str),
+    /// Around the digits of a text.
+    text: (&'static str, &'static str),
+}
+
+const POSTGRES_WORDS: Words = Words {
+    queue: "triumvir_outbox",
+    by_id: "triumvir_outbox o",
+    delete: "delete",
+    part: "part::text",
+    created: "(extract(epoch from least(greatest(created, 'epoch'), '9999-01-01')) * 1000000)::bigint",
+    now: "(extract(epoch from clock_timestamp()) * 1000000)::bigint",
+    together: ("", ""),
+    text: ("convert_from(decode('", "', 'hex'), 'UTF8')"),
+};
+
+/// A scan of a small table would wait for the rows of open transactions.
+const MYSQL_WORDS: Words = Words {
+    queue: "triumvir_outbox force index (queue)",
+    by_id: "triumvir_outbox o force index (primary)",
+    delete: "delete o",
+    part: "part",
+    created: "coalesce(timestampdiff(microsecond, '1970-01-01', created), 0)",
+    now: "timestampdiff(microsecond, '1970-01-01', utc_timestamp(6))",
+    together: ("start transaction;", "; commit"),
+    text: ("_utf8mb4 X'", "'"),
+};
+
+/// The table in the database of an adapter.
+#[derive(Debug)]
+pub struct SqlTable<Q>(pub Q);
+
+impl<Q: Queries> SqlTable<Q> {
+    const WORDS: Words = match Q::DIALECT {
+        Dialect::Postgres => POSTGRES_WORDS,
+        Dialect::Mysql => MYSQL_WORDS,
+    };
+
+    fn text(text: &str) -> String {
+        let (before, after) = Self::WORDS.text;
+        // PostgreSQL has no such character.
+        let bytes = text.bytes().filter(|byte| *byte != 0);
+        let digits = bytes.fold(before.to_owned(), |mut digits, byte| {
+            let _ = write!(digits, "{byte:02x}");
+            digits
+        });
+        digits + after
+    }
+
+    fn select(columns: &str, range: Range<'_>, limit: impl std::fmt::Display) -> String {
+        let (at, state) = (Self::text(range.at), range.state.word());
+        format!(
+            "select {columns} from {} where at = {at} and state = '{state}' and id > {} order by id limit {limit}",
+            Self::WORDS.queue,
+            range.after
+        )
+    }
+
+    fn these(at: &str, states: &[State], ids: impl Iterator<Item = i64>) -> String {
+        let states: Vec<_> = states.iter().map(|state| state.word()).collect();
+        let ids: Vec<_> = ids.map(|id| id.to_string()).collect();
+        let (at, states, ids) = (Self::text(at), states.join("', '"), ids.join(","));
+        format!("at = {at} and state in ('{states}') and id in ({ids})")
+    }
+
+    async fn change(&self, statements: Vec<String>) -> Answer<()> {
+        let (begin, end) = Self::WORDS.together;
+        let text = match &statements[..] {
+            [] => return Ok(()),
+            [one] => one.clone(),
+            all => format!("{begin}{}{end}", all.join("; ")),
+        };
+        self.0.query(&text).await.map(drop)
+    }
+
+    /// Reads the parts that the first query has left out. Removes a row that is gone or has changed since.
+    async fn complete(&self, range: Range<'_>, rows: &mut Vec<Row>) -> Answer<()> {
+        let is_left_out = |row: &Row| (INLINE_BYTES + 1..=READ_BYTES_MAX).contains(&row.bytes);
+        let ids = rows.iter().filter(|row| is_left_out(row));
+        let ids: Vec<_> = ids.map(|row| row.id).collect();
+        let Words { part, by_id, .. } = Self::WORDS;
+        let mut parts = BTreeMap::<i64, _>::new();
+        for some in ids.chunks(AT_ONCE) {
+            let these = Self::these(range.at, &[range.state], some.iter().copied());
+            let query = format!("select id, {part} from {by_id} where {these}");
+            for mut row in self.0.query(&query).await? {
+                parts.insert(number(&row, 0)?, bytes(&mut row, 1));
+            }
+        }
+        rows.retain_mut(|row| match parts.remove(&row.id) {
+            Some(part) => {
+                (row.bytes, row.part) = (part.len(), part);
+                true
+            }
+            None => !is_left_out(row),
+        });
+        Ok(())
+    }
+}
+
+impl<Q: Queries> Table for SqlTable<Q> {
+    async fn read(&self, range: Range<'_>, limit: usize, bytes_max: usize) -> Answer<Vec<Row>> {
+        let Words { part, created, .. } = Self::WORDS;
+        let size = format!("octet_length({part})");
+        let columns =
+            format!("id, {created}, {size}, case when {size} <= {INLINE_BYTES} then {part} end");
+        let (mut rows, mut total) = (Vec::new(), 0);
+        for mut row in self.0.query(&Self::select(&columns, range, limit)).await? {
+            let row = Row {
+                id: number(&row, 0)?,
+                created: number(&row, 1)?,
+                bytes: number(&row, 2)?,
+                part: bytes(&mut row, 3),
+            };
+            total += row.bytes;
+            if total > bytes_max && !rows.is_empty() {
+                break;
+            }
+            rows.push(row);
+        }
+        self.complete(range, &mut rows).await?;
+        Ok(rows)
+    }
+
+    async fn list(&self, range: Range<'_>, limit: usize, chars: usize) -> Answer<Vec<Entry>> {
+        let Words {
+            part, created, now, ..
+        } = Self::WORDS;
+        let columns = format!(
+            "id, greatest(0, {now} - {created}), octet_length({part}), left({part}, {chars}), left(error, 2000)"
+        );
+        let rows = self.0.query(&Self::select(&columns, range, limit)).await?;
+        let entry = |mut row: TextRow| {
+            Ok(Entry {
+                id: number(&row, 0)?,
+                age_millis: number::<u64>(&row, 1)? / 1000,
+                bytes: number(&row, 2)?,
+                part: text(&mut row, 3),
+                error: text(&mut row, 4),
+            })
+        };
+        rows.into_iter().map(entry).collect()
+    }
+
+    async fn tally(&self, range: Range<'_>, limit: u64) -> Answer<Tally> {
+        let ids = Self::select("id", range, limit);
+        let query = format!("select count(*), coalesce(sum(id), 0) from ({ids}) ids");
+        let row = self.0.query(&query).await?.pop().unwrap_or_default();
+        Ok(Tally {
+            count: number(&row, 0)?,
+            sum: number(&row, 1)?,
+        })
+    }
+
+    async fn mark(
+        &self,
+        at: &str,
+        (from, to): (State, State),
+        rows: &[(i64, Option<String>)],
+    ) -> Answer<()> {
+        let mut by_error = BTreeMap::<_, Vec<_>>::new();
+        for (id, error) in rows {
+            by_error.entry(error.as_deref()).or_default().push(*id);
+        }
+        let mut statements = Vec::new();
+        for (error, ids) in by_error {
+            let error = error.map_or("null".to_owned(), Self::text);
+            statements.extend(ids.chunks(AT_ONCE).map(|some| {
+                let these = Self::these(at, &[from], some.iter().copied());
+                let (table, to) = (Self::WORDS.by_id, to.word());
+                format!("update {table} set state = '{to}', error = {error} where {these}")
+            }));
+        }
+        self.change(statements).await
+    }
+
+    async fn delete(&self, at: &str, states: &[State], ids: &[i64], newest: i64) -> Answer<()> {
+        let Words {
+            delete,
+            by_id,
+            created,
+            ..
+        } = Self::WORDS;
+        let statement = |some: &[i64]| {
+            let these = Self::these(at, states, some.iter().copied());
+            format!("{delete} from {by_id} where {these} and {created} <= {newest}")
+        };
+        self.change(ids.chunks(AT_ONCE).map(statement).collect())
+            .await
+    }
+
+    /// In MariaDB and MySQL, these are the rows themselves. An INSERT adds its row to the primary key before any other.
+    async fn writers(&self, range: Range<'_>, up_to: i64) -> Answer<Option<BTreeSet<i64>>> {
+        let query = match Q::DIALECT {
+            Dialect::Postgres => POSTGRES_WRITERS.to_owned(),
+            Dialect::Mysql => format!(
+                "set transaction isolation level read uncommitted; select id from {} \
+                 where id > {} and id <= {up_to} and at = {} and state = '{}' limit {WRITERS_MAX}",
+                MYSQL_WORDS.by_id,
+                range.after,
+                Self::text(range.at),
+                range.state.word()
+            ),
+        };
+        let rows = self.0.query(&query).await?;
+        let writers = rows.iter().map(|row| number(row, 0).ok());
+        Ok(writers
+            .collect::<Option<_>>()
+            .filter(|_| rows.len() < WRITERS_MAX))
+    }
+
+    /// Looks only between the known destinations, whose many deleted rows it would otherwise have to pass.
+    async fn others(&self, known: &[&str]) -> Answer<Vec<String>> {
+        let (mut others, mut known) = (Vec::new(), known.iter());
+        let (mut after, mut before) = (None::<String>, known.next());
+        while others.len() < OTHERS_MAX {
+            let bounds = [(">", after.as_deref()), ("<", before.copied())];
+            let bounds = bounds.map(|(sign, bound)| {
+                bound.map_or("true".to_owned(), |at| {
+                    format!("at {sign} {}", Self::text(at))
+                })
+            });
+            let (table, bounds) = (Self::WORDS.queue, bounds.join(" and "));
+            let query = format!("select at from {table} where {bounds} order by at limit 1");
+            match (self.0.query(&query).await?.pop(), before) {
+                (Some(mut row), _) => others.push(after.insert(text(&mut row, 0)).clone()),
+                (None, Some(at)) => (after, before) = (Some((*at).to_owned()), known.next()),
+                (None, None) => break,
+            }
+        }
+        Ok(others)
+    }
+}
+
+fn bytes(row: &mut TextRow, at: usize) -> Vec<u8> {
+    row.get_mut(at).and_then(Option::take).unwrap_or_default()
+}
+
+fn text(row: &mut TextRow, at: usize) -> String {
+    String::from_utf8_lossy(&bytes(row, at)).into_owned()
+}
+
+fn number<T: FromStr>(row: &TextRow, at: usize) -> Answer<T> {
+    let value = row.get(at).and_then(Option::as_deref);
+    let value = value.and_then(|bytes| std::str::from_utf8(bytes).ok()?.parse().ok());
+    value.ok_or_else(|| "a column of triumvir_outbox has another type, or is null".to_owned())
+}
