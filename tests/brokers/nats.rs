@@ -66,7 +66,7 @@ impl Shop {
     }
 
     /// All messages in the stream, in their order.
-    async fn stored(url: &str) -> anyhow::Result<Vec<Stored>> {
+    pub(crate) async fn stored(url: &str) -> anyhow::Result<Vec<Stored>> {
         let context = jetstream::new(async_nats::connect(url).await?);
         let stream = context.get_stream("ORDERS").await?;
         let mut stored = Vec::new();

@@ -180,6 +180,10 @@ impl Batches {
 }
 
 fn take_spent(known: &mut BTreeMap<TxnId, Batch>) -> Vec<TxnId> {
-    let spent = known.extract_if(.., |_, batch| batch.stage == Stage::Spent);
-    spent.map(|(txn, _)| txn).collect()
+    let spent = known
+        .iter()
+        .filter(|(_, batch)| batch.stage == Stage::Spent);
+    let spent = spent.map(|(txn, _)| *txn).collect();
+    known.retain(|_, batch| batch.stage != Stage::Spent);
+    spent
 }

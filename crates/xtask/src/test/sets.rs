@@ -7,7 +7,7 @@ pub(crate) const USUAL: &str = "not test(/^operations::(containers|kubernetes)::
 /// The suites of the databases, which run with either form of the adapters.
 pub(crate) const DATABASE_SUITES: &str = "test(/^databases::(postgres|mariadb)::/)";
 pub(crate) const POSTGRES: &str = "test(/^(databases::postgres::|(databases::outside|operations::(chaos|conformance)|clients::(languages|python))::.*postgres)/)";
-pub(crate) const MARIADB: &str = "test(/^(databases::(copies::)?mariadb::|(databases::outside|operations::(chaos|conformance)|clients::(languages|python))::.*mysql)/)";
+pub(crate) const MARIADB: &str = "test(/^(databases::(copies::)?mariadb::|(brokers::outbox|databases::outside|operations::(chaos|conformance)|clients::(languages|python))::.*mysql)/)";
 /// What MySQL repeats of those of MariaDB for every commit.
 pub(crate) const MYSQL: &str = "test(/^(databases::mariadb::commit::|(databases::outside::|operations::conformance::|clients::python::careless).*mysql)/)";
 pub(crate) const DJANGO: &str = "test(frameworks::the_example_of_each_framework_works)";
@@ -26,6 +26,7 @@ const SLOW: &[&str] = &[
     // These repeat a suite or a case with a second server, or from a second starting point.
     "^clients::(python::the_contract_holds|languages::(go|node))_with_mysql$",
     "^databases::half_alive::(new_connections_fail|writes_fail|the_journal_is_changed)::postgres$",
+    "^brokers::outbox::crashes::kills_with_mysql$",
     "^databases::mariadb::(by_hand::a_commit_|application::(a_vote_outlives_|work_without_))",
     "^core::faults::majority::calls_end_in_time_with_only_a_follower_left$",
     "^demo::(the_audit_of_mariadb|the_benchmark_kills)_",

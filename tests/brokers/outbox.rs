@@ -1,0 +1,93 @@
+//! Rows of `triumvir_outbox` reach a stream of NATS exactly once and in order.
+
+mod crashes;
+mod rig;
+
+use anyhow::ensure;
+use serde_json::Value;
+
+use self::rig::{ORDERS, Rig, Server, insert, message};
+
+/// Proves, on the form that the README teaches: a row whose transaction is still open delays no other, and is delivered
+/// when that commits. A bad row delays only its key, is a finding, and can be retried or dropped. Rows start sagas.
+async fn only_what_must_wait_waits(server: Server) -> anyhow::Result<()> {
+    let rig = Rig::hosted(server).await?;
+    let mut open = rig.session().await?;
+    open.run(&format!("begin; {}", message("orders.new", "late", "late")))
+        .await?;
+    let large = format!(
+        r#"insert into triumvir_outbox (at, part) values ('events', concat('{{"publish": [{{"to": "orders.new", "data": "', repeat('x', {}), '"}}]}}'))"#,
+        2 << 20
+    );
+    let statements = [
+        format!("begin; {}; rollback", message("orders.new", "a", "never")),
+        message("orders.new", "a", "a1 ''é😀''"),
+        message("nowhere", "b", "b1"),
+        message("orders.new", "b", "b2"),
+        insert("events", "not JSON"),
+        insert("events", r#"{"sql": [{"text": "select 1"}]}"#),
+        large,
+        message("two words", "c", "c1"),
+        message("orders.new", "c", "c2"),
+        insert("elsewhere", "{}"),
+        insert(
+            "saga.order",
+            r#"{"start": {"key": "42", "input": {"n": 1}}}"#,
+        ),
+        insert(
+            "saga.order",
+            r#"{"start": {"key": "42", "input": {"n": 2}}}"#,
+        ),
+        message("orders.new", "a", "a2"),
+    ];
+    for statement in statements {
+        rig.sql(&statement).await?;
+    }
+    let mut wanted = vec!["a1 'é😀'", "a2"];
+    rig.wait_stream(&wanted).await?;
+    rig.wait_rows("bad:6 ready:1 waiting:2").await?;
+    for kind in ["outbox-bad-rows", "outbox-unknown-destination"] {
+        rig.wait_finding(kind).await?;
+    }
+    let saga = rig.system.client.sagas().describe("order/42").await?;
+    ensure!(saga.input == r#"{"n":1}"#, "{saga:?}");
+    open.run("commit").await?;
+    wanted.push("late");
+    rig.wait_stream(&wanted).await?;
+
+    let listed = rig.system.run_ok(&["outbox", "list", ORDERS]).await?;
+    let listed: Value = serde_json::from_str(&listed.stdout)?;
+    let (nowhere, too_large) = (&listed["rows"][0], &listed["rows"][3]);
+    ensure!(nowhere["error"].to_string().contains("nowhere"), "{listed}");
+    ensure!(too_large["part_bytes"].as_u64() > Some(2 << 20), "{listed}");
+    let id = nowhere["id"].to_string();
+    rig.sql(&format!(
+        "update triumvir_outbox set part = replace(part, 'nowhere', 'orders.new') where id = {id}"
+    ))
+    .await?;
+    rig.system.run_ok(&["outbox", "retry", ORDERS, &id]).await?;
+    wanted.extend(["b1", "b2"]);
+    rig.wait_stream(&wanted).await?;
+    rig.wait_rows("bad:5 ready:1 waiting:1").await?;
+    let drop = ["outbox", "drop", ORDERS, "--all", "--because", "mistakes"];
+    rig.system.run_ok(&drop).await?;
+    wanted.push("c2");
+    rig.wait_rows("ready:1").await?;
+    rig.wait_stream(&wanted).await?;
+    let audit = rig.system.run_ok(&["cluster", "audit"]).await?.stdout;
+    ensure!(
+        audit.contains("drop all bad rows of the outbox (mistakes)"),
+        "{audit}"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bad_rows_in_postgres() -> anyhow::Result<()> {
+    only_what_must_wait_waits(Server::postgres().await?).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bad_rows_in_mysql() -> anyhow::Result<()> {
+    only_what_must_wait_waits(Server::mysql().await?).await
+}

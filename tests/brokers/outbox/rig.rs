@@ -1,0 +1,181 @@
+//! A database with an outbox, a stream, and a cluster between them.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Error};
+use async_nats::jetstream::{self, stream};
+use serde_json::Value;
+use triumvir_testkit::{Mariadb, Nats, Postgres};
+use triumvir_tests::{DEADLINE, Setup, System, run, wait};
+use triumvir_transport::Role;
+
+use crate::brokers::nats::{EVENTS, Shop};
+
+pub(super) const ORDERS: &str = "orders";
+
+pub(super) enum Server {
+    Postgres(Postgres),
+    Mysql(Mariadb),
+}
+
+impl Server {
+    /// It allows no prepared transactions, as by default.
+    pub(super) async fn postgres() -> anyhow::Result<Self> {
+        let server = Postgres::start(&[("max_prepared_transactions", "0")]);
+        Ok(Self::Postgres(server.await?))
+    }
+
+    pub(super) async fn mysql() -> anyhow::Result<Self> {
+        let server = Mariadb::start(&[]).await?;
+        let user = "create database orders; create user app; grant all on orders.* to app; \
+                    grant usage /*!80000 , xa_recover_admin */ on *.* to app";
+        server.sql(user).await?;
+        Ok(Self::Mysql(server))
+    }
+
+    fn url(&self) -> String {
+        match self {
+            Self::Postgres(server) => server.url("postgres"),
+            Self::Mysql(server) => server.url_as("app", ORDERS),
+        }
+    }
+}
+
+/// A connection of the application.
+pub(super) enum Session {
+    Postgres(Box<triumvir_postgres::Console>),
+    Mysql(Box<triumvir_mariadb::Console>),
+}
+
+impl Session {
+    pub(super) async fn run(&mut self, statements: &str) -> anyhow::Result<Vec<Vec<String>>> {
+        Ok(match self {
+            Self::Postgres(console) => console.rows(statements).await?,
+            // The adapter's sessions are closed when they are idle.
+            Self::Mysql(console) => {
+                let statements = format!("set wait_timeout = 3600; {statements}");
+                console.rows(&statements).await?
+            }
+        })
+    }
+}
+
+pub(super) struct Rig {
+    /// Declared before the servers, so that it ends first.
+    pub(super) system: System,
+    server: Server,
+    nats: Nats,
+}
+
+pub(super) fn insert(at: &str, part: &str) -> String {
+    format!("insert into triumvir_outbox (at, part) values ('{at}', '{part}')")
+}
+
+pub(super) fn message(to: &str, key: &str, data: &str) -> String {
+    let part = format!(r#"{{"publish": [{{"to": "{to}", "key": "{key}", "data": "{data}"}}]}}"#);
+    insert(EVENTS, &part)
+}
+
+impl Rig {
+    pub(super) async fn hosted(server: Server) -> anyhow::Result<Self> {
+        let setup = Setup::new().hosted(&[ORDERS]);
+        let flags = ["--outbox", "orders=events,saga.order"];
+        Self::start(server, setup.replicas_with(&flags)).await
+    }
+
+    pub(super) async fn apart(server: Server) -> anyhow::Result<Self> {
+        let flags = ["--journal", "database", "--outbox", EVENTS];
+        Self::start(server, Setup::new().args_of(ORDERS, &flags)).await
+    }
+
+    async fn start(server: Server, setup: Setup) -> anyhow::Result<Self> {
+        let nats = Nats::start().await?;
+        let config = stream::Config {
+            name: "ORDERS".to_owned(),
+            subjects: vec!["orders.>".to_owned()],
+            duplicate_window: Duration::from_millis(100),
+            ..stream::Config::default()
+        };
+        let context = jetstream::new(async_nats::connect(nats.url()).await?);
+        context.create_stream(config).await?;
+        let urls = [
+            (ORDERS.to_owned(), server.url()),
+            (EVENTS.to_owned(), nats.url()),
+        ];
+        let cluster = setup.databases(urls).cluster()?;
+        cluster.issue(Role::Client, "orders-outbox")?;
+        let kind = match server {
+            Server::Postgres(_) => "postgres",
+            Server::Mysql(_) => "mysql",
+        };
+        let table: Value = serde_json::from_str(&run(&["outbox", "table", kind]).await?.stdout)?;
+        let system = System::of(cluster)?;
+        let mut rig = Self {
+            system,
+            server,
+            nats,
+        };
+        rig.sql(table["sql"].as_str().context("no statement")?)
+            .await?;
+        rig.system.restart_missing().await?;
+        Ok(rig)
+    }
+
+    pub(super) async fn session(&self) -> anyhow::Result<Session> {
+        let url = self.server.url();
+        Ok(match self.server {
+            Server::Postgres(_) => {
+                let console = triumvir_postgres::Console::connect(&url, DEADLINE).await;
+                Session::Postgres(console.map_err(Error::msg)?.into())
+            }
+            Server::Mysql(_) => {
+                let console = triumvir_mariadb::Console::connect(&url, DEADLINE).await;
+                Session::Mysql(console.map_err(Error::msg)?.into())
+            }
+        })
+    }
+
+    pub(super) async fn sql(&self, statements: &str) -> anyhow::Result<Vec<Vec<String>>> {
+        self.session().await?.run(statements).await
+    }
+
+    /// Waits until the table has so many rows in each state, such as `bad:1 ready:2`.
+    pub(super) async fn wait_rows(&self, wanted: &str) -> anyhow::Result<()> {
+        let query =
+            "select concat(state, ':', count(*)) from triumvir_outbox group by state order by 1";
+        wait(wanted, async || {
+            let found = self.sql(query).await?.concat().join(" ");
+            Ok((found == wanted).then_some(()).ok_or(found))
+        })
+        .await
+    }
+
+    /// Waits until the relay has removed its last batch from the journal.
+    pub(super) async fn wait_no_batch(&self) -> anyhow::Result<()> {
+        let query = "select 1 from triumvir_participant where part = 'outbox_batches'";
+        wait("the last batch to be cleared", async || {
+            let found = self.sql(query).await?;
+            Ok(found.is_empty().then_some(()).ok_or(found))
+        })
+        .await
+    }
+
+    /// Waits until the stream has exactly these messages, in this order.
+    pub(super) async fn wait_stream(&self, wanted: &[impl AsRef<str>]) -> anyhow::Result<()> {
+        let wanted: Vec<_> = wanted.iter().map(AsRef::as_ref).collect();
+        wait(&format!("{wanted:?}"), async || {
+            let stored = Shop::stored(&self.nats.url()).await?.into_iter();
+            let stored: Vec<_> = stored.map(|(_, data)| data).collect();
+            Ok((stored == wanted).then_some(()).ok_or(stored))
+        })
+        .await
+    }
+
+    pub(super) async fn wait_finding(&self, kind: &str) -> anyhow::Result<()> {
+        wait(kind, async || {
+            let status = self.system.run(&["cluster", "status"]).await?.stdout;
+            Ok(status.contains(kind).then_some(()).ok_or(status))
+        })
+        .await
+    }
+}
