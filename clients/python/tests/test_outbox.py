@@ -3,7 +3,9 @@
 import enum
 import io
 import json
+import re
 import sqlite3
+import subprocess
 import uuid
 from contextlib import closing, nullcontext, suppress
 from decimal import Decimal
@@ -18,7 +20,7 @@ from django.db import connections
 from django.db import transaction as plain
 from django.test import override_settings
 from opentelemetry.sdk.trace import TracerProvider
-from sagas import Flow, fail
+from sagas import LONG, Flow, fail
 from servers import IS_MYSQL
 from sqlalchemy import create_engine, event
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
@@ -27,6 +29,7 @@ from stacks import done
 from triumvir import AsyncOutbox, Outbox, Refused, Triumvir
 from triumvir.django.outbox import Outbox as DjangoOutbox
 from triumvir.testing import Fake
+from triumvir.testing.cluster import program
 
 TEXT = "%s %(a)s ' \\ \" \0 ? :a $1 {} ä 😀"
 MESSAGE = {"to": "orders", "data": 1}
@@ -227,9 +230,33 @@ def test_the_fake_reads_with_each_library(stack):
         assert stack.run(relay()) == [[("events", {"publish": [MESSAGE]})], []]
 
 
+if not IS_MYSQL:  # There, the tests' user cannot create a database.
+
+    def test_relayed_rows_start_and_signal_a_saga():
+        # In the row, the input is three times as long.
+        key, large = "'ä/😀", "ä" * 7000 + TEXT
+        with outboxes.relayed("saga.order") as (cluster, database), servers.connect(database) as connection:
+            order, outbox = Triumvir(cluster.replicas).saga("order"), Outbox(connection)
+            order.wait("paid")
+            outbox.start("order", key, large)
+            outbox.signal("order", key, "paid", 2**70)
+            assert outboxes.undelivered(database) == []
+            with order.working(1):
+                assert order.handle(key).wait(LONG) == "done"
+            found = order.handle(key).describe()
+        assert (found.input, found.results) == (large, {"paid": 2**70})
+
+
 if stacks.HAS_DJANGO:
 
     def test_the_migration_creates_the_table_of_the_program(monkeypatch):
+        def words(text):
+            return re.search("CREATE TABLE[^;]*", text)[0].split()
+
+        printed = subprocess.check_output(
+            [program(), "outbox", "table", "mysql" if IS_MYSQL else "postgres"], text=True
+        )
+
         def manage(*command):
             with override_settings(INSTALLED_APPS=["triumvir.django.outbox"]):
                 call_command(*command, database="orders", stdout=(output := io.StringIO()))
@@ -239,6 +266,7 @@ if stacks.HAS_DJANGO:
         monkeypatch.setitem(connections["orders"].settings_dict, "USER", "app")
         servers.query("orders", "drop table if exists triumvir_outbox, django_migrations")
         with closing(connections["orders"]):
+            assert words(manage("sqlmigrate", "triumvir_outbox", "0001")) == words(printed)
             manage("migrate")
             DjangoOutbox("orders").start("order", 1)
             assert servers.query("orders", "select at from triumvir_outbox") == [("saga.order",)]

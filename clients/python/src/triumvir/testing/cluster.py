@@ -9,7 +9,7 @@ import socket
 import subprocess
 import sysconfig
 import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from types import TracebackType
@@ -27,10 +27,11 @@ class LocalCluster:
     """A cluster with three replicas, which ends with the `with` block.
 
     `participants` are as for `triumvir dev`: `{"orders": "postgres://localhost/orders", "stock": "kv"}`.
+    `outboxes` has, by database, the destinations to which its outbox is relayed: `{"orders": ["saga.order"]}`.
     """
 
-    def __init__(self, participants: Mapping[str, str]) -> None:
-        self._participants = dict(participants)
+    def __init__(self, participants: Mapping[str, str], outboxes: Mapping[str, Sequence[str]] | None = None) -> None:
+        self._participants, self._outboxes = dict(participants), dict(outboxes or {})
         self._block = ExitStack()
         self.replicas: list[str] = []
         """The HTTP addresses of the replicas."""
@@ -42,6 +43,9 @@ class LocalCluster:
             command = [program(), "dev", "--port", str(port), "--data", str(folder / "data")]
             for name, what in self._participants.items():
                 command += ["--participant", f"{name}={what}"]
+            for name, destinations in self._outboxes.items():
+                listed = destinations if isinstance(destinations, str) else ",".join(destinations)
+                command += ["--outbox", f"{name}={listed}"]
             block.enter_context(running(command, folder / "dev.log"))
             databases = [name for name, what in self._participants.items() if what.startswith(DATABASES)]
             block.callback(drain, databases, port)

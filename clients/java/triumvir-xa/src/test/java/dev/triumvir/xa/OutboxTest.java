@@ -4,6 +4,8 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatIllegalArgumentException;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import dev.triumvir.junit.LocalCluster;
+import dev.triumvir.junit.internal.Await;
 import dev.triumvir.servers.Database;
 import dev.triumvir.xa.SagaStatus.State;
 import java.io.IOException;
@@ -70,6 +72,27 @@ class OutboxTest extends SagaScenario {
 
         assertThat(run(saga, "1").state()).isEqualTo(State.DONE);
         assertThat(parts()).containsExactly(publishing(MESSAGE), publishing(MESSAGE));
+    }
+
+    @Test
+    void relayedRowsStartAndSignalASaga() throws Exception {
+        server = Shared.create(Shared.postgres(), database);
+        server.execute(database, Shared.cluster().run("outbox", "table", "postgres"));
+        String url = server.url(database).replace("jdbc:postgresql://", "postgres://" + server.user() + "@");
+        LocalCluster cluster = closing(LocalCluster.builder()
+                .participant("orders", "postgres", "--url", url, "--journal", "database", "--outbox", "saga.order")
+                .build()
+                .start());
+        String key = "'ä/😀";
+        try (Connection connection = server.connect(database)) {
+            Outbox.on(connection).start("order", key, TEXT);
+            Outbox.on(connection).signal("order", key, "paid", 20);
+        }
+        Await.until("the relay", () -> parts().isEmpty());
+
+        SagaStatus end = work(start(owner(cluster.replicas())).saga("order").waitFor("paid")).await(key, LONG);
+        assertThat(end.input()).isEqualTo(TEXT);
+        assertThat(end.results()).containsEntry("paid", 20);
     }
 
     @Test
