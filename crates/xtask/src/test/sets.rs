@@ -37,8 +37,6 @@ const SLOW: &[&str] = &[
     "^databases::postgres::frameworks::",
     "^core::http::the_server_matches_its_openapi_description$",
     "^operations::console::(pages_fit_|a_participant_that_is_away|what_can_be_repaired|ten_thousand_|outside::|commits::a_transaction_is_found)",
-    // This starts Redis, a cluster and a worker of Celery.
-    "^clients::python::celery_",
     // These wait for long timeouts of the product, or for many of them.
     "^databases::hosted::(dev::dev_replaces_|settings::wrong_)",
     "^databases::postgres::server::lost_connections_",
