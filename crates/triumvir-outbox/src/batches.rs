@@ -12,7 +12,7 @@ use triumvir_storage::existing;
 use crate::table::Row;
 
 /// Each [`Batch`] as JSON, by transaction.
-const BATCHES: TableDefinition<'_, u128, &str> = TableDefinition::new("outbox_batches");
+const BATCHES: TableDefinition<'_, u128, &[u8]> = TableDefinition::new("outbox_batches");
 
 /// Whether `table` stays when a journal is given up. Without its batches, rows would be delivered again.
 #[must_use]
@@ -55,12 +55,12 @@ impl Batch {
         }
     }
 
-    fn json(&self, stage: Stage) -> String {
+    fn json(&self, stage: Stage) -> Vec<u8> {
         let batch = Self {
             stage,
             ..self.clone()
         };
-        serde_json::json!(batch).to_string()
+        serde_json::json!(batch).to_string().into_bytes()
     }
 }
 
@@ -77,7 +77,7 @@ impl Batches {
         if let Some(table) = existing(&read, BATCHES)? {
             for entry in table.iter()? {
                 let (txn, json) = entry?;
-                let batch = serde_json::from_str(json.value()).map_err(|error| {
+                let batch = serde_json::from_slice(json.value()).map_err(|error| {
                     StorageError::Corrupted(format!("a batch of the outbox: {error}"))
                 })?;
                 known.insert(TxnId::from_u128(txn.value()), batch);
