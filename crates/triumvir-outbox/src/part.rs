@@ -1,9 +1,9 @@
 //! Reads the column `part` of a row.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use serde::Deserialize;
-use serde_json::Value as Json;
 use serde_json::value::RawValue;
 use triumvir_wire::document::Object;
 use triumvir_wire::document::publish::{Messages, Record, Value};
@@ -109,17 +109,23 @@ pub(crate) fn saga_call(row: &Row, kind: &str) -> Result<SagaCall, String> {
     })
 }
 
-/// The keys of a row, also of a bad one, as far as it is JSON.
+/// The keys of a row, also of a bad one, as far as it is JSON. The content is not decoded, just as in [`messages`].
 pub(crate) fn keys(row: &Row) -> Vec<Vec<u8>> {
+    fn fields(json: &[u8]) -> BTreeMap<String, &RawValue> {
+        serde_json::from_slice(json).unwrap_or_default()
+    }
     let part = row.part.strip_prefix("\u{feff}".as_bytes());
-    let part: Json = serde_json::from_slice(part.unwrap_or(&row.part)).unwrap_or_default();
-    let messages = part["publish"].as_array().into_iter().flatten();
-    let keyed = messages.chain([&part["publish"], &part["start"], &part["signal"]]);
-    let key = |key: &Json| match Value::deserialize(key) {
-        Ok(key) => Some(key.as_bytes().to_vec()),
-        Err(_) => key.is_number().then(|| key.to_string().into_bytes()),
+    let calls = fields(part.unwrap_or(&row.part)).into_values();
+    let keyed =
+        calls.flat_map(|call| serde_json::from_str(call.get()).unwrap_or_else(|_| vec![call]));
+    let key = |one: &RawValue| {
+        let key = fields(one.get().as_bytes()).remove("key")?.get();
+        match serde_json::from_str::<Value>(key) {
+            Ok(key) => Some(key.as_bytes().to_vec()),
+            Err(_) => key.parse::<f64>().is_ok().then(|| key.into()),
+        }
     };
-    keyed.filter_map(|one| key(&one["key"])).collect()
+    keyed.filter_map(key).collect()
 }
 
 #[cfg(test)]
@@ -187,6 +193,8 @@ mod tests {
         let part = r#"{"publish": [{"key": "a"}, {"key": 42}, {"key": {"hex": "62"}}, 7]}"#;
         assert_eq!(found(part), [&b"a"[..], b"42", b"b"]);
         assert_eq!(found(r#"{"signal": {"key": "a"}}"#), [b"a"]);
+        let odd = r#"{"publish": [{"key": "a", "data": ["\ud83d", 1e999]}]}"#;
+        assert_eq!(found(odd), [b"a"]);
         assert!(found("{").is_empty());
     }
 }

@@ -51,6 +51,8 @@ const POSTGRES_WRITERS: &str = "\
 
 /// What differs between the servers.
 struct Words {
+    /// Comes before all statements. The server's defaults may show uncommitted rows, or garble text.
+    session: &'static str,
     /// The table, for a query by destination and state.
     queue: &'static str,
     /// The table as `o`, for a change by ids.
@@ -68,6 +70,7 @@ struct Words {
 }
 
 const POSTGRES_WORDS: Words = Words {
+    session: "",
     queue: "triumvir_outbox",
     by_id: "triumvir_outbox o",
     delete: "delete",
@@ -80,6 +83,7 @@ const POSTGRES_WORDS: Words = Words {
 
 /// A scan of a small table would wait for the rows of open transactions.
 const MYSQL_WORDS: Words = Words {
+    session: "set names utf8mb4; set transaction isolation level repeatable read; ",
     queue: "triumvir_outbox force index (queue)",
     by_id: "triumvir_outbox o force index (primary)",
     delete: "delete o",
@@ -127,18 +131,22 @@ impl<Q: Queries> SqlTable<Q> {
         format!("at = {at} and state in ('{states}') and id in ({ids})")
     }
 
-    async fn change(&self, statements: Vec<String>) -> Answer<()> {
+    async fn query(&self, text: &str) -> Answer<Vec<TextRow>> {
+        self.0.query(&[Self::WORDS.session, text].concat()).await
+    }
+
+    async fn change(&self, statements: Vec<String>) -> Answer<Vec<TextRow>> {
         let (begin, end) = Self::WORDS.together;
         let text = match &statements[..] {
-            [] => return Ok(()),
+            [] => return Ok(Vec::new()),
             [one] => one.clone(),
             all => format!("{begin}{}{end}", all.join("; ")),
         };
-        self.0.query(&text).await.map(drop)
+        self.query(&text).await
     }
 
-    /// Reads the parts that the first query has left out. Removes a row that is gone or has changed since.
-    async fn complete(&self, range: Range<'_>, rows: &mut Vec<Row>) -> Answer<()> {
+    /// Reads the parts that the first query has left out.
+    async fn complete(&self, range: Range<'_>, rows: &mut [Row]) -> Answer<()> {
         let is_left_out = |row: &Row| (INLINE_BYTES + 1..=READ_BYTES_MAX).contains(&row.bytes);
         let ids = rows.iter().filter(|row| is_left_out(row));
         let ids: Vec<_> = ids.map(|row| row.id).collect();
@@ -147,17 +155,15 @@ impl<Q: Queries> SqlTable<Q> {
         for some in ids.chunks(AT_ONCE) {
             let these = Self::these(range.at, &[range.state], some.iter().copied());
             let query = format!("select id, {part} from {by_id} where {these}");
-            for mut row in self.0.query(&query).await? {
+            for mut row in self.query(&query).await? {
                 parts.insert(number(&row, 0)?, bytes(&mut row, 1));
             }
         }
-        rows.retain_mut(|row| match parts.remove(&row.id) {
-            Some(part) => {
-                (row.bytes, row.part) = (part.len(), part);
-                true
-            }
-            None => !is_left_out(row),
-        });
+        for row in rows.iter_mut().filter(|row| is_left_out(row)) {
+            let changed = || format!("the row {} has changed while it was read", row.id);
+            row.part = parts.remove(&row.id).ok_or_else(changed)?;
+            row.bytes = row.part.len();
+        }
         Ok(())
     }
 }
@@ -169,7 +175,7 @@ impl<Q: Queries> Table for SqlTable<Q> {
         let columns =
             format!("id, {created}, {size}, case when {size} <= {INLINE_BYTES} then {part} end");
         let (mut rows, mut total) = (Vec::new(), 0);
-        for mut row in self.0.query(&Self::select(&columns, range, limit)).await? {
+        for mut row in self.query(&Self::select(&columns, range, limit)).await? {
             let row = Row {
                 id: number(&row, 0)?,
                 created: number(&row, 1)?,
@@ -193,7 +199,7 @@ impl<Q: Queries> Table for SqlTable<Q> {
         let columns = format!(
             "id, greatest(0, {now} - {created}), octet_length({part}), left({part}, {chars}), left(error, 2000)"
         );
-        let rows = self.0.query(&Self::select(&columns, range, limit)).await?;
+        let rows = self.query(&Self::select(&columns, range, limit)).await?;
         let entry = |mut row: TextRow| {
             Ok(Entry {
                 id: number(&row, 0)?,
@@ -209,7 +215,7 @@ impl<Q: Queries> Table for SqlTable<Q> {
     async fn tally(&self, range: Range<'_>, limit: u64) -> Answer<Tally> {
         let ids = Self::select("id", range, limit);
         let query = format!("select count(*), coalesce(sum(id), 0) from ({ids}) ids");
-        let row = self.0.query(&query).await?.pop().unwrap_or_default();
+        let row = self.query(&query).await?.pop().unwrap_or_default();
         Ok(Tally {
             count: number(&row, 0)?,
             sum: number(&row, 1)?,
@@ -235,7 +241,7 @@ impl<Q: Queries> Table for SqlTable<Q> {
                 format!("update {table} set state = '{to}', error = {error} where {these}")
             }));
         }
-        self.change(statements).await
+        self.change(statements).await.map(drop)
     }
 
     async fn delete(&self, at: &str, states: &[State], ids: &[i64], newest: i64) -> Answer<()> {
@@ -245,12 +251,23 @@ impl<Q: Queries> Table for SqlTable<Q> {
             created,
             ..
         } = Self::WORDS;
-        let statement = |some: &[i64]| {
+        let rows = ids.chunks(AT_ONCE).map(|some| {
             let these = Self::these(at, states, some.iter().copied());
-            format!("{delete} from {by_id} where {these} and {created} <= {newest}")
-        };
-        self.change(ids.chunks(AT_ONCE).map(statement).collect())
-            .await
+            format!("from {by_id} where {these} and {created} <= {newest}")
+        });
+        let deletes = rows.clone().map(|rows| format!("{delete} {rows}"));
+        let checks = rows.map(|rows| format!("select id {rows} limit 1"));
+        match self
+            .change(deletes.chain(checks).collect())
+            .await?
+            .is_empty()
+        {
+            true => Ok(()),
+            false => Err(
+                "DELETE leaves rows in triumvir_outbox, perhaps because of a trigger or a policy"
+                    .to_owned(),
+            ),
+        }
     }
 
     /// In MariaDB and MySQL, these are the rows themselves. An INSERT adds its row to the primary key before any other.
@@ -266,7 +283,7 @@ impl<Q: Queries> Table for SqlTable<Q> {
                 range.state.word()
             ),
         };
-        let rows = self.0.query(&query).await?;
+        let rows = self.query(&query).await?;
         let writers = rows.iter().map(|row| number(row, 0).ok());
         Ok(writers
             .collect::<Option<_>>()
@@ -286,7 +303,7 @@ impl<Q: Queries> Table for SqlTable<Q> {
             });
             let (table, bounds) = (Self::WORDS.queue, bounds.join(" and "));
             let query = format!("select at from {table} where {bounds} order by at limit 1");
-            match (self.0.query(&query).await?.pop(), before) {
+            match (self.query(&query).await?.pop(), before) {
                 (Some(mut row), _) => others.push(after.insert(text(&mut row, 0)).clone()),
                 (None, Some(at)) => (after, before) = (Some((*at).to_owned()), known.next()),
                 (None, None) => break,

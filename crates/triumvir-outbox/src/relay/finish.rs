@@ -62,7 +62,8 @@ impl<T: Table> Relay<T> {
 
     /// Fails while the destination may not know that `txn` is committed. It would publish the next batch first.
     async fn check_applied(&self, txn: TxnId) -> Answer<()> {
-        if self.applied == Some(txn) || self.at.saga().is_some() {
+        let has_next = self.shared.progress.contains_key(&self.at);
+        if self.applied == Some(txn) || self.at.saga().is_some() || !has_next {
             return Ok(());
         }
         let described = self.shared.client.describe(txn).await;

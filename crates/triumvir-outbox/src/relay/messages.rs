@@ -26,7 +26,9 @@ type Shape = (String, Option<u32>, bool);
 #[derive(Debug)]
 struct Refusal {
     bytes: usize,
-    /// The highest id that was read before.
+    /// It holds for the rows after the last one that it has marked, up to the highest id that was read before it. So a row
+    /// that an operator retries reaches the broker.
+    after: i64,
     up_to: i64,
     cause: String,
 }
@@ -43,24 +45,27 @@ fn bytes(record: &Record) -> usize {
 }
 
 impl Refusals {
-    fn check(&self, row: &Row, messages: &[Message<'_>]) -> Result<(), String> {
-        for Message { record, .. } in messages.iter().filter(|_| !self.0.is_empty()) {
-            if let Some(known) = self.0.get(&shape(record))
+    fn check(&mut self, row: &Row, messages: &[Message<'_>]) -> Result<(), String> {
+        for Message { record, .. } in messages {
+            if let Some(known) = self.0.get_mut(&shape(record))
+                && row.id > known.after
                 && row.id <= known.up_to
                 && bytes(record) >= known.bytes
             {
+                known.after = row.id;
                 return Err(known.cause.clone());
             }
         }
         Ok(())
     }
 
-    fn add(&mut self, record: &Record, up_to: i64, cause: &str) {
+    fn add(&mut self, record: &Record, (after, up_to): (i64, i64), cause: &str) {
         if self.0.len() >= REFUSALS_MAX {
             self.0.clear();
         }
         let refusal = Refusal {
             bytes: bytes(record),
+            after,
             up_to,
             cause: cause.to_owned(),
         };
@@ -117,14 +122,19 @@ impl<T: Table> Relay<T> {
             {
                 ("", &*failure.detail)
             }
-            CommitError::Aborted { cause, .. } => return Err(cause.to_string()),
+            CommitError::Aborted { cause, .. } => {
+                // The batch may be too large for the room that is left.
+                self.limit = batch.len().div_ceil(2);
+                return Err(cause.to_string());
+            }
             error => return Err(error.to_string()),
         };
         match (named(batch, detail).filter(|_| code == "malformed"), batch) {
             (Some((row, cause)), _) => self.held.refuse(row, &cause),
             (None, [(row, messages)]) => {
                 if let ("no-destination", [only]) = (code, &messages[..]) {
-                    self.refusals.add(&only.record, self.floor.seen(), detail);
+                    self.refusals
+                        .add(&only.record, (row.id, self.floor.seen()), detail);
                 }
                 self.held.refuse(row, detail);
             }

@@ -94,8 +94,7 @@ pub(crate) async fn run<T: Table>(shared: Arc<Shared<T>>, at: Destination, write
                 if lock(progress).fail(&cause) {
                     tracing::warn!(%at, cause, "the outbox cannot deliver now; retrying");
                 }
-                // The batch may be too large for the room that is left.
-                (relay.limit, relay.has_keys) = (relay.limit.div_ceil(2), None);
+                relay.has_keys = None;
                 retry = (retry * 2).min(RETRY_MAX);
                 retry
             }

@@ -3,12 +3,13 @@
 use std::collections::HashSet;
 
 use futures::future::join_all;
-use triumvir_client::{Code, Failure, draw_txn};
+use triumvir_client::{Code, Failure, State as TxnState, draw_txn};
+use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
 
 use super::Relay;
 use crate::batches::Batch;
 use crate::part::{self, SagaCall};
-use crate::table::{Answer, Row, State, Table};
+use crate::table::{Answer, Range, Row, State, Table};
 
 /// How many calls are made at the same time.
 const CALLS_MAX: usize = 100;
@@ -40,17 +41,53 @@ impl<T: Table> Relay<T> {
         }
         self.held.mark(&self.shared.table, self.at.name()).await?;
         let signalled = self.signal(&signals).await;
-        self.start(&starts).await.and(signalled)?;
+        self.start(kind, &starts).await.and(signalled)?;
         Ok(is_complete)
     }
 
-    async fn start(&mut self, calls: &[(&Row, SagaCall)]) -> Answer<()> {
+    /// Sends the signals behind starts for which the cluster has no room. The sagas that fill it may wait for these.
+    async fn signal_ahead(&mut self, kind: &str) -> Answer<()> {
+        let (shared, at) = (self.shared.clone(), self.at.clone());
+        let (mut range, mut earlier) = (Range::all(at.name(), State::Ready), HashSet::new());
+        loop {
+            let rows = shared
+                .table
+                .read(range, CALLS_MAX, PAYLOAD_BYTES_MAX)
+                .await?;
+            let Some(last) = rows.last() else {
+                return Ok(());
+            };
+            range.after = last.id;
+            let mut signals = Vec::new();
+            for row in &rows {
+                let call = self.held.admit(row, || part::saga_call(row, kind));
+                let first = call.filter(|call| earlier.insert(call.saga.clone()));
+                signals.extend(
+                    first
+                        .filter(|call| call.signal.is_some())
+                        .map(|call| (row, call)),
+                );
+            }
+            self.signal(&signals).await?;
+        }
+    }
+
+    async fn start(&mut self, kind: &str, calls: &[(&Row, SagaCall)]) -> Answer<()> {
         let (client, txn) = (self.shared.client.clone(), draw_txn());
         let mut starting = Vec::new();
         for (_, call) in calls {
             starting.push(client.sagas().start_in(txn, &call.saga, &call.value));
         }
-        let (started, failure) = self.sort_out(calls, join_all(starting).await);
+        let answers = join_all(starting).await;
+        let mut failures = answers.iter().filter_map(|answer| answer.as_ref().err());
+        // No row is to blame if somebody has aborted the transaction meanwhile.
+        if failures.any(|failure| failure.code == Code::SagaConflict)
+            && !(client.outcome(txn).await).is_ok_and(|report| report.state == TxnState::NoRecord)
+        {
+            let _ = client.decide(txn).await;
+            return Err(format!("the transaction {txn} was aborted"));
+        }
+        let (started, failure) = self.sort_out(calls, answers);
         let marked = self.held.mark(&self.shared.table, self.at.name()).await;
         // A start without an answer may hold, and its row would stay.
         let is_unsure = failure
@@ -66,6 +103,10 @@ impl<T: Table> Relay<T> {
         if ended.is_err() && !calls.is_empty() {
             // Otherwise these sagas could not be started again until the cluster gives the transaction up.
             let _ = client.decide(txn).await;
+        }
+        if failure.is_some() && !is_unsure {
+            self.finish().await?;
+            self.signal_ahead(kind).await?;
         }
         let failure = failure.map(|failure| failure.to_string());
         failure.or(ended.err().flatten()).map_or(marked, Err)
