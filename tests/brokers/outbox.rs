@@ -79,7 +79,20 @@ async fn only_what_must_wait_waits(server: Server) -> anyhow::Result<()> {
         audit.contains("drop all bad rows of the outbox (mistakes)"),
         "{audit}"
     );
-    Ok(())
+    signals_pass_starts_without_room(&rig).await
+}
+
+/// The cluster has room only for the saga 42. Its signal must not wait for the start of another one.
+async fn signals_pass_starts_without_room(rig: &Rig) -> anyhow::Result<()> {
+    for part in [
+        r#"{"start": {"key": "43"}}"#,
+        r#"{"signal": {"key": "43", "name": "paid"}}"#,
+        r#"{"signal": {"key": "42", "name": "paid"}}"#,
+    ] {
+        rig.sql(&insert("saga.order", part)).await?;
+    }
+    rig.wait_rows("ready:3").await?;
+    rig.wait_finding("outbox-stalled").await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -25,8 +25,9 @@ impl Server {
         Ok(Self::Postgres(server.await?))
     }
 
+    /// Its sessions see uncommitted rows, unless they say otherwise.
     pub(super) async fn mysql() -> anyhow::Result<Self> {
-        let server = Mariadb::start(&[]).await?;
+        let server = Mariadb::start(&["--transaction-isolation=READ-UNCOMMITTED"]).await?;
         let user = "create database orders; create user app; grant all on orders.* to app; \
                     grant usage /*!80000 , xa_recover_admin */ on *.* to app";
         server.sql(user).await?;
@@ -79,7 +80,7 @@ pub(super) fn message(to: &str, key: &str, data: &str) -> String {
 impl Rig {
     pub(super) async fn hosted(server: Server) -> anyhow::Result<Self> {
         let setup = Setup::new().hosted(&[ORDERS]);
-        let flags = ["--outbox", "orders=events,saga.order"];
+        let flags = ["--outbox", "orders=events,saga.order", "--sagas-max", "1"];
         Self::start(server, setup.replicas_with(&flags)).await
     }
 
@@ -136,7 +137,11 @@ impl Rig {
     }
 
     pub(super) async fn sql(&self, statements: &str) -> anyhow::Result<Vec<Vec<String>>> {
-        self.session().await?.run(statements).await
+        let mut session = self.session().await?;
+        session
+            .run("set session transaction isolation level read committed")
+            .await?;
+        session.run(statements).await
     }
 
     /// Waits until the table has so many rows in each state, such as `bad:1 ready:2`.
