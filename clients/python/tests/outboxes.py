@@ -30,5 +30,5 @@ def relayed(destination, **participants):
 
 def undelivered(database):
     """Waits for the relay, and returns the rows that it has left."""
-    servers.until(lambda: not servers.query(database, "select from triumvir_outbox where state = 'ready'"))
+    servers.until(lambda: not servers.query(database, "select 1 from triumvir_outbox where state = 'ready'"))
     return servers.query(database, "select state, error from triumvir_outbox")
