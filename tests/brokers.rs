@@ -1,6 +1,7 @@
 //! Message brokers as participants, on real servers. The other participants are key-value stores.
 
 pub(crate) mod activemq;
+mod adapter;
 mod commands;
 mod example;
 pub(crate) mod kafka;
@@ -10,8 +11,10 @@ mod outages;
 mod outbox;
 pub(crate) mod rabbitmq;
 mod receiving;
+mod redis;
 mod shipping;
 mod shop;
+mod webhook;
 
 use std::time::Duration;
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};
-use triumvir_testkit::{Mariadb, Nats, PortLease, Postgres, RabbitMq, is_mysql};
+use triumvir_testkit::{Mariadb, Nats, PortLease, Postgres, RabbitMq, Redis, is_mysql};
 use triumvir_tests::{binary, path, remove_variables};
 
 /// Only a suite that hangs takes as long.
@@ -228,6 +228,19 @@ async fn nats_keeps_its_promises() -> anyhow::Result<()> {
 async fn rabbitmq_keeps_its_promises() -> anyhow::Result<()> {
     let server = RabbitMq::start().await?;
     broker("rabbitmq", "AMQP_URL", &server.url()).await
+}
+
+#[tokio::test]
+async fn redis_keeps_its_promises() -> anyhow::Result<()> {
+    let server = Redis::start(&[]).await?;
+    broker("redis", "REDIS_URL", &server.url()).await
+}
+
+#[tokio::test]
+async fn webhooks_keep_their_promises() -> anyhow::Result<()> {
+    let port = PortLease::take()?;
+    let number = port.address().port().to_string();
+    broker("webhook", "RECEIVER_PORT", &number).await
 }
 
 /// Tests payments.py, after `change` was made to it. Returns the promises that are not kept.

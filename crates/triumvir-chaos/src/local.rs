@@ -33,7 +33,7 @@ pub(crate) struct Local {
 ///
 /// The text has another form.
 pub(crate) fn participant(text: &str) -> Result<(String, String), String> {
-    const SCHEMES: [&str; 8] = [
+    const SCHEMES: [&str; 10] = [
         "postgres:",
         "postgresql:",
         "mysql:",
@@ -41,6 +41,8 @@ pub(crate) fn participant(text: &str) -> Result<(String, String), String> {
         "activemq:",
         "nats:",
         "amqp:",
+        "redis:",
+        "webhook:",
         "http:",
     ];
     match text.split_once('=') {

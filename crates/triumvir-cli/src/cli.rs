@@ -149,6 +149,12 @@ pub(crate) enum ParticipantCommand {
     /// Publish messages in RabbitMQ if their transaction commits
     #[command(after_help = command::participant::rabbitmq::HELP)]
     Rabbitmq(command::participant::rabbitmq::Args),
+    /// Write to streams, lists and keys in Redis or Valkey if their transaction commits
+    #[command(visible_alias = "valkey", after_help = command::participant::redis::HELP)]
+    Redis(command::participant::redis::Args),
+    /// Post messages as webhooks if their transaction commits
+    #[command(after_help = command::participant::webhook::HELP)]
+    Webhook(command::participant::webhook::Args),
     /// Make a service a participant, by calling it over HTTP
     #[command(after_help = command::participant::service::HELP)]
     Service(command::participant::service::Args),

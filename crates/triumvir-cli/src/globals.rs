@@ -34,6 +34,8 @@ const REFUSED: &[(&[&str], &[&str])] = &[
     (&["participant", "activemq"], &["timeout"]),
     (&["participant", "nats"], &["timeout"]),
     (&["participant", "rabbitmq"], &["timeout"]),
+    (&["participant", "redis"], &["timeout"]),
+    (&["participant", "webhook"], &["timeout"]),
     (&["participant", "service"], &["timeout"]),
 ];
 

@@ -99,6 +99,12 @@ fn server_settings(command: &Command) -> Option<(Option<NonZero<usize>>, bool)> 
         Command::Participant(ParticipantCommand::Rabbitmq(settings)) => {
             Some((settings.workers, settings.allow_chaos))
         }
+        Command::Participant(ParticipantCommand::Redis(settings)) => {
+            Some((settings.workers, settings.allow_chaos))
+        }
+        Command::Participant(ParticipantCommand::Webhook(settings)) => {
+            Some((settings.workers, settings.allow_chaos))
+        }
         Command::Participant(ParticipantCommand::Service(settings)) => {
             Some((settings.workers, settings.allow_chaos))
         }
@@ -222,6 +228,14 @@ async fn run_participant(
         ParticipantCommand::Rabbitmq(settings) => {
             usage::check_environment()?;
             command::participant::rabbitmq::run(&settings, output).await
+        }
+        ParticipantCommand::Redis(settings) => {
+            usage::check_environment()?;
+            command::participant::redis::run(&settings, output).await
+        }
+        ParticipantCommand::Webhook(settings) => {
+            usage::check_environment()?;
+            command::participant::webhook::run(&settings, output).await
         }
         ParticipantCommand::Service(settings) => {
             usage::check_environment()?;

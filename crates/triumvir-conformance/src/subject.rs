@@ -70,6 +70,10 @@ pub(crate) enum Example {
     Nats,
     /// RabbitMQ.
     Rabbitmq,
+    /// Redis or Valkey.
+    Redis,
+    /// A receiver of webhooks.
+    Webhook,
     /// A service that is called over HTTP.
     Service,
 }
@@ -85,6 +89,8 @@ impl Example {
             Self::Activemq => with_journal(include_str!("../examples/activemq.toml")),
             Self::Nats => with_journal(include_str!("../examples/nats.toml")),
             Self::Rabbitmq => with_journal(include_str!("../examples/rabbitmq.toml")),
+            Self::Redis => with_journal(include_str!("../examples/redis.toml")),
+            Self::Webhook => with_journal(include_str!("../examples/webhook.toml")),
             Self::Service => with_journal(include_str!("../examples/service.toml")),
         }
     }

@@ -2,6 +2,7 @@
 //! outbox.
 
 use std::cmp::Reverse;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::UNIX_EPOCH;
 
@@ -91,6 +92,7 @@ impl<B: Broker> Messages<B> {
             inherited: Inherited::default(),
             outbox: sync::Mutex::default(),
             refused: Refused::default(),
+            has_dropped: AtomicBool::new(false),
             outage: Outage::default(),
             link: watch::Sender::new(Link::Starting),
             committed: Notify::new(),

@@ -1,5 +1,6 @@
 //! The state that the parts of one adapter share.
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -67,6 +68,8 @@ pub(crate) struct Shared<B: Broker> {
     /// Held by whoever takes messages out of the outbox.
     pub(crate) outbox: Mutex<Doubt>,
     pub(crate) refused: Refused,
+    /// Set when an operator has dropped messages.
+    pub(crate) has_dropped: AtomicBool,
     pub(crate) outage: Outage,
     pub(crate) routes: Routes,
     pub(crate) link: watch::Sender<Link<B::Connection>>,

@@ -1,28 +1,20 @@
 //! Makes one call to the service, and says what its answer means.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
+use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use hyper::body::Incoming;
-use hyper::header::{ACCEPT_ENCODING, AUTHORIZATION, CONTENT_TYPE, HeaderValue};
-use hyper::{Request, Response, StatusCode, Uri};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client as HttpClient;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
-use percent_encoding::percent_decode_str;
-use rustls::crypto::{CryptoProvider, ring};
+use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
+use hyper::{Response, StatusCode};
+use hyper_util::client::legacy::ResponseFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tokio::time::timeout;
-use tower::ServiceExt as _;
 use triumvir_participant::{Refusal, TxnId};
 use triumvir_wire::limits;
 
-use crate::{Secret, ServiceConfig, StartError};
+use crate::{Endpoint, ServiceConfig, StartError, explain};
 
 /// The three calls.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
@@ -88,47 +80,16 @@ struct No {
 /// A client of the service.
 #[derive(Debug)]
 pub(crate) struct Client {
-    http: HttpClient<HttpsConnector<HttpConnector>, Full<Bytes>>,
-    connector: HttpsConnector<HttpConnector>,
-    uri: Uri,
-    /// The user in the URL, as a header.
-    user: Option<HeaderValue>,
+    endpoint: Endpoint,
     participant: String,
-    secret: Option<Secret>,
     call_timeout: Duration,
 }
 
 impl Client {
     pub(crate) fn new(participant: &str, config: &ServiceConfig) -> Result<Self, StartError> {
-        // The URL may have a password.
-        let shown = match (config.url.split_once("://"), config.url.rsplit_once('@')) {
-            (Some((scheme, _)), Some((_, host))) => format!("{scheme}://{host}"),
-            _ => config.url.clone(),
-        };
-        let wrong = || StartError::Url(shown.clone());
-        let uri: Uri = config.url.parse().map_err(|_| wrong())?;
-        let host = uri.host().ok_or_else(wrong)?;
-        let is_local = matches!(host, "localhost" | "127.0.0.1" | "[::1]");
-        if config.secret.is_none() && !is_local {
-            return Err(StartError::Unsigned);
-        }
-        let connector = HttpsConnectorBuilder::new();
-        let connector = match uri.scheme_str() {
-            Some("https") => connector
-                .with_provider_and_native_roots(provider())
-                .map_err(StartError::Authorities)?,
-            // Without encryption, no authority is needed.
-            Some("http") => connector.with_tls_config(no_authorities()),
-            _ => return Err(wrong()),
-        };
-        let connector = connector.https_or_http().enable_http1().build();
         Ok(Self {
-            http: HttpClient::builder(TokioExecutor::new()).build(connector.clone()),
-            connector,
-            user: user(&uri),
-            uri,
+            endpoint: Endpoint::new(&config.url, config.secret.clone())?,
             participant: participant.to_owned(),
-            secret: config.secret.clone(),
             call_timeout: config.call_timeout,
         })
     }
@@ -152,12 +113,11 @@ impl Client {
 
     /// Opens a connection, with its TLS handshake, and closes it without a request.
     pub(crate) async fn check_connection(&self) -> Result<(), String> {
-        let opened = self.connector.clone().oneshot(self.uri.clone()).await;
-        opened.map(drop).map_err(|error| explain(&*error))
+        self.endpoint.check_connection().await
     }
 
     async fn exchange(&self, txn: TxnId, call: Call, request: Option<&RawValue>) -> Answer {
-        let (error, arrived) = match self.http.request(self.request(txn, call, request)).await {
+        let (error, arrived) = match self.post(txn, call, request).await {
             Ok(response) => return read(response).await,
             Err(error) if error.is_connect() => (error, Arrived::No),
             Err(error) => (error, Arrived::Perhaps),
@@ -166,7 +126,7 @@ impl Client {
         Answer::Failed { why, arrived }
     }
 
-    fn request(&self, txn: TxnId, call: Call, request: Option<&RawValue>) -> Request<Full<Bytes>> {
+    fn post(&self, txn: TxnId, call: Call, request: Option<&RawValue>) -> ResponseFuture {
         let body = Body {
             call,
             transaction: txn.to_string(),
@@ -176,60 +136,10 @@ impl Client {
         let body = serde_json::to_vec(&body).expect("texts and JSON are JSON");
         // The same for every repetition.
         let id = format!("{txn}/{}/{}", self.participant, call.as_str());
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let now = now.unwrap_or_default().as_secs();
-        let mut request = Request::post(self.uri.clone())
-            .header(CONTENT_TYPE, "application/json")
-            // The answer is read as it comes.
-            .header(ACCEPT_ENCODING, "identity")
-            .header("idempotency-key", &id)
-            .header("webhook-id", &id)
-            .header("webhook-timestamp", now);
-        if let Some(user) = &self.user {
-            request = request.header(AUTHORIZATION, user);
-        }
-        if let Some(secret) = &self.secret {
-            request = request.header("webhook-signature", secret.sign(&id, now, &body));
-        }
-        let request = request.body(Full::from(body));
-        request.expect("the names of participants are plain text")
+        let json = HeaderValue::from_static("application/json");
+        let headers = HeaderMap::from_iter([(CONTENT_TYPE, json)]);
+        self.endpoint.post(&id, headers, body)
     }
-}
-
-/// An error with its causes, for people.
-fn explain(error: &dyn std::error::Error) -> String {
-    let (mut why, mut cause) = (error.to_string(), error.source());
-    while let Some(error) = cause {
-        why = format!("{why}: {error}");
-        cause = error.source();
-    }
-    triumvir_participant::certificate::with_remedy(why)
-}
-
-/// The header for the user of a URL such as `http://user:password@host/`. `None` if it has none.
-fn user(uri: &Uri) -> Option<HeaderValue> {
-    let (user, _) = uri.authority()?.as_str().rsplit_once('@')?;
-    let (name, password) = user.split_once(':').unwrap_or((user, ""));
-    let decode = |text| percent_decode_str(text).collect::<Vec<u8>>();
-    let user = [decode(name), decode(password)].join(&b':');
-    let header = format!("Basic {}", BASE64_STANDARD.encode(user));
-    let mut header = HeaderValue::try_from(header).ok()?;
-    header.set_sensitive(true);
-    Some(header)
-}
-
-/// The same provider as for all connections of the cluster.
-#[expect(deprecated, reason = "the note is about quantum computers")]
-fn provider() -> CryptoProvider {
-    ring::default_provider()
-}
-
-fn no_authorities() -> rustls::ClientConfig {
-    rustls::ClientConfig::builder_with_provider(provider().into())
-        .with_safe_default_protocol_versions()
-        .expect("the provider supports them")
-        .with_root_certificates(rustls::RootCertStore::empty())
-        .with_no_client_auth()
 }
 
 async fn read(response: Response<Incoming>) -> Answer {
@@ -302,19 +212,6 @@ mod tests {
         for url in ["", "localhost", "/triumvir", "ftp://localhost/"] {
             assert!(matches!(client(url), Err(StartError::Url(_))), "{url}");
         }
-    }
-
-    #[test]
-    fn the_user_of_a_url_is_sent_as_basic() {
-        let header = |url: &str| {
-            let header = user(&url.parse().unwrap());
-            header.map(|header| header.to_str().unwrap().to_owned())
-        };
-        // The example of RFC 7617.
-        let aladdin = "Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ==".to_owned();
-        let url = "http://Aladdin:open%20sesame@localhost/triumvir";
-        assert_eq!(header(url), Some(aladdin));
-        assert_eq!(header("http://localhost/a@b"), None);
     }
 
     #[test]

@@ -15,6 +15,7 @@
 
 mod client;
 mod config;
+mod endpoint;
 mod ledger;
 mod open;
 mod resource;
@@ -24,5 +25,7 @@ mod stages;
 #[doc(hidden)]
 pub use config::Probe;
 pub use config::{ServiceConfig, StartError};
+#[doc(hidden)]
+pub use endpoint::{Endpoint, explain};
 pub use resource::Service;
 pub use signature::{Secret, SecretError};

@@ -35,7 +35,8 @@ pub struct ClusterConfig {
     /// The names of the key-value participants.
     pub participants: Vec<String>,
     /// Databases, message brokers and services that take part: URLs by participant name. `mysql:` stands for MariaDB,
-    /// `kafka:` for Kafka, `nats:` for NATS, `amqp:` for RabbitMQ, and `http:` for a service.
+    /// `kafka:` for Kafka, `nats:` for NATS, `amqp:` for RabbitMQ, `redis:` for Redis, `webhook:` for receivers of
+    /// webhooks, and `http:` for a service.
     pub databases: BTreeMap<String, String>,
     /// Those of the `databases` that have no process of their own: each replica runs a copy of the adapter. The copies
     /// get the timers and the adapter's settings among the `participant_args`.
@@ -106,6 +107,8 @@ impl ClusterConfig {
             Some(url) if url.starts_with("kafka:") => ("kafka", Some(url)),
             Some(url) if url.starts_with("nats:") => ("nats", Some(url)),
             Some(url) if url.starts_with("amqp:") => ("rabbitmq", Some(url)),
+            Some(url) if url.starts_with("redis:") => ("redis", Some(url)),
+            Some(url) if url.starts_with("webhook:") => ("webhook", Some(url)),
             Some(url) if url.starts_with("http:") => ("service", Some(url)),
             Some(url) => ("postgres", Some(url)),
         };

@@ -32,6 +32,7 @@ mod process;
 mod process_group;
 mod proxy;
 mod rabbitmq;
+mod redis;
 mod relay;
 mod slot;
 mod status;
@@ -57,6 +58,7 @@ pub use postgres::{Postgres, Psql};
 pub use process::{Process, remove_settings};
 pub use process_group::ProcessGroup;
 pub use rabbitmq::RabbitMq;
+pub use redis::Redis;
 #[doc(hidden)]
 pub use relay::Entrance;
 pub use relay::Relay;

@@ -22,7 +22,7 @@ const FEATURES_OF_FIRST: &str = "triumvir-adapter/failpoints,triumvir-messages/f
     triumvir-replica/failpoints,triumvir-service/failpoints";
 
 /// The packages that the first tier leaves out. They need the client of a broker or of MariaDB, or take long.
-pub(crate) const NOT_IN_FIRST: [&str; 9] = [
+pub(crate) const NOT_IN_FIRST: [&str; 11] = [
     "triumvir-activemq",
     "triumvir-benches",
     "triumvir-cli",
@@ -32,6 +32,8 @@ pub(crate) const NOT_IN_FIRST: [&str; 9] = [
     "triumvir-model",
     "triumvir-nats",
     "triumvir-rabbitmq",
+    "triumvir-redis",
+    "triumvir-webhook",
 ];
 
 /// Exists once all tests have been built.

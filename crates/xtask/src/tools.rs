@@ -15,12 +15,13 @@ const REQUIREMENTS: &str = "tests/requirements.txt";
 
 /// Programs, and the Debian packages that contain them. The packages of MariaDB contain no service of the
 /// machine.
-const PROGRAMS: [(&str, &str); 15] = [
+const PROGRAMS: [(&str, &str); 16] = [
     ("chromium", "chromium"),
     ("mariadb-install-db", "mariadb-server-core"),
     ("mariadb", "mariadb-client-core"),
     ("mariadb-dump", "mariadb-client"),
     ("nats-server", "nats-server"),
+    ("redis-server", "redis-server"),
     ("promtool", "prometheus"),
     ("kubectl", "kubernetes-client"),
     ("node", "nodejs"),
@@ -75,6 +76,7 @@ pub(crate) fn prepare() -> anyhow::Result<()> {
     node()?;
     // The package with MariaDB's plugins would install a service.
     extract("mariadb", "usr/lib/mysql/plugin", &["mariadb-server"])?;
+    conda(&["valkey-server"])?;
     jars::fetch_all()?;
     python()?;
     crate::go::build()?;

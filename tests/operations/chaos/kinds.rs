@@ -7,7 +7,9 @@ use anyhow::{Context as _, ensure};
 use tempfile::TempDir;
 use tokio::process::Command;
 use triumvir_chaos::faults::{Role, Schedule};
-use triumvir_testkit::{Mariadb, Nats, PortLease, Postgres, Process, ProcessGroup, RabbitMq};
+use triumvir_testkit::{
+    Mariadb, Nats, PortLease, Postgres, Process, ProcessGroup, RabbitMq, Redis,
+};
 use triumvir_tests::{Setup, System, path};
 
 const SECRET: &str = "whsec_MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
@@ -102,6 +104,7 @@ async fn every_kind_with_mariadb_or_mysql_gets_a_good_verdict() -> anyhow::Resul
     let folder = tempfile::tempdir()?;
     let (postgres, mariadb) = tokio::try_join!(Postgres::start(&[]), Mariadb::start(&[]))?;
     let (nats, rabbitmq) = tokio::try_join!(Nats::start(), RabbitMq::start())?;
+    let redis = Redis::start(&[]).await?;
     let (_service, _group, port) = payments(folder.path())?;
     mariadb.sql(DEPOT).await?;
     let stream = program(&folder, "stream", STREAM, &nats.url())?;
@@ -114,6 +117,8 @@ async fn every_kind_with_mariadb_or_mysql_gets_a_good_verdict() -> anyhow::Resul
     let publish =
         |to: &str, data: &str| format!(r#"{{"publish":[{{"to":"{to}","data":"{data}"}}]}}"#);
     let pay = r#"{"request":{"account":"{txn}","amount":1}}"#;
+    let job = publish("list:chaos", "{txn}");
+    let jobs = format!("redis-cli -u {} lrange chaos 0 -1", redis.url());
     let others = [
         other(
             &folder,
@@ -130,6 +135,7 @@ async fn every_kind_with_mariadb_or_mysql_gets_a_good_verdict() -> anyhow::Resul
             &format!("{queue} list"),
         )?,
         other(&folder, "till", true, pay, &paid)?,
+        other(&folder, "jobs", true, &job, &jobs)?,
     ];
 
     let setup = Setup::production()
@@ -140,6 +146,7 @@ async fn every_kind_with_mariadb_or_mysql_gets_a_good_verdict() -> anyhow::Resul
         .database("depot", mariadb.url_as("root", "depot"))
         .database("events", nats.url())
         .database("letters", rabbitmq.url())
+        .database("jobs", redis.url())
         .database("till", format!("http://{}/triumvir", port.address()));
     let system = System::start_with(setup).await?;
     let report = folder.path().join("chaos");

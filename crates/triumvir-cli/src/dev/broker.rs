@@ -7,14 +7,14 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use triumvir_wire::items;
 
-use crate::command::participant::{activemq, kafka, nats, rabbitmq};
+use crate::command::participant::{activemq, kafka, nats, rabbitmq, redis, webhook};
 
 /// One kind of broker.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) struct Broker {
     /// The subcommand of `triumvir participant`.
     pub(super) kind: &'static str,
-    scheme: &'static str,
+    schemes: &'static [&'static str],
     /// For a URL that names none.
     pub(super) port: u16,
     /// What the example in the guide needs.
@@ -24,10 +24,10 @@ pub(super) struct Broker {
     help: &'static str,
 }
 
-const BROKERS: [Broker; 4] = [
+const BROKERS: [Broker; 6] = [
     Broker {
         kind: "kafka",
-        scheme: "kafka:",
+        schemes: &["kafka:"],
         port: 9092,
         condition: "there must be a topic with the name orders.created",
         is_built: cfg!(feature = "kafka"),
@@ -35,7 +35,7 @@ const BROKERS: [Broker; 4] = [
     },
     Broker {
         kind: "activemq",
-        scheme: "activemq:",
+        schemes: &["activemq:"],
         port: 5672,
         condition: "the user must be able to send to the queue orders.created",
         is_built: cfg!(feature = "activemq"),
@@ -43,7 +43,7 @@ const BROKERS: [Broker; 4] = [
     },
     Broker {
         kind: "nats",
-        scheme: "nats:",
+        schemes: &["nats:"],
         port: 4222,
         condition: "a stream must store the subject orders.created",
         is_built: cfg!(feature = "nats"),
@@ -51,17 +51,43 @@ const BROKERS: [Broker; 4] = [
     },
     Broker {
         kind: "rabbitmq",
-        scheme: "amqp:",
+        schemes: &["amqp:"],
         port: 5672,
         condition: "there must be a queue with the name orders.created",
         is_built: cfg!(feature = "rabbitmq"),
         help: rabbitmq::HELP,
     },
+    Broker {
+        kind: "redis",
+        schemes: &["redis:", "rediss:", "valkey:", "valkeys:"],
+        port: 6379,
+        condition: "the key orders.created must be a stream, or not exist",
+        is_built: cfg!(feature = "redis"),
+        help: redis::HELP,
+    },
+    Broker {
+        kind: "webhook",
+        schemes: &["webhook:"],
+        port: 80,
+        condition: "the receiver must answer with a status from 200 to 299",
+        is_built: cfg!(feature = "webhook"),
+        help: webhook::HELP,
+    },
 ];
 
 impl Broker {
     pub(super) fn of(url: &str) -> Option<&'static Self> {
-        BROKERS.iter().find(|one| url.starts_with(one.scheme))
+        let fits = |scheme: &&str| url.starts_with(*scheme);
+        BROKERS.iter().find(|one| one.schemes.iter().any(fits))
+    }
+
+    /// Where the example in the guide publishes.
+    pub(super) fn destination<'a>(&self, url: &'a str) -> &'a str {
+        match self.kind {
+            "redis" => "stream:orders.created",
+            "webhook" => url.split([':', '=']).nth(1).unwrap_or_default(),
+            _ => "orders.created",
+        }
     }
 
     /// Checks that the program has this adapter, and that a process listens at one of `urls`, which are separated by
@@ -69,6 +95,10 @@ impl Broker {
     pub(super) async fn check(&self, urls: &str, time: Duration) -> Result<(), String> {
         if !self.is_built {
             return Err(self.help.to_owned());
+        }
+        // A receiver is often started after the cluster.
+        if self.kind == "webhook" {
+            return Ok(());
         }
         let mut problems = Vec::new();
         for url in items(urls) {

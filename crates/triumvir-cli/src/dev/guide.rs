@@ -85,9 +85,12 @@ fn own_transactions(
         )?;
     }
     let part = |one: &Participant| {
-        let work = match one.store {
+        let work: &str = match &one.store {
             Store::Postgres(_) => r#""prepared": true"#,
-            Store::Broker(..) => r#""publish": [{"to": "orders.created", "data": "hello"}]"#,
+            Store::Broker(broker, url) => &format!(
+                r#""publish": [{{"to": "{}", "data": "hello"}}]"#,
+                broker.destination(url)
+            ),
             Store::Service(_) => r#""request": {}"#,
             Store::KeyValue | Store::Mariadb(_) => return None,
         };
@@ -113,11 +116,13 @@ fn own_transactions(
 /// For participants that take all their work from the commit request.
 fn one_command(text: &mut String, participants: &[Participant]) -> std::fmt::Result {
     let parts = participants.iter().map(|one| {
-        let work = match one.store {
+        let work: &str = match &one.store {
             Store::KeyValue => "put:hello=world",
             Store::Postgres(_) | Store::Mariadb(_) => "--sql 'select 1'",
             Store::Service(_) => "--request '{}'",
-            Store::Broker(..) => "--publish orders.created --data hello",
+            Store::Broker(broker, url) => {
+                &format!("--publish {} --data hello", broker.destination(url))
+            }
         };
         format!("--at {} {work}", one.name)
     });

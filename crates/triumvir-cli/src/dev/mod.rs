@@ -52,6 +52,8 @@ Other participants:
   NAME=activemq://USER@HOST:PORT    ActiveMQ Classic or Artemis
   NAME=nats://HOST:PORT             NATS JetStream
   NAME=amqp://USER@HOST             RabbitMQ
+  NAME=redis://HOST:PORT            Redis or Valkey
+  NAME=webhook:RECEIVER=URL,…       receivers of webhooks
   NAME=http://HOST:PORT/PATH        a service";
 
 /// The number of replicas.
@@ -67,7 +69,7 @@ const RESTART_DELAY: Duration = Duration::from_secs(3);
 /// Arguments of `triumvir dev`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// A participant: NAME=postgres://… or NAME=mysql://… for a database, NAME=kafka://…, NAME=activemq://…, NAME=nats://… or NAME=amqp://… for a message broker, NAME=http://… for a service, NAME=kv for a key-value store
+    /// A participant: NAME=postgres://… or NAME=mysql://… for a database, NAME=kafka://…, NAME=activemq://…, NAME=nats://… or NAME=amqp://… for a message broker, NAME=redis://… for Redis or Valkey, NAME=webhook:RECEIVER=URL for webhooks, NAME=http://… for a service, NAME=kv for a key-value store
     #[arg(long = "participant", value_name = "NAME=WHAT", value_parser = participant)]
     participants: Vec<Participant>,
     /// Relay the table triumvir_outbox of a database to brokers and sagas, such as orders=events,saga.order
@@ -126,7 +128,8 @@ enum Store {
 fn participant(text: &str) -> Result<Participant, String> {
     let expected = "expected NAME=postgres://HOST/DATABASE, NAME=mysql://HOST/DATABASE, \
                     NAME=kafka://HOST:PORT, NAME=activemq://HOST:PORT, NAME=nats://HOST:PORT, \
-                    NAME=amqp://HOST, NAME=http://HOST:PORT/PATH or NAME=kv";
+                    NAME=amqp://HOST, NAME=redis://HOST:PORT, NAME=webhook:RECEIVER=URL, \
+                    NAME=http://HOST:PORT/PATH or NAME=kv";
     let (name, what) = text.split_once('=').ok_or(expected)?;
     let store = match what {
         "kv" => Store::KeyValue,
@@ -376,6 +379,8 @@ mod tests {
             ("activemq://localhost", "activemq"),
             ("nats://localhost:4222", "nats"),
             ("amqp://localhost", "rabbitmq"),
+            ("rediss://localhost", "redis"),
+            ("webhook:billing=http://localhost/", "webhook"),
         ] {
             let found = store(&format!("events={url}"));
             assert!(matches!(found, Store::Broker(broker, at) if broker.kind == kind && at == url));
@@ -385,7 +390,7 @@ mod tests {
             store(&format!("payments={url}")),
             Store::Service(url.to_owned())
         );
-        for wrong in ["orders", "orders=redis://x", "Orders=kv", "=kv"] {
+        for wrong in ["orders", "orders=mongodb://x", "Orders=kv", "=kv"] {
             assert!(participant(wrong).is_err(), "{wrong}");
         }
     }

@@ -1,7 +1,10 @@
-//! Publishes the messages of the outbox, in the order of the decisions: one by one, or in batches with a receipt.
+//! Publishes the messages of the outbox, in the order of the decisions: one by one, or in batches with a receipt. Or delivers
+//! them to receivers, in the order of each key.
 
 mod batches;
 mod cursor;
+mod queue;
+mod receivers;
 mod removal;
 mod retry;
 mod singly;
@@ -107,6 +110,7 @@ impl<B: Broker> Publisher<B> {
         self.end_doubt(&connection).await?;
         match connection.has_receipts() {
             true => self.in_batches(&connection).await,
+            false if connection.has_receivers() => self.at_receivers(&connection).await,
             false => self.singly(&connection).await,
         }
     }

@@ -1,5 +1,7 @@
 //! How messages leave the outbox: the broker confirms them, or an operator drops them.
 
+use std::sync::atomic::Ordering;
+
 use triumvir_participant::{Decision, TxnId};
 
 use super::{Ended, reach};
@@ -22,6 +24,7 @@ impl<B: Broker> Shared<B> {
         let (waiting, open) = (self.journal.waiting_of(txn)?, self.journal.last_batch()?);
         if !waiting.iter().any(|one| open.contains(one)) {
             self.remove(waiting, Vec::new(), None).await?;
+            self.has_dropped.store(true, Ordering::SeqCst);
             return Ok(true);
         }
         if *doubt == Doubt::Broker {

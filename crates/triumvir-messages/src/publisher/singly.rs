@@ -203,7 +203,7 @@ impl<B: Broker> Publisher<B> {
         self.patiently(connection, stored).await
     }
 
-    async fn before_sending(&self) -> Result<(), BrokerError> {
+    pub(super) async fn before_sending(&self) -> Result<(), BrokerError> {
         reach("messages::before-lease-checked");
         self.check_lease().await?;
         reach("messages::before-sent");

@@ -15,6 +15,7 @@
 
 mod plain;
 mod record;
+mod undelivered;
 
 use std::collections::HashSet;
 use std::fmt::Debug;
@@ -23,6 +24,7 @@ use std::future::ready;
 pub use triumvir_wire::document::publish::Value;
 
 pub use self::record::{Limits, Record};
+pub use self::undelivered::Undelivered;
 use crate::{BrokerError, Mark, MessagesConfig};
 
 /// A message broker. It does not connect before [`Broker::connect`] is called.
@@ -67,8 +69,8 @@ pub trait Broker: Debug + Send + Sync + 'static {
 
 /// An open connection to a broker. All calls have a timeout, which the caller sets.
 ///
-/// With receipts, implement [`store`](Self::store) and [`find`](Self::find). Without, implement [`send`](Self::send) or
-/// [`send_atomically`](Self::send_atomically).
+/// With receipts, implement [`store`](Self::store) and [`find`](Self::find). Without, implement [`send`](Self::send),
+/// [`send_atomically`](Self::send_atomically) or [`deliver`](Self::deliver).
 pub trait Connection: Debug + Send + Sync + 'static {
     /// Whether the connection still works, as far as is known.
     fn is_open(&self) -> bool;
@@ -137,6 +139,19 @@ pub trait Connection: Debug + Send + Sync + 'static {
     ) -> impl Future<Output = Result<(), Failure>> + Send {
         let why = "the broker has no transactions".to_owned();
         ready(Err(Failure::Unsure(Blame::Unknown, why)))
+    }
+
+    /// Whether each destination is a server of its own. Then a connection without receipts has [`deliver`](Self::deliver) in
+    /// place of [`send`](Self::send).
+    fn has_receivers(&self) -> bool {
+        false
+    }
+
+    /// Gives a message to its receiver, and waits for the confirmation. Up to [`MessagesConfig::in_flight_max`] calls run at the
+    /// same time for each receiver, but only one for each of its keys. Messages without a key have no order.
+    fn deliver(&self, _record: &Record) -> impl Future<Output = Result<(), Undelivered>> + Send {
+        let why = "the broker has no receivers".to_owned();
+        ready(Err(Undelivered::away(why)))
     }
 
     /// Returns the ids of all messages that the broker has stored after `marks`. Called before messages are

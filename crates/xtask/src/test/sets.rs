@@ -22,9 +22,10 @@ const SLOW: &[&str] = &[
     "^brokers::kafka::(crashes|late|logins)::",
     "^brokers::rabbitmq::(a_message_|a_server_|messages_that_|messages_without_|orders_)",
     "^brokers::(shop::|receiving::each_message_from_(classic|rabbitmq)_)",
-    "^operations::(chaos::kinds::|conformance::rabbitmq_)",
+    "^operations::(chaos::kinds::|conformance::(rabbitmq|webhooks)_)",
     // These repeat a suite or a case with a second server, or from a second starting point.
     "^clients::(python::the_contract_holds|languages::(go|node))_with_mysql$",
+    "^brokers::(redis::(valkey_loses_|late::)|webhook::(a_copy_|a_silent_))",
     "^databases::half_alive::(new_connections_fail|writes_fail|the_journal_is_changed)::postgres$",
     "^brokers::outbox::crashes::kills_with_mysql$",
     "^databases::mariadb::(by_hand::a_commit_|application::(a_vote_outlives_|work_without_))",

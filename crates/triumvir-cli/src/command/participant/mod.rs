@@ -42,7 +42,9 @@ pub(crate) mod nats {
     feature = "mariadb",
     feature = "nats",
     feature = "rabbitmq",
-    feature = "service"
+    feature = "redis",
+    feature = "service",
+    feature = "webhook"
 )))]
 mod not_built;
 #[cfg(feature = "outbox")]
@@ -58,6 +60,13 @@ pub(crate) mod rabbitmq {
     //! Replaces the adapter for RabbitMQ in a program that was built without it.
     super::not_built::not_built!("RabbitMQ", "rabbitmq");
 }
+#[cfg(feature = "redis")]
+pub(crate) mod redis;
+#[cfg(not(feature = "redis"))]
+pub(crate) mod redis {
+    //! Replaces the adapter for Redis in a program that was built without it.
+    super::not_built::not_built!("Redis and Valkey", "redis");
+}
 pub(crate) mod reload;
 #[cfg(feature = "service")]
 pub(crate) mod service;
@@ -68,6 +77,13 @@ pub(crate) mod service {
 }
 #[cfg(any(feature = "brokers", feature = "service"))]
 mod store_check;
+#[cfg(feature = "webhook")]
+pub(crate) mod webhook;
+#[cfg(not(feature = "webhook"))]
+pub(crate) mod webhook {
+    //! Replaces the adapter for webhooks in a program that was built without it.
+    super::not_built::not_built!("webhooks", "webhook");
+}
 
 use std::net::SocketAddr;
 use std::process::ExitCode;

@@ -122,7 +122,7 @@ pub(crate) async fn run(settings: &Args, output: &Output) -> anyhow::Result<Exit
         return Ok(ExitCode::SUCCESS);
     };
     let service = ServiceConfig {
-        secret: secret(&extra)?,
+        secret: secret(extra.secret.as_ref(), extra.secret_file.as_ref())?,
         url: extra.url,
         call_timeout: extra.call_timeout,
     };
@@ -165,8 +165,12 @@ fn in_term(
     Service::new(config, folder, service).map_err(|error| error.to_string())
 }
 
-fn secret(extra: &ServiceExtra) -> anyhow::Result<Option<Secret>> {
-    let text = match (&extra.secret, &extra.secret_file) {
+/// Reads the settings `secret` and `secret_file`.
+pub(super) fn secret(
+    text: Option<&String>,
+    file: Option<&PathBuf>,
+) -> anyhow::Result<Option<Secret>> {
+    let text = match (text, file) {
         (None, None) => return Ok(None),
         (Some(text), None) => text.clone(),
         (None, Some(file)) => std::fs::read_to_string(file)
@@ -176,7 +180,7 @@ fn secret(extra: &ServiceExtra) -> anyhow::Result<Option<Secret>> {
         }
     };
     let secret = Secret::parse(&text).map_err(|error| Failure::usage(error.to_string()))?;
-    Ok(Some(match &extra.secret_file {
+    Ok(Some(match file {
         Some(file) => secret.renewed_in(file.clone()),
         None => secret,
     }))

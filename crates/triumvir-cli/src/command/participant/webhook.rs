@@ -1,0 +1,112 @@
+//! `triumvir participant webhook`: runs the adapter that posts messages to receivers of webhooks.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use serde::{Deserialize, Serialize};
+use triumvir_messages::MessagesConfig;
+use triumvir_messages::records::Broker as _;
+use triumvir_participant::Config;
+use triumvir_webhook::Webhooks;
+
+use super::broker::{self, BrokerExtra, OwnSettings};
+use super::service::secret;
+use super::{RUNTIME_KEYS, journal, key};
+use crate::output::Output;
+use crate::settings::{Key, Kind, Process, Settings};
+
+pub(crate) const HELP: &str = "\
+Messages in a commit request are posted if and only if the transaction commits. While a receiver
+is down, transactions commit nevertheless, and their messages follow later.
+
+Example:
+  export TRIUMVIR_SECRET=whsec_$(head -c 32 /dev/urandom | base64)
+  triumvir participant webhook --name hooks --url billing=https://billing.example/hooks
+  triumvir commit --at orders put:42=book \\
+                  --at hooks --publish billing --data '{\"order\": 42}'
+
+A destination is the name of a receiver. Requests are signed as Standard Webhooks. A receiver
+gets each message at least once, always with the same header webhook-id, and those with the same
+key in order. Do not use --secret: other users of the machine can read a command line.
+
+With --journal postgres://…, the adapter keeps everything in that database. Run it on several
+machines: one works, and the others take over if it is lost.
+
+A flag overrides its environment variable, which overrides the configuration file.
+--dump-config prints all settings with their sources, in the format of the file.";
+
+/// The arguments of the command.
+pub(crate) type Args = Settings<WebhookAdapter>;
+
+/// Stands for the adapter in [`Settings`].
+#[derive(Clone, Debug)]
+pub(crate) struct WebhookAdapter;
+
+impl Process for WebhookAdapter {
+    type Config = Config;
+    type Extra = BrokerExtra<WebhookExtra>;
+    const KEYS: &'static [&'static [Key]] = &[KEYS, journal::KEYS, RUNTIME_KEYS];
+}
+
+/// The settings that only this adapter has.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct WebhookExtra {
+    secret: Option<String>,
+    secret_file: Option<PathBuf>,
+    secret_files: BTreeMap<String, PathBuf>,
+}
+
+impl OwnSettings for WebhookExtra {
+    fn defaults() -> MessagesConfig {
+        Webhooks::defaults()
+    }
+}
+
+#[rustfmt::skip]
+const KEYS: &[Key] = &[
+    key("url", Kind::Text, "LIST", "The receivers: NAME=URL,NAME=URL,… Each URL begins with http:// or https:// [required]"),
+    key("secret", Kind::Text, "SECRET", "The secret that signs the requests: whsec_ and random bytes in base64. A receiver on another machine must have one [default: none, requests are not signed]"),
+    key("secret_file", Kind::Path, "FILE", "A file with the secret. It is read for each request"),
+    key("secret_files", Kind::Map, "LIST", "Such files for receivers with a secret of their own: NAME=FILE,NAME=FILE,…"),
+    key("outbox_bytes_max", Kind::Number, "BYTES", "How many bytes the messages may use that no receiver has confirmed. If they use more, new transactions with messages are refused. With a journal in a database, the default is 64 MiB"),
+    key("in_flight_max", Kind::Number, "N", "How many requests may be on their way to each receiver at the same time"),
+    key("call_timeout", Kind::Time, "TIME", "How long a receiver may take to answer a request before it is retried"),
+];
+
+/// Runs the participant until a signal.
+///
+/// # Errors
+///
+/// The settings are wrong, or the participant cannot start or continue.
+pub(crate) async fn run(settings: &Args, output: &Output) -> anyhow::Result<ExitCode> {
+    let open = |list: &str, _, _: &str, own: &WebhookExtra| {
+        open(list, own).map_err(|error| format!("{error:#}"))
+    };
+    broker::run_with(settings, output, open).await
+}
+
+fn open(list: &str, own: &WebhookExtra) -> anyhow::Result<Webhooks> {
+    let common = secret(own.secret.as_ref(), own.secret_file.as_ref())?;
+    let mut secrets = BTreeMap::new();
+    for (name, file) in &own.secret_files {
+        secrets.extend(secret(None, Some(file))?.map(|secret| (name.clone(), secret)));
+    }
+    // `triumvir dev` chooses the adapter by this prefix.
+    let list = list.strip_prefix("webhook:").unwrap_or(list);
+    Webhooks::new(list, common.as_ref(), &secrets).map_err(anyhow::Error::msg)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::settings::tests::keys_of;
+
+    /// No login is shared by all receivers.
+    #[test]
+    fn every_setting_but_the_user_has_a_flag() {
+        let keys = WebhookAdapter::keys().map(|key| key.path);
+        let flags: std::collections::BTreeSet<_> = keys.chain(["user_file"]).collect();
+        assert_eq!(keys_of::<WebhookAdapter>(), flags);
+    }
+}

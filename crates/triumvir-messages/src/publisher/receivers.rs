@@ -1,0 +1,130 @@
+//! Delivers to receivers that have nothing to do with each other. Each has its own [`Queue`], and none waits for another.
+//!
+//! The next message of a key is sent only when the journal no longer has the one before it. So after a crash, only the last
+//! message of each key can be repeated.
+
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until, timeout};
+use triumvir_participant::StorageError;
+
+use super::queue::Queue;
+use super::{Ended, Publisher, TICK};
+use crate::journal::Waiting;
+use crate::records::{Broker, Connection, Undelivered, Value};
+
+/// How many new messages are read at once.
+const READ_MAX: usize = 1000;
+
+/// A failure after which a message waits for less time is no alarm.
+const ALARM_FROM: Duration = Duration::from_secs(2);
+
+/// By the name of their receiver.
+type Queues = HashMap<String, Queue>;
+
+type Attempt = (Waiting, Result<(), Undelivered>);
+
+impl<B: Broker> Publisher<B> {
+    pub(super) async fn at_receivers(
+        &self,
+        connection: &Arc<B::Connection>,
+    ) -> Result<Infallible, Ended> {
+        let shared = &self.shared;
+        self.announce(connection);
+        shared.outage.end();
+        let (mut queues, mut attempts, mut next) = (Queues::new(), JoinSet::new(), 0);
+        loop {
+            let mut wake = Instant::now() + TICK;
+            for one in shared.journal.waiting(next, READ_MAX)? {
+                let key = one.message.key.as_ref().map(Value::as_bytes);
+                let queue = queues.entry(one.message.to.clone()).or_default();
+                queue.add(one.number, key);
+                // There may be more.
+                (next, wake) = (one.number + 1, Instant::now());
+            }
+            let has_dropped = shared.has_dropped.swap(false, Ordering::SeqCst);
+            for queue in queues.values_mut() {
+                if has_dropped {
+                    queue.forget_dropped(|number| !matches!(self.message(number), Ok(None)));
+                }
+                self.begin(connection, queue, &mut attempts).await?;
+                wake = queue.next_time().map_or(wake, |time| time.min(wake));
+            }
+            let failed: usize = queues.values().map(Queue::failed).sum();
+            metrics::gauge!("triumvir_messages_refused").set(failed as f64);
+            shared.refused.report();
+            let first = tokio::select! {
+                Some(first) = attempts.join_next() => first,
+                () = shared.committed.notified() => continue,
+                () = sleep_until(wake) => continue,
+            };
+            let others = std::iter::from_fn(|| attempts.try_join_next());
+            let ended: Result<Vec<Attempt>, _> = std::iter::once(first).chain(others).collect();
+            let ended = ended.map_err(|error| Ended::Lost(error.to_string()))?;
+            self.record(&mut queues, ended).await?;
+        }
+    }
+
+    /// `None` if an operator has dropped it.
+    fn message(&self, number: u64) -> Result<Option<Waiting>, StorageError> {
+        let found = self.shared.journal.waiting(number, 1)?.pop();
+        Ok(found.filter(|one| one.number == number))
+    }
+
+    /// Sends the messages that a receiver can get now.
+    async fn begin(
+        &self,
+        connection: &Arc<B::Connection>,
+        queue: &mut Queue,
+        attempts: &mut JoinSet<Attempt>,
+    ) -> Result<(), Ended> {
+        let time = self.shared.config.call_timeout;
+        while let Some(number) = queue.take(self.shared.config.in_flight_max) {
+            let Some(one) = self.message(number)? else {
+                queue.end(number);
+                continue;
+            };
+            self.before_sending().await?;
+            let connection = connection.clone();
+            attempts.spawn(async move {
+                let answer = timeout(time, connection.deliver(&one.message)).await;
+                let silent = || Undelivered::away(format!("no answer within {time:?}"));
+                (one, answer.unwrap_or_else(|_| Err(silent())))
+            });
+        }
+        Ok(())
+    }
+
+    /// Removes the delivered messages from the outbox, and lets the others rest.
+    async fn record(&self, queues: &mut Queues, attempts: Vec<Attempt>) -> Result<(), Ended> {
+        let shared = &self.shared;
+        let _outbox = shared.outbox.lock().await;
+        let mut delivered = Vec::new();
+        for (one, answer) in attempts {
+            let queue = queues.entry(one.message.to.clone()).or_default();
+            match (self.message(one.number)?.is_some(), answer) {
+                (false, _) => queue.end(one.number),
+                (true, Ok(())) => {
+                    queue.end(one.number);
+                    delivered.push(one);
+                }
+                (true, Err(failure)) => {
+                    if queue.fail(one.number, &failure) >= ALARM_FROM {
+                        let (to, why) = (&one.message.to, failure.why);
+                        let waits_for = format!("{to}, which does not take a message: {why}");
+                        shared.refused.add(&one, waits_for.into());
+                    }
+                }
+            }
+        }
+        match delivered.is_empty() {
+            true => Ok(()),
+            false => shared.confirm(delivered, Vec::new(), None).await,
+        }
+    }
+}
