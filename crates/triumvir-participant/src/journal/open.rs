@@ -91,7 +91,12 @@ impl DataFolder {
     }
 
     /// Like [`open`](Self::open), on a database that is open already.
-    pub(crate) fn on(database: Database, config: &Config) -> Result<Self, StartError> {
+    ///
+    /// # Errors
+    ///
+    /// As [`open`](Self::open).
+    #[doc(hidden)]
+    pub fn on(database: Database, config: &Config) -> Result<Self, StartError> {
         let process = Process::Participant {
             name: config.name.clone(),
         };
