@@ -1,6 +1,7 @@
 //! Rows of `triumvir_outbox` reach a stream of NATS exactly once and in order.
 
 mod crashes;
+mod others;
 mod rig;
 
 use anyhow::ensure;

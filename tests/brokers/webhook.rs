@@ -1,6 +1,6 @@
 //! Receivers of webhooks as a participant.
 
-mod receiver;
+pub(super) mod receiver;
 
 use std::time::Duration;
 

@@ -6,6 +6,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use triumvir_participant::{Refusal, TxnId};
 
+use crate::part::malformed;
+
 /// The size of some messages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Size {
@@ -62,6 +64,13 @@ impl Usage {
 
     /// Reserves the room for the messages of `txn`.
     pub(crate) fn reserve(&self, txn: TxnId, size: Size) -> Result<(), Refusal> {
+        // No waiting helps. The relay of an outbox answers this code with smaller batches, and then marks the row.
+        if size.bytes > self.bytes_max {
+            return Err(malformed(format!(
+                "these messages would occupy {} bytes, and the adapter's `outbox_bytes_max` is only {}",
+                size.bytes, self.bytes_max
+            )));
+        }
         let mut state = self.lock();
         let bytes = state.bytes + size.bytes;
         if bytes > self.bytes_max {
@@ -70,9 +79,7 @@ impl Usage {
                  {bytes} bytes, and the maximum is {}",
                 state.waiting, self.bytes_max
             );
-            if size.bytes <= self.bytes_max {
-                state.wanted = Some(size.bytes);
-            }
+            state.wanted = Some(size.bytes);
             return Err(Refusal::new("outbox-full", detail).retryable());
         }
         state.bytes = bytes;
@@ -138,6 +145,8 @@ mod tests {
         let usage = Usage::new(100, 0, 0);
         let [one, two, three] = [1, 2, 3].map(TxnId::from_u128);
         let size = |bytes| Size { messages: 1, bytes };
+        assert_eq!(usage.reserve(one, size(101)).unwrap_err().code, "malformed");
+        assert!(!usage.is_full());
         usage.reserve(one, size(60)).unwrap();
         assert_eq!(
             usage.reserve(two, size(41)).unwrap_err().code,

@@ -89,7 +89,7 @@ impl Rig {
         Self::start(server, Setup::new().args_of(ORDERS, &flags)).await
     }
 
-    async fn start(server: Server, setup: Setup) -> anyhow::Result<Self> {
+    pub(super) async fn start(server: Server, setup: Setup) -> anyhow::Result<Self> {
         let nats = Nats::start().await?;
         let config = stream::Config {
             name: "ORDERS".to_owned(),

@@ -15,23 +15,23 @@ use triumvir_tests::{DEADLINE, path};
 const VERIFY: &str = "import json, sys, standardwebhooks
 standardwebhooks.Webhook(sys.argv[1]).verify(sys.argv[2], json.loads(sys.argv[3]), json_parse=False)";
 
-pub(super) struct Receiver {
-    pub(super) address: SocketAddr,
+pub(crate) struct Receiver {
+    pub(crate) address: SocketAddr,
     requests: UnboundedReceiver<Request>,
 }
 
 #[derive(Debug)]
-pub(super) struct Request {
-    pub(super) arrived: Instant,
+pub(crate) struct Request {
+    pub(crate) arrived: Instant,
     /// Such as `POST / HTTP/1.1`.
-    pub(super) line: String,
-    pub(super) headers: BTreeMap<String, String>,
-    pub(super) body: Vec<u8>,
+    pub(crate) line: String,
+    pub(crate) headers: BTreeMap<String, String>,
+    pub(crate) body: Vec<u8>,
     stream: BufReader<TcpStream>,
 }
 
 impl Receiver {
-    pub(super) async fn start() -> anyhow::Result<Self> {
+    pub(crate) async fn start() -> anyhow::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let (address, (sender, requests)) = (listener.local_addr()?, unbounded_channel());
         tokio::spawn(async move {
@@ -47,20 +47,20 @@ impl Receiver {
         Ok(Self { address, requests })
     }
 
-    pub(super) async fn next(&mut self) -> anyhow::Result<Request> {
+    pub(crate) async fn next(&mut self) -> anyhow::Result<Request> {
         let request = timeout(DEADLINE, self.requests.recv()).await?;
         request.context("the receiver has ended")
     }
 
     /// The next request must have this body.
-    pub(super) async fn expect(&mut self, body: &str) -> anyhow::Result<Request> {
+    pub(crate) async fn expect(&mut self, body: &str) -> anyhow::Result<Request> {
         let request = self.next().await.context(body.to_owned())?;
         let found = String::from_utf8_lossy(&request.body);
         ensure!(found == body, "{found} instead of {body}");
         Ok(request)
     }
 
-    pub(super) fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.requests.is_empty()
     }
 }
@@ -91,12 +91,12 @@ impl Request {
     }
 
     /// `head` is the status, and perhaps further lines with headers.
-    pub(super) async fn answer(mut self, head: &str) -> anyhow::Result<()> {
+    pub(crate) async fn answer(mut self, head: &str) -> anyhow::Result<()> {
         let answer = format!("HTTP/1.1 {head}\r\nconnection: close\r\ncontent-length: 0\r\n\r\n");
         Ok(self.stream.write_all(answer.as_bytes()).await?)
     }
 
-    pub(super) async fn is_signed_with(&self, secret: &str) -> anyhow::Result<bool> {
+    pub(crate) async fn is_signed_with(&self, secret: &str) -> anyhow::Result<bool> {
         let headers = serde_json::to_string(&self.headers)?;
         let mut python = Command::new(path("target/python/bin/python"));
         python.args(["-c", VERIFY, secret, str::from_utf8(&self.body)?, &headers]);
