@@ -45,6 +45,7 @@ mod losses;
 mod members;
 mod message;
 mod operation;
+mod outbox;
 mod outcome;
 mod outside;
 mod participants;
@@ -71,6 +72,7 @@ pub use operation::{
     Add, Operation, Param, Part, Sql, add, delete, expect, expect_absent, get, payload, prepared,
     prepared_pieces, put, request, sql,
 };
+pub use outbox::OutboxRow;
 pub use outcome::{EndedOtherwise, Outcome, OutcomeReport};
 pub use outside::Outside;
 pub use participants::ParticipantRef;

@@ -3,6 +3,7 @@
 
 mod conflicts;
 mod fake;
+mod outbox;
 mod silence;
 
 use std::time::Duration;
