@@ -22,10 +22,10 @@ const SLOW: &[&str] = &[
     "^brokers::kafka::(crashes|late|logins)::",
     "^brokers::rabbitmq::(a_message_|a_server_|messages_that_|messages_without_|orders_)",
     "^brokers::(shop::|receiving::each_message_from_(classic|rabbitmq)_)",
-    "^operations::(chaos::kinds::|conformance::(rabbitmq|webhooks)_)",
+    "^operations::(chaos::kinds::|conformance::rabbitmq_)",
     // These repeat a suite or a case with a second server, or from a second starting point.
     "^clients::(python::the_contract_holds|languages::(go|node))_with_mysql$",
-    "^brokers::(redis::(valkey_loses_|late::)|webhook::(a_copy_|a_silent_))",
+    "^operations::conformance::(redis|webhooks)_",
     "^databases::half_alive::(new_connections_fail|writes_fail|the_journal_is_changed)::postgres$",
     "^brokers::outbox::crashes::kills_with_mysql$",
     "^databases::mariadb::(by_hand::a_commit_|application::(a_vote_outlives_|work_without_))",
@@ -43,6 +43,7 @@ const SLOW: &[&str] = &[
     "^databases::postgres::server::lost_connections_",
     "^databases::copies::postgres::a_standby_goes_on_from_every_step$",
     "^operations::allow_chaos::(partitions|processes)_",
+    "^brokers::(redis::((redis|valkey)_loses_|late::)|webhook::(a_copy_|a_silent_|only_what_))",
     // Seeds with broken rules.
     "^(the_rules_of_copies_are|each_rule_about_outside_resources_is)_needed$",
 ];
