@@ -3,6 +3,7 @@
 mod half_alive;
 mod kinds;
 mod lost_machine;
+mod outbox;
 
 use std::path::Path;
 use std::time::Duration;

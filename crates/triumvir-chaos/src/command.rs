@@ -32,6 +32,9 @@ The participants can be key-value stores and databases. PostgreSQL needs --allow
 command uses only keys that begin with `triumvir-chaos/`, and in each database one table of
 its own. It removes its data at the end. Others, such as message brokers, need --other.
 
+With --outbox, it also writes rows to the outbox of a database, in ordinary transactions.
+Each committed row must arrive once, and in the order of its key.
+
 The exit status is 0 only if the verdict is good.
 
 Examples:
@@ -87,6 +90,12 @@ fn time(text: &str) -> Result<Duration, String> {
     }
 }
 
+/// Reads a database and the destinations of its outbox.
+fn outbox(text: &str) -> Result<(String, String), &'static str> {
+    let (name, list) = text.split_once('=').ok_or("expected NAME=LIST")?;
+    Ok((name.to_owned(), list.to_owned()))
+}
+
 /// The settings of a run.
 #[derive(Clone, Debug, clap::Args)]
 pub struct RunArgs {
@@ -107,6 +116,18 @@ pub struct RunArgs {
     /// A participant of the running cluster that participates. Name at least two
     #[arg(long, value_name = "NAME", conflicts_with = "local")]
     pub(crate) at: Vec<String>,
+    /// Also write rows to the outbox of this database, such as ledger=events,saga.chaos. A destination is a broker of
+    /// --other, or saga.chaos
+    #[arg(long, value_name = "NAME=LIST", value_parser = outbox)]
+    pub(crate) outbox: Option<(String, String)>,
+    /// The URL of that database, if the cluster is running already
+    #[arg(
+        long,
+        value_name = "URL",
+        requires = "outbox",
+        conflicts_with = "local"
+    )]
+    pub(crate) outbox_url: Option<String>,
     /// Make no faults: only run transactions and judge them
     #[arg(long, conflicts_with = "local")]
     pub(crate) watch: bool,
@@ -143,6 +164,8 @@ impl RunArgs {
             hosted: BTreeSet::new(),
             other: Vec::new(),
             at: Vec::new(),
+            outbox: None,
+            outbox_url: None,
             watch: true,
             faults: vec![LOST_MAJORITY],
             beyond_majority: false,

@@ -9,6 +9,7 @@
 //! | [`faults`] | breaks the cluster |
 //! | `load`, `workload`, `store` | the clients, what their transactions do, and the run's data |
 //! | `sagas` | customers, workers and an operator for sagas |
+//! | `outbox` | applications that write to an outbox |
 //! | `observe` | looks at the cluster after the run, and for alarms meanwhile |
 //! | [`history`] | what happened, as JSON lines in a folder |
 //! | [`check`] | judges a history |
@@ -19,6 +20,9 @@ pub mod check;
 pub mod command;
 pub mod faults;
 pub mod history;
+#[cfg(feature = "outbox")]
+#[doc(hidden)]
+pub mod outbox;
 pub mod report;
 pub mod run;
 pub mod target;
@@ -28,6 +32,9 @@ pub mod watch;
 mod load;
 mod local;
 mod observe;
+#[cfg(not(feature = "outbox"))]
+#[path = "no_outbox.rs"]
+mod outbox;
 mod progress;
 mod sagas;
 mod store;

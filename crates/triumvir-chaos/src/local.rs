@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use tokio::sync::Mutex;
-use triumvir_testkit::{Cluster, ClusterConfig};
+use triumvir_testkit::{Cluster, ClusterConfig, ClusterError};
+use triumvir_transport::Role;
 
 use crate::observe::is_alarm;
 use crate::store::Other;
@@ -56,6 +57,28 @@ pub(crate) fn participant(text: &str) -> Result<(String, String), String> {
     }
 }
 
+/// Starts a cluster that relays the outbox of the database `name`. The relay needs its certificate before that.
+async fn with_outbox(
+    mut config: ClusterConfig,
+    name: &str,
+    list: &str,
+) -> Result<Cluster, ClusterError> {
+    config
+        .replica_args
+        .push(format!("--outbox={name}={list}").into());
+    let mut cluster = Cluster::new(config)?;
+    cluster.issue(Role::Client, &format!("{name}-outbox"))?;
+    let all: Vec<_> = cluster
+        .slots()
+        .iter()
+        .map(|slot| slot.name().clone())
+        .collect();
+    all.iter()
+        .try_for_each(|process| cluster.restart(process))?;
+    cluster.wait_ready().await?;
+    Ok(cluster)
+}
+
 impl Local {
     /// Starts three replicas, three key-value participants, and an adapter for each database. The replicas run copies of
     /// those that are `hosted`.
@@ -66,6 +89,7 @@ impl Local {
     pub(crate) async fn start(
         databases: &[(String, String)],
         hosted: &BTreeSet<String>,
+        outbox: Option<&(String, String)>,
     ) -> anyhow::Result<Self> {
         let binary = std::env::current_exe().context("finding the binary")?;
         let mut config = ClusterConfig::new(binary).with_participants(PARTICIPANTS);
@@ -84,7 +108,10 @@ impl Local {
         config.environment = settings
             .map(|(name, value)| (name.into(), value.into()))
             .into();
-        let started = Cluster::start(config).await;
+        let started = match outbox {
+            Some((name, list)) => with_outbox(config, name, list).await,
+            None => Cluster::start(config).await,
+        };
         let cluster = started.context("starting a cluster on this machine")?;
         let databases = databases.iter().map(|(name, _)| name.clone());
         let participants = PARTICIPANTS.map(str::to_owned).into_iter();

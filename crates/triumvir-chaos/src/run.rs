@@ -20,10 +20,13 @@ use triumvir_terminal::output::Output;
 
 use crate::command::RunArgs;
 use crate::faults::{self, LOST_MACHINE, LOST_MAJORITY, Schedule};
-use crate::history::{self, FaultSource, HISTORY_FILE, Leftover, Record, Recorder, Run, VERSION};
+use crate::history::{
+    self, Contents, FaultSource, HISTORY_FILE, Leftover, Record, Recorder, Run, VERSION,
+};
 use crate::load::{Load, Sent};
 use crate::local::Local;
 use crate::observe::{self, Alarms};
+use crate::outbox::Relayed;
 use crate::progress::Progress;
 use crate::sagas::{self, Sagas};
 use crate::store::Store;
@@ -54,10 +57,12 @@ pub(crate) async fn run(
 ) -> anyhow::Result<PathBuf> {
     let started = draw_txn();
     check(args)?;
+    let name = format!("{:08x}", rand::random::<u32>());
+    let outbox = Relayed::new(args, &name)?;
     let local = match args.local {
         true => {
             output.note("starting a cluster on this machine");
-            Some(Local::start(&args.participant, &args.hosted).await?)
+            Some(Local::start(&args.participant, &args.hosted, args.outbox.as_ref()).await?)
         }
         false => None,
     };
@@ -78,7 +83,6 @@ pub(crate) async fn run(
         faults::check_allowed(&target).await?;
     }
     let folder = folder(args)?;
-    let name = format!("{:08x}", rand::random::<u32>());
     let interrupted = CancellationToken::new();
     let mut signals = Signals::new()?;
     let twice = async {
@@ -97,7 +101,7 @@ pub(crate) async fn run(
         output,
     };
     let signal = tokio::select! {
-        done = stage.run() => return match done {
+        done = stage.run(&outbox) => return match done {
             Ok(()) => Ok(folder),
             Err(error) => {
                 output.note(format!("{} has the history until this error", folder.display()));
@@ -106,20 +110,8 @@ pub(crate) async fn run(
         },
         signal = twice => signal,
     };
-    let mut message = format!("{signal} stopped the run");
-    // The data of key-value stores that the run has started ends with them.
-    if local.is_none() || !args.participant.is_empty() {
-        output.note("removing the data of the run. The next signal leaves it there");
-        let store = Store::new(&target, &name);
-        tokio::select! {
-            removed = store.remove() => removed?,
-            _ = signals.next() => message.push_str(&format!(
-                ". Its data is still there: keys that begin with triumvir-chaos/{name}/, and tables with the \
-                 name triumvir_chaos_{name}, or rows with this name in triumvir_chaos"
-            )),
-        }
-    }
-    Err(Failure::new(Exit::Internal, message).into())
+    let left = stage.abandon(&outbox, &mut signals).await?;
+    Err(Failure::new(Exit::Internal, format!("{signal} stopped the run{left}")).into())
 }
 
 /// Checks what the argument parser cannot.
@@ -179,7 +171,26 @@ pub(crate) struct Stage<'a> {
 }
 
 impl Stage<'_> {
-    async fn run(&self) -> anyhow::Result<()> {
+    /// Removes the data of a run that is stopped, until the next signal. Returns a sentence if data is left.
+    async fn abandon(&self, outbox: &Relayed, signals: &mut Signals) -> Result<String, Failure> {
+        // The data of key-value stores that the run has started ends with them.
+        if self.local.is_some() && self.args.participant.is_empty() {
+            return Ok(String::new());
+        }
+        self.output
+            .note("removing the data of the run. The next signal leaves it there");
+        let (store, name) = (Store::new(self.target, self.name), self.name);
+        let remove = async { outbox.remove().await.and(store.remove().await) };
+        tokio::select! {
+            removed = remove => removed.map(|()| String::new()),
+            _ = signals.next() => Ok(format!(
+                ". Its data is still there: keys that begin with triumvir-chaos/{name}/, and tables with the \
+                 name triumvir_chaos_{name}, or rows with this name in triumvir_chaos"
+            )),
+        }
+    }
+
+    async fn run(&self, outbox: &Relayed) -> anyhow::Result<()> {
         let (others, with_data) = self
             .target
             .participants
@@ -189,15 +200,22 @@ impl Stage<'_> {
         let workloads = Workloads::new(names(with_data), names(others));
         let store = Store::new(self.target, self.name);
         store.create(&workloads.initial()).await?;
-        let recorded = self.record(&store, &workloads).await;
-        if let Err(failure) = store.remove().await {
+        let recorded = self.record(&store, &workloads, outbox).await;
+        let removed = [outbox.remove().await, store.remove().await];
+        for failure in removed.into_iter().filter_map(Result::err) {
             // The verdict does not depend on it.
             self.output.note(failure);
         }
         recorded
     }
 
-    async fn record(&self, store: &Store, workloads: &Workloads) -> anyhow::Result<()> {
+    async fn record(
+        &self,
+        store: &Store,
+        workloads: &Workloads,
+        outbox: &Relayed,
+    ) -> anyhow::Result<()> {
+        outbox.create().await?;
         let seed = self
             .args
             .seed
@@ -218,13 +236,16 @@ impl Stage<'_> {
         self.output.note(format!("seed {seed}"));
         let mut alarms = Alarms::new(self.target).await;
         let progress = Progress::new(self.output, self.args.time);
+        let load =
+            Box::pin(self.transactions(seed, store, workloads, available.is_ok(), &recorder));
         let (sent, injected) = tokio::select! {
-            done = self.transactions(seed, store, workloads, available.is_ok(), &recorder) => done,
+            done = outbox.beside(self.target, seed, load) => done,
             never = progress.follow(&recorder) => never,
             never = alarms.watch(&recorder) => never,
         };
         progress.finish("no more transactions; waiting until nothing is in doubt");
-        self.look(store, &sent, &recorder).await;
+        let contents = self.look(store, &sent, &recorder).await;
+        outbox.record(&contents, &recorder).await;
         alarms.look(&recorder).await;
         if let Some(local) = self.local {
             alarms.record(local.alarms().await?, &recorder);
@@ -297,8 +318,13 @@ impl Stage<'_> {
         done
     }
 
-    /// Records the state of the cluster after the last transaction.
-    pub(crate) async fn look(&self, store: &Store, sent: &Sent, recorder: &Recorder) {
+    /// Records the state of the cluster after the last transaction. Returns what the participants have.
+    pub(crate) async fn look(
+        &self,
+        store: &Store,
+        sent: &Sent,
+        recorder: &Recorder,
+    ) -> Vec<Contents> {
         let may_be_lost = self.args.faults.contains(&LOST_MAJORITY);
         for left in observe::rest(self.target, &sent.unknown, draw_txn(), may_be_lost).await {
             recorder.write(&Record::Leftover(left));
@@ -311,10 +337,10 @@ impl Stage<'_> {
                 contents = store.contents().await;
             }
         }
-        match contents {
+        match &contents {
             Ok(all) => {
                 for contents in all {
-                    recorder.write(&Record::Contents(contents));
+                    recorder.write(&Record::Contents(contents.clone()));
                 }
             }
             Err(failure) => recorder.write(&Record::Leftover(Leftover {
@@ -324,6 +350,7 @@ impl Stage<'_> {
             })),
         }
         observe::outcomes(self.target, &sent.transactions, recorder).await;
+        contents.unwrap_or_default()
     }
 
     /// Writes the latest log lines of every process into the run's folder.

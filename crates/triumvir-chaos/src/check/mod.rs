@@ -7,6 +7,7 @@ mod end;
 mod lists;
 mod lost_machines;
 mod numbers;
+mod outbox;
 mod sagas;
 mod stops;
 #[cfg(test)]
@@ -18,6 +19,7 @@ use serde::Serialize;
 
 use crate::history::{Answer, Contents, History, Operation};
 
+pub use outbox::check as outboxes;
 pub use stops::{COMMITS_GO_ON, FaultEffect, StopsByKind};
 
 /// How many anomalies of one check are described. The others are only counted.
@@ -161,6 +163,7 @@ pub fn judge(history: &History) -> Verdict {
         end::no_alarm(history),
     ]);
     checks.extend(sagas::check(history, &end));
+    checks.extend(outboxes(&history.outboxes));
     checks.extend(lost_machines::check(history));
     let mut verdict = Verdict::new(history, checks);
     let resumed = stops::resumed(history, &verdict.faults);

@@ -3,10 +3,13 @@
 //! Each line is a [`Record`]. The first one is [`Record::Run`]. All times are microseconds since the
 //! beginning of the run, by the monotonic clock of the one process that writes the history.
 
+mod outbox;
 mod reader;
 mod recorder;
 mod sagas;
 
+pub use outbox::Outbox;
+pub(crate) use outbox::ROW;
 pub use reader::{History, HistoryError};
 pub use recorder::{HISTORY_FILE, Recorder, Tally};
 pub(crate) use sagas::effects;
@@ -49,6 +52,8 @@ pub enum Record {
     Alarm(Alarm),
     /// A saga at the end of the run.
     Saga(Saga),
+    /// A destination of the outbox at the end of the run.
+    Outbox(Outbox),
 }
 
 /// The settings of a run.
@@ -259,6 +264,9 @@ pub struct Contents {
     /// Those that are there more than once, although they must not be.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub repeated: Vec<String>,
+    /// The ids of rows from an outbox, in the order of their arrival. The history has them in [`Record::Outbox`].
+    #[serde(skip)]
+    pub relayed: Vec<String>,
     /// The numbers.
     pub numbers: Numbers,
     /// The lists.

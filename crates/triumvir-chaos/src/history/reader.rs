@@ -5,7 +5,8 @@ use std::io::{self, BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 
 use super::{
-    Alarm, Contents, Fault, HISTORY_FILE, Leftover, Operation, Outcomes, Record, Run, Saga, VERSION,
+    Alarm, Contents, Fault, HISTORY_FILE, Leftover, Operation, Outbox, Outcomes, Record, Run, Saga,
+    VERSION,
 };
 
 /// Everything that happened in a run.
@@ -29,6 +30,8 @@ pub struct History {
     pub alarms: Vec<Alarm>,
     /// The sagas.
     pub sagas: Vec<Saga>,
+    /// The destinations of the outbox.
+    pub outboxes: Vec<Outbox>,
 }
 
 /// Why a history cannot be read.
@@ -111,6 +114,7 @@ impl History {
             Record::Leftover(leftover) => self.leftovers.push(leftover),
             Record::Alarm(alarm) => self.alarms.push(alarm),
             Record::Saga(saga) => self.sagas.push(saga),
+            Record::Outbox(outbox) => self.outboxes.push(outbox),
         }
     }
 

@@ -13,7 +13,7 @@ use triumvir_client::{Part, payload};
 use triumvir_terminal::exit::Exit;
 use triumvir_terminal::failure::Failure;
 
-use crate::history::Contents;
+use crate::history::{Contents, ROW};
 
 /// How long the command may run.
 const LIST_MAX: Duration = Duration::from_secs(300);
@@ -23,12 +23,12 @@ const LIST_MAX: Duration = Duration::from_secs(300);
 #[serde(deny_unknown_fields)]
 pub(crate) struct Other {
     /// The participant's part of a transaction. `{txn}` stands for the id.
-    add: String,
+    pub(crate) add: String,
     /// A command that prints the ids of the committed transactions. It may also print those of other runs.
     list: String,
     /// Whether an id must not be there twice.
     #[serde(default)]
-    once: bool,
+    pub(crate) once: bool,
 }
 
 /// A participant of another kind: `NAME=FILE`.
@@ -77,7 +77,9 @@ impl Other {
         }
         let mut marks = BTreeSet::new();
         for txn in String::from_utf8_lossy(&output.stdout).split_whitespace() {
-            if !marks.insert(txn.to_owned()) && self.once {
+            if txn.starts_with(ROW) {
+                contents.relayed.push(txn.to_owned());
+            } else if !marks.insert(txn.to_owned()) && self.once {
                 contents.repeated.push(txn.to_owned());
             }
         }

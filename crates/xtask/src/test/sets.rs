@@ -28,6 +28,7 @@ const SLOW: &[&str] = &[
     "^operations::conformance::(redis|webhooks)_",
     "^databases::half_alive::(new_connections_fail|writes_fail|the_journal_is_changed)::postgres$",
     "^brokers::outbox::crashes::kills_with_mysql$",
+    "^operations::chaos::outbox::a_",
     "^databases::mariadb::(by_hand::a_commit_|application::(a_vote_outlives_|work_without_))",
     "^core::faults::majority::calls_end_in_time_with_only_a_follower_left$",
     "^demo::(the_audit_of_mariadb|the_benchmark_kills)_",

@@ -107,7 +107,15 @@ const TABLE: &[(&str, &[&str])] = &[
     ),
     (
         "triumvir-chaos",
-        &["wire", "transport", "client", "testkit", "terminal"],
+        &[
+            "wire",
+            "transport",
+            "client",
+            "postgres",
+            "mariadb",
+            "testkit",
+            "terminal",
+        ],
     ),
     (
         "triumvir-console",
