@@ -6,6 +6,7 @@ mod rig;
 
 use anyhow::ensure;
 use serde_json::Value;
+use triumvir_testkit::Postgres;
 
 use self::rig::{ORDERS, Rig, Server, insert, message};
 
@@ -104,4 +105,64 @@ async fn bad_rows_in_postgres() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn bad_rows_in_mysql() -> anyhow::Result<()> {
     only_what_must_wait_waits(Server::mysql().await?).await
+}
+
+/// A database with the encoding SQL_ASCII stores any bytes, and cuts a text between any two.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_row_that_is_not_utf_8_is_bad() -> anyhow::Result<()> {
+    let server = Postgres::start(&[]).await?;
+    let ascii = "update pg_database set encoding = pg_char_to_encoding('SQL_ASCII')";
+    server.psql("postgres", &[ascii]).await?;
+    let rig = Rig::hosted(Server::Postgres(server)).await?;
+    let latin = r#"insert into triumvir_outbox (at, part) values
+        ('events', '{"publish": [{"to": "orders.new", "data": "' || chr(233) || '"}]}')"#;
+    let cut = insert("events", &format!("x{}", "é".repeat(5000)));
+    for statement in [latin, &cut, &message("orders.new", "a", "é")] {
+        rig.sql(statement).await?;
+    }
+    rig.wait_stream(&["é"]).await?;
+    rig.wait_rows("bad:2").await?;
+    let listed = rig.system.run_ok(&["outbox", "list", ORDERS]).await?.stdout;
+    ensure!(listed.contains("xéé"), "{listed}");
+    Ok(())
+}
+
+/// Row-level security hides rows without an error.
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_that_a_policy_hides_are_a_finding() -> anyhow::Result<()> {
+    let server = Postgres::start(&[]).await?;
+    let role = "create role app in role pg_monitor, pg_signal_backend; grant all on schema public to app; \
+                alter role postgres set role = app";
+    server.psql("postgres", &[role]).await?;
+    let rig = Rig::hosted(Server::Postgres(server)).await?;
+    let hide = "alter table triumvir_outbox enable row level security, force row level security; \
+                create policy writers on triumvir_outbox for insert with check (true)";
+    rig.sql(hide).await?;
+    rig.sql(&message("orders.new", "a", "hidden")).await?;
+    rig.wait_finding("row-level security").await?;
+    rig.sql("create policy relay on triumvir_outbox to app using (true)")
+        .await?;
+    rig.wait_stream(&["hidden"]).await?;
+    let status = rig
+        .system
+        .run_ok(&["outbox", "status", ORDERS])
+        .await?
+        .stdout;
+    ensure!(!status.contains("row-level security"), "{status}");
+    Ok(())
+}
+
+/// Each bad row costs one abort, so they do not look like a broker that refuses everything.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_broker_names_the_message_without_a_stream() -> anyhow::Result<()> {
+    let rig = Rig::hosted(Server::postgres().await?).await?;
+    let mut rows = vec![message("orders.new", "a", "good"); 40];
+    rows.insert(30, message("nowhere", "b", "short"));
+    rows.push(message("nowhere", "c", "a longer one"));
+    rig.sql(&rows.join(";")).await?;
+    rig.wait_rows("bad:2").await?;
+    rig.wait_stream(&["good"; 40]).await?;
+    let failed = rig.system.run_ok(&["list", "--failed"]).await?.stdout;
+    ensure!(failed.contains("message 31: "), "{failed}");
+    Ok(())
 }

@@ -14,11 +14,11 @@
 //! | [`copies`] | runs an adapter without a data directory, as one of several copies |
 //! | [`unfinished`] | what `triumvir participant drain` waits for |
 
-#[doc(hidden)]
-pub mod batch;
 mod cluster;
 pub mod copies;
 pub mod database;
+#[doc(hidden)]
+pub mod outbox;
 #[doc(hidden)]
 pub mod outside;
 #[doc(hidden)]

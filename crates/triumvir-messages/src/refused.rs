@@ -1,11 +1,12 @@
 //! The committed messages that wait because the broker refuses them, or an earlier one for the same destination. An
 //! operator sees them, and can drop them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
+use triumvir_adapter::outbox::is_batch;
 use triumvir_participant::TxnId;
 
 use crate::journal::Waiting;
@@ -23,8 +24,31 @@ pub(crate) struct Refused(Mutex<State>);
 struct State {
     /// By the message's number in the outbox: its transaction, and what the broker has answered.
     waiting: BTreeMap<u64, (TxnId, Arc<str>)>,
+    /// Those of them that are refused for what they are, and not for their destination or another message.
+    culprits: BTreeSet<u64>,
     /// When the log has named them, and how many there were.
     logged: Option<(Instant, usize)>,
+}
+
+impl State {
+    /// The messages of a batch have nothing to do with each other. So operators get them cause by cause: the oldest one that
+    /// is refused itself, or else all that wait for the same as the oldest one.
+    fn share(&self, txn: TxnId) -> Vec<u64> {
+        let own = || {
+            self.waiting
+                .iter()
+                .take(LISTED_MAX)
+                .filter(|(_, (of, _))| *of == txn)
+        };
+        if let Some((culprit, _)) = own().find(|(number, _)| self.culprits.contains(number)) {
+            return vec![*culprit];
+        }
+        let oldest = own().next().map(|(_, entry)| entry);
+        own()
+            .filter(|(_, entry)| Some(*entry) == oldest)
+            .map(|(number, _)| *number)
+            .collect()
+    }
 }
 
 impl Refused {
@@ -33,20 +57,46 @@ impl Refused {
         state.waiting.insert(one.number, (one.txn(), waits_for));
     }
 
+    /// Notes that `one` itself is the cause, or no longer.
+    pub(crate) fn blame(&self, one: &Waiting, is_culprit: bool) {
+        let culprits = &mut self.lock().culprits;
+        match is_culprit {
+            true => culprits.insert(one.number),
+            false => culprits.remove(&one.number),
+        };
+    }
+
+    /// The numbers of the messages that an operator drops from a batch of an outbox. See [`State::share`].
+    pub(crate) fn share(&self, txn: TxnId) -> Vec<u64> {
+        self.lock().share(txn)
+    }
+
     /// These messages have left the outbox, or no longer wait for an operator.
     pub(crate) fn remove(&self, ended: &[Waiting]) {
-        let waiting = &mut self.lock().waiting;
-        ended
-            .iter()
-            .for_each(|one| drop(waiting.remove(&one.number)));
+        let mut state = self.lock();
+        for one in ended {
+            state.waiting.remove(&one.number);
+            state.culprits.remove(&one.number);
+        }
     }
 
     /// What each transaction with such a message waits for. The oldest ones, if there are very many.
     pub(crate) fn all(&self) -> BTreeMap<TxnId, String> {
-        let waiting = &self.lock().waiting;
-        let all = waiting.values().take(LISTED_MAX);
-        all.map(|(txn, waits_for)| (*txn, waits_for.to_string()))
-            .collect()
+        let state = self.lock();
+        let all = state.waiting.values().take(LISTED_MAX);
+        let mut all: BTreeMap<_, _> = all
+            .map(|(txn, waits_for)| (*txn, waits_for.to_string()))
+            .collect();
+        for (txn, text) in all.iter_mut().filter(|(txn, _)| is_batch(**txn)) {
+            let share = state.share(*txn);
+            if let Some((_, waits_for)) = share.first().map(|first| &state.waiting[first]) {
+                let count = share.len();
+                *text = format!(
+                    "{waits_for} (a batch of an outbox; messages with this cause: {count})"
+                );
+            }
+        }
+        all
     }
 
     /// What the oldest one waits for.
@@ -58,7 +108,9 @@ impl Refused {
 
     /// Raises one alarm for all messages, if their number has changed.
     pub(crate) fn report(&self) {
-        let State { waiting, logged } = &mut *self.lock();
+        let State {
+            waiting, logged, ..
+        } = &mut *self.lock();
         let (count, now) = (waiting.len(), Instant::now());
         let Some((_, (txn, waits_for))) = waiting.first_key_value() else {
             // The next one is news again.

@@ -21,7 +21,7 @@ use crate::inherited::{self, Inherited};
 use crate::journal::Journal;
 use crate::records::{Broker, Owner};
 use crate::refused::Refused;
-use crate::routes::Routes;
+use crate::routes::{NO_DESTINATION, Routes};
 use crate::shared::{Link, Shared};
 use crate::usage::{Size, Usage};
 use crate::{MessagesConfig, part, publisher};
@@ -144,9 +144,29 @@ impl<B: Broker> Shared<B> {
         messages.sort_by_cached_key(|message| (message.to.clone(), Reverse(message.bytes())));
         let destinations: Vec<_> = messages.chunk_by(|one, next| one.to == next.to).collect();
         for messages in destinations {
-            self.check_route(messages).await?;
+            match self.check_route(messages).await {
+                Err(refusal) if refusal.code == NO_DESTINATION && texts.len() > 1 => {
+                    let named = self.first_refused(txn, &texts, &messages[0].to).await;
+                    return Err(named.unwrap_or(refusal));
+                }
+                checked => checked?,
+            }
         }
         Ok((texts.into_iter().map(str::to_owned).collect(), size))
+    }
+
+    /// Names the first message that `to` refuses. Otherwise the relay of an outbox would need many aborts to find it.
+    async fn first_refused(&self, txn: TxnId, texts: &[&str], to: &str) -> Option<Refusal> {
+        for (number, text) in (1..).zip(texts) {
+            let message = part::read(text, txn, &self.participant, number).ok()?;
+            if message.to == to
+                && let Err(Refusal { code, detail, .. }) = self.check_route(&[message]).await
+            {
+                let detail = format!("message {number}: {detail}");
+                return (code == NO_DESTINATION).then(|| Refusal::new(NO_DESTINATION, detail));
+            }
+        }
+        None
     }
 }
 

@@ -14,6 +14,9 @@ use crate::findings::CORRECT_LOGIN;
 use crate::records::{Broker, Connection as _, Limits, Record, Route};
 use crate::shared::Shared;
 
+/// The code of a refusal because the broker lacks a destination, or a message breaks its limits.
+pub(crate) const NO_DESTINATION: &str = "no-destination";
+
 /// How long an answer of the broker is used without asking again.
 const FRESH: Duration = Duration::from_secs(10);
 
@@ -162,7 +165,7 @@ impl<B: Broker> Shared<B> {
             return Ok(());
         }
         self.refresh_route(largest, known).await?;
-        within_limits().map_err(|why| Refusal::new("no-destination", why))
+        within_limits().map_err(|why| Refusal::new(NO_DESTINATION, why))
     }
 
     async fn refresh_route(&self, message: &Record, known: bool) -> Result<(), Refusal> {
@@ -175,7 +178,7 @@ impl<B: Broker> Shared<B> {
             }
             Err(BrokerError::Refused(why)) => {
                 self.routes.forget::<B>(to);
-                Err(Refusal::new("no-destination", why))
+                Err(Refusal::new(NO_DESTINATION, why))
             }
             Err(BrokerError::Lost(_)) if known => {
                 self.routes.trust::<B>(message);
@@ -197,7 +200,7 @@ impl<B: Broker> Shared<B> {
     async fn learn(&self, route: Route, bytes: usize) -> Result<(), Refusal> {
         if route.pattern.len() > PATTERN_BYTES_MAX {
             let why = format!("the name of a destination may have {PATTERN_BYTES_MAX} bytes");
-            return Err(Refusal::new("no-destination", why));
+            return Err(Refusal::new(NO_DESTINATION, why));
         }
         if !self.routes.has(&route) {
             let writes = self.writes.get();

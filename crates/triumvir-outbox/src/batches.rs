@@ -14,10 +14,10 @@ use crate::table::Row;
 /// Each [`Batch`] as JSON, by transaction.
 const BATCHES: TableDefinition<'_, u128, &[u8]> = TableDefinition::new("outbox_batches");
 
-/// Whether `table` stays when a journal is given up. Without its batches, rows would be delivered again.
+/// Whether `table` stays when a journal is given up. Without batches and claims, rows would be delivered again.
 #[must_use]
 pub fn survives(table: &str) -> bool {
-    table == BATCHES.name()
+    [BATCHES.name(), triumvir_adapter::outbox::CLAIMS].contains(&table)
 }
 
 /// Rows that one transaction delivers.

@@ -7,10 +7,12 @@
 //! | `part` | reads what a row says |
 //! | `relay` | one task for each destination, which commits batches of rows |
 //! | `batches` | the batches that have not been cleared away, in memory and in the journal |
+//! | `claims` | keeps two participants from relaying the same rows |
 //! | `resource` | votes on batches, and leaves all other work to the database's adapter |
 //! | `monitor`, `service` | findings and metrics, and the calls of operators |
 
 mod batches;
+mod claims;
 mod destination;
 mod monitor;
 mod part;

@@ -1,4 +1,4 @@
-//! Looks at the table every few seconds, for the findings and the metrics.
+//! Looks at the table every few seconds, for the findings and the metrics, and at the brokers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,17 +21,42 @@ const STALLED_AFTER: Duration = Duration::from_secs(3);
 pub(crate) async fn run<T: Table>(shared: Arc<Shared<T>>) {
     loop {
         let began = Instant::now();
-        let findings = look(&shared).await.unwrap_or_else(|cause| {
-            vec![Finding::warning(
+        let findings = match look(&shared).await {
+            Ok(findings) => findings,
+            // The outbox may have been removed, with its table.
+            Err(_) if shared.progress.is_empty() => return lock(&shared.findings).clear(),
+            Err(cause) => vec![Finding::warning(
                 "outbox-unreadable",
-                &format!("the outbox of {} cannot be read. Its rows wait", shared.name),
+                &format!(
+                    "the outbox of {} cannot be read. Its rows wait",
+                    shared.name
+                ),
                 &cause,
                 "Create the table that `triumvir outbox table` prints, where the adapter's role finds it, and grant that \
                  role SELECT, UPDATE and DELETE on it",
-            )]
-        });
+            )],
+        };
         *lock(&shared.findings) = findings;
         sleep((began.elapsed() * SHARE).clamp(EVERY, 5 * EVERY)).await;
+    }
+}
+
+/// Tells each relay whether the adapter of its destination has lost its broker.
+pub(crate) async fn watch_brokers<T: Table>(shared: Arc<Shared<T>>) {
+    loop {
+        sleep(EVERY).await;
+        let findings = shared
+            .client
+            .newest_status()
+            .await
+            .unwrap_or_default()
+            .findings;
+        for (at, progress) in &shared.progress {
+            let mut own = findings.iter().filter(|one| one.subject == at.name());
+            lock(progress).outage = own
+                .find(|one| one.kind == "broker-down")
+                .map(|one| one.cause.clone());
+        }
     }
 }
 
@@ -39,7 +64,7 @@ async fn look<T: Table>(shared: &Shared<T>) -> Answer<Vec<Finding>> {
     let (name, table) = (&shared.name, &shared.table);
     let (mut bad, mut stalled) = (Vec::new(), Vec::new());
     for (at, progress) in &shared.progress {
-        let Progress { floor, trouble } = lock(progress).clone();
+        let Progress { floor, trouble, .. } = lock(progress).clone();
         if measure(table, at.name(), floor).await? > 0 {
             bad.push(at.name());
         }
@@ -47,6 +72,14 @@ async fn look<T: Table>(shared: &Shared<T>) -> Answer<Vec<Finding>> {
         stalled.extend(trouble.map(|one| (at.name(), format!("{at}: {}", one.cause))));
     }
     let mut findings = Vec::new();
+    if let Err(cause) = table.check().await {
+        findings.push(Finding::warning(
+            "outbox-unreadable",
+            &format!("the outbox of {name} may have rows that the relay cannot see. They wait"),
+            &cause,
+            "Let the adapter's role see all rows of the table",
+        ));
+    }
     if !stalled.is_empty() {
         let (all, causes): (Vec<_>, Vec<_>) = stalled.into_iter().unzip();
         findings.push(Finding::warning(
@@ -77,7 +110,10 @@ async fn look<T: Table>(shared: &Shared<T>) -> Answer<Vec<Finding>> {
         findings.push(Finding::warning(
             "outbox-unknown-destination",
             &format!("the outbox of {name} has rows for an unknown destination. They wait in the table"),
-            &format!("--outbox names only {}", shared.names().join(", ")),
+            &match &shared.names()[..] {
+                [] => "the holder has no --outbox, unlike an earlier one".to_owned(),
+                names => format!("--outbox names only {}", names.join(", ")),
+            },
             &format!(
                 "`triumvir outbox status {name}` shows the destination. Add it to --outbox, or correct the column `at` of \
                  these rows"

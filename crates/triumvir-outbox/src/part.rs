@@ -79,16 +79,43 @@ pub(crate) fn messages(row: &Row, has_keys: bool) -> Result<Vec<Message<'_>>, St
 }
 
 fn message(json: &str, has_keys: bool) -> serde_json::Result<Message<'_>> {
-    let record: Record = serde_json::from_str(json)?;
+    let (record, json): (Record, Cow<'_, str>) = match serde_json::from_str(json) {
+        Ok(record) => (record, json.into()),
+        Err(error) => {
+            let json = corrected(json).ok_or(error)?;
+            (serde_json::from_str(&json)?, json.into())
+        }
+    };
     // A tombstone is nothing without its key, and the broker says so.
     if has_keys || record.key.is_none() || record.value.is_none() {
-        let json = json.into();
         return Ok(Message { json, record });
     }
-    let Object(mut fields) = serde_json::from_str(json)?;
+    let Object(mut fields) = serde_json::from_str(&json)?;
     fields.remove("key");
     let json = serde_json::to_string(&fields)?.into();
     Ok(Message { json, record })
+}
+
+/// Accepts what SQL and PHP write: a number as the key, `null` or `[]` for no headers, and Base64 in several lines. A request
+/// would get an error for these at once, but a row only after its commit. `None` if there is nothing to correct.
+fn corrected(json: &str) -> Option<String> {
+    let Object(fields) = serde_json::from_str(json).ok()?;
+    let correct = |name: &str, value: &str| match (name, value) {
+        ("headers", "null" | "[]") => Some("{}".to_owned()),
+        ("key", number) if number.parse::<f64>().is_ok() => Some(format!("\"{number}\"")),
+        ("base64", text) => {
+            Some(text.replace("\\n", "").replace("\\r", "")).filter(|short| short != text)
+        }
+        _ => None,
+    };
+    let (mut all, mut has_changed) = (BTreeMap::new(), false);
+    for (name, value) in &fields {
+        let better = correct(name, value.get());
+        has_changed |= better.is_some();
+        let value = better.unwrap_or_else(|| value.get().to_owned());
+        all.insert(name, RawValue::from_string(value).ok()?);
+    }
+    serde_json::to_string(&all).ok().filter(|_| has_changed)
 }
 
 /// What a row asks of a saga of this kind.
@@ -152,6 +179,20 @@ mod tests {
             r#"{"to": "t", "key": "k", "data": {"b": 1.50, "a": 2}}"#
         );
         assert_eq!(sent(false), r#"{"data":{"b": 1.50, "a": 2},"to":"t"}"#);
+    }
+
+    #[test]
+    fn the_json_of_sql_and_php_is_accepted() {
+        let row = row(
+            r#"{"publish": [{"to": "t", "key": 42, "headers": [], "data": {"b": 1.50, "a": 2}},
+                {"to": "t", "headers": null, "base64": "AP\r\n8=\n"}]}"#,
+        );
+        let sent = messages(&row, true).unwrap();
+        assert_eq!(
+            sent[0].json,
+            r#"{"data":{"b": 1.50, "a": 2},"headers":{},"key":"42","to":"t"}"#
+        );
+        assert_eq!(sent[1].record.value, Some(Value::Bytes(vec![0, 255])));
     }
 
     #[test]

@@ -18,7 +18,7 @@ use crate::batches::Batches;
 use crate::service::Operators;
 use crate::shared::{Shared, lock};
 use crate::table::Table;
-use crate::{OutboxConfig, monitor, relay};
+use crate::{OutboxConfig, claims, monitor, relay};
 
 /// The database's part of a batch. The rows are not named: the vote takes them from the relay in the same process.
 pub(crate) const PART: &[u8] = br#"{"outbox":true}"#;
@@ -54,6 +54,7 @@ impl<R: Resource, T: Table> WithOutbox<R, T> {
             client: client.credentials(config.credentials.clone()).build()?,
             cluster: Cluster::of::<BoxError>(participant)?,
             batches: Arc::new(Batches::load(directory.database())?),
+            claims: Mutex::new(claims::load(directory.database())?),
             is_drained: AtomicBool::new(false),
             progress: destinations.map(|at| (at, Mutex::default())).collect(),
             findings: Mutex::default(),
@@ -75,14 +76,19 @@ impl<R: Resource, T: Table> WithOutbox<R, T> {
 impl<R: Resource, T: Table> Resource for WithOutbox<R, T> {
     fn registered(&self, registered: Registered) {
         let (shared, mut tasks) = (&self.shared, lock(&self.tasks));
-        let former = shared.batches.destinations().into_iter();
-        let former = former.filter_map(|at| at.parse().ok());
+        let mut former = shared.batches.destinations();
+        former.extend(lock(&shared.claims).keys().cloned());
+        let former = former.iter().filter_map(|at| at.parse().ok());
         let all: BTreeSet<_> = former.chain(shared.progress.keys().cloned()).collect();
+        // If only a former holder had destinations, the rows that now stay are a finding.
+        if !all.is_empty() {
+            tasks.spawn(monitor::run(shared.clone()));
+        }
         for at in all {
             tasks.spawn(relay::run(shared.clone(), at, registered.writes.clone()));
         }
         if !shared.progress.is_empty() {
-            tasks.spawn(monitor::run(shared.clone()));
+            tasks.spawn(monitor::watch_brokers(shared.clone()));
         }
         self.adapter.registered(registered);
     }

@@ -37,6 +37,7 @@ impl<T: Table> Operators<T> {
         let trouble = own.and_then(|(_, progress)| lock(progress).trouble.clone());
         let count = |state| table.tally(Range::all(at, state), COUNT_MAX);
         let oldest = table.list(Range::all(at, State::Ready), 1, 0).await?.pop();
+        let trouble = trouble.map(|one| one.cause).or(table.check().await.err());
         Ok(v1::OutboxDestination {
             name: at.to_owned(),
             relayed: own.is_some(),
@@ -45,7 +46,7 @@ impl<T: Table> Operators<T> {
             waiting: count(State::Waiting).await?.count,
             count_max: COUNT_MAX,
             oldest_millis: oldest.map(|row| row.age_millis),
-            trouble: trouble.map(|one| one.cause).unwrap_or_default(),
+            trouble: trouble.unwrap_or_default(),
         })
     }
 

@@ -12,6 +12,7 @@ use triumvir_participant::Finding;
 
 use crate::Destination;
 use crate::batches::Batches;
+use crate::claims::Claims;
 use crate::table::FIRST;
 
 /// A cause stays on display for so long. Each change is sent to all replicas, and many causes name a transaction.
@@ -34,6 +35,7 @@ pub(crate) struct Shared<T> {
     pub(crate) client: Client,
     pub(crate) cluster: Cluster,
     pub(crate) batches: Arc<Batches>,
+    pub(crate) claims: Mutex<Claims>,
     pub(crate) is_drained: AtomicBool,
     /// What the relay of each destination reports.
     pub(crate) progress: BTreeMap<Destination, Mutex<Progress>>,
@@ -45,6 +47,8 @@ pub(crate) struct Progress {
     /// No ready row is at or below this id, as far as the relay knows.
     pub(crate) floor: i64,
     pub(crate) trouble: Option<Trouble>,
+    /// Why the destination's broker takes no messages, as the cluster has last said.
+    pub(crate) outage: Option<String>,
 }
 
 /// Why rows are not delivered.
@@ -60,6 +64,7 @@ impl Default for Progress {
         Self {
             floor: FIRST,
             trouble: None,
+            outage: None,
         }
     }
 }

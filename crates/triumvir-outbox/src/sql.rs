@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use std::str::FromStr;
 
 use triumvir_adapter::database::{Dialect, Queries, TextRow};
+use triumvir_adapter::outbox::CLAIMS;
 
 use crate::table::{Answer, Entry, Range, Row, State, Table, Tally};
 
@@ -38,7 +39,6 @@ const INLINE_BYTES: usize = 4 << 10;
 const READ_BYTES_MAX: usize = 6 << 20;
 /// How many ids one statement names. MariaDB turns a list of 1,000 into a join, which may lock other rows.
 const AT_ONCE: usize = 500;
-const WRITERS_MAX: usize = 1000;
 const OTHERS_MAX: usize = 10;
 
 /// The ids of the transactions that have the lock which an INSERT takes before it draws an id. Null for one that has none yet.
@@ -48,6 +48,19 @@ const POSTGRES_WRITERS: &str = "\
         on own.virtualtransaction = writer.virtualtransaction and own.locktype = 'transactionid' and own.mode = 'ExclusiveLock' \
     where writer.locktype = 'relation' and writer.mode = 'RowExclusiveLock' and writer.relation = 'triumvir_outbox'::regclass \
         and writer.database = (select oid from pg_database where datname = current_database())";
+
+/// Has a row if row-level security applies to this role, and its policies do not plainly show everything.
+const POSTGRES_HIDES: &str = "\
+    select 1 from (select bool_or(polpermissive and shows_all) and bool_and(polpermissive or shows_all) as is_open from ( \
+        select polpermissive, coalesce(pg_get_expr(polqual, polrelid) = 'true', not polpermissive) as shows_all from pg_policy \
+        where polrelid = 'triumvir_outbox'::regclass and polcmd in ('*', 'r') and exists ( \
+            select from unnest(polroles) role where case role when 0 then true else pg_has_role(role, 'usage') end) \
+    ) own) policies where row_security_active('triumvir_outbox') and is_open is not true";
+
+/// The quoted names of the tables with journals that this role may read, in any schema.
+const POSTGRES_JOURNALS: &str = "\
+    select oid::regclass::text from pg_class where relname = 'triumvir_participant' and relkind = 'r' and relpersistence <> 't' \
+        and has_schema_privilege(relnamespace, 'usage') and has_table_privilege(oid, 'select')";
 
 /// What differs between the servers.
 struct Words {
@@ -67,6 +80,8 @@ struct Words {
     together: (&'static str, &'static str),
     /// Around the digits of a text.
     text: (&'static str, &'static str),
+    /// Around a part that is read, for [`SqlTable::part`].
+    shown: (&'static str, &'static str),
 }
 
 const POSTGRES_WORDS: Words = Words {
@@ -79,6 +94,11 @@ const POSTGRES_WORDS: Words = Words {
     now: "(extract(epoch from clock_timestamp()) * 1000000)::bigint",
     together: ("", ""),
     text: ("convert_from(decode('", "', 'hex'), 'UTF8')"),
+    // With the encoding SQL_ASCII, a text can have any bytes, and one that is not UTF-8 would fail the whole query.
+    shown: (
+        "encode(convert_to(",
+        ", case getdatabaseencoding() when 'SQL_ASCII' then 'SQL_ASCII' else 'UTF8' end), 'hex')",
+    ),
 };
 
 /// A scan of a small table would wait for the rows of open transactions.
@@ -92,6 +112,7 @@ const MYSQL_WORDS: Words = Words {
     now: "timestampdiff(microsecond, '1970-01-01', utc_timestamp(6))",
     together: ("start transaction;", "; commit"),
     text: ("_utf8mb4 X'", "'"),
+    shown: ("", ""),
 };
 
 /// The table in the database of an adapter.
@@ -115,6 +136,24 @@ impl<Q: Queries> SqlTable<Q> {
         digits + after
     }
 
+    fn shown(part: &str) -> String {
+        let (before, after) = Self::WORDS.shown;
+        [before, part, after].concat()
+    }
+
+    /// Takes a column that was [`shown`](Self::shown).
+    fn part(row: &mut TextRow, at: usize) -> Vec<u8> {
+        let column = bytes(row, at);
+        let digit = |digit: u8| char::from(digit).to_digit(16).unwrap_or_default() as u8;
+        match Q::DIALECT {
+            Dialect::Postgres => column
+                .chunks_exact(2)
+                .map(|two| 16 * digit(two[0]) + digit(two[1]))
+                .collect(),
+            Dialect::Mysql => column,
+        }
+    }
+
     fn select(columns: &str, range: Range<'_>, limit: impl std::fmt::Display) -> String {
         let (at, state) = (Self::text(range.at), range.state.word());
         format!(
@@ -124,11 +163,18 @@ impl<Q: Queries> SqlTable<Q> {
         )
     }
 
-    fn these(at: &str, states: &[State], ids: impl Iterator<Item = i64>) -> String {
+    /// Only with one state and the range of the ids does PostgreSQL seek in its index when it takes the table for empty.
+    fn these(at: &str, states: &[State], ids: &[i64]) -> String {
+        let (min, max) = (
+            ids.iter().min().unwrap_or(&0),
+            ids.iter().max().unwrap_or(&0),
+        );
+        let ids: Vec<_> = ids.iter().map(i64::to_string).collect();
         let states: Vec<_> = states.iter().map(|state| state.word()).collect();
-        let ids: Vec<_> = ids.map(|id| id.to_string()).collect();
         let (at, states, ids) = (Self::text(at), states.join("', '"), ids.join(","));
-        format!("at = {at} and state in ('{states}') and id in ({ids})")
+        format!(
+            "at = {at} and state in ('{states}') and id between {min} and {max} and id in ({ids})"
+        )
     }
 
     async fn query(&self, text: &str) -> Answer<Vec<TextRow>> {
@@ -150,13 +196,13 @@ impl<Q: Queries> SqlTable<Q> {
         let is_left_out = |row: &Row| (INLINE_BYTES + 1..=READ_BYTES_MAX).contains(&row.bytes);
         let ids = rows.iter().filter(|row| is_left_out(row));
         let ids: Vec<_> = ids.map(|row| row.id).collect();
-        let Words { part, by_id, .. } = Self::WORDS;
+        let (part, by_id) = (Self::shown(Self::WORDS.part), Self::WORDS.by_id);
         let mut parts = BTreeMap::<i64, _>::new();
         for some in ids.chunks(AT_ONCE) {
-            let these = Self::these(range.at, &[range.state], some.iter().copied());
+            let these = Self::these(range.at, &[range.state], some);
             let query = format!("select id, {part} from {by_id} where {these}");
             for mut row in self.query(&query).await? {
-                parts.insert(number(&row, 0)?, bytes(&mut row, 1));
+                parts.insert(number(&row, 0)?, Self::part(&mut row, 1));
             }
         }
         for row in rows.iter_mut().filter(|row| is_left_out(row)) {
@@ -171,7 +217,7 @@ impl<Q: Queries> SqlTable<Q> {
 impl<Q: Queries> Table for SqlTable<Q> {
     async fn read(&self, range: Range<'_>, limit: usize, bytes_max: usize) -> Answer<Vec<Row>> {
         let Words { part, created, .. } = Self::WORDS;
-        let size = format!("octet_length({part})");
+        let (size, part) = (format!("octet_length({part})"), Self::shown(part));
         let columns =
             format!("id, {created}, {size}, case when {size} <= {INLINE_BYTES} then {part} end");
         let (mut rows, mut total) = (Vec::new(), 0);
@@ -180,7 +226,7 @@ impl<Q: Queries> Table for SqlTable<Q> {
                 id: number(&row, 0)?,
                 created: number(&row, 1)?,
                 bytes: number(&row, 2)?,
-                part: bytes(&mut row, 3),
+                part: Self::part(&mut row, 3),
             };
             total += row.bytes;
             if total > bytes_max && !rows.is_empty() {
@@ -196,8 +242,9 @@ impl<Q: Queries> Table for SqlTable<Q> {
         let Words {
             part, created, now, ..
         } = Self::WORDS;
+        let begin = Self::shown(&format!("left({part}, {chars})"));
         let columns = format!(
-            "id, greatest(0, {now} - {created}), octet_length({part}), left({part}, {chars}), left(error, 2000)"
+            "id, greatest(0, {now} - {created}), octet_length({part}), {begin}, left(error, 2000)"
         );
         let rows = self.query(&Self::select(&columns, range, limit)).await?;
         let entry = |mut row: TextRow| {
@@ -205,7 +252,7 @@ impl<Q: Queries> Table for SqlTable<Q> {
                 id: number(&row, 0)?,
                 age_millis: number::<u64>(&row, 1)? / 1000,
                 bytes: number(&row, 2)?,
-                part: text(&mut row, 3),
+                part: String::from_utf8_lossy(&Self::part(&mut row, 3)).into_owned(),
                 error: text(&mut row, 4),
             })
         };
@@ -236,7 +283,7 @@ impl<Q: Queries> Table for SqlTable<Q> {
         for (error, ids) in by_error {
             let error = error.map_or("null".to_owned(), Self::text);
             statements.extend(ids.chunks(AT_ONCE).map(|some| {
-                let these = Self::these(at, &[from], some.iter().copied());
+                let these = Self::these(at, &[from], some);
                 let (table, to) = (Self::WORDS.by_id, to.word());
                 format!("update {table} set state = '{to}', error = {error} where {these}")
             }));
@@ -251,17 +298,21 @@ impl<Q: Queries> Table for SqlTable<Q> {
             created,
             ..
         } = Self::WORDS;
-        let rows = ids.chunks(AT_ONCE).map(|some| {
-            let these = Self::these(at, states, some.iter().copied());
-            format!("from {by_id} where {these} and {created} <= {newest}")
-        });
-        let deletes = rows.clone().map(|rows| format!("{delete} {rows}"));
-        let checks = rows.map(|rows| format!("select id {rows} limit 1"));
-        match self
-            .change(deletes.chain(checks).collect())
-            .await?
-            .is_empty()
-        {
+        let states_at_once = match Q::DIALECT {
+            Dialect::Postgres => 1,
+            Dialect::Mysql => State::ALL.len(),
+        };
+        let (mut statements, mut checks) = (Vec::new(), Vec::new());
+        for some in ids.chunks(AT_ONCE) {
+            for states in states.chunks(states_at_once) {
+                let these = Self::these(at, states, some);
+                let rows = format!("from {by_id} where {these} and {created} <= {newest}");
+                statements.push(format!("{delete} {rows}"));
+                checks.push(format!("select id {rows} limit 1"));
+            }
+        }
+        statements.extend(checks);
+        match self.change(statements).await?.is_empty() {
             true => Ok(()),
             false => Err(
                 "DELETE leaves rows in triumvir_outbox, perhaps because of a trigger or a policy"
@@ -270,24 +321,56 @@ impl<Q: Queries> Table for SqlTable<Q> {
         }
     }
 
-    /// In MariaDB and MySQL, these are the rows themselves. An INSERT adds its row to the primary key before any other.
+    /// MariaDB and MySQL tell only whether there are any. An INSERT adds its first row to the primary key before any other, and
+    /// may have reserved higher ids. So uncommitted rows count whatever their destination.
     async fn writers(&self, range: Range<'_>, up_to: i64) -> Answer<Option<BTreeSet<i64>>> {
-        let query = match Q::DIALECT {
-            Dialect::Postgres => POSTGRES_WRITERS.to_owned(),
-            Dialect::Mysql => format!(
-                "set transaction isolation level read uncommitted; select id from {} \
-                 where id > {} and id <= {up_to} and at = {} and state = '{}' limit {WRITERS_MAX}",
-                MYSQL_WORDS.by_id,
-                range.after,
-                Self::text(range.at),
-                range.state.word()
+        if matches!(Q::DIALECT, Dialect::Postgres) {
+            let rows = self.query(POSTGRES_WRITERS).await?;
+            return Ok(rows.iter().map(|row| number(row, 0).ok()).collect());
+        }
+        let tallies = ["read uncommitted", "repeatable read"].map(|level| {
+            format!(
+                "set transaction isolation level {level}; \
+                 select count(*), sum(id), bit_xor(crc32(id)) from {} where id > {} and id <= {up_to}",
+                MYSQL_WORDS.by_id, range.after
+            )
+        });
+        let tallies = self.query(&tallies.join("; ")).await?;
+        Ok(matches!(&tallies[..], [all, committed] if all == committed).then(BTreeSet::new))
+    }
+
+    async fn claimants(&self, at: &str) -> Answer<Vec<String>> {
+        let (tables, key) = match Q::DIALECT {
+            Dialect::Postgres => {
+                let mut tables = self.query(POSTGRES_JOURNALS).await?;
+                let tables = tables.iter_mut().map(|row| text(row, 0)).collect();
+                (
+                    tables,
+                    format!("key = convert_to({}, 'UTF8')", Self::text(at)),
+                )
+            }
+            Dialect::Mysql => (
+                vec!["triumvir_participant".to_owned()],
+                format!("`key` = cast({} as binary)", Self::text(at)),
             ),
         };
-        let rows = self.query(&query).await?;
-        let writers = rows.iter().map(|row| number(row, 0).ok());
-        Ok(writers
-            .collect::<Option<_>>()
-            .filter(|_| rows.len() < WRITERS_MAX))
+        let mut names = Vec::new();
+        for table in tables {
+            let query = format!("select name from {table} where part = '{CLAIMS}' and {key}");
+            names.extend(self.query(&query).await?.iter_mut().map(|row| text(row, 0)));
+        }
+        Ok(names)
+    }
+
+    async fn check(&self) -> Answer<()> {
+        match Q::DIALECT {
+            Dialect::Postgres if !self.query(POSTGRES_HIDES).await?.is_empty() => Err(
+                "row-level security can hide rows from the adapter's role. It needs a policy such as `create policy relay on \
+                 triumvir_outbox to ROLE using (true)`, and no restrictive one"
+                    .to_owned(),
+            ),
+            _ => Ok(()),
+        }
     }
 
     /// Looks only between the known destinations, whose many deleted rows it would otherwise have to pass.

@@ -135,6 +135,14 @@ pub trait Table: Send + Sync + 'static {
         up_to: i64,
     ) -> impl Future<Output = Answer<Option<BTreeSet<i64>>>> + Send;
 
+    /// The participants whose journals in this database claim the rows for `at`.
+    fn claimants(&self, at: &str) -> impl Future<Output = Answer<Vec<String>>> + Send;
+
+    /// Fails if the database may hide rows from the relay without an error.
+    fn check(&self) -> impl Future<Output = Answer<()>> + Send {
+        async { Ok(()) }
+    }
+
     /// Some destinations of rows that are not among the sorted `known` ones.
     fn others(&self, known: &[&str]) -> impl Future<Output = Answer<Vec<String>>> + Send;
 }

@@ -19,6 +19,7 @@ use super::panics::Panics;
 use super::standby::Copy;
 use super::{Host, JournalServer, Settings, State, Term};
 use crate::database::Missed;
+use crate::outbox;
 
 /// How long the threads of a term may take to end.
 const END_MAX: Duration = Duration::from_secs(5);
@@ -309,9 +310,12 @@ impl<S: JournalServer> Copy<S> {
             self.server.prune(connection, &all).await?;
             stored = self.server.load(connection).await?;
         }
-        self.server
-            .write(connection, &stored.abandon(|_| false))
-            .await?;
+        let mut changes = stored.abandon(|part| part == outbox::CLAIMS);
+        for mut claim in stored.state {
+            claim.value = outbox::COPIED.into();
+            changes.put_state.push(claim);
+        }
+        self.server.write(connection, &changes).await?;
         self.server.load(connection).await
     }
 }

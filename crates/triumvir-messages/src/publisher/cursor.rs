@@ -81,6 +81,7 @@ impl Cursor {
         why: &str,
     ) {
         let reason = self.refuse(shared, one, why);
+        shared.refused.blame(one, false);
         self.destinations.insert(one.message.to.clone(), reason);
         self.measure();
     }
@@ -93,6 +94,7 @@ impl Cursor {
         why: &str,
     ) {
         let reason = self.refuse(shared, one, why);
+        shared.refused.blame(one, true);
         self.messages.insert(one.number, reason);
         if let Some(key) = key(one) {
             let first = self.keys.entry(key).or_insert(one.number);

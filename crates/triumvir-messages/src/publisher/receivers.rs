@@ -118,6 +118,7 @@ impl<B: Broker> Publisher<B> {
                         let (to, why) = (&one.message.to, failure.why);
                         let waits_for = format!("{to}, which does not take a message: {why}");
                         shared.refused.add(&one, waits_for.into());
+                        shared.refused.blame(&one, !failure.is_away);
                     }
                 }
             }

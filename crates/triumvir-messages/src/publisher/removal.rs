@@ -2,27 +2,36 @@
 
 use std::sync::atomic::Ordering;
 
+use triumvir_adapter::outbox::is_batch;
 use triumvir_participant::{Decision, TxnId};
 
 use super::{Ended, reach};
 use crate::Mark;
 use crate::journal::{LastBatch, Waiting};
 use crate::records::Broker;
-use crate::shared::{Doubt, Shared};
+use crate::shared::{Doubt, Link, Shared};
 use crate::usage::Size;
 
 impl<B: Broker> Shared<B> {
     /// Drops the messages of a transaction that are in the outbox, because an operator says so.
     ///
-    /// A batch in doubt is never split. If only an operator can end the doubt, `ended` applies to the whole batch.
+    /// From a batch of an application's outbox, it drops only those with one cause, unless the broker is down. A batch in
+    /// doubt is never split. If only an operator can end the doubt, `ended` applies to the whole batch.
     pub(crate) async fn settle(&self, txn: TxnId, ended: Decision) -> bool {
         self.try_to_settle(txn, ended).await.unwrap_or(false)
     }
 
     async fn try_to_settle(&self, txn: TxnId, ended: Decision) -> Result<bool, Ended> {
         let mut doubt = self.outbox.lock().await;
-        let (waiting, open) = (self.journal.waiting_of(txn)?, self.journal.last_batch()?);
+        let (mut waiting, open) = (self.journal.waiting_of(txn)?, self.journal.last_batch()?);
         if !waiting.iter().any(|one| open.contains(one)) {
+            if is_batch(txn) && !matches!(*self.link.borrow(), Link::Down(_)) {
+                let share = self.refused.share(txn);
+                waiting.retain(|one| share.binary_search(&one.number).is_ok());
+                if waiting.is_empty() {
+                    return Ok(false);
+                }
+            }
             self.remove(waiting, Vec::new(), None).await?;
             self.has_dropped.store(true, Ordering::SeqCst);
             return Ok(true);

@@ -13,7 +13,7 @@ use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
 use crate::shared::reach;
 use crate::table::{Answer, FIRST, Range, Row, State, Table};
 
-/// How often the database is asked for its writers.
+/// How often the database is asked for its writers, unless that takes more than its [`SHARE`].
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Reads from the beginning take at most one part in so many of the time.
 const SHARE: u32 = 20;
@@ -88,6 +88,7 @@ impl Floor {
     }
 
     async fn look(&mut self, table: &impl Table, range: Range<'_>) -> Answer<()> {
+        let began = Instant::now();
         let writers = match reach("outbox::ask-for-writers") {
             true => table.writers(range, self.aged).await?,
             false => Some(BTreeSet::new()),
@@ -99,7 +100,10 @@ impl Floor {
             }
             self.awaited.get_or_insert((self.aged, writers));
         }
-        (self.aged, self.next_look) = (self.seen, Instant::now() + LOOK_EVERY);
+        (self.aged, self.next_look) = (
+            self.seen,
+            Instant::now() + LOOK_EVERY.max(began.elapsed() * SHARE),
+        );
         Ok(())
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use triumvir_adapter::outbox::mark_batch;
 use triumvir_client::{AbortCause, Code, CommitError, NoReason, draw_txn, payload};
 use triumvir_wire::document::publish::{MESSAGES_MAX, Record, Value};
 use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
@@ -96,7 +97,7 @@ impl<T: Table> Relay<T> {
         let transaction = self.shared.client.transaction();
         let transaction = transaction.at(self.at.name(), payload(part));
         let rows = batch.iter().map(row_of);
-        match self.commit(draw_txn(), transaction, rows).await {
+        match self.commit(mark_batch(draw_txn()), transaction, rows).await {
             Ok(()) => Ok(count == admitted.len()),
             Err(error) => self.blame(batch, &error).await.map(|()| false),
         }
@@ -129,15 +130,21 @@ impl<T: Table> Relay<T> {
             }
             error => return Err(error.to_string()),
         };
-        match (named(batch, detail).filter(|_| code == "malformed"), batch) {
-            (Some((row, cause)), _) => self.held.refuse(row, &cause),
-            (None, [(row, messages)]) => {
-                if let ("no-destination", [only]) = (code, &messages[..]) {
-                    self.refusals
-                        .add(&only.record, (row.id, self.floor.seen()), detail);
-                }
-                self.held.refuse(row, detail);
+        let culprit = match batch {
+            [(row, messages)] if messages.len() == 1 => {
+                Some((*row, &messages[0], detail.to_owned()))
             }
+            _ => named(batch, detail).filter(|_| !code.is_empty()),
+        };
+        match (culprit, batch) {
+            (Some((row, Message { record, .. }, cause)), _) => {
+                if code == "no-destination" {
+                    let why = numbered(&cause).map_or(&*cause, |(_, why)| why);
+                    self.refusals.add(record, (row.id, self.floor.seen()), why);
+                }
+                self.held.refuse(row, &cause);
+            }
+            (None, [(row, _)]) => self.held.refuse(row, detail),
             (None, _) => self.limit = batch.len().div_ceil(2),
         }
         self.held.mark(&self.shared.table, self.at.name()).await
@@ -166,12 +173,21 @@ fn merge(rows: &[Admitted<'_>]) -> (String, usize) {
     (part + END, count)
 }
 
-/// The row of the message that a refusal such as `message 7: …` names, and the refusal in the numbers of that row.
-fn named<'a>(batch: &[Admitted<'a>], detail: &str) -> Option<(&'a Row, String)> {
+/// Splits a refusal such as `message 7: …`.
+fn numbered(detail: &str) -> Option<(usize, &str)> {
     let (number, why) = detail.strip_prefix("message ")?.split_once(": ")?;
+    Some((number.parse().ok()?, why))
+}
+
+/// The message that a refusal names, with its row, and the refusal in the numbers of that row.
+fn named<'a, 'b>(
+    batch: &'b [Admitted<'a>],
+    detail: &str,
+) -> Option<(&'a Row, &'b Message<'a>, String)> {
+    let (number, why) = numbered(detail)?;
     let mut all = batch
         .iter()
-        .flat_map(|(row, messages)| (1..=messages.len()).map(move |own| (*row, own)));
-    let (row, own) = all.nth(number.parse::<usize>().ok()?.checked_sub(1)?)?;
-    Some((row, format!("message {own}: {why}")))
+        .flat_map(|(row, messages)| (1..).zip(messages).map(|own| (*row, own)));
+    let (row, (own, message)): (_, (u32, _)) = all.nth(number.checked_sub(1)?)?;
+    Some((row, message, format!("message {own}: {why}")))
 }

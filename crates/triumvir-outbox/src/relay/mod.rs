@@ -58,7 +58,7 @@ struct Relay<T> {
     last_row: Instant,
 }
 
-/// Relays for as long as the term lasts. If `at` is no longer a destination, only finishes its last batch.
+/// Relays for as long as the term lasts. If `at` is no longer a destination, only finishes its last batch, and its claim.
 pub(crate) async fn run<T: Table>(shared: Arc<Shared<T>>, at: Destination, writes: Writes) {
     let mut relay = Relay {
         shared: shared.clone(),
@@ -76,7 +76,9 @@ pub(crate) async fn run<T: Table>(shared: Arc<Shared<T>>, at: Destination, write
         while relay.finish().await.is_err() {
             sleep(RETRY_MAX).await;
         }
-        return relay.clear().await;
+        relay.clear().await;
+        // After an error, the term ends.
+        return drop(shared.give_up(at.name(), &relay.writes).await);
     };
     relay.count(0);
     let mut retry = RETRY_MIN;
@@ -111,6 +113,7 @@ impl<T: Table> Relay<T> {
             return Ok(PAUSE_MAX);
         }
         let (table, at) = (&self.shared.table, self.at.name());
+        self.shared.claim(at, &self.writes).await?;
         if self.held.refresh(table, at).await? {
             (self.floor, self.refusals) = Default::default();
         }
@@ -121,6 +124,10 @@ impl<T: Table> Relay<T> {
                 self.clear().await;
             }
             return Ok((idle / 10).clamp(PAUSE, PAUSE_MAX));
+        }
+        // The adapter would take the rows, but the table holds more, and operators look for the backlog there.
+        if let Some(cause) = lock(&self.shared.progress[&self.at]).outage.clone() {
+            return Err(format!("its broker takes no messages: {cause}"));
         }
         let bytes: usize = rows.iter().map(|row| row.bytes).sum();
         let is_full = rows.len() == self.limit || bytes > PAYLOAD_BYTES_MAX / 4;
