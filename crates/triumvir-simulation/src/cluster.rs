@@ -4,6 +4,7 @@
 mod absence;
 mod copies;
 mod gone_back;
+mod outbox;
 mod split;
 
 use std::collections::BTreeSet;
@@ -26,7 +27,9 @@ use triumvir_replica::recovery::LastState;
 
 use crate::copies::Copies;
 use crate::disk::{End, Folder};
-use crate::faults::{Fault, Kind, goes_back, has_copies, has_sagas, has_storm, is_split, plan};
+use crate::faults::{
+    Fault, Kind, goes_back, has_copies, has_outbox, has_sagas, has_storm, is_split, plan,
+};
 use crate::judge::Judge;
 use crate::loss::lose_cluster;
 use crate::network::{Network, NodeId, set_running};
@@ -106,6 +109,9 @@ pub(crate) fn simulate(settings: &Settings, trace: &Trace) -> anyhow::Result<Str
     if goes_back(settings.seed) {
         return cluster.go_back(settings.rate);
     }
+    if has_outbox(settings.seed) {
+        return cluster.relay(settings, trace);
+    }
     let number = cluster.nodes.len();
     let faults = plan(settings.seed, number, settings.time.mul_f64(0.8));
     cluster.loses_all = faults.iter().any(|fault| fault.kind == Kind::LostCluster);
@@ -118,14 +124,7 @@ pub(crate) fn simulate(settings: &Settings, trace: &Trace) -> anyhow::Result<Str
     let is_ready = || began.load(Ordering::Relaxed);
     cluster.run_until("the cluster is ready", is_ready)?;
     let began = cluster.now;
-    cluster.plan_for_copies(settings);
-    for (number, fault) in faults.into_iter().enumerate() {
-        cluster.run_to(began + fault.at)?;
-        if !settings.without.contains(&number) {
-            trace.note(cluster.now, || format!("fault {number}: {fault}"));
-            cluster.cause(fault)?;
-        }
-    }
+    cluster.suffer(faults, settings, trace)?;
     cluster.run_to(began + settings.time.mul_f64(0.9))?;
     cluster.stay_away()?;
     cluster.run_to(began + settings.time)?;
@@ -180,7 +179,8 @@ impl Cluster {
         if is_split(seed) {
             add_spare(&mut programs)?;
         }
-        let copied = has_copies(seed).then(|| take_participant(&mut programs));
+        let copied =
+            (has_copies(seed) || has_outbox(seed)).then(|| take_participant(&mut programs));
         let forgets = programs.iter().any(|(_, program)| {
             matches!(program, Program::Replica(config) if config.retention < PATIENCE)
         });
@@ -377,6 +377,25 @@ impl Cluster {
         let (backup, last) = (self.backup.take(), &mut self.last_replica);
         let replicas = lose_cluster(&mut self.nodes, backup, starts, last, &mut self.random)?;
         self.replacement = Some(self.clients.spawn(operator::complete(replicas)));
+        Ok(())
+    }
+
+    /// Runs until the last of the `faults` has begun.
+    fn suffer(
+        &mut self,
+        faults: Vec<Fault>,
+        settings: &Settings,
+        trace: &Trace,
+    ) -> anyhow::Result<()> {
+        let began = self.now;
+        self.plan_for_copies(settings);
+        for (number, fault) in faults.into_iter().enumerate() {
+            self.run_to(began + fault.at)?;
+            if !settings.without.contains(&number) {
+                trace.note(self.now, || format!("fault {number}: {fault}"));
+                self.cause(fault)?;
+            }
+        }
         Ok(())
     }
 

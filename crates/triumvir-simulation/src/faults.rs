@@ -151,13 +151,18 @@ pub(crate) fn has_copies(seed: u64) -> bool {
     seed % 5 == 2 && !is_split(seed) && !goes_back(seed)
 }
 
+/// Whether an application only writes to an outbox. Then its database has copies, and a broker takes part.
+pub(crate) fn has_outbox(seed: u64) -> bool {
+    seed % 15 == 13 && !is_split(seed) && !goes_back(seed)
+}
+
 /// The faults of a simulation, in the order of their beginning.
 pub(crate) fn plan(seed: u64, nodes: usize, within: Duration) -> Vec<Fault> {
     let mut random = StdRng::seed_from_u64(seed);
     let has_storm = has_storm(seed);
     // A storm needs a cluster that works for most of the time. So do the faults of copies, and sagas that are to get
     // ahead of a backup.
-    let most = if has_storm || has_copies(seed) || loses_sagas(seed) {
+    let most = if has_storm || has_copies(seed) || has_outbox(seed) || loses_sagas(seed) {
         3
     } else {
         FAULTS_MAX - 2

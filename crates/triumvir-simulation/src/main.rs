@@ -18,6 +18,7 @@ mod moody;
 mod network;
 mod node;
 mod operator;
+mod outbox;
 mod outside;
 mod post;
 mod runner;
@@ -116,6 +117,7 @@ fn rules() -> impl Iterator<Item = &'static str> {
     of_protocol
         .chain([FORCE, SCAN_FIRST, ANY_DATABASE])
         .chain(copies::rules())
+        .chain(outbox::rules())
 }
 
 fn main() -> anyhow::Result<()> {

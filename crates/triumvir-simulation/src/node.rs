@@ -21,6 +21,7 @@ use crate::host;
 use crate::judge::Judge;
 use crate::moody::Moody;
 use crate::network::{Network, NodeId, set_running};
+use crate::outbox::Stream;
 use crate::post::Post;
 use crate::trace::Trace;
 
@@ -57,6 +58,8 @@ pub(crate) struct Node {
     drift: i64,
     /// Whether its store answers late, fails and refuses.
     is_moody: bool,
+    /// Set if it is the adapter of a broker, and has no store.
+    pub(crate) stream: Option<Stream>,
     /// From when it is the next version of the program.
     upgraded: Duration,
     network: Network,
@@ -118,6 +121,7 @@ impl Node {
             paused: Duration::ZERO,
             starts: Duration::ZERO,
             ahead: 0,
+            stream: None,
             upgraded: Duration::MAX,
             network,
             post,
@@ -216,10 +220,14 @@ impl Node {
                 self.judge.watch(self.id, &weak, || {});
                 let post = Arc::new(self.post.clone());
                 let moods = self.is_moody.then(|| self.random.random());
+                let stream = self.stream.clone();
                 runtime.spawn(async move {
                     let around = |store| Moody::new(store, moods, writes);
                     let stopped = stop.draining();
-                    let ended = run_in_simulation(config, database, around, post, stopped).await;
+                    let ended = match stream {
+                        Some(stream) => stream.adapter(config, database, post, stopped).await,
+                        None => run_in_simulation(config, database, around, post, stopped).await,
+                    };
                     described(ended.map_err(anyhow::Error::from_boxed))
                 })
             }

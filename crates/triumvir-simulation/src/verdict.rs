@@ -24,11 +24,19 @@ pub(crate) fn judge(mut history: History, lost: &BTreeSet<String>) -> anyhow::Re
     if wrong(&verdict).next().is_some() {
         bail!(text);
     }
+    check_no_alarm()?;
+    Ok(text)
+}
+
+/// # Errors
+///
+/// A process has raised an alarm, or has panicked.
+pub(crate) fn check_no_alarm() -> anyhow::Result<()> {
     let alarms = ALARMS.lock().unwrap_or_else(PoisonError::into_inner);
     if !alarms.is_empty() {
         bail!("alarms: {}", alarms.concat());
     }
-    Ok(text)
+    Ok(())
 }
 
 /// For simulations in which alarms are right.

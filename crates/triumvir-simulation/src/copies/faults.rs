@@ -7,6 +7,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
 use super::server::Statement;
+use crate::faults::has_outbox;
 
 /// The maximum number of faults of copies in one simulation.
 pub(crate) const FAULTS_MAX: usize = 6;
@@ -70,7 +71,10 @@ impl Fault {
 /// The faults of a simulation whose clients send in this `time`.
 pub(crate) fn plan(seed: u64, time: Range<Duration>) -> Vec<Fault> {
     let mut random = StdRng::seed_from_u64(seed.rotate_left(32));
-    let statements = [Statement::Write, Statement::Prepare, Statement::Commit];
+    let statements = match has_outbox(seed) {
+        true => [Statement::Write, Statement::Read, Statement::Change],
+        false => [Statement::Write, Statement::Prepare, Statement::Commit],
+    };
     let faults = (0..random.random_range(3..=FAULTS_MAX)).map(|_| {
         let longest = [300, 1500, 4000][random.random_range(0..3)];
         let kind = KINDS[random.random_range(0..KINDS.len())];

@@ -7,6 +7,7 @@ mod journal;
 mod process;
 mod resource;
 mod server;
+mod table;
 mod tables;
 mod writer;
 
@@ -22,12 +23,13 @@ use triumvir_participant::Config;
 use triumvir_protocol::{Branch, TxnId};
 
 use self::faults::{Fault, Kind};
-use self::process::Process;
+use self::process::{Process, Work};
 use self::server::{CALL_TIMEOUT, Server, Way};
 use self::tables::Tables;
 use crate::judge::Judge;
 use crate::network::{Network, NodeId};
 use crate::node::{advance, runtime};
+use crate::outbox::Rows;
 use crate::post::Post;
 use crate::setup::copy_address;
 use crate::trace::Trace;
@@ -101,8 +103,10 @@ impl Copies {
         let server_runtime = runtime();
         let handle = server_runtime.handle().clone();
         let server = Server::new(random.random(), &config, handle, broken, judge.clone())?;
-        // Otherwise the store is in the tables of the journal, like the outbox for a broker.
-        let has_work = random.random_bool(0.8);
+        let work = match random.random_bool(0.8) {
+            true => Work::Prepared,
+            false => Work::InTables,
+        };
         let takeover_after = Duration::from_millis([150, 150, 750][random.random_range(0..3)]);
         let processes = (0..random.random_range(2..=3)).map(|number| {
             let listen = if number == 0 {
@@ -120,7 +124,7 @@ impl Copies {
                 dev: None,
             };
             let world = (server.clone(), network.clone(), post.clone());
-            Process::new(clients + 1 + number, settings, has_work, world)
+            Process::new(clients + 1 + number, settings, work.clone(), world)
         });
         Ok(Self {
             processes: processes.collect(),
@@ -136,6 +140,13 @@ impl Copies {
             judge,
             trace,
         })
+    }
+
+    /// The copies will relay this outbox. Call it before they run.
+    pub(crate) fn relay(&mut self, rows: &Rows) {
+        for process in &mut self.processes {
+            process.work = Work::Outbox(rows.clone());
+        }
     }
 
     /// Each of the `faults` will hit the first statement of its kind in its time.

@@ -9,29 +9,42 @@ use futures::future::LocalBoxFuture;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::watch;
 use triumvir_adapter::copies::{Host, Settings, State, Term, run_in_simulation};
+use triumvir_outbox::{OutboxConfig, WithOutbox};
 use triumvir_participant::{self as participant, KvConfig, KvResource};
 
 use super::journal::Journal;
 use super::resource::Adapter;
 use super::server::Server;
+use super::table::Outbox;
 use super::writer::Writer;
 use crate::host;
 use crate::network::{Network, NodeId, set_running};
 use crate::node::{advance, runtime};
+use crate::outbox::{BROKER, Rows, SAGAS};
 use crate::post::Post;
 
 /// A copy that is started again whenever it is killed.
 pub(super) struct Process {
     pub(super) id: NodeId,
     settings: Settings,
-    /// Whether the server also has the work of the participant.
-    has_work: bool,
+    pub(super) work: Work,
     running: Option<Running>,
     /// Until when it does not run, because it is paused or killed.
     rests: Duration,
     server: Server,
     network: Network,
     post: Post,
+}
+
+/// What the participant does.
+#[derive(Clone)]
+pub(super) enum Work {
+    /// It prepares work in the server.
+    Prepared,
+    /// It keeps a store in the tables of the journal, as a broker's adapter keeps its messages.
+    InTables,
+    /// It relays an outbox.
+    Outbox(Rows),
 }
 
 struct Running {
@@ -65,13 +78,13 @@ impl Process {
     pub(super) fn new(
         id: NodeId,
         settings: Settings,
-        has_work: bool,
+        work: Work,
         (server, network, post): (Server, Network, Post),
     ) -> Self {
         Self {
             id,
             settings,
-            has_work,
+            work,
             running: None,
             rests: Duration::ZERO,
             server,
@@ -148,14 +161,31 @@ impl Process {
             *lock(&threads.writer) = Some(Writer::new(node, steps));
             post.clone()
         };
-        let (state, task) = match self.has_work {
-            true => run_in_simulation(settings, journal, term.clone(), move |term| {
+        let (state, task) = match self.work.clone() {
+            Work::Prepared => run_in_simulation(settings, journal, term.clone(), move |term| {
                 let post = begin(&term);
                 let adapter = Adapter::new(server.clone(), node, term.facts, term.folder.journal());
                 let builder = participant::Runtime::builder(term.config, term.folder, adapter);
                 Ok(builder.serve(server.data.service()).through(post))
             }),
-            false => run_in_simulation(settings, journal, term.clone(), move |term| {
+            Work::Outbox(rows) => run_in_simulation(settings, journal, term.clone(), move |term| {
+                let post = begin(&term);
+                let adapter = Adapter::new(server.clone(), node, term.facts, term.folder.journal());
+                let table = Outbox {
+                    rows: rows.clone(),
+                    server: server.clone(),
+                    node,
+                    term: term.facts,
+                };
+                let config = OutboxConfig {
+                    destinations: vec![BROKER.parse()?, SAGAS.parse()?],
+                    ..OutboxConfig::default()
+                };
+                let relay = WithOutbox::new((&term.config, &term.folder), adapter, table, &config);
+                let relay = relay.map_err(|error| error.to_string())?;
+                Ok(participant::Runtime::builder(term.config, term.folder, relay).through(post))
+            }),
+            Work::InTables => run_in_simulation(settings, journal, term.clone(), move |term| {
                 let post = begin(&term);
                 let store = KvResource::new(&term.folder, KvConfig::default());
                 let reads = store.service();

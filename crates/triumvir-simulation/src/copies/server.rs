@@ -38,6 +38,10 @@ pub(super) enum Statement {
     Prepare,
     /// It commits prepared work.
     Commit,
+    /// It reads the outbox.
+    Read,
+    /// It marks or deletes rows of the outbox.
+    Change,
     Other,
 }
 

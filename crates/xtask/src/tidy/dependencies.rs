@@ -170,6 +170,8 @@ const TABLE: &[(&str, &[&str])] = &[
             "client",
             "participant",
             "adapter",
+            "messages",
+            "outbox",
             "chaos",
             "wire",
         ],
