@@ -66,6 +66,14 @@ groups:
         annotations:
           summary: "A committed message of {{ or $labels.participant $labels.instance }} has waited for the broker for {{ $value | humanizeDuration }}"
           runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirmessageswait
+      - alert: TriumvirOutboxBacklog
+        # Bad rows do not count: TriumvirWarningFinding reports them. A retried row is old, but soon gone.
+        expr: max by (participant, destination) (triumvir_outbox_oldest_seconds > 300)
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "A row in the outbox of {{ $labels.participant }} has waited for {{ $labels.destination }} for {{ $value | humanizeDuration }}"
+          runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumviroutboxbacklog
       - alert: TriumvirParticipantDown
         expr: max by (participant) (triumvir_participant_session_up) == 0
         for: 30s

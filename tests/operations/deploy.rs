@@ -10,7 +10,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 use triumvir_client::{add, draw_txn, put};
 use triumvir_testkit::{Nats, get};
-use triumvir_tests::{Setup, Shop, System, path, python};
+use triumvir_tests::{PARTICIPANTS, Setup, Shop, System, path, python, run};
+use triumvir_transport::Role;
 
 const ALERTS: &str = "deploy/prometheus/alerts.yml";
 const DASHBOARD: &str = "deploy/grafana/dashboards/triumvir.json";
@@ -99,6 +100,28 @@ fn metrics(text: &str) -> BTreeSet<String> {
         .collect()
 }
 
+/// A shop whose replicas host `stock`, with an outbox for `events`.
+async fn shop_with_outbox(setup: Setup) -> anyhow::Result<Shop> {
+    let server = Shop::server(&[]).await?;
+    let table = run(&["outbox", "table", "postgres"]).await?.stdout;
+    let table: serde_json::Value = serde_json::from_str(&table)?;
+    let table = table["sql"].as_str().context("no statement")?;
+    server.psql("stock", &["set role app", table]).await?;
+    let setup = setup.databases(Shop::urls(&server)).hosted(&["stock"]);
+    let cluster = setup
+        .replicas_with(&["--outbox", "stock=events"])
+        .cluster()?;
+    cluster.issue(Role::Client, "stock-outbox")?;
+    let system = System::of(cluster)?;
+    let mut shop = Shop { system, server };
+    shop.system.restart_missing().await?;
+    for participant in PARTICIPANTS {
+        let words = "checked the prepared transactions";
+        shop.wait_logged(participant, words).await?;
+    }
+    Ok(shop)
+}
+
 /// Proves: every metric that the alerts and the dashboard name exists in a running cluster.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_metric_of_alerts_and_dashboard_exists() -> anyhow::Result<()> {
@@ -108,8 +131,7 @@ async fn every_metric_of_alerts_and_dashboard_exists() -> anyhow::Result<()> {
     ensure!(wanted.len() > 15, "found only {wanted:?}");
     let broker = Nats::start().await?;
     let setup = Setup::new().database("events", broker.url());
-    let setup = setup.hosted(&["stock"]);
-    let mut shop = Shop::open_with(setup).await?;
+    let mut shop = shop_with_outbox(setup).await?;
     let txn = draw_txn();
     shop.prepare_both(txn).await?;
     shop.commit(txn).await?;

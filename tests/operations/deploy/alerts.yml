@@ -479,6 +479,32 @@ tests:
         alertname: TriumvirTransactionsFail
         exp_alerts: []
 
+  - name: an outbox
+    interval: 15s
+    input_series:
+      # The holder changes after two minutes.
+      - { series: 'triumvir_outbox_oldest_seconds{instance="tv1", participant="orders", destination="events"}', values: '0+15x8 NaN+0x75' }
+      - { series: 'triumvir_outbox_oldest_seconds{instance="tv2", participant="orders", destination="events"}', values: '_x9 135+15x75' }
+      # An old row is retried, and is bad again.
+      - { series: 'triumvir_outbox_oldest_seconds{instance="tv2", participant="orders", destination="cache"}', values: '0.1x78 9000 9015 0x3' }
+      - { series: 'triumvir_finding{instance="tv1", kind="outbox-bad-rows", subject="orders", severity="warning"}', values: '1x84' }
+    alert_rule_test:
+      - { eval_time: 5m, alertname: TriumvirOutboxBacklog, exp_alerts: [] }
+      - eval_time: 20m
+        alertname: TriumvirOutboxBacklog
+        exp_alerts:
+          - exp_labels: { severity: page, participant: orders, destination: events }
+            exp_annotations:
+              summary: 'A row in the outbox of orders has waited for events for 20m 0s'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumviroutboxbacklog
+      - eval_time: 20m
+        alertname: TriumvirWarningFinding
+        exp_alerts:
+          - exp_labels: { severity: ticket, kind: outbox-bad-rows, subject: orders }
+            exp_annotations:
+              summary: 'The warning outbox-bad-rows has stood for 15 minutes; the status has its cause and remedy'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirwarningfinding
+
   - name: results are bad although there is no finding
     interval: 15s
     input_series:
