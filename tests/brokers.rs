@@ -8,7 +8,7 @@ pub(crate) mod kafka;
 mod limits;
 pub(crate) mod nats;
 mod outages;
-mod outbox;
+pub(crate) mod outbox;
 pub(crate) mod rabbitmq;
 mod receiving;
 mod redis;

@@ -2,7 +2,8 @@
 
 mod crashes;
 mod others;
-mod rig;
+pub(crate) mod rig;
+mod rust;
 
 use anyhow::ensure;
 use serde_json::Value;

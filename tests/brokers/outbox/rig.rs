@@ -13,14 +13,14 @@ use crate::brokers::nats::{EVENTS, Shop};
 
 pub(super) const ORDERS: &str = "orders";
 
-pub(super) enum Server {
+pub(crate) enum Server {
     Postgres(Postgres),
     Mysql(Mariadb),
 }
 
 impl Server {
     /// It allows no prepared transactions, as by default.
-    pub(super) async fn postgres() -> anyhow::Result<Self> {
+    pub(crate) async fn postgres() -> anyhow::Result<Self> {
         let server = Postgres::start(&[("max_prepared_transactions", "0")]);
         Ok(Self::Postgres(server.await?))
     }
@@ -34,7 +34,7 @@ impl Server {
         Ok(Self::Mysql(server))
     }
 
-    fn url(&self) -> String {
+    pub(super) fn url(&self) -> String {
         match self {
             Self::Postgres(server) => server.url("postgres"),
             Self::Mysql(server) => server.url_as("app", ORDERS),
@@ -61,24 +61,24 @@ impl Session {
     }
 }
 
-pub(super) struct Rig {
+pub(crate) struct Rig {
     /// Declared before the servers, so that it ends first.
-    pub(super) system: System,
-    server: Server,
+    pub(crate) system: System,
+    pub(super) server: Server,
     nats: Nats,
 }
 
-pub(super) fn insert(at: &str, part: &str) -> String {
+pub(crate) fn insert(at: &str, part: &str) -> String {
     format!("insert into triumvir_outbox (at, part) values ('{at}', '{part}')")
 }
 
-pub(super) fn message(to: &str, key: &str, data: &str) -> String {
+pub(crate) fn message(to: &str, key: &str, data: &str) -> String {
     let part = format!(r#"{{"publish": [{{"to": "{to}", "key": "{key}", "data": "{data}"}}]}}"#);
     insert(EVENTS, &part)
 }
 
 impl Rig {
-    pub(super) async fn hosted(server: Server) -> anyhow::Result<Self> {
+    pub(crate) async fn hosted(server: Server) -> anyhow::Result<Self> {
         let setup = Setup::new().hosted(&[ORDERS]);
         let flags = ["--outbox", "orders=events,saga.order", "--sagas-max", "1"];
         Self::start(server, setup.replicas_with(&flags)).await
@@ -136,7 +136,7 @@ impl Rig {
         })
     }
 
-    pub(super) async fn sql(&self, statements: &str) -> anyhow::Result<Vec<Vec<String>>> {
+    pub(crate) async fn sql(&self, statements: &str) -> anyhow::Result<Vec<Vec<String>>> {
         let mut session = self.session().await?;
         session
             .run("set session transaction isolation level read committed")
@@ -145,7 +145,7 @@ impl Rig {
     }
 
     /// Waits until the table has so many rows in each state, such as `bad:1 ready:2`.
-    pub(super) async fn wait_rows(&self, wanted: &str) -> anyhow::Result<()> {
+    pub(crate) async fn wait_rows(&self, wanted: &str) -> anyhow::Result<()> {
         let query =
             "select concat(state, ':', count(*)) from triumvir_outbox group by state order by 1";
         wait(wanted, async || {
@@ -166,7 +166,7 @@ impl Rig {
     }
 
     /// Waits until the stream has exactly these messages, in this order.
-    pub(super) async fn wait_stream(&self, wanted: &[impl AsRef<str>]) -> anyhow::Result<()> {
+    pub(crate) async fn wait_stream(&self, wanted: &[impl AsRef<str>]) -> anyhow::Result<()> {
         let wanted: Vec<_> = wanted.iter().map(AsRef::as_ref).collect();
         wait(&format!("{wanted:?}"), async || {
             let stored = Shop::stored(&self.nats.url()).await?.into_iter();
