@@ -5,6 +5,7 @@ mod concerns;
 mod copies;
 mod desktop;
 mod findings;
+mod outboxes;
 mod outside;
 mod sagas;
 
@@ -131,6 +132,7 @@ async fn only_its_own_pages_are_answered() -> anyhow::Result<()> {
     for (page, words) in [
         ("waiting", "Nothing waits"),
         ("failed", "No transaction has failed"),
+        ("outboxes", "No database has an outbox"),
         ("members", "All members answer"),
         ("audit", "You are testkit"),
     ] {

@@ -1,5 +1,6 @@
 //! The pages before an action, which say what is given up, and the actions. All of them are those of the protocol.
 
+mod outbox;
 mod saga;
 mod settle;
 
@@ -10,6 +11,7 @@ use triumvir_terminal::view;
 use triumvir_wire::v1::prepared_work_client::PreparedWorkClient;
 use triumvir_wire::{Applied, ids, v1};
 
+use self::outbox::Repair;
 use self::saga::Verb;
 use self::settle::End;
 use crate::cards::{self, Card, Todo, Tone, capital};
@@ -32,6 +34,7 @@ pub(crate) enum Action {
     Remove(String),
     /// Changes the saga with this name.
     Saga(String, Verb),
+    Outbox(Repair),
 }
 
 /// What the operator has entered.
@@ -131,6 +134,8 @@ impl Action {
                 let (saga, wait) = what.split_once('/')?;
                 Some(Self::Saga(name(saga)?, Verb::Signal(name(wait)?)))
             }
+            "retry-rows" => Repair::find(what, false).map(Self::Outbox),
+            "drop-rows" => Repair::find(what, true).map(Self::Outbox),
             _ if what.contains('/') => None,
             "retry" => Some(Self::Saga(name(what)?, Verb::Retry)),
             "cancel" => Some(Self::Saga(name(what)?, Verb::Cancel)),
@@ -148,6 +153,7 @@ impl Action {
             Self::Abort(txn) | Self::Settle(_, txn) => format!("transaction/{txn}"),
             Self::Drain(_) | Self::Resume(_) | Self::Remove(_) => "members".to_owned(),
             Self::Saga(name, _) => saga::path(name),
+            Self::Outbox(repair) => repair.after(),
         }
     }
 
@@ -166,6 +172,7 @@ impl Action {
             Self::Resume(name) => resume(name),
             Self::Remove(name) => remove(source, look, name).await,
             Self::Saga(name, verb) => saga::page(source, look, name, verb).await,
+            Self::Outbox(repair) => repair.page(),
         };
         let nothing = Entered::default();
         let entered = match &refused {
@@ -177,6 +184,7 @@ impl Action {
         };
         let page = match self {
             Self::Saga(..) => "Sagas",
+            Self::Outbox(_) => "Outboxes",
             _ => "Waiting",
         };
         let mut frame = Frame::new(look, base, page, &source.credentials);
@@ -247,6 +255,7 @@ impl Action {
                 Ok(())
             }
             Self::Saga(name, verb) => saga::act(&client, name, verb, entered).await,
+            Self::Outbox(repair) => repair.act(source, look, entered).await,
             Self::Drain(name) | Self::Resume(name) => {
                 let drained = matches!(self, Self::Drain(_));
                 client.drain_participant(name, drained).await?;

@@ -5,6 +5,7 @@ mod audit;
 mod chart;
 mod commits;
 mod failed;
+pub(crate) mod outboxes;
 mod replace;
 pub(crate) mod saga;
 mod sagas;
@@ -18,6 +19,7 @@ use triumvir_findings::{Fitness, fitness};
 use triumvir_wire::v1::SagaKind;
 
 use self::activity::Activity;
+pub(crate) use self::outboxes::Selection;
 pub(crate) use self::sagas::Filter;
 pub(crate) use self::search::Search;
 use crate::cards::{self, Card, Tone};
@@ -26,12 +28,13 @@ use crate::source::Source;
 use crate::words::clock;
 
 /// The pages that each page links, with their names.
-pub(crate) const PAGES: [(&str, &str); 7] = [
+pub(crate) const PAGES: [(&str, &str); 8] = [
     ("", "Overview"),
     ("commits", "Commits"),
     ("waiting", "Waiting"),
     ("failed", "Failed"),
     ("sagas", "Sagas"),
+    ("outboxes", "Outboxes"),
     ("members", "Members"),
     ("audit", "Audit"),
 ];
@@ -118,6 +121,7 @@ pub(crate) enum Page {
     Transaction(TxnId),
     Sagas(Filter),
     Saga(String),
+    Outboxes(Selection),
     /// A search for something that is no id.
     NoId(Search),
     /// How to replace the replica with this id.
@@ -162,6 +166,7 @@ impl Page {
             Self::Failed => failed::page(source, look, frame("Failed")).await,
             Self::Sagas(filter) => sagas::page(source, look, filter, frame("Sagas")).await,
             Self::Saga(name) => saga::page(source, look, name, frame("Sagas")).await,
+            Self::Outboxes(which) => outboxes::page(source, look, which, frame("Outboxes")).await,
             Self::Replace(lost) => replace::page(look, *lost, frame("Members")),
             Self::Audit => audit::page(source, look, frame("Audit")).await,
             Self::Transaction(txn) => transaction::page(source, look, *txn, frame("")).await,

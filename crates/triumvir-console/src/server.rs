@@ -25,7 +25,7 @@ use triumvir_client::Credentials;
 
 use crate::actions::{self, Action, Entered};
 use crate::look::Look;
-use crate::pages::{Filter, Page, Search};
+use crate::pages::{Filter, Page, Search, Selection};
 use crate::source::Source;
 
 /// How often an open page asks the cluster.
@@ -182,6 +182,10 @@ async fn show(
         "sagas" => {
             let filter = Form::<Filter>::from_request(request, &()).await;
             Some(Page::Sagas(filter.unwrap_or_default().0))
+        }
+        "outboxes" => {
+            let selection = Form::<Selection>::from_request(request, &()).await;
+            Some(Page::Outboxes(selection.unwrap_or_default().0))
         }
         path => Page::find(path),
     };

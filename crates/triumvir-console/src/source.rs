@@ -7,10 +7,11 @@ use std::time::Duration;
 use futures::future::join_all;
 use tonic::transport::Channel;
 use triumvir_client::{Client, Credentials, Failure};
+use triumvir_terminal::outbox::Holder;
 use triumvir_transport::{Expected, Role, Timeouts};
 use triumvir_wire::v1::PreparedTransaction;
 
-use crate::look::{Look, SagaCounts};
+use crate::look::{Look, Participant, SagaCounts};
 use crate::prepared_work::PreparedWork;
 
 /// How long a process may take to answer. The pages say who has not.
@@ -141,6 +142,12 @@ impl Source {
         let channel = target.channel();
         known.insert(address.to_owned(), channel.clone());
         Ok(channel)
+    }
+
+    /// The calls about the outbox of a database. Counting its rows may take as long as an action.
+    pub(crate) fn holder(&self, database: &Participant) -> Result<Holder, Failure> {
+        let channel = self.participant(&database.name, &database.address)?;
+        Ok(Holder::new(channel, self.timeout))
     }
 
     /// A request of an action.

@@ -6,6 +6,7 @@ pub mod exit;
 pub mod failure;
 pub mod last_hour;
 mod mode;
+pub mod outbox;
 pub mod output;
 pub mod paint;
 pub mod sagas;

@@ -4,13 +4,11 @@ use std::process::ExitCode;
 
 use clap::{Subcommand, ValueEnum};
 use serde_json::json;
-use tonic::transport::Channel;
 use triumvir_outbox::sql;
-use triumvir_wire::limits::RESPONSE_BYTES_MAX;
-use triumvir_wire::v1::outbox_client::OutboxClient;
+use triumvir_terminal::outbox::{self as say, Holder};
 use triumvir_wire::v1::{self, OutboxDestination, OutboxRow};
 
-use super::prepared::{connect, timed};
+use super::prepared::connect;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::globals::Globals;
@@ -151,9 +149,9 @@ pub(crate) async fn run(
     Ok(Exit::Ok.into())
 }
 
-async fn client(place: &Place, globals: &Globals) -> anyhow::Result<OutboxClient<Channel>> {
-    let client = OutboxClient::new(connect(&place.database, globals).await?);
-    Ok(client.max_decoding_message_size(RESPONSE_BYTES_MAX))
+async fn holder(place: &Place, globals: &Globals) -> anyhow::Result<Holder> {
+    let channel = connect(&place.database, globals).await?;
+    Ok(Holder::new(channel, globals.timeout))
 }
 
 fn no_outbox(Place { database, .. }: &Place) -> Failure {
@@ -162,28 +160,15 @@ fn no_outbox(Place { database, .. }: &Place) -> Failure {
     ))
 }
 
-fn refused(place: &Place, status: &tonic::Status) -> Failure {
-    match status.code() {
-        tonic::Code::Unimplemented => no_outbox(place),
-        _ => triumvir_client::Failure::from_status(status).into(),
-    }
-}
-
 async fn describe(
     place: &Place,
     mut request: v1::DescribeOutboxRequest,
     globals: &Globals,
 ) -> anyhow::Result<v1::DescribeOutboxResponse> {
     request.destination = place.at.clone().unwrap_or_default();
-    let mut client = client(place, globals).await?;
-    let answer = client.describe(timed(request, globals)).await;
-    let answer = answer
-        .map_err(|status| refused(place, &status))?
-        .into_inner();
-    match answer.destinations.is_empty() {
-        true => Err(no_outbox(place).into()),
-        false => Ok(answer),
-    }
+    let answer = holder(place, globals).await?.describe(request).await;
+    let answer = answer.map_err(Failure::from)?;
+    Ok(answer.ok_or_else(|| no_outbox(place))?)
 }
 
 fn status(destinations: &[OutboxDestination], output: &Output) -> std::io::Result<()> {
@@ -205,14 +190,10 @@ fn status(destinations: &[OutboxDestination], output: &Output) -> std::io::Resul
             "trouble",
         ]);
         for one in destinations {
-            let count = |rows| view::grouped(rows) + if rows < one.count_max { "" } else { "+" };
-            let trouble = match one.relayed {
-                true => view::plain(&one.trouble),
-                false => "--outbox does not name it".to_owned(),
-            };
             let oldest = one.oldest_millis.map(view::millis).unwrap_or_default();
-            let [ready, bad, waiting] = [one.ready, one.bad, one.waiting].map(count);
-            table.add_row([view::plain(&one.name), ready, oldest, bad, waiting, trouble]);
+            let [ready, bad, waiting] = say::counts(one).map(|(_, count)| count);
+            let (name, trouble) = (view::plain(&one.name), say::trouble(one));
+            table.add_row([name, ready, oldest, bad, waiting, trouble]);
         }
         super::fixed(table, &[1, 2, 3, 4]).trim_fmt()
     })
@@ -232,16 +213,13 @@ fn list(rows: &[OutboxRow], state: &str, output: &Output) -> std::io::Result<()>
         }
         let mut table = output.table(["id", "destination", "age", "cause", "part"]);
         for row in rows {
-            let mut part: String = row.part.chars().take(PART_SHOWN).collect();
-            part.extend(((part.len() as u64) < row.part_bytes).then_some('…'));
-            let [at, cause, part] =
-                [&row.destination, &row.error, &part].map(|text| view::plain(text));
+            let [at, cause] = [&row.destination, &row.error].map(|text| view::plain(text));
             table.add_row([
                 row.id.to_string(),
                 at,
                 view::millis(row.age_millis),
                 cause,
-                part,
+                say::part(row, PART_SHOWN),
             ]);
         }
         super::fixed(table, &[0, 2]).trim_fmt()
@@ -270,19 +248,10 @@ async fn repair(
             "retried"
         },
     );
-    let request = v1::RepairOutboxRequest {
-        destination: place.at.clone().unwrap_or_default(),
-        ids,
-        all,
-        drop: because.is_some(),
-        because: because.unwrap_or_default(),
-    };
-    let mut client = client(&place, globals).await?;
-    let answer = client.repair(timed(request, globals)).await;
-    let rows = answer
-        .map_err(|status| refused(&place, &status))?
-        .into_inner()
-        .rows;
+    let at = place.at.clone().unwrap_or_default();
+    let mut holder = holder(&place, globals).await?;
+    let rows = holder.repair(at, (!all).then_some(ids), because).await;
+    let rows = rows.map_err(Failure::from)?;
     if rows < named {
         let message =
             format!("{rows} of the {named} rows were {word}. The others are gone, or are not bad");

@@ -8,6 +8,7 @@ use triumvir_wire::v1::Finding;
 
 use super::{Card, Todo, Tone, capital};
 use crate::look::Look;
+use crate::pages::outboxes;
 use crate::words::{age, segment};
 
 /// The kinds whose remedy is to start a process.
@@ -100,6 +101,11 @@ fn link(finding: &Finding) -> Option<(String, String)> {
             (format!("sagas?kind={subject}"), "Sagas of this kind")
         }
         "sagas-near-limit" => ("sagas?show=open".to_owned(), "Open sagas"),
+        // Not `outbox-full`, which is about the adapter of a broker.
+        "outbox-stalled"
+        | "outbox-bad-rows"
+        | "outbox-unknown-destination"
+        | "outbox-unreadable" => (outboxes::path(name), "Open this outbox"),
         _ => {
             let (_, rest) = finding.remedy.split_once("`triumvir describe ")?;
             let txn = parse_txn(rest.split_once('`')?.0).ok()?;

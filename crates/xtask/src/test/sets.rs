@@ -38,7 +38,7 @@ const SLOW: &[&str] = &[
     "^clients::patterns::",
     "^databases::postgres::frameworks::",
     "^core::http::the_server_matches_its_openapi_description$",
-    "^operations::console::(pages_fit_|a_participant_that_is_away|what_can_be_repaired|ten_thousand_|outside::|commits::a_transaction_is_found)",
+    "^operations::console::(pages_fit_|a_participant_that_is_away|what_can_be_repaired|ten_thousand_|outboxes::|outside::|commits::a_transaction_is_found)",
     // These wait for long timeouts of the product, or for many of them.
     "^databases::hosted::(dev::dev_replaces_|settings::wrong_)",
     "^databases::postgres::server::lost_connections_",
