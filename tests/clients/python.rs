@@ -9,6 +9,7 @@ const REGISTERED: &str = "tests/test_registered.py";
 const CARELESS: &str = "tests/test_careless.py";
 const LOCAL_STEPS: &str = "tests/test_local_steps.py";
 const OUTBOX: &str = "tests/test_outbox.py";
+const CELERY_WORKER: &str = "tests/test_celery_worker.py";
 const SAGAS: [&str; 3] = [
     "tests/test_sagas.py",
     "tests/test_saga_faults.py",
@@ -20,7 +21,9 @@ const MANY_PROGRAMS: (&str, &str) = ("TRIUMVIR_PROGRAMS", "400");
 /// Proves: what the package promises beside the contract.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_package_for_python_passes_its_tests() -> anyhow::Result<()> {
-    let others = [CONTRACT, CARELESS, SAGAS[0], SAGAS[1], SAGAS[2]].map(|file| ["--ignore", file]);
+    let [sagas, faults, workers] = SAGAS;
+    let others = [CONTRACT, CARELESS, CELERY_WORKER, sagas, faults, workers];
+    let others = others.map(|file| ["--ignore", file]);
     with_postgres(pytest(others.as_flattened())?).await
 }
 
@@ -64,6 +67,12 @@ async fn two_services_share_a_transaction() -> anyhow::Result<()> {
 async fn a_django_project_tests_with_a_cluster() -> anyhow::Result<()> {
     let project = "../../docs/examples/python/django_tests";
     with_postgres(pytest(&["-p", "pytest_django.plugin", project])?).await
+}
+
+/// Proves: a worker of Celery runs a task from a transaction of Django, unless that is rolled back.
+#[tokio::test(flavor = "multi_thread")]
+async fn celery_runs_the_tasks_of_an_outbox() -> anyhow::Result<()> {
+    with_postgres(pytest(&[CELERY_WORKER])?).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

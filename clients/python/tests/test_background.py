@@ -49,16 +49,19 @@ def test_an_idle_thread_waits_in_the_way_that_gevent_has_chosen_after_the_import
 
 def test_a_signal_can_wait_for_the_steps_in_other_threads():
     def expire(*_):
-        is_interrupted.set()
-        raise KeyboardInterrupt
+        if not is_interrupted.is_set():
+            is_interrupted.set()
+            raise KeyboardInterrupt
 
     def first():
         yield has_begun.set()
 
     def second():
         yield has_begun.wait()
-        signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
-        is_interrupted.wait()
+        # A signal that arrives just before the main thread blocks does not wake it.
+        while not is_interrupted.is_set():
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+            is_interrupted.wait(0.1)
         # Only a caller that does not wait sets it.
         ended.append(has_left.wait(0.05))
 
