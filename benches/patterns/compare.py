@@ -25,6 +25,7 @@ PATTERNS = {
     "publish_then_commit": "publish, then commit",
     "outbox_polling": "outbox, polled",
     "outbox_log": "outbox, change log",
+    "triumvir_outbox": "outbox, by Triumvir",
     "event_first": "event first",
     "saga_orchestrated": "saga, orchestrated",
     "saga_events": "saga, by events",

@@ -92,3 +92,8 @@ async fn triumvir_loses_nothing() -> anyhow::Result<()> {
 async fn soak_a_saga_of_triumvir_loses_nothing() -> anyhow::Result<()> {
     loses_nothing("triumvir_saga").await
 }
+
+#[tokio::test]
+async fn soak_the_outbox_of_triumvir_loses_nothing() -> anyhow::Result<()> {
+    loses_nothing("triumvir_outbox").await
+}

@@ -12,6 +12,7 @@ import random
 import shutil
 import signal
 import socket
+import subprocess
 import sys
 import time
 from collections.abc import Awaitable, Callable
@@ -163,6 +164,8 @@ class System:
         self.urls = {"ORDERS_URL": orders, "STOCK_URL": supply, "EVENTS_URL": broker}
         if hasattr(self._pattern, "TRIUMVIR"):
             await self._cluster()
+        if started := getattr(self._pattern, "started", None):
+            await asyncio.wait_for(started(self.urls), START_MAX)
         await self._shop()
 
     async def _run(
@@ -224,24 +227,31 @@ class System:
         return url
 
     async def _cluster(self) -> None:
-        """Triumvir: three replicas, and an adapter for each database and for the broker."""
+        """Triumvir: three replicas, and an adapter for each database and for the broker.
+
+        For an outbox, the replicas host the adapter of its database, and the other needs none.
+        """
+        hosted, adapters = "", [("events", "nats")]
+        if name := getattr(self._pattern, "OUTBOX", None):
+            url = self.urls[f"{name.upper()}_URL"]
+            table = subprocess.check_output([self._triumvir, "outbox", "table", "postgres"])
+            await self._create(url, table.decode())
+            hosted = f" --database {name}={url} --outbox {name}=events"
+        else:
+            adapters[:0] = [(name, "postgres --allow-sql") for name in ("orders", "stock")]
         ports = [free_port() for _ in range(3)]
         http = [free_port() for _ in range(3)]
         members = ",".join(f"{id}=127.0.0.1:{port}" for id, port in enumerate(ports, 1))
         for id, port in enumerate(http, 1):
             arguments = (
                 f"server --replica {id} --initial-cluster {members}"
-                f" --http-listen 127.0.0.1:{port} --data data"
+                f" --http-listen 127.0.0.1:{port} --data data{hosted}"
             )
             ready = functools.partial(accepts, port)
             await self._run("replica", f"replica-{id}", self._triumvir, arguments, ready)
         self.urls["REPLICAS"] = ",".join(f"127.0.0.1:{port}" for port in http)
         replicas = ",".join(f"127.0.0.1:{port}" for port in ports)
-        for name, kind in [
-            ("orders", "postgres --allow-sql"),
-            ("stock", "postgres --allow-sql"),
-            ("events", "nats"),
-        ]:
+        for name, kind in adapters:
             port = free_port()
             arguments = (
                 f"participant {kind} --name {name} --replicas {replicas}"
