@@ -1,8 +1,11 @@
 //! Rows of `triumvir_outbox` reach a stream of NATS exactly once and in order.
 
+mod broker;
 mod crashes;
+mod faults;
+pub(crate) mod ordinary;
 mod others;
-pub(crate) mod rig;
+mod rig;
 mod rust;
 
 use anyhow::ensure;

@@ -29,7 +29,7 @@ pub(crate) struct Shop {
 pub(crate) type Stored = (String, String);
 
 /// Connects to the server and opens a channel.
-async fn channel(url: &str) -> anyhow::Result<(Connection, Channel)> {
+pub(super) async fn channel(url: &str) -> anyhow::Result<(Connection, Channel)> {
     let connection = Connection::connect(url, ConnectionProperties::default()).await?;
     let channel = connection.create_channel().await?;
     Ok((connection, channel))

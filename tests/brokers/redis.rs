@@ -4,7 +4,7 @@ mod late;
 
 use anyhow::{Context as _, ensure};
 use triumvir_client::{Publish, publish, publish_bytes, tombstone};
-use triumvir_testkit::Redis;
+use triumvir_testkit::{PortLease, Redis};
 use triumvir_tests::{Setup, path, wait};
 
 use super::adapter::Adapter;
@@ -81,7 +81,7 @@ async fn valkey_loses_and_repeats_nothing() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_mode_and_a_wrong_password_are_named() -> anyhow::Result<()> {
     let (cluster, plain) = (["--cluster-enabled", "yes"], Redis::start(&[]).await?);
-    let port = triumvir_testkit::PortLease::take()?;
+    let port = PortLease::take()?;
     let bus = port.address().port().to_string();
     let cluster = Redis::start(&[&cluster[..], &["--cluster-port", &bus]].concat()).await?;
     let setup = Setup::new().one_replica().database(EVENTS, cluster.url());
@@ -96,7 +96,8 @@ async fn content(mut shop: Shop) -> anyhow::Result<()> {
     each_destination_gets_its_command(&shop).await?;
     a_wrong_type_delays_only_its_key(&mut shop).await?;
     a_missing_permission_delays_only_its_key(&mut shop).await?;
-    a_full_server_gets_no_part_of_a_batch(&mut shop).await
+    a_full_server_gets_no_part_of_a_batch(&mut shop).await?;
+    a_replica_gets_nothing_until_it_is_promoted(&mut shop).await
 }
 
 async fn crashes(mut shop: Shop) -> anyhow::Result<()> {
@@ -186,6 +187,19 @@ async fn a_full_server_gets_no_part_of_a_batch(shop: &mut Shop) -> anyhow::Resul
     shop.adapter.drain().await?;
     shop.expect("exists user:1", "0").await?;
     shop.expect("rpop jobs 3", "full").await
+}
+
+async fn a_replica_gets_nothing_until_it_is_promoted(shop: &mut Shop) -> anyhow::Result<()> {
+    let nobody = PortLease::take()?;
+    let primary = nobody.address().port();
+    shop.ask(&format!("replicaof 127.0.0.1 {primary}")).await?;
+    let job = [publish("list:jobs", "promoted")];
+    shop.adapter.publish(&job).await?;
+    let system = &mut shop.adapter.system;
+    system.wait_logged(&events(), "read only replica").await?;
+    shop.ask("replicaof no one").await?;
+    shop.adapter.drain().await?;
+    shop.expect("rpop jobs 3", "promoted").await
 }
 
 async fn the_adapter_is_killed_at_each_step(shop: &mut Shop) -> anyhow::Result<()> {

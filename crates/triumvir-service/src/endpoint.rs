@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use http_body_util::Full;
-use hyper::header::{ACCEPT_ENCODING, AUTHORIZATION, HeaderMap, HeaderValue};
+use hyper::header::{ACCEPT_ENCODING, AUTHORIZATION, CONTENT_LENGTH, HeaderMap, HeaderValue};
 use hyper::{Request, Uri};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -80,6 +80,8 @@ impl Endpoint {
         let mut request = Request::post(self.uri.clone())
             // The answer is read as it comes.
             .header(ACCEPT_ENCODING, "identity")
+            // Otherwise an empty body has none, which some servers refuse.
+            .header(CONTENT_LENGTH, body.len())
             .header("idempotency-key", id)
             .header("webhook-id", id)
             .header("webhook-timestamp", now);

@@ -3,15 +3,17 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Error};
-use async_nats::jetstream::{self, stream};
 use serde_json::Value;
-use triumvir_testkit::{Mariadb, Nats, Postgres};
+use triumvir_testkit::{Mariadb, Postgres};
 use triumvir_tests::{DEADLINE, Setup, System, run, wait};
 use triumvir_transport::Role;
 
+use super::broker::Broker;
 use crate::brokers::nats::{EVENTS, Shop};
 
 pub(super) const ORDERS: &str = "orders";
+/// So short that NATS recognises no repetition.
+const NO_WINDOW: Duration = Duration::from_millis(100);
 
 pub(crate) enum Server {
     Postgres(Postgres),
@@ -32,6 +34,20 @@ impl Server {
                     grant usage /*!80000 , xa_recover_admin */ on *.* to app";
         server.sql(user).await?;
         Ok(Self::Mysql(server))
+    }
+
+    pub(super) async fn session(&self) -> anyhow::Result<Session> {
+        let url = self.url();
+        Ok(match self {
+            Self::Postgres(_) => {
+                let console = triumvir_postgres::Console::connect(&url, DEADLINE).await;
+                Session::Postgres(console.map_err(Error::msg)?.into())
+            }
+            Self::Mysql(_) => {
+                let console = triumvir_mariadb::Console::connect(&url, DEADLINE).await;
+                Session::Mysql(console.map_err(Error::msg)?.into())
+            }
+        })
     }
 
     pub(super) fn url(&self) -> String {
@@ -65,7 +81,7 @@ pub(crate) struct Rig {
     /// Declared before the servers, so that it ends first.
     pub(crate) system: System,
     pub(super) server: Server,
-    nats: Nats,
+    pub(super) broker: Broker,
 }
 
 pub(crate) fn insert(at: &str, part: &str) -> String {
@@ -90,18 +106,13 @@ impl Rig {
     }
 
     pub(super) async fn start(server: Server, setup: Setup) -> anyhow::Result<Self> {
-        let nats = Nats::start().await?;
-        let config = stream::Config {
-            name: "ORDERS".to_owned(),
-            subjects: vec!["orders.>".to_owned()],
-            duplicate_window: Duration::from_millis(100),
-            ..stream::Config::default()
-        };
-        let context = jetstream::new(async_nats::connect(nats.url()).await?);
-        context.create_stream(config).await?;
+        Self::with(server, Broker::nats(NO_WINDOW).await?, setup).await
+    }
+
+    pub(super) async fn with(server: Server, broker: Broker, setup: Setup) -> anyhow::Result<Self> {
         let urls = [
             (ORDERS.to_owned(), server.url()),
-            (EVENTS.to_owned(), nats.url()),
+            (EVENTS.to_owned(), broker.url()),
         ];
         let cluster = setup.databases(urls).cluster()?;
         cluster.issue(Role::Client, "orders-outbox")?;
@@ -114,7 +125,7 @@ impl Rig {
         let mut rig = Self {
             system,
             server,
-            nats,
+            broker,
         };
         rig.sql(table["sql"].as_str().context("no statement")?)
             .await?;
@@ -123,17 +134,7 @@ impl Rig {
     }
 
     pub(super) async fn session(&self) -> anyhow::Result<Session> {
-        let url = self.server.url();
-        Ok(match self.server {
-            Server::Postgres(_) => {
-                let console = triumvir_postgres::Console::connect(&url, DEADLINE).await;
-                Session::Postgres(console.map_err(Error::msg)?.into())
-            }
-            Server::Mysql(_) => {
-                let console = triumvir_mariadb::Console::connect(&url, DEADLINE).await;
-                Session::Mysql(console.map_err(Error::msg)?.into())
-            }
-        })
+        self.server.session().await
     }
 
     pub(crate) async fn sql(&self, statements: &str) -> anyhow::Result<Vec<Vec<String>>> {
@@ -169,7 +170,7 @@ impl Rig {
     pub(crate) async fn wait_stream(&self, wanted: &[impl AsRef<str>]) -> anyhow::Result<()> {
         let wanted: Vec<_> = wanted.iter().map(AsRef::as_ref).collect();
         wait(&format!("{wanted:?}"), async || {
-            let stored = Shop::stored(&self.nats.url()).await?.into_iter();
+            let stored = Shop::stored(&self.broker.url()).await?.into_iter();
             let stored: Vec<_> = stored.map(|(_, data)| data).collect();
             Ok((stored == wanted).then_some(()).ok_or(stored))
         })

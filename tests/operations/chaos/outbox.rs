@@ -4,8 +4,9 @@ use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
-use triumvir_testkit::{Postgres, Redis};
-use triumvir_tests::{CommandOutput, run};
+use triumvir_testkit::{Mariadb, Postgres, Redis};
+use triumvir_tests::{CommandOutput, Setup, System, run};
+use triumvir_transport::Role;
 
 async fn table(kind: &str) -> anyhow::Result<String> {
     let table: Value = serde_json::from_str(&run(&["outbox", "table", kind]).await?.stdout)?;
@@ -79,5 +80,46 @@ async fn a_broker_that_cheats_gets_a_bad_verdict() -> anyhow::Result<()> {
     let checks = checks(&output)?;
     ensure!(checks.len() == 3, "{checks:?}");
     ensure!(checks.iter().all(|check| check["wrong"] != 0), "{checks:?}");
+    Ok(())
+}
+
+/// Proves: on a running cluster, a run needs the database's URL. With MySQL in place of MariaDB, too.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_cluster_with_mariadb_or_mysql_is_watched() -> anyhow::Result<()> {
+    let server = Mariadb::start(&[]).await?;
+    let create = format!(
+        "create database depot; use depot; {}",
+        table("mysql").await?
+    );
+    server.sql(&create).await?;
+    let (url, outbox) = (
+        server.url_as("root", "depot"),
+        ["--outbox", "depot=saga.chaos"],
+    );
+    let setup = Setup::new()
+        .database("depot", url.clone())
+        .hosted(&["depot"]);
+    let cluster = setup.replicas_with(&outbox).cluster()?;
+    cluster.issue(Role::Client, "depot-outbox")?;
+    let mut system = System::of(cluster)?;
+    system.restart_missing().await?;
+    let folder = system.cluster.folder().join("chaos");
+    let line = format!(
+        "chaos --watch --at orders --at stock --for 5s --folder {}",
+        folder.display()
+    );
+    let line: Vec<_> = line.split(' ').chain(outbox).collect();
+    let refused = system.run(&line).await?;
+    ensure!(
+        refused.error()?.message.contains("--outbox-url"),
+        "{refused:?}"
+    );
+    let output = system
+        .run(&[&line[..], &["--outbox-url", &url]].concat())
+        .await?;
+    ensure!(
+        output.status == Some(0) && checks(&output)?.len() == 2,
+        "{output:?}"
+    );
     Ok(())
 }

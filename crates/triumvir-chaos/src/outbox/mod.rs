@@ -54,7 +54,10 @@ impl Relayed {
         let Some((database, destinations)) = &args.outbox else {
             return Ok(Self::default());
         };
-        let wrong = |why: String| Failure::usage(format!("--outbox: {why}"));
+        let wrong = |why: String| {
+            let next = "`triumvir chaos --help` says what the flag needs";
+            Failure::usage(format!("--outbox: {why}")).next(next)
+        };
         if args.faults.contains(&LOST_MAJORITY) {
             return Err(wrong("a lost majority may lose or repeat rows".to_owned()));
         }

@@ -138,7 +138,8 @@ impl<T: Table> Relay<T> {
         };
         match (culprit, batch) {
             (Some((row, Message { record, .. }, cause)), _) => {
-                if code == "no-destination" {
+                // Redis can forbid one key of a prefix, and allow the others.
+                if code == "no-destination" && !record.to.starts_with("key:") {
                     let why = numbered(&cause).map_or(&*cause, |(_, why)| why);
                     self.refusals.add(record, (row.id, self.floor.seen()), why);
                 }

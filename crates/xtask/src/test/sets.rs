@@ -19,6 +19,7 @@ const SLOW: &[&str] = &[
     // Each starts Java or Erlang, most of them several times.
     "^brokers::activemq::(crashes::(classic_|the_receipts)|sending::classic_)",
     "^brokers::commands::(classic|kafka)_",
+    "^brokers::outbox::faults::into_",
     "^brokers::kafka::(crashes|late|logins)::",
     "^brokers::rabbitmq::(a_message_|a_server_|messages_that_|messages_without_|orders_)",
     "^brokers::(shop::|receiving::each_message_from_(classic|rabbitmq)_)",
@@ -27,8 +28,8 @@ const SLOW: &[&str] = &[
     "^clients::(python::the_contract_holds|languages::(go|node))_with_mysql$",
     "^operations::conformance::(redis|webhooks)_",
     "^databases::half_alive::(new_connections_fail|writes_fail|the_journal_is_changed)::postgres$",
-    "^brokers::outbox::crashes::kills_with_mysql$",
-    "^operations::chaos::outbox::a_",
+    "^brokers::outbox::(crashes::kills_with_mysql|ordinary::two_names_for_one_mysql)$",
+    "^(brokers::outbox::faults::all_|operations::chaos::outbox::a_)",
     "^databases::mariadb::(by_hand::a_commit_|application::(a_vote_outlives_|work_without_))",
     "^core::faults::majority::calls_end_in_time_with_only_a_follower_left$",
     "^demo::(the_audit_of_mariadb|the_benchmark_kills)_",
@@ -39,6 +40,8 @@ const SLOW: &[&str] = &[
     "^databases::postgres::frameworks::",
     "^core::http::the_server_matches_its_openapi_description$",
     "^operations::console::(pages_fit_|a_participant_that_is_away|what_can_be_repaired|ten_thousand_|outboxes::|outside::|commits::a_transaction_is_found)",
+    // This starts Redis, a cluster and a worker of Celery.
+    "^clients::python::celery_",
     // These wait for long timeouts of the product, or for many of them.
     "^databases::hosted::(dev::dev_replaces_|settings::wrong_)",
     "^databases::postgres::server::lost_connections_",
