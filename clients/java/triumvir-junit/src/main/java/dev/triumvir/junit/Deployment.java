@@ -74,8 +74,21 @@ final class Deployment implements AutoCloseable {
             var participant = command("participant");
             participant.addAll(arguments);
             participant.addAll(List.of("--name", name, "--replicas", grpcAddresses()));
+            if (plan.outboxes().containsKey(name)) {
+                addOutbox(name, plan.outboxes().get(name), participant);
+            }
             participants.put(name, node("participant-" + name, participant));
         });
+    }
+
+    private void addOutbox(String database, List<String> destinations, List<String> command) {
+        if (command.stream().noneMatch(flag -> flag.matches("--journal(=.*)?"))) {
+            command.addAll(List.of("--journal", "database"));
+        }
+        command.addAll(List.of("--outbox", String.join(",", destinations)));
+        if (plan.tls()) {
+            issue(database + "-outbox=" + database + "+" + String.join("+", destinations));
+        }
     }
 
     private Port reserve() {

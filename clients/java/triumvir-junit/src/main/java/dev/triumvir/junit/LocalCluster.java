@@ -172,6 +172,7 @@ public final class LocalCluster
         private boolean tls;
         private final List<String> flags = new ArrayList<>();
         private final Map<String, List<String>> participants = new LinkedHashMap<>();
+        private final Map<String, List<String>> outboxes = new LinkedHashMap<>();
 
         private Builder() {}
 
@@ -212,9 +213,27 @@ public final class LocalCluster
             return this;
         }
 
+        /**
+         * Relays the table {@code triumvir_outbox} of a database, such as {@code outbox("orders", "saga.order")}.
+         *
+         * @param database a participant that was added before. It keeps its journal in its database.
+         * @param destinations the participants of brokers, and {@code saga.KIND}
+         */
+        public Builder outbox(String database, String... destinations) {
+            if (!participants.containsKey(database)) {
+                throw new IllegalArgumentException("no participant " + database + ": add it before its outbox");
+            }
+            if (destinations.length == 0) {
+                throw new IllegalArgumentException("the outbox of " + database + " needs a destination");
+            }
+            outboxes.put(database, List.of(destinations));
+            return this;
+        }
+
         /** Returns a cluster that is not started yet. */
         public LocalCluster build() {
-            return new LocalCluster(new Plan(replicas, tls, List.copyOf(flags), Map.copyOf(participants)));
+            return new LocalCluster(
+                    new Plan(replicas, tls, List.copyOf(flags), Map.copyOf(participants), Map.copyOf(outboxes)));
         }
     }
 }

@@ -170,6 +170,12 @@ final class DefaultBeanCheck {
         return origin != null && origin.getName().startsWith("org.springframework.boot.");
     }
 
+    /** Each application has this bean, used or not. It refuses by itself to write outside the transaction. */
+    private boolean isOutbox(String name) {
+        Method method = factoryMethod(name);
+        return method != null && method.getDeclaringClass() == OutboxAutoConfiguration.class;
+    }
+
     private Optional<NamedBeanHolder<?>> defaultBean(Class<?> type) {
         try {
             NamedBeanHolder<?> bean = beans.resolveNamedBean(type);
@@ -195,7 +201,7 @@ final class DefaultBeanCheck {
     /** {@code ownName} is the name under which the default bean may be injected, or null. */
     private List<String> usersByType(Class<?> type, String ownName) {
         return Stream.of(beans.getBeanDefinitionNames())
-                .filter(name -> !sources.isListed(name) && !isOfBoot(name))
+                .filter(name -> !sources.isListed(name) && !isOfBoot(name) && !isOutbox(name))
                 .filter(name -> points(name).stream()
                         .anyMatch(it -> it.takes(type) && !it.isQualified() && !it.name().equals(ownName)))
                 .toList();

@@ -34,7 +34,8 @@ final class Settings {
             throw new SetupException(
                     "triumvir.replicas is not set.",
                     "Set it to the HTTP addresses of all replicas. Those of `triumvir dev` are "
-                            + "127.0.0.1:7501,127.0.0.1:7502,127.0.0.1:7503.");
+                            + "127.0.0.1:7501,127.0.0.1:7502,127.0.0.1:7503. An application that only writes to "
+                            + "the outbox needs none: set spring.jta.enabled to false.");
         }
         warnIfTlsIsOverridden(environment);
         TriumvirProperties.Pool pool = properties.pool();

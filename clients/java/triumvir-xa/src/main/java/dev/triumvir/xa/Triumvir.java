@@ -2,6 +2,7 @@ package dev.triumvir.xa;
 
 import dev.triumvir.xa.internal.cluster.Cluster;
 import dev.triumvir.xa.internal.cluster.Ids;
+import dev.triumvir.xa.internal.cluster.Messages;
 import dev.triumvir.xa.internal.cluster.Parts;
 import dev.triumvir.xa.internal.cluster.Replicas;
 import dev.triumvir.xa.internal.cluster.Tls;
@@ -16,9 +17,7 @@ import java.net.InetAddress;
 import java.net.UnknownHostException;
 import java.nio.file.Path;
 import java.time.Duration;
-import java.util.Base64;
 import java.util.Collections;
-import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -124,17 +123,7 @@ public final class Triumvir implements AutoCloseable {
 
     /** Publishes a message with headers. For a key or a partition, use {@link #add}. */
     public void publish(String participant, String to, Object data, Map<String, String> headers) {
-        var message = new LinkedHashMap<String, Object>();
-        message.put("to", Objects.requireNonNull(to, "to"));
-        if (data instanceof byte[] bytes) {
-            message.put("base64", Base64.getEncoder().encodeToString(bytes));
-        } else {
-            message.put("data", Objects.requireNonNull(data, "data"));
-        }
-        if (!headers.isEmpty()) {
-            message.put("headers", headers);
-        }
-        add(participant, Map.of("publish", List.of(message)));
+        add(participant, Map.of("publish", List.of(Messages.of(to, data, headers))));
     }
 
     /**

@@ -72,6 +72,7 @@ class LocalStepsTest extends SagaScenario {
         Map<String, Work> mistakes = new HashMap<>(Map.of(
                 "cannot also use the connection to orders", () -> other.update(orders.insert("other")),
                 "cannot add a part", () -> assertThatThrownBy(() -> triumvir.publish("events", "to", "data")),
+                "use the Outbox", () -> triumvir.publish("events", "to", "data"),
                 "cannot start a saga", () -> triumvir.saga("child" + number).build().start("1", null),
                 "cannot have a transaction id", triumvir::transactionId,
                 "must not commit", MANAGER::commit,

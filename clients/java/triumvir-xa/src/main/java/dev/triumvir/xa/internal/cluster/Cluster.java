@@ -15,7 +15,6 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.atomic.AtomicReference;
-import java.util.regex.Pattern;
 
 /** The calls to the cluster, and what their answers mean. */
 public final class Cluster {
@@ -24,7 +23,6 @@ public final class Cluster {
 
     private static final String EXPIRED = "TV0004";
     private static final long SILENCE_POLL_MILLIS = 20;
-    private static final Pattern TRACEPARENT = Pattern.compile("[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}");
 
     /**
      * What the cluster says about a commit request. The reason is empty after a commit.
@@ -86,7 +84,8 @@ public final class Cluster {
         if (!parts.isEmpty() || outside.isEmpty()) {
             body.put("parts", parts);
         }
-        var exchange = new Exchange(replicas, "/v1/transactions/" + id + "/commit", body, "results", traceparent());
+        String traceparent = Traces.parent(settings.traceparent());
+        var exchange = new Exchange(replicas, "/v1/transactions/" + id + "/commit", body, "results", traceparent);
         Response response;
         try {
             response = send(exchange, false);
@@ -248,16 +247,5 @@ public final class Cluster {
             Log.warn("the cluster does not answer: " + error.getMessage());
         }
         return error;
-    }
-
-    /** Null unless the application supplies a valid one. */
-    private String traceparent() {
-        try {
-            String value = settings.traceparent().get();
-            return value != null && TRACEPARENT.matcher(value).matches() ? value : null;
-        } catch (RuntimeException e) {
-            Log.warn("the supplier of traceparent has failed: " + Log.describe(e));
-            return null;
-        }
     }
 }

@@ -52,8 +52,13 @@ public final class SagaCalls {
         return name;
     }
 
-    /** The path of a saga. Half of a surrogate pair is refused: it would become '?', and name another saga. */
+    /** The path of a saga. */
     public static String path(String kind, String key) {
+        return "/v1/sagas/" + kind + "/" + URLEncoder.encode(key(key), UTF_8).replace("+", "%20");
+    }
+
+    /** Checks the key of a saga. Half of a surrogate pair is refused: it would become '?', and name another saga. */
+    public static String key(String key) {
         if (key == null
                 || Set.of("", ".", "..").contains(key)
                 || key.getBytes(UTF_8).length > KEY_BYTES_MAX
@@ -62,7 +67,7 @@ public final class SagaCalls {
             throw new IllegalArgumentException(Log.clean("'" + key + "'") + " is not the key of a saga, which has 1 to "
                     + KEY_BYTES_MAX + " bytes of UTF-8 without control characters, and is not '.' or '..'");
         }
-        return "/v1/sagas/" + kind + "/" + URLEncoder.encode(key, UTF_8).replace("+", "%20");
+        return key;
     }
 
     /** A start, a signal or a cancel. Returns the saga. */

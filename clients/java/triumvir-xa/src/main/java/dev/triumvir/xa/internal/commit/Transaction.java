@@ -184,7 +184,8 @@ public final class Transaction {
 
     private void refuseIfLocal(String what) {
         if (isLocal) {
-            String reason = "a local step has one connection, and cannot " + what + ": declare it with step()";
+            String reason = "a local step has one connection, and cannot " + what + ": declare it with step(). To"
+                    + " send a message or start a saga from a local step, use the Outbox of its database";
             doom(reason);
             throw new IllegalStateException(reason);
         }

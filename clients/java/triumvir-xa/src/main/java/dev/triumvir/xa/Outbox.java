@@ -1,0 +1,157 @@
+package dev.triumvir.xa;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import dev.triumvir.xa.internal.cluster.Json;
+import dev.triumvir.xa.internal.cluster.Messages;
+import dev.triumvir.xa.internal.cluster.Parts;
+import dev.triumvir.xa.internal.cluster.SagaCalls;
+import dev.triumvir.xa.internal.cluster.Traces;
+import dev.triumvir.xa.internal.support.Log;
+import java.sql.Connection;
+import java.sql.PreparedStatement;
+import java.sql.SQLException;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.function.Supplier;
+
+/**
+ * Writes rows of the table {@code triumvir_outbox}, which the cluster delivers if their transaction commits. It needs
+ * neither a {@link Triumvir} nor JTA. The Spring Boot starter provides one as a bean.
+ *
+ * <pre>{@code
+ * connection.setAutoCommit(false);
+ * statement.executeUpdate("insert into orders values (42)");
+ * Outbox.on(connection).publish("events", "orders.created", Map.of("order", 42));
+ * connection.commit();
+ * }</pre>
+ *
+ * <p>Each call writes one row. Its values are as for {@link Triumvir#add}. For a row that no cluster would deliver, it
+ * writes nothing, and throws {@link IllegalArgumentException}.
+ */
+public final class Outbox {
+    private static final int PART_BYTES_MAX = 2 << 20;
+    private static final int SAGA_BYTES_MAX = 16 << 10;
+
+    /**
+     * One row.
+     *
+     * @param at a participant, or {@code saga.KIND}
+     * @param part JSON
+     */
+    public record Row(String at, String part) {
+        /** The part as maps, lists, text, numbers and booleans, for the assertions of a test. */
+        public Map<?, ?> fields() {
+            return Json.parse(part.getBytes(UTF_8)).fields();
+        }
+
+        /** Inserts it, and does not commit. */
+        public void insert(Connection connection) throws SQLException {
+            try (PreparedStatement statement =
+                    connection.prepareStatement("INSERT INTO triumvir_outbox (at, part) VALUES (?, ?)")) {
+                statement.setString(1, at);
+                statement.setString(2, part);
+                statement.executeUpdate();
+            }
+        }
+    }
+
+    /** Stores the rows. */
+    @FunctionalInterface
+    public interface Writer {
+        /** Stores a row. The caller of the outbox gets an {@link OutboxException} for an {@code SQLException}. */
+        void write(Row row) throws SQLException;
+    }
+
+    private final Writer writer;
+    private final Supplier<String> traceparent;
+
+    private Outbox(Writer writer, Supplier<String> traceparent) {
+        this.writer = Objects.requireNonNull(writer, "writer");
+        this.traceparent = Objects.requireNonNull(traceparent, "traceparent");
+    }
+
+    /** The rows commit or roll back with the other statements of this connection. With autocommit, that is at once. */
+    public static Outbox on(Connection connection) {
+        Objects.requireNonNull(connection, "connection");
+        return to(row -> row.insert(connection));
+    }
+
+    /** For a library that finds its connection itself. A unit test collects the rows with {@code to(list::add)}. */
+    public static Outbox to(Writer writer) {
+        return new Outbox(writer, () -> null);
+    }
+
+    /** A copy whose messages have the header {@code traceparent}, unless this supplies null or they have their own. */
+    public Outbox traced(Supplier<String> traceparent) {
+        return new Outbox(writer, traceparent);
+    }
+
+    /** Publishes a message through the adapter of a broker, with the arguments of {@link Triumvir#publish}. */
+    public void publish(String participant, String to, Object data) {
+        publish(participant, to, data, Map.of());
+    }
+
+    /** Publishes a message with headers. */
+    public void publish(String participant, String to, Object data, Map<String, String> headers) {
+        publish(participant, List.of(Messages.of(to, data, headers)));
+    }
+
+    /** Publishes 1 to 1,000 messages with the fields of the HTTP API, such as {@code to}, {@code key} and {@code data}. */
+    public void publish(String participant, List<? extends Map<String, ?>> messages) {
+        Map<String, Object> part = Parts.checked(participant, Map.of("publish", messages));
+        List<?> checked = Messages.checked((List<?>) part.get("publish"), Traces.parent(traceparent));
+        write(participant, Map.of("publish", checked));
+    }
+
+    /** Starts a saga of this kind. The input may be null. */
+    public void start(String kind, String key, Object input) {
+        writeForSaga(kind, key, "start", Map.of(), "input", input);
+    }
+
+    /** Gives the wait of a saga its result, which may be null. */
+    public void signal(String kind, String key, String wait, Object value) {
+        writeForSaga(kind, key, "signal", Map.of("name", SagaCalls.word("a wait", wait)), "value", value);
+    }
+
+    private void writeForSaga(String kind, String key, String verb, Map<String, ?> more, String field, Object value) {
+        String at = "saga." + SagaCalls.word("a saga", kind);
+        Object copy = Parts.value(value);
+        checkSize("the " + field, Json.leastBytes(copy), SAGA_BYTES_MAX);
+        var fields = new LinkedHashMap<String, Object>(more);
+        fields.put("key", SagaCalls.key(key));
+        fields.put(field, copy);
+        write(at, Map.of(verb, fields));
+    }
+
+    private void write(String at, Map<String, ?> part) {
+        checkText(part);
+        byte[] json = Json.write(part);
+        checkSize("the row for " + at, json.length, PART_BYTES_MAX);
+        try {
+            writer.write(new Row(at, new String(json, UTF_8)));
+        } catch (SQLException e) {
+            throw new OutboxException("cannot insert into triumvir_outbox: " + Log.describe(e), e);
+        }
+    }
+
+    private static void checkSize(String what, int bytes, int most) {
+        if (bytes > most) {
+            throw new IllegalArgumentException(
+                    what + " has " + bytes + " bytes, and may have " + most + ": store it elsewhere, and pass its id");
+        }
+    }
+
+    private static void checkText(Object value) {
+        if (value instanceof Map<?, ?> map) {
+            checkText(map.keySet());
+            checkText(map.values());
+        } else if (value instanceof Iterable<?> items) {
+            items.forEach(Outbox::checkText);
+        } else if (value instanceof String text && !UTF_8.newEncoder().canEncode(text)) {
+            throw new IllegalArgumentException("a text has half of a surrogate pair, which UTF-8 cannot hold");
+        }
+    }
+}
