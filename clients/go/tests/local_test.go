@@ -70,6 +70,9 @@ func TestMistakesInLocalSteps(t *testing.T) {
 		"a part .* keys":  func(ctx Context, txn *Transaction) error { putKey(ctx, txn); return nil },
 		"block .* orders": func(ctx Context, txn *Transaction) error { return stacks[0].write(ctx, txn, "orders", r, nil) },
 		"start of a saga": func(ctx Context, _ *Transaction) error { s.Saga("never").Start(ctx, "1", nil); return nil },
+		"use an Outbox": func(_ Context, txn *Transaction) error {
+			return txn.Add("events", triumvir.Publish(triumvir.Message{To: "orders", Data: 1}))
+		},
 		"cannot have Once": func(ctx Context, txn *Transaction) error {
 			return txn.In(ctx, "orders", nothing, triumvir.Once("a", "b"))
 		},

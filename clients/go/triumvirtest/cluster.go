@@ -45,8 +45,14 @@ type LocalCluster struct {
 // StartLocalCluster returns when the cluster is ready. The participants are as for `triumvir dev`, such as
 // {"orders": "postgres://localhost/orders", "stock": "kv"}. The context limits only the start.
 func StartLocalCluster(ctx context.Context, participants map[string]string) (*LocalCluster, error) {
+	return StartLocalClusterWithOutboxes(ctx, participants, nil)
+}
+
+// StartLocalClusterWithOutboxes is [StartLocalCluster] for a cluster that relays the table triumvir_outbox. The
+// outboxes have the destinations of each database, such as {"orders": {"events", "saga.order"}}.
+func StartLocalClusterWithOutboxes(ctx context.Context, participants map[string]string, outboxes map[string][]string) (*LocalCluster, error) {
 	c := &LocalCluster{}
-	if err := c.start(ctx, participants); err != nil {
+	if err := c.start(ctx, participants, outboxes); err != nil {
 		return nil, errors.Join(fmt.Errorf("triumvirtest: the cluster does not start: %w", err), c.Close())
 	}
 	for name, what := range participants {
@@ -58,7 +64,7 @@ func StartLocalCluster(ctx context.Context, participants map[string]string) (*Lo
 	return c, nil
 }
 
-func (c *LocalCluster) start(ctx context.Context, participants map[string]string) error {
+func (c *LocalCluster) start(ctx context.Context, participants map[string]string, outboxes map[string][]string) error {
 	program, err := exec.LookPath("triumvir")
 	if err != nil {
 		return err
@@ -78,6 +84,9 @@ func (c *LocalCluster) start(ctx context.Context, participants map[string]string
 	dev := exec.Command("sh", "-c", guard, "sh", program, "dev", "--port", strconv.Itoa(c.port), "--data", data)
 	for name, what := range participants {
 		dev.Args = append(dev.Args, "--participant", name+"="+what)
+	}
+	for name, destinations := range outboxes {
+		dev.Args = append(dev.Args, "--outbox", name+"="+strings.Join(destinations, ","))
 	}
 	// There it remembers which directory has last used a database. This one does not stay.
 	dev.Env, dev.Stderr = append(environment(), "XDG_STATE_HOME="+c.directory), log
