@@ -149,7 +149,10 @@ export class State {
   checkNotLocal(deed: string): void {
     const database = this.step?.database;
     if (!database) return;
-    throw new TypeError(`a local step works only at ${database}, and cannot ${deed}: use \`step\` for that`);
+    throw new TypeError(
+      `a local step works only at ${database}, and cannot ${deed}: use \`step\` for that. To send a message or start ` +
+        "a saga from a local step, give its handle to `outbox`",
+    );
   }
 
   checkNew(participant: string): void {

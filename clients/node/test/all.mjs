@@ -21,5 +21,8 @@ import { isMysql } from "./server.mjs";
 
 if (!isMysql) await import("./patient.mjs");
 
+// In MySQL, the tests' user cannot create a database.
+if (!isMysql) await import("./relay.mjs");
+
 // These use no database.
 if (!isMysql) await Promise.all(["client", "transport", "answers", "fake-sagas"].map((name) => import(`./${name}.mjs`)));

@@ -112,6 +112,7 @@ describe("local steps", () => {
         other: [(step) => step.at("stock", ignore).catch(ignore), /works only at own, and cannot enter stock/],
         pool: [(step) => step.at("own", own, ignore), /cannot give `at` a pool/],
         add: [(step) => step.add("keys", { operations: [] }), /cannot add a part/],
+        publish: [(step) => step.add("events", { publish: [{ to: "a", data: 1 }] }), /give its handle to `outbox`/],
         start: [(step) => local.saga("inner").start(1, 1, { transaction: step }), /cannot start a saga/],
         large: [() => "x".repeat(16_383), /16385 bytes/],
         together: [() => "x".repeat(16_382), /16384 bytes/],

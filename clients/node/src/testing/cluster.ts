@@ -28,14 +28,24 @@ export class LocalCluster {
     readonly stop: () => Promise<void>,
   ) {}
 
-  /** Runs `triumvir dev` with these participants: `{ orders: "postgres://localhost/orders", stock: "kv" }`. */
-  static async start(participants: Record<string, string>): Promise<LocalCluster> {
+  /**
+   * Runs `triumvir dev` with these participants: `{ orders: "postgres://localhost/orders", stock: "kv" }`. `outboxes` has,
+   * by database, the destinations to which its outbox is relayed: `{ orders: ["events", "saga.order"] }`.
+   */
+  static async start(
+    participants: Record<string, string>,
+    options: { outboxes?: Record<string, readonly string[]> } = {},
+  ): Promise<LocalCluster> {
     const all = Object.entries(participants);
+    const flags = [
+      ...all.map(([name, what]) => `--participant=${name}=${what}`),
+      ...Object.entries(options.outboxes ?? {}).map(([name, destinations]) => `--outbox=${name}=${destinations}`),
+    ];
     const databases = all.filter(([, what]) => /^(postgres|mysql|mariadb)/.test(what)).map(([name]) => name);
     for (let starts = 1; ; starts++) {
       const port = await freePort();
       try {
-        const end = await run([`--port=${port}`, ...all.map(([name, what]) => `--participant=${name}=${what}`)]);
+        const end = await run([`--port=${port}`, ...flags]);
         let stopped: Promise<void> | undefined;
         return new LocalCluster(addressesFrom(port + HTTP_ABOVE), () => (stopped ??= drain(databases, port).then(end)));
       } catch (error) {
