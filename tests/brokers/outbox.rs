@@ -3,9 +3,9 @@
 mod broker;
 mod crashes;
 mod faults;
-pub(crate) mod ordinary;
+mod ordinary;
 mod others;
-mod rig;
+pub(crate) mod rig;
 mod rust;
 
 use anyhow::ensure;

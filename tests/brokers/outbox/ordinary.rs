@@ -1,11 +1,13 @@
 //! What happens around an outbox without any crash: a second name, an outage, staging, a refused message, a slow INSERT.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Error, ensure};
 use serde_json::Value;
 use tokio::sync::Mutex;
 use triumvir_adapter::database::{Dialect, Queries, TextRow};
+use triumvir_client::TxnId;
 use triumvir_outbox::sql::{MYSQL, SqlTable};
 use triumvir_outbox::table::{FIRST, Range, State, Table as _};
 use triumvir_tests::{Setup, System, wait};
@@ -44,22 +46,21 @@ async fn two_names_for_one_mysql() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_stay_in_the_table_while_the_broker_is_down() -> anyhow::Result<()> {
     let mut rig = Rig::hosted(Server::postgres().await?).await?;
-    let mut all = vec!["first".to_owned()];
-    rig.sql(&message("orders.new", "a", "first")).await?;
-    rig.wait_stream(&all).await?;
+    rig.sql(&message("orders.new", "a", "0")).await?;
+    rig.wait_stream(&["0"]).await?;
     let Broker::Nats(nats) = &mut rig.broker else {
         anyhow::bail!("the rig has NATS");
     };
     nats.kill().await?;
+    let count = Cell::new(1);
     wait("the relay to hold its rows back", async || {
         let status = rig
             .system
             .run_ok(&["outbox", "status", ORDERS])
             .await?
             .stdout;
-        let data = all.len().to_string();
+        let data = count.replace(count.get() + 1).to_string();
         rig.sql(&message("orders.new", "a", &data)).await?;
-        all.push(data);
         Ok(status
             .contains("its broker takes no messages")
             .then_some(())
@@ -69,6 +70,7 @@ async fn rows_stay_in_the_table_while_the_broker_is_down() -> anyhow::Result<()>
     if let Broker::Nats(nats) = &mut rig.broker {
         nats.restart().await?;
     }
+    let all: Vec<_> = (0..count.get()).map(|number| number.to_string()).collect();
     rig.wait_stream(&all).await
 }
 
@@ -126,7 +128,8 @@ async fn an_operator_drops_only_the_refused_message_of_a_batch() -> anyhow::Resu
             .stdout;
         if listed.contains("messages with this cause: 1") {
             let txn = find_txn(&serde_json::from_str(&listed)?).context("no transaction")?;
-            let settled = rig.system.settle("hooks", txn.parse()?, "aborted").await?;
+            let txn = TxnId::from_u128(u128::from_str_radix(&txn.replace('-', ""), 16)?);
+            let settled = rig.system.settle("hooks", txn, "aborted").await?;
             ensure!(settled.status == Some(0), "{settled:?}");
         }
     }

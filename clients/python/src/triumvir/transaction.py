@@ -212,7 +212,7 @@ class Branches:
         if database := self._state.local:
             raise TypeError(
                 f"a local step works only on its own connection to {database}: move {what} into a step that is a "
-                "transaction"
+                "transaction. For a message or a saga, you can also write a row of the outbox on that connection"
             )
 
     def _check_new(self, participant: str) -> None:
