@@ -9,6 +9,7 @@ use std::time::UNIX_EPOCH;
 use tokio::sync::{self, Notify, watch};
 use tokio::task::JoinSet;
 use triumvir_adapter::Cluster;
+use triumvir_adapter::outbox::is_batch;
 use triumvir_participant::{
     BranchId, Config, DataFolder, Decision, Finding, Lease, ParticipantKind, Payload, Prepared,
     Recovered, Refusal, Registered, Resource, ResourceError, StorageError, TxnId, Unfinished,
@@ -240,6 +241,10 @@ impl<B: Broker> Resource for Messages<B> {
             true => self.shared.end_inherited(txn, ended).await,
             false => self.shared.settle(txn, ended).await,
         }
+    }
+
+    fn settles_in_parts(&self, txn: TxnId) -> bool {
+        is_batch(txn)
     }
 
     async fn recover(&self, live: Vec<Recovered>) -> Result<Option<Write>, ResourceError> {

@@ -125,6 +125,13 @@ pub trait Resource: Send + Sync + 'static {
         async { false }
     }
 
+    /// Whether [`settle`](Self::settle) ends only a part of `txn`, and has stored that when it returns.
+    #[doc(hidden)]
+    fn settles_in_parts(&self, txn: TxnId) -> bool {
+        let _ = txn;
+        false
+    }
+
     /// Why the store cannot be used now, for people. Called often, and must not block. After a few seconds the
     /// cluster refuses new transactions that name this participant, so that they lock nothing elsewhere.
     fn trouble(&self) -> Option<String> {

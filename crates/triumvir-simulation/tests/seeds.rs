@@ -121,6 +121,24 @@ fn the_rules_that_make_a_step_happen_once_are_needed() {
     }
 }
 
+/// Every fifteenth seed can have an outbox.
+#[cfg(feature = "mutants")]
+#[test]
+fn the_rules_of_the_outbox_are_needed() {
+    for (rule, first, fault) in [
+        ("keep_delivered_rows", 13, "is doubled"),
+        ("read_while_undecided", 193, "is doubled"),
+        ("ignore_open_writers", 583, "has overtaken"),
+    ] {
+        let is_noticed = |seed: &u64| {
+            let output = simulate_at(20, *seed, &[&format!("--break={rule}")]);
+            String::from_utf8_lossy(&output.stdout).contains(fault)
+        };
+        let seed = (first..).step_by(15).take(200).find(is_noticed);
+        assert!(simulate_at(20, seed.expect(rule), &[]).status.success(), "{rule}");
+    }
+}
+
 /// Every fifth seed can have copies. Each rule comes with the first seed to try, and the words of its failure.
 #[cfg(feature = "mutants")]
 fn are_needed_by_copies(rules: &[(&str, u64, &str)], tries: usize) {

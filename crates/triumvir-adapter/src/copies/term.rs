@@ -312,7 +312,9 @@ impl<S: JournalServer> Copy<S> {
         }
         let mut changes = stored.abandon(|part| part == outbox::CLAIMS);
         for mut claim in stored.state {
-            claim.value = outbox::COPIED.into();
+            // The first byte is the kind of its table.
+            claim.value.truncate(1);
+            claim.value.extend(outbox::COPIED.as_bytes());
             changes.put_state.push(claim);
         }
         self.server.write(connection, &changes).await?;

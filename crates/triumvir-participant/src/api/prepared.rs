@@ -106,7 +106,8 @@ impl PreparedWorkService {
         tracing::warn!(%txn, ?ended, by, "an operator has ended a transaction here");
         // Otherwise the operator might have to repeat this after a restart.
         let is_left = |left: Vec<Unfinished>| left.iter().any(|one| one.txn == Some(txn));
-        while is_left(self.unfinished().await?) {
+        let is_whole = !self.resource()?.settles_in_parts(txn);
+        while is_whole && is_left(self.unfinished().await?) {
             sleep(ENDED_EVERY).await;
         }
         Ok(v1::SettleResponse { finished: 1 })

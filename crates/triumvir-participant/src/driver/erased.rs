@@ -25,6 +25,7 @@ pub(crate) trait AnyResource: Send + Sync {
     fn unclaimed(&self, txn: TxnId) -> BoxFuture<'_, Vec<String>>;
     fn recover(&self, live: Vec<Recovered>) -> BoxFuture<'_, Result<Option<Write>, ResourceError>>;
     fn holds_journal(&self) -> bool;
+    fn settles_in_parts(&self, txn: TxnId) -> bool;
     fn has_committed(&self, txn: TxnId) -> BoxFuture<'_, Result<Option<bool>, ResourceError>>;
     /// Prepares, commits, aborts, releases or cancels a branch.
     fn call(self: Arc<Self>, txn: TxnId, action: Action) -> BoxFuture<'static, (TxnId, Done)>;
@@ -83,6 +84,10 @@ impl<R: Resource> AnyResource for R {
 
     fn recover(&self, live: Vec<Recovered>) -> BoxFuture<'_, Result<Option<Write>, ResourceError>> {
         Box::pin(Resource::recover(self, live))
+    }
+
+    fn settles_in_parts(&self, txn: TxnId) -> bool {
+        Resource::settles_in_parts(self, txn)
     }
 
     fn holds_journal(&self) -> bool {

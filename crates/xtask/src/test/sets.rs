@@ -49,7 +49,7 @@ const SLOW: &[&str] = &[
     "^operations::allow_chaos::(partitions|processes)_",
     "^brokers::(redis::((redis|valkey)_loses_|late::)|webhook::(a_copy_|a_silent_|only_what_))",
     // Seeds with broken rules.
-    "^(the_rules_of_copies_are|each_rule_about_outside_resources_is)_needed$",
+    "^(the_rules_of_(copies|the_outbox)_are|each_rule_about_outside_resources_is)_needed$",
 ];
 
 pub(crate) fn slow() -> String {

@@ -24,7 +24,8 @@ pub(super) fn check(findings: &mut Findings) -> anyhow::Result<()> {
         // The demo's own crates have no failpoints.
         found.retain(|line| !line.starts_with("triumvir"));
         found.extend(crates(build::first_cargo(&["tree"]), edges)?);
-        found.retain(|line| !line.starts_with("triumvir-tests "));
+        // These would bring the client of MariaDB into the first tier.
+        found.retain(|line| !line.starts_with("triumvir-tests ") && !line.starts_with("triumvir-chaos "));
         for line in found.difference(&all) {
             let name = line.split_inclusive(' ').take(2).collect::<String>();
             let wanted: Vec<_> = all.iter().filter(|one| one.starts_with(&name)).collect();
