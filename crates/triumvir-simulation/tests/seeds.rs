@@ -135,7 +135,10 @@ fn the_rules_of_the_outbox_are_needed() {
             String::from_utf8_lossy(&output.stdout).contains(fault)
         };
         let seed = (first..).step_by(15).take(200).find(is_noticed);
-        assert!(simulate_at(20, seed.expect(rule), &[]).status.success(), "{rule}");
+        assert!(
+            simulate_at(20, seed.expect(rule), &[]).status.success(),
+            "{rule}"
+        );
     }
 }
 

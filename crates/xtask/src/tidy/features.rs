@@ -25,7 +25,9 @@ pub(super) fn check(findings: &mut Findings) -> anyhow::Result<()> {
         found.retain(|line| !line.starts_with("triumvir"));
         found.extend(crates(build::first_cargo(&["tree"]), edges)?);
         // These would bring the client of MariaDB into the first tier.
-        found.retain(|line| !line.starts_with("triumvir-tests ") && !line.starts_with("triumvir-chaos "));
+        found.retain(|line| {
+            !line.starts_with("triumvir-tests ") && !line.starts_with("triumvir-chaos ")
+        });
         for line in found.difference(&all) {
             let name = line.split_inclusive(' ').take(2).collect::<String>();
             let wanted: Vec<_> = all.iter().filter(|one| one.starts_with(&name)).collect();
