@@ -3,6 +3,7 @@
 import asyncio
 import json
 from concurrent.futures import Future
+from types import SimpleNamespace
 
 import pytest
 from opentelemetry import trace
@@ -46,7 +47,9 @@ def answer(status, content):
     return Answer(status, json.dumps(content).encode())
 
 
-def test_the_client_pauses_after_it_has_asked_all_replicas():
+def test_the_client_pauses_after_it_has_asked_all_replicas(monkeypatch):
+    # On a busy machine, the pause could be over before it begins.
+    monkeypatch.setattr(sending, "time", SimpleNamespace(monotonic=lambda: 0.0))
     replicas = Replicas(lambda _: NoAnswer("gone"))
     for step in replicas.commit():
         if isinstance(step, Pause):
