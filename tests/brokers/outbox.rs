@@ -11,6 +11,7 @@ mod rust;
 use anyhow::ensure;
 use serde_json::Value;
 use triumvir_testkit::Postgres;
+use triumvir_tests::wait;
 
 use self::rig::{ORDERS, Rig, Server, insert, message};
 
@@ -166,7 +167,10 @@ async fn the_broker_names_the_message_without_a_stream() -> anyhow::Result<()> {
     rig.sql(&rows.join(";")).await?;
     rig.wait_rows("bad:2").await?;
     rig.wait_stream(&["good"; 40]).await?;
-    let failed = rig.system.run_ok(&["list", "--failed"]).await?.stdout;
-    ensure!(failed.contains("message 31: "), "{failed}");
-    Ok(())
+    // The leader records failures a moment after its answer.
+    wait("the refusal to be listed", async || {
+        let failed = rig.system.run_ok(&["list", "--failed"]).await?.stdout;
+        Ok(failed.contains("message 31: ").then_some(()).ok_or(failed))
+    })
+    .await
 }
