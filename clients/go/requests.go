@@ -74,13 +74,23 @@ func (c *Client) newID(ctx context.Context) (string, error) {
 
 // database returns what the cluster has said about a database. It refuses other participants, and those that are down.
 func (c *Client) database(ctx context.Context, participant string) (*branch.Database, error) {
-	if known, ok := c.databases.Load(participant); ok {
-		return known.(*branch.Database), nil
+	if kept, ok := c.databases.Load(participant); ok {
+		if known := kept.(described); known.Identity != nil || time.Since(known.at) < withoutIdentity {
+			return known.Database, nil
+		}
 	}
 	if err := checkName(participant); err != nil || c.fake != nil {
 		return &branch.Database{}, err
 	}
 	return describer{c}.Describe(ctx, participant)
+}
+
+// A replica knows no identity until the adapter has connected to it. Such an answer is used for so long.
+const withoutIdentity = time.Second
+
+type described struct {
+	*branch.Database
+	at time.Time
 }
 
 type describer struct{ *Client }
@@ -92,7 +102,7 @@ func (c describer) Describe(ctx context.Context, participant string) (*branch.Da
 	}
 	for _, known := range begun.Participants {
 		if known != nil && (known.Kind == "postgres" || known.Kind == "mariadb") {
-			c.databases.Store(participant, known)
+			c.databases.Store(participant, described{known, time.Now()})
 			return known, nil
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"triumvir.dev/triumvir"
 	"triumvir.dev/triumvir/tests/internal/libraries"
@@ -103,6 +104,24 @@ func TestADatabaseThatHasMoved(t *testing.T) {
 		return status, body
 	}).Transact(t.Context(), s.order(newRow(), nil)))
 	equal(t, hasMoved.Load(), true)
+}
+
+func TestAnAbsentIdentityIsAskedForAgain(t *testing.T) {
+	s := plainShop(t)
+	var isKnown atomic.Bool
+	early := throughGateway(t, s.config(), func(p passage) (int, string) {
+		status, body := p.forward()
+		if !isKnown.Load() {
+			body = strings.ReplaceAll(body, `"identity"`, `"hidden"`)
+		}
+		return status, body
+	})
+	ok(t, early.Transact(t.Context(), s.order(newRow(), nil)))
+	isKnown.Store(true)
+	time.Sleep(time.Second)
+	fails(t, early.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
+		return stacks[0].pools["stock"].at(ctx, txn, "orders", outOfStock)
+	}), triumvir.ErrNotPrepared, "another database")
 }
 
 // lockThenRead commits a row after the branch has begun, and expects to see it after LOCK TABLE.

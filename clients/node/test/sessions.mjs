@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import mysql from "mysql2";
 import { guarded } from "triumvir";
 import { behindGateway, client, ignore, isMysql, mistake, newPool, triumvir } from "./shop.mjs";
@@ -58,6 +59,23 @@ test("the pool of another database is refused, unless the cluster names no ident
     });
     await changing.transact((t) => t.at("orders", right, ignore));
   }
+});
+
+test("an absent identity is asked for again", async (test) => {
+  const [wrong, right] = [onePool(test, "stock"), onePool(test)];
+  let isKnown = false;
+  const early = await behindGateway(test, async (call, forward) => {
+    const answer = await forward();
+    if (!isKnown) delete answer[1].participants?.[0]?.identity;
+    return answer;
+  });
+  await early.transact((t) => t.at("orders", right, ignore));
+  isKnown = true;
+  await sleep(1100);
+  await assert.rejects(
+    early.transact((t) => t.at("orders", wrong, assert.fail)),
+    mistake(/another database/),
+  );
 });
 
 if (isMysql) {

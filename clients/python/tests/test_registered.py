@@ -115,6 +115,19 @@ def test_a_connection_to_another_database_is_refused_before_any_work(stack, monk
     assert servers.prepared() == []
 
 
+def test_an_absent_identity_is_asked_for_again(monkeypatch):
+    def without_identity(cluster, participants):
+        answer = yield from usual(cluster, participants)
+        del answer["participants"][0]["identity"]
+        return answer
+
+    client, usual = Triumvir(), Cluster._begin
+    with monkeypatch.context() as patch:
+        patch.setattr(Cluster, "_begin", without_identity)
+        assert not client._run(client._cluster.check("orders")).identity
+    assert servers.until(lambda: client._run(client._cluster.check("orders")).identity)
+
+
 @having([stacks.DRIVERS[0], stacks.REGISTERED[0]])
 @pytest.mark.parametrize("change", ["moved", "denied", "absent"])
 def test_an_identity_that_is_old_denied_or_absent_stops_nothing(stack, monkeypatch, change):

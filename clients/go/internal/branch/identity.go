@@ -19,7 +19,7 @@ type Cluster interface {
 // A Database is what the cluster says about a participant.
 type Database struct {
 	Kind     string
-	Identity *struct{ Query, Value string } // absent in older clusters
+	Identity *struct{ Query, Value string } // absent in older clusters, and before the adapter has connected
 
 	// For local steps: the full name of triumvir_step.
 	markers string

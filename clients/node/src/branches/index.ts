@@ -15,7 +15,7 @@ export async function branchFor(visit: Visit, source: Source): Promise<Branch> {
   const { driver } = source;
   const database: Database = cluster.standIn || state.step?.database
     ? { kind: (source.kind ??= driver.kind ?? (await askKind(driver))) }
-    : (cluster.databases.get(participant) ?? (await cluster.check(participant, state.signal)));
+    : (cluster.known(participant) ?? (await cluster.check(participant, state.signal)));
   if (driver.kind && driver.kind !== database.kind) {
     throw new TypeError(`${participant} is of the kind ${database.kind}, but the connection is for ${driver.kind}`);
   }

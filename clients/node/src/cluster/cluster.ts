@@ -40,14 +40,19 @@ export interface Database {
   /** The kind `mariadb` includes MySQL. The first branch asks the server. */
   isMariadb?: boolean;
   identity?: Identity;
+  /** When the cluster must be asked again, by `performance.now()`. */
+  expires?: number;
 }
+
+/** A replica knows no identity until the adapter has connected to it. Such an answer is used for so many milliseconds. */
+const WITHOUT_IDENTITY = 1000;
 
 export class Cluster {
   readonly replicas: Replicas;
   readonly transport: Transport;
   readonly patience: number;
   /** The databases that were up at the last question. */
-  readonly databases = new Map<string, Database>();
+  private readonly databases = new Map<string, Database>();
   /** After so many milliseconds without an answer, a request also goes to the next replica. */
   hedge = 250;
   /** The same for all replicas of one cluster. Those of earlier releases do not tell, nor does a new cluster at first. */
@@ -99,6 +104,12 @@ export class Cluster {
     if (!this.id) await this.begin([]);
   }
 
+  /** What `check` has returned last, if that still holds. */
+  known(participant: string): Database | undefined {
+    const database = this.databases.get(participant);
+    return performance.now() < (database?.expires ?? Infinity) ? database : undefined;
+  }
+
   /** Describes a database. Refuses other participants, and those that are down. */
   async check(participant: string, signal?: AbortSignal): Promise<Database> {
     const answer = await this.begin([participant], signal);
@@ -106,7 +117,8 @@ export class Cluster {
     if (!prepare && !first?.length) {
       throw new Refused(`${participant} (${kind}) cannot use your own transaction: use \`add\``, { answer: {} });
     }
-    const database = { kind, identity: identity ?? undefined };
+    const expires = identity ? undefined : performance.now() + WITHOUT_IDENTITY;
+    const database = { kind, identity: identity ?? undefined, expires };
     this.databases.set(participant, database);
     return database;
   }

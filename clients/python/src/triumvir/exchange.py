@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 import logging
+import math
+import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal
@@ -33,6 +35,8 @@ PAUSE_MAX = 1.0
 BEGIN_PATIENCE = 10.0
 # Databases roll back by themselves what nobody commits, so a failure need not wait long for the cluster.
 ABORT_PATIENCE = 3.0
+# A replica knows no identity until the adapter has connected to it. Such an answer is used for so many seconds.
+WITHOUT_IDENTITY = 1.0
 
 
 @dataclass(frozen=True)
@@ -53,8 +57,8 @@ class Cluster:
         self.replicas, self.patience, self.connections = Replicas(replicas), patience, connections
         self._clock: Clock | None = None
         self._id, self._has_warned = "", False
-        # The databases that were there at the last question.
-        self._databases: dict[str, Database] = {}
+        # The databases that were there at the last question, each with the time until which that answer is used.
+        self._databases: dict[str, tuple[Database, float]] = {}
 
     def draw(self) -> Steps[str]:
         """Draws the id of a new transaction. Without a connection it asks, so that no work begins in vain."""
@@ -90,14 +94,15 @@ class Cluster:
 
     def check(self, participant: str, *, again: bool = False) -> Steps[Database]:
         """Refuses participants that are no databases, and those that are away."""
-        if not again and (database := self._databases.get(participant)):
-            return database
+        if not again and (kept := self._databases.get(participant)) and time.monotonic() < kept[1]:
+            return kept[0]
         answer = yield from self._begin([participant])
         known = answer["participants"][0]
         if not (known["prepare"] or known.get("first")):
             raise Refused(f"{participant} ({known['kind']}) cannot use your own transaction: use `add`", {})
         identity = known.get("identity") or {}
-        self._databases[participant] = database = Database(known["kind"], identity.get("query"), identity.get("value"))
+        database = Database(known["kind"], identity.get("query"), identity.get("value"))
+        self._databases[participant] = database, math.inf if identity else time.monotonic() + WITHOUT_IDENTITY
         return database
 
     def is_back(self, participants: Sequence[str]) -> Steps[bool]:
