@@ -2,6 +2,7 @@
 
 mod applications;
 pub(crate) mod copies;
+mod costs;
 mod dumps;
 mod half_alive;
 pub(crate) mod hosted;

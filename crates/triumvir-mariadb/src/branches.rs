@@ -1,9 +1,10 @@
 //! The branches that have voted YES and have not ended, and the database in which they are.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use redb::{TableDefinition, TableError};
+use triumvir_adapter::database::Sighting;
 use triumvir_participant::{Database, StorageError, TxnId, Write};
 
 /// The identity of the database that holds the branches of this data directory.
@@ -11,7 +12,8 @@ const STORE: TableDefinition<'_, (), &str> = TableDefinition::new("mariadb_store
 
 #[derive(Debug)]
 pub(crate) struct Branches {
-    live: Mutex<HashSet<TxnId>>,
+    /// With the time at which the vote has seen the branch without a connection, until the first attempt to finish it.
+    live: Mutex<HashMap<TxnId, Option<Sighting>>>,
     /// Whether the journal is in the database. Then each branch has the identity as its note.
     has_notes: bool,
 }
@@ -24,13 +26,13 @@ impl Branches {
 
     /// Whether the branch of `txn` has voted YES and has not ended.
     pub(crate) fn is_live(&self, txn: TxnId) -> bool {
-        self.lock().contains(&txn)
+        self.lock().contains_key(&txn)
     }
 
     /// Adds a branch that votes YES in the database `store`. The returned write must be in the same
     /// commit as the vote.
-    pub(crate) fn vote(&self, txn: TxnId, store: &str) -> Write {
-        self.recover(txn);
+    pub(crate) fn vote(&self, txn: TxnId, store: &str, sighting: Option<Sighting>) -> Write {
+        self.lock().insert(txn, sighting);
         if self.has_notes {
             return Write::note(txn, store.into());
         }
@@ -42,7 +44,12 @@ impl Branches {
 
     /// Adds a branch that has voted before a restart.
     pub(crate) fn recover(&self, txn: TxnId) {
-        self.lock().insert(txn);
+        self.lock().insert(txn, None);
+    }
+
+    /// When the vote has seen the branch of `txn` without a connection. Only the first attempt to finish it gets this.
+    pub(crate) fn take_sighting(&self, txn: TxnId) -> Option<Sighting> {
+        self.lock().get_mut(&txn)?.take()
     }
 
     /// Removes a branch that has ended.
@@ -50,7 +57,7 @@ impl Branches {
         self.lock().remove(&txn);
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashSet<TxnId>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<TxnId, Option<Sighting>>> {
         self.live.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -216,7 +216,7 @@ impl MariadbAdapter {
         })?;
         Ok(Prepared::Yes {
             results: results.into(),
-            write: Some(self.branches.vote(txn, &session.facts.store)),
+            write: Some(self.branches.vote(txn, &session.facts.store, None)),
         })
     }
 

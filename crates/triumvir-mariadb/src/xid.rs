@@ -1,10 +1,14 @@
 //! The names (XIDs) of this participant's XA transactions.
 
+use mysql_async::Row;
 use triumvir_participant::TxnId;
 use triumvir_wire::document::branch::{self, XA_FORMAT as FORMAT};
 use uuid::Uuid;
 
-use crate::connect::connection::{Connection, DatabaseError};
+use crate::connect::connection::{Connection, DatabaseError, values};
+
+/// Lists all prepared transactions of the server.
+pub(crate) const RECOVER: &str = "XA RECOVER";
 
 /// The XIDs of one participant. The first part is the transaction id, the second the participant's
 /// name.
@@ -24,13 +28,21 @@ impl Xids {
         &self,
         connection: &mut Connection,
     ) -> Result<Vec<TxnId>, DatabaseError> {
-        let found = connection
-            .rows::<(i64, usize, usize, Vec<u8>)>("XA RECOVER")
-            .await?;
-        let ours = found
+        let [listed] = connection.batch(RECOVER).await?.results;
+        self.ours(listed)
+    }
+
+    /// The transactions of this participant among the rows of [`RECOVER`].
+    pub(crate) fn ours(&self, listed: Vec<Row>) -> Result<Vec<TxnId>, DatabaseError> {
+        let txn = |row| {
+            let (format, first, _, data): (i64, usize, usize, Vec<u8>) = values(row)?;
+            Ok(self.parse(format, first, &data))
+        };
+        listed
             .into_iter()
-            .filter_map(|(format, first, _, data)| self.parse(format, first, &data));
-        Ok(ours.collect())
+            .map(txn)
+            .filter_map(Result::transpose)
+            .collect()
     }
 
     /// The transaction id in a row of `XA RECOVER`. `None` if the XID is not one of ours.

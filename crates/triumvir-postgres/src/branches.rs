@@ -8,13 +8,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use prost::Message as _;
 use redb::{ReadableTable as _, ReadableTableMetadata as _, TableDefinition, TableError};
+use triumvir_adapter::database::Sighting;
 use triumvir_participant::{
     Database, JournalReader, JournalledBranch, ResourceError, StorageError, TxnId, Write,
     WriteBatch,
 };
 use triumvir_wire::v1::PostgresBranch;
-
-use crate::finish::finishers::Sighting;
 
 /// Branches that have voted and have not ended.
 const LIVE: TableDefinition<'_, u128, &[u8]> = TableDefinition::new("postgres_live");

@@ -17,6 +17,7 @@ mod orphans;
 mod pool;
 mod queries;
 mod session;
+mod sighting;
 mod statement;
 
 use std::collections::BTreeMap;
@@ -37,6 +38,8 @@ pub use pool::{Connection, Lent, Pool};
 #[doc(hidden)]
 pub use queries::{Queries, TextRow};
 pub use session::{Health, Missed, Session};
+#[doc(hidden)]
+pub use sighting::Sighting;
 pub use statement::{Dialect, without_values};
 
 /// A database server, before and while the adapter holds the lock on the participant's name.

@@ -59,6 +59,8 @@ pub struct Connection {
     pub(crate) call_timeout: Duration,
     /// The named lock by which a later holder finds this connection, if it works for a copy.
     pub(crate) slot: Option<String>,
+    /// See [`server_start`](Self::server_start).
+    pub(super) server_start: Option<i64>,
 }
 
 /// Without the driver's options, which may have a password.
@@ -75,6 +77,15 @@ pub(crate) struct Ran {
     pub(crate) rows: u64,
     /// The rows, if the statement returns some.
     pub(crate) returned: Option<Value>,
+}
+
+/// The answer to statements that were sent together, `N` of which are queries.
+#[derive(Debug)]
+pub(crate) struct Batch<const N: usize> {
+    /// How many warnings the first statement has, if it is no query.
+    pub(crate) warnings: u16,
+    /// The rows of each query.
+    pub(crate) results: [Vec<Row>; N],
 }
 
 impl database::Connection for Connection {
@@ -101,6 +112,40 @@ impl Connection {
     /// The server's version, such as 10.11.6.
     pub(crate) fn version(&self) -> (u16, u16, u16) {
         self.conn.server_version()
+    }
+
+    /// When the server has started, in seconds since the Unix epoch. It is read once, because the server computes all its
+    /// counters for it, and no connection outlives a restart.
+    pub(crate) async fn server_start(&mut self) -> Result<i64, DatabaseError> {
+        if let Some(start) = self.server_start {
+            return Ok(start);
+        }
+        let query = "SELECT CAST(unix_timestamp() - variable_value AS SIGNED) \
+            FROM /*M! information_schema. */ /*!80000 performance_schema. */ global_status WHERE variable_name = 'UPTIME'";
+        let start = self.rows(query).await?.pop().ok_or_else(unexpected)?;
+        Ok(*self.server_start.insert(start))
+    }
+
+    /// Runs statements in one round trip. The server stops at the first one that fails.
+    pub(crate) async fn batch<const N: usize>(
+        &mut self,
+        statements: &str,
+    ) -> Result<Batch<N>, DatabaseError> {
+        let limits = self.limits();
+        let running = async {
+            let mut result = self.conn.query_iter(statements).await?;
+            let (warnings, mut results) = (result.warnings(), Vec::with_capacity(N));
+            while !result.is_empty() {
+                let is_query = !result.columns_ref().is_empty();
+                let rows = result.collect().await?;
+                results.extend(is_query.then_some(rows));
+            }
+            result.drop_result().await?;
+            Ok((warnings, results))
+        };
+        let (warnings, results) = limited(limits, running).await?;
+        let results = results.try_into().map_err(|_| unexpected())?;
+        Ok(Batch { warnings, results })
     }
 
     /// Runs a statement without results.
@@ -191,6 +236,15 @@ impl Connection {
         limited(self.limits(), self.conn.reset()).await?;
         Ok(())
     }
+}
+
+/// The values of a row.
+pub(crate) fn values<T: FromRow>(row: Row) -> Result<T, DatabaseError> {
+    T::from_row_opt(row).map_err(|_| unexpected())
+}
+
+pub(crate) fn unexpected() -> DatabaseError {
+    DatabaseError::Unreachable("the server's answer has another form".to_owned())
 }
 
 /// Runs a statement with user variables as its parameters. The driver has no type for decimals, but a variable has the

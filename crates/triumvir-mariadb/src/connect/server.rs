@@ -126,6 +126,7 @@ impl Server {
             conn: opened.map_err(DatabaseError::Unreachable)?,
             call_timeout: self.call_timeout,
             slot: None,
+            server_start: None,
         })
     }
 

@@ -16,10 +16,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
+use mysql_async::Row;
 use triumvir_participant::TxnId;
 use uuid::{NoContext, Timestamp, Uuid};
 
-use crate::connect::connection::{Connection, DatabaseError, is_denied};
+use crate::connect::connection::{Connection, DatabaseError, is_denied, values};
 use crate::connect::flush::{FLUSH, Flush};
 use crate::connect::name_lock::Problem;
 
@@ -117,18 +118,43 @@ pub(crate) fn lock(participant: &str, txn: TxnId) -> String {
     )
 }
 
+/// A query that has a row if the branch is committed. Its connection must have no open transaction.
+pub(crate) fn committed_query(participant: &str, txn: TxnId) -> String {
+    // The first statement applies to the next one only. The server's default may be to show rows that are not committed.
+    format!(
+        "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; \
+         SELECT 1 FROM {TABLE} WHERE participant IN ('{participant}', '{participant} ') AND txn = '{txn}'"
+    )
+}
+
 /// Whether the branch is committed. `connection` must have no open transaction.
 pub(crate) async fn is_committed(
     connection: &mut Connection,
     participant: &str,
     txn: TxnId,
 ) -> Result<bool, DatabaseError> {
-    // The first statement applies to the next one only. The server's default may be to show rows that are not committed.
-    let query = format!(
-        "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; \
-         SELECT 1 FROM {TABLE} WHERE participant IN ('{participant}', '{participant} ') AND txn = '{txn}'"
-    );
+    let query = committed_query(participant, txn);
     Ok(!connection.rows::<u8>(&query).await?.is_empty())
+}
+
+/// The two queries for [`State::of`]. Their connection must have no open transaction.
+pub(crate) fn state_queries(participant: &str, txn: TxnId) -> String {
+    let committed = committed_query(participant, txn);
+    format!("{committed}; {}", prepared_query(participant, &[txn]))
+}
+
+impl State {
+    /// Reads the results of the [`state_queries`].
+    pub(crate) async fn of(
+        connection: &mut Connection,
+        [committed, markers]: [Vec<Row>; 2],
+    ) -> Result<Self, DatabaseError> {
+        if !committed.is_empty() {
+            return Ok(Self::Committed);
+        }
+        let prepared = read(connection, markers).await?.into_values().next();
+        Ok(prepared.map_or(Self::Absent, Self::Prepared))
+    }
 }
 
 /// What the markers show about a branch. `connection` must have no open transaction.
@@ -137,13 +163,8 @@ pub(crate) async fn state(
     participant: &str,
     txn: TxnId,
 ) -> Result<State, DatabaseError> {
-    if is_committed(connection, participant, txn).await? {
-        return Ok(State::Committed);
-    }
-    let prepared = prepared(connection, participant, &[txn])
-        .await?
-        .remove(&txn);
-    Ok(prepared.map_or(State::Absent, State::Prepared))
+    let batch = connection.batch(&state_queries(participant, txn)).await?;
+    State::of(connection, batch.results).await
 }
 
 /// Those of the transactions that have a marker. Some may be committed. `connection` must have no open transaction.
@@ -155,40 +176,43 @@ pub(crate) async fn prepared(
     if txns.is_empty() {
         return Ok(BTreeMap::new());
     }
-    // Connection ids begin again when the server starts. So the owner of an older branch is gone. Local time would be
-    // wrong in the night in which clocks are set back.
-    let query = format!(
+    let markers = connection.rows(&prepared_query(participant, txns)).await?;
+    read(connection, markers).await
+}
+
+/// Local time would be wrong in the night in which clocks are set back.
+fn prepared_query(participant: &str, txns: &[TxnId]) -> String {
+    format!(
         "SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED; \
-         SELECT b.txn, b.connection, b.participant LIKE '% ', \
-            CAST(greatest(0, (unix_timestamp() - unix_timestamp(b.began)) * 1000 + microsecond(now(3)) DIV 1000) AS UNSIGNED), \
-            unix_timestamp(b.began) >= unix_timestamp() - (SELECT variable_value \
-                FROM /*M! information_schema. */ /*!80000 performance_schema. */ global_status WHERE variable_name = 'UPTIME'), \
-            {FLUSH} \
-         FROM {TABLE} b WHERE b.participant IN ('{participant}', '{participant} ') AND b.txn IN ({})",
+         SELECT txn, connection, participant LIKE '% ', \
+            CAST(greatest(0, (unix_timestamp() - unix_timestamp(began)) * 1000 + microsecond(now(3)) DIV 1000) AS UNSIGNED), \
+            CAST(floor(unix_timestamp(began)) AS SIGNED), {FLUSH} \
+         FROM {TABLE} WHERE participant IN ('{participant}', '{participant} ') AND txn IN ({})",
         list(txns)
-    );
-    let rows = connection
-        .rows::<(String, i64, bool, u64, bool, u64, u64)>(&query)
-        .await?;
-    let read = |(id, connection, commit_follows, age, since_start, log, binlog): (
-        String,
-        i64,
-        _,
-        _,
-        bool,
-        _,
-        _,
-    )| {
+    )
+}
+
+/// Reads the rows of a [`prepared_query`].
+async fn read(
+    connection: &mut Connection,
+    markers: Vec<Row>,
+) -> Result<BTreeMap<TxnId, Prepared>, DatabaseError> {
+    let mut found = BTreeMap::new();
+    for marker in markers {
+        let (id, owner, commit_follows, age, began, log, binlog): (String, i64, _, _, i64, _, _) =
+            values(marker)?;
+        // Connection ids begin again when the server starts. So the owner of an older branch is gone.
+        let may_be_open = owner != 0 && began >= connection.server_start().await?;
         let prepared = Prepared {
-            owner: (since_start && connection != 0).then_some(connection.unsigned_abs()),
-            from_request: connection > 0,
+            owner: may_be_open.then_some(owner.unsigned_abs()),
+            from_request: owner > 0,
             commit_follows,
             age: Duration::from_millis(age),
             flush: Flush(log, binlog),
         };
-        Some((parse(&id)?, prepared))
-    };
-    Ok(rows.into_iter().filter_map(read).collect())
+        found.extend(parse(&id).map(|txn| (txn, prepared)));
+    }
+    Ok(found)
 }
 
 /// The oldest transaction whose marker is kept at the time `now`. Transaction ids are ordered by their time.

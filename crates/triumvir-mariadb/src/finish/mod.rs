@@ -45,12 +45,11 @@ impl MariadbAdapter {
         if connection.was_reset().await.ok()? {
             return None;
         }
-        let xid = self.xids.sql(txn);
-        let is_own = finish(&mut connection, &xid, decision).await.ok()?;
-        let finished = marker::state(&mut connection, &self.xids.participant, txn);
+        let finished = self.finish_and_look(&mut connection, txn, decision);
+        let (state, is_own) = finished.await.ok()?;
         let is_done = matches!(
-            (finished.await, decision),
-            (Ok(State::Committed), Decision::Commit) | (Ok(State::Absent), Decision::Abort)
+            (state, decision),
+            (State::Committed, Decision::Commit) | (State::Absent, Decision::Abort)
         );
         if is_done {
             let adapter = self.clone();
@@ -68,11 +67,15 @@ impl MariadbAdapter {
         Ok(self.attempt(txn, decision).await?.0)
     }
 
-    /// The same. Also returns what [`finish`] has returned.
+    /// The same. Also returns whether its own statement has finished the branch, without a warning.
     async fn attempt(&self, txn: TxnId, decision: Decision) -> Result<(Step, bool), DatabaseError> {
         let session = self.frame.session()?;
         let mut lent = self.finisher(&session).await?;
-        let step = self.step(&mut lent.connection, txn, decision).await;
+        let sighting = self.branches.take_sighting(txn);
+        let is_seen = sighting.is_some_and(|sighting| sighting.holds(&session));
+        let step = self
+            .step(&mut lent.connection, txn, decision, is_seen)
+            .await;
         // After an error, the server may be about to close the connection.
         if step.is_ok() {
             lent.give_back();
@@ -80,38 +83,34 @@ impl MariadbAdapter {
         step
     }
 
-    /// Tries once to carry out a decision.
+    /// Tries once to carry out a decision. `is_seen` says that the branch was just seen prepared, without a connection.
     async fn step(
         &self,
         connection: &mut Connection,
         txn: TxnId,
         decision: Decision,
+        is_seen: bool,
     ) -> Result<(Step, bool), DatabaseError> {
         let (participant, xid) = (&self.xids.participant, self.xids.sql(txn));
-        let mut is_own = false;
-        if let State::Prepared(Prepared {
-            owner,
-            from_request,
-            ..
-        }) = marker::state(connection, participant, txn).await?
-        {
-            if let Some(owner) = owner {
-                // While this connection is open, the server answers that it does not know the
-                // transaction, or even that it has committed it.
-                match end(connection, owner).await? {
-                    Kill::Gone => {}
-                    // The number belongs to somebody else after a failover: the owner was a connection
-                    // of the adapter, or the vote has seen it end.
-                    Kill::Denied if from_request || decision == Decision::Commit => {}
-                    Kill::Ending | Kill::Denied => return Ok((Step::Again, false)),
+        let before = match is_seen {
+            true => None,
+            false => Some(marker::state(connection, participant, txn).await?),
+        };
+        let (state, is_own) = match before {
+            Some(State::Prepared(prepared)) if !detach(connection, prepared, decision).await? => {
+                return Ok((Step::Again, false));
+            }
+            Some(ended @ (State::Committed | State::Absent)) => (ended, false),
+            Some(State::Prepared(_)) | None => {
+                match self.finish_and_look(connection, txn, decision).await {
+                    Err(error) if error.is(&UNKNOWN_XID) => {
+                        (marker::state(connection, participant, txn).await?, false)
+                    }
+                    finished => finished?,
                 }
             }
-            match finish(connection, &xid, decision).await {
-                Err(error) if error.is(&UNKNOWN_XID) => {}
-                finished => is_own = finished?,
-            }
-        }
-        let end = match (marker::state(connection, participant, txn).await?, decision) {
+        };
+        let end = match (state, decision) {
             (State::Committed, Decision::Commit) | (State::Absent, Decision::Abort) => {
                 End::AsDecided
             }
@@ -136,6 +135,25 @@ impl MariadbAdapter {
         Ok((Step::End(end), is_own))
     }
 
+    /// Asks the server to finish a prepared transaction. Returns what the marker shows then, and whether the server's
+    /// answer has no warning. A commit takes one round trip.
+    async fn finish_and_look(
+        &self,
+        connection: &mut Connection,
+        txn: TxnId,
+        decision: Decision,
+    ) -> Result<(State, bool), DatabaseError> {
+        let participant = &self.xids.participant;
+        let finish = statement(&self.xids.sql(txn), decision);
+        let look = marker::committed_query(participant, txn);
+        let batch = connection.batch(&format!("{finish}; {look}")).await?;
+        let state = match &batch.results {
+            [committed] if !committed.is_empty() => State::Committed,
+            _ => marker::state(connection, participant, txn).await?,
+        };
+        Ok((state, batch.warnings == 0))
+    }
+
     /// Whether the marker of `txn` is committed.
     pub(crate) async fn is_committed(&self, txn: TxnId) -> Result<bool, DatabaseError> {
         let session = self.frame.session()?;
@@ -155,16 +173,37 @@ impl MariadbAdapter {
     }
 }
 
-/// Asks the server to finish a prepared transaction. Its answer is no proof. Returns whether that has no warning.
+/// Ends the connection that has prepared a branch. Returns whether it is gone. While it is open, the server answers that
+/// it does not know the transaction, or even that it has committed it.
+async fn detach(
+    connection: &mut Connection,
+    prepared: Prepared,
+    decision: Decision,
+) -> Result<bool, DatabaseError> {
+    let Some(owner) = prepared.owner else {
+        return Ok(true);
+    };
+    Ok(match end(connection, owner).await? {
+        Kill::Gone => true,
+        // The number belongs to somebody else after a failover: the owner was a connection of the adapter, or the vote
+        // has seen it end.
+        Kill::Denied => prepared.from_request || decision == Decision::Commit,
+        Kill::Ending => false,
+    })
+}
+
+/// Asks the server to finish a prepared transaction. Its answer is no proof.
 pub(crate) async fn finish(
     connection: &mut Connection,
     xid: &str,
     decision: Decision,
-) -> Result<bool, DatabaseError> {
-    let verb = match decision {
-        Decision::Commit => "COMMIT",
-        Decision::Abort => "ROLLBACK",
-    };
-    connection.execute(&format!("XA {verb} {xid}")).await?;
-    Ok(connection.conn.get_warnings() == 0)
+) -> Result<(), DatabaseError> {
+    connection.execute(&statement(xid, decision)).await
+}
+
+fn statement(xid: &str, decision: Decision) -> String {
+    match decision {
+        Decision::Commit => format!("XA COMMIT {xid}"),
+        Decision::Abort => format!("XA ROLLBACK {xid}"),
+    }
 }

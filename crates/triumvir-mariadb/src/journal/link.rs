@@ -14,7 +14,7 @@ use triumvir_adapter::copies::{Lock, Signs};
 use triumvir_participant::TxnId;
 
 use super::locks::Locks;
-use crate::connect::connection::{Connection, DatabaseError};
+use crate::connect::connection::{Connection, DatabaseError, unexpected, values};
 use crate::connect::flush::{FLUSH, Flush};
 use crate::connect::name::{Claim, DISPLACED};
 use crate::connect::name_lock::{Kill, end};
@@ -217,16 +217,7 @@ impl Link {
     }
 }
 
-/// The values of a row.
-pub(super) fn values<T: FromRow>(row: Row) -> Result<T, DatabaseError> {
-    T::from_row_opt(row).map_err(|_| unexpected())
-}
-
 /// The values of the first of `rows`.
 pub(super) fn one<T: FromRow>(rows: impl IntoIterator<Item = Row>) -> Result<T, DatabaseError> {
     values(rows.into_iter().next().ok_or_else(unexpected)?)
-}
-
-pub(super) fn unexpected() -> DatabaseError {
-    DatabaseError::Unreachable("the server's answer has another form".to_owned())
 }

@@ -7,8 +7,8 @@ use mysql_async::Row;
 use triumvir_participant::TxnId;
 use triumvir_participant::tables::{BranchRow, Changes, Header, Prune, StateRow, Stored, Wanted};
 
-use super::link::{Link, unexpected, values};
-use crate::connect::connection::{Connection, DatabaseError, is_denied};
+use super::link::Link;
+use crate::connect::connection::{Connection, DatabaseError, is_denied, unexpected, values};
 use crate::connect::name_lock::Problem;
 use crate::finish::marker::{list, parse};
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use tokio::time::{sleep, timeout};
 use triumvir_adapter::Ending;
-use triumvir_adapter::database::{Orphan, Step, Verdict};
+use triumvir_adapter::database::{Orphan, Sighting, Step, Verdict};
 use triumvir_participant::{JournalledBranch, Prepared, Refusal, TxnId};
 use triumvir_protocol::Decision;
 use triumvir_wire::Code;
@@ -20,6 +20,7 @@ use crate::directory::restored;
 use crate::finish::marker::{self, State};
 use crate::finish::{UNKNOWN_XID, finish};
 use crate::vote::statements::refused;
+use crate::xid::RECOVER;
 
 /// How long a vote waits for the application's connection to end.
 const CLOSE_WAIT: Duration = Duration::from_secs(2);
@@ -52,12 +53,16 @@ impl MariadbAdapter {
         let session = self.frame.session().map_err(unavailable)?;
         let (xid, began) = (self.xids.sql(txn), Instant::now());
         let (word, detail) = loop {
+            let sighting = Some(Sighting {
+                session: session.number,
+                at: Instant::now(),
+            });
             break match self.find(&session, txn).await.map_err(unavailable)? {
                 Found::Detached(flush) => {
                     flush.check().map_err(unavailable)?;
                     return Ok(Prepared::Yes {
                         results: [].into(),
-                        write: Some(self.branches.vote(txn, &session.facts.store)),
+                        write: Some(self.branches.vote(txn, &session.facts.store, sighting)),
                     });
                 }
                 Found::Attached if began.elapsed() < CLOSE_WAIT => {
@@ -99,9 +104,12 @@ impl MariadbAdapter {
     async fn find(&self, session: &Session, txn: TxnId) -> Result<Found, DatabaseError> {
         let mut lent = self.finisher(session).await?;
         let connection = &mut lent.connection;
-        let found = match self.recover(connection).await?.contains(&txn) {
+        let state = marker::state_queries(&self.xids.participant, txn);
+        let batch = connection.batch(&format!("{RECOVER}; {state}")).await?;
+        let [listed, committed, markers] = batch.results;
+        let found = match self.xids.ours(listed)?.contains(&txn) {
             false => Found::Nothing,
-            true => match marker::state(connection, &self.xids.participant, txn).await? {
+            true => match State::of(connection, [committed, markers]).await? {
                 State::Absent => Found::Unmarked,
                 State::Committed => Found::Nothing,
                 // It is left over from the SQL of another request.

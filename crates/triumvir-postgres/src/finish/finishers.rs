@@ -3,35 +3,16 @@
 //! Each of these statements fsyncs the server's log. Statements that run on several connections at
 //! the same time share one fsync.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio_postgres::error::SqlState;
-use triumvir_adapter::database::{self, Pool};
+use triumvir_adapter::database::{self, Pool, Sighting};
 use triumvir_protocol::Decision;
 
 use crate::connect::connection::{Connection, DatabaseError, refusal};
 use crate::connect::name_lock::{Health, Session};
 use crate::finish::still_open::{self, OpenTransactions};
-
-/// For so long, a name is taken to belong to the transaction that was seen under it, and the server is not asked again.
-/// Meanwhile somebody else would have to finish this transaction, and an application to prepare another one.
-const SIGHTING_HOLDS: Duration = Duration::from_millis(100);
-
-/// When prepared transactions were seen under their names.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Sighting {
-    /// The number of the session.
-    pub(crate) session: u64,
-    /// A time before the query.
-    pub(crate) at: Instant,
-}
-
-impl Sighting {
-    fn holds(self, session: &Session) -> bool {
-        self.session == session.number && self.at.elapsed() < SIGHTING_HOLDS
-    }
-}
 
 /// A connection that finishes transactions. Only the role that prepared one, or a superuser, may finish it.
 #[derive(Debug)]

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::ToSql;
 use triumvir_adapter::End;
-use triumvir_adapter::database::Step;
+use triumvir_adapter::database::{Sighting, Step};
 use triumvir_participant::TxnId;
 use triumvir_protocol::Decision;
 use triumvir_wire::v1::{PostgresBranch, PostgresPiece};
@@ -20,7 +20,6 @@ use triumvir_wire::v1::{PostgresBranch, PostgresPiece};
 use crate::adapter::PostgresAdapter;
 use crate::connect::connection::DatabaseError;
 use crate::connect::name_lock::{Session, end_session};
-use crate::finish::finishers::Sighting;
 use crate::vote::prepared::{Found, Look, Seen};
 
 const RETRY_MIN: Duration = Duration::from_millis(10);

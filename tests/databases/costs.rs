@@ -1,0 +1,102 @@
+//! Counts the statements that a hosted adapter sends for one commit, in the server's own log. A change that adds one
+//! fails here.
+
+use anyhow::bail;
+use triumvir_client::{Branch, TxnId, draw_txn};
+use triumvir_testkit::is_mysql;
+use triumvir_tests::{Setup, Shop, wait};
+
+use super::mariadb::application::{order, prepare};
+use super::mariadb::depot::{Depot, USER};
+
+/// Some commits meet a periodic check, open a connection, or are slow enough for a second look.
+const TRIES: usize = 100;
+
+/// Passes as soon as the statements that `commit` returns begin with the `expected` texts.
+async fn expect(
+    expected: &[&str],
+    mut commit: impl AsyncFnMut(TxnId) -> anyhow::Result<Vec<String>>,
+) -> anyhow::Result<()> {
+    let mut all = Vec::new();
+    for _ in 0..TRIES {
+        let sent = commit(draw_txn()).await?;
+        let begins = |(sent, expected): (&String, &&str)| sent.trim().starts_with(expected);
+        if sent.len() == expected.len() && sent.iter().zip(expected).all(begins) {
+            return Ok(());
+        }
+        all.push(sent);
+    }
+    let fewest = all.into_iter().min_by_key(Vec::len);
+    bail!("expected {expected:#?}, but the commit with the fewest has {fewest:#?}")
+}
+
+/// Proves: the adapter looks at the work, writes its vote, commits, and writes the end.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_statements_of_a_commit_in_postgres() -> anyhow::Result<()> {
+    let server = Shop::server(&[("log_statement", "all"), ("log_line_prefix", "%a ")]).await?;
+    let shop = Shop::open_at(Setup::new().hosted(&["orders", "stock"]), server).await?;
+    let journal = "insert into triumvir_journal";
+    let expected = [
+        "with now as materialized",
+        journal,
+        "COMMIT PREPARED",
+        journal,
+    ];
+    let commit = async |txn| {
+        shop.prepare_both(txn).await?;
+        let from = std::fs::read_to_string(shop.server.log())?.len();
+        shop.commit(txn).await?;
+        let ended = format!("select ended is not null from triumvir_journal where txn = '{txn}'");
+        wait("the branch to end", async || {
+            let found = shop.server.psql("stock", &[&ended]).await?;
+            Ok((found == "t").then_some(()).ok_or(found))
+        })
+        .await?;
+        let log = std::fs::read_to_string(shop.server.log())?;
+        let statement = |line: &str| {
+            let (session, logged) = line.split_once(" LOG:  ")?;
+            let (_, text) = logged.split_once(": ")?;
+            // The holder shows that it is alive with empty statements, and standbys try the lock.
+            let is_periodic = text.is_empty() || text.starts_with("select pg_try_advisory_lock");
+            (session.ends_with("/stock") && !is_periodic).then(|| text.to_owned())
+        };
+        Ok(log[from..].lines().filter_map(statement).collect())
+    };
+    expect(&expected, commit).await
+}
+
+/// Proves: the adapter does the same in MariaDB and MySQL. It reads the marker twice for the vote, and once as the proof of
+/// the commit. Only in MariaDB does it check that the application's connection has ended.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_statements_of_a_commit_in_mysql() -> anyhow::Result<()> {
+    let mut depot = Depot::open_with(Setup::new().hosted(&["stock"])).await?;
+    let log = "set global log_output = 'TABLE', global general_log = 1";
+    depot.server.sql(log).await?;
+    let committed = ["SET TRANSACTION ISOLATION LEVEL READ COMMITTED", "SELECT 1"];
+    let prepared = [
+        "SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED",
+        "SELECT txn",
+    ];
+    let gone: &[_] = if is_mysql() { &[] } else { &["KILL"] };
+    let journal = ["INSERT INTO triumvir_journal"];
+    let vote = [&["XA RECOVER"][..], &committed, &prepared, gone, &journal].concat();
+    let expected = [&vote[..], &["XA COMMIT"], &committed, &journal].concat();
+    let sent = format!(
+        "select argument from mysql.general_log \
+         where user_host like '{USER}[%' and command_type in ('Query', 'Execute')"
+    );
+    let commit = async |txn| {
+        drop(prepare(&depot, "root", txn, Branch::mysql("stock", txn)).await?);
+        depot.server.sql("truncate mysql.general_log").await?;
+        order(&depot, txn).commit().await?;
+        let ended =
+            format!("select ended is not null from stock.triumvir_journal where txn = '{txn}'");
+        depot.wait_sql(&ended, "1").await?;
+        let sent = depot.server.sql(&sent).await?;
+        // MariaDB logs a whole call as one line. Each call of the journal ends with a beat, and standbys read the beats.
+        let statements = sent.lines().flat_map(|line| line.split_terminator(';'));
+        let statements = statements.filter(|statement| !statement.contains("/beat/"));
+        Ok(statements.map(str::to_owned).collect())
+    };
+    expect(&expected, commit).await
+}
