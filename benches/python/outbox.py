@@ -12,8 +12,6 @@ import argparse
 import itertools
 import re
 import subprocess
-import sys
-import tempfile
 import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -24,7 +22,8 @@ from pathlib import Path
 from statistics import mean, median, quantiles
 
 import psycopg
-from outbox_servers import Cluster, Kafka, Lab, Nats, Postgres, installed, wait_until
+from lab import Lab, Postgres, installed, new_lab, spread, wait_until
+from outbox_servers import Cluster, Kafka, Nats
 
 CLIENTS = 16
 # Messages a second while the delay is measured.
@@ -115,20 +114,12 @@ class Shop:
 
 @contextmanager
 def new_shop(args: argparse.Namespace) -> Iterator[Shop]:
-    with tempfile.TemporaryDirectory(prefix="triumvir-outbox-") as name, Lab(Path(name), args.port) as lab:
-        # PostgreSQL may run as another user.
-        lab.directory.chmod(0o755)
-        try:
-            yield Shop(lab, args)
-        except Exception:
-            for log in lab.directory.glob("*/log"):
-                print(f"--- {log.parent.name}\n{log.read_text(errors='replace')[-2000:]}", file=sys.stderr)
-            raise
+    with new_lab(args.port) as lab:
+        yield Shop(lab, args)
 
 
 def show(what: str, values: Sequence[float], digits: int = 0) -> None:
-    middle, low, high = (f"{value:,.{digits}f}" for value in (median(values), min(values), max(values)))
-    print(f"{what}: {middle} ({low} to {high})", flush=True)
+    print(f"{what}: {spread(values, digits)}", flush=True)
 
 
 def turns(pairs: int) -> list[int]:

@@ -7,7 +7,8 @@ use anyhow::{Context as _, ensure};
 use crate::process::{self, root};
 
 /// The programs outside the module.
-const OTHERS: [&str; 6] = [
+const OTHERS: [&str; 7] = [
+    "../../benches/go/commits.go",
     "../../benches/go/order.go",
     "../../docs/examples/go/client/main.go",
     "../../docs/examples/go/driver/main.go",

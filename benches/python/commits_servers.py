@@ -1,0 +1,121 @@
+"""The database servers of commits.py, and a relay that counts the round trips to them."""
+
+from __future__ import annotations
+
+import re
+import socket
+import subprocess
+from collections import Counter
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from threading import Thread
+from typing import Protocol
+
+from lab import HOST, Lab, Postgres, installed, wait_until
+
+
+class Server(Protocol):
+    port: int
+    # The name of its driver in Go.
+    driver: str
+
+    def sql(self, database: str, text: str) -> list[str]:
+        """The first column of the result."""
+
+    def addresses(self, database: str, port: int) -> tuple[str, str]:
+        """The URL for an adapter, and the DSN for the application."""
+
+    def counters(self) -> Counter[str]:
+        """Its statements and fsyncs so far."""
+
+
+class PostgresServer(Postgres):
+    driver = "pgx"
+
+    def __init__(self, lab: Lab, name: str, is_counted: bool) -> None:
+        settings = ["max_prepared_transactions=500", "max_connections=500", *["log_statement=all"] * is_counted]
+        super().__init__(lab, name, [f"--{setting}" for setting in settings])
+        self.log = lab.home(name) / "log"
+
+    def addresses(self, database: str, port: int) -> tuple[str, str]:
+        url = f"postgres://postgres@{HOST}:{port}/{database}?sslmode=disable"
+        return url, url
+
+    def counters(self) -> Counter[str]:
+        # The log has one line for statements that were sent together, and none of these has a semicolon in a literal.
+        texts = re.findall(r"LOG:  (?:statement|execute \S+): (.+)", self.log.read_text())
+        [fsyncs] = self.sql("postgres", "select wal_sync from pg_stat_wal")
+        return Counter(statements=sum(1 + text.rstrip("; ").count(";") for text in texts), fsyncs=fsyncs)
+
+
+class MysqlServer:
+    """MariaDB, or MySQL if `programs` is its directory. Both have their default settings, but for more connections."""
+
+    driver = "mysql"
+
+    def __init__(self, lab: Lab, name: str, programs: Path | None) -> None:
+        self.port, home = next(lab.ports), lab.home(name)
+        flags = ["--no-defaults", "--user=root", f"--datadir={home / 'data'}", f"--tmpdir={home}"]
+        if programs:
+            server, self.client = [str(programs / "mysqld"), *flags, "--mysqlx=OFF"], str(programs / "mysql")
+            install = [*server, "--initialize-insecure"]
+        else:
+            server, self.client = [installed("mariadbd"), *flags], "mariadb"
+            install = ["mariadb-install-db", *flags, "--skip-test-db", "--auth-root-authentication-method=normal"]
+        subprocess.run(install, check=True, capture_output=True)
+        listen = [f"--bind-address={HOST}", f"--port={self.port}", "--socket=socket", "--max-connections=500"]
+        lab.start(name, [*server, *listen])
+        wait_until(name, lambda: self.sql("mysql", "select 1"))
+
+    def sql(self, database: str, text: str) -> list[str]:
+        flags = ["--no-defaults", "--user=root", f"--host={HOST}", f"--port={self.port}", "--skip-column-names"]
+        ran = subprocess.run([self.client, *flags, "--execute", text, database], capture_output=True, text=True)
+        if ran.returncode:
+            raise ConnectionError(ran.stderr)
+        return ran.stdout.splitlines()
+
+    def addresses(self, database: str, port: int) -> tuple[str, str]:
+        return f"mysql://root@{HOST}:{port}/{database}", f"root@tcp({HOST}:{port})/{database}?interpolateParams=true"
+
+    def counters(self) -> Counter[str]:
+        status = dict(line.partition("\t")[::2] for line in self.sql("mysql", "show global status"))
+        return Counter(statements=int(status["Queries"]), fsyncs=int(status["Innodb_data_fsyncs"]))
+
+
+class Relay:
+    """A round trip is the first answer after a request, or after a new connection."""
+
+    def __init__(self, lab: Lab, to: int) -> None:
+        self.port, self.to, self.round_trips = next(lab.ports), to, 0
+        listener = lab.enter_context(socket.create_server((HOST, self.port)))
+        Thread(target=self.accept, args=[listener], daemon=True).start()
+
+    def accept(self, listener: socket.socket) -> None:
+        with suppress(OSError):
+            while True:
+                self.connect(listener.accept()[0], socket.create_connection((HOST, self.to)))
+
+    def connect(self, client: socket.socket, server: socket.socket) -> None:
+        waits = True
+
+        def asked() -> None:
+            nonlocal waits
+            waits = True
+
+        def answered() -> None:
+            nonlocal waits
+            self.round_trips += waits
+            waits = False
+
+        for arguments in (client, server, asked), (server, client, answered):
+            Thread(target=forward, args=arguments, daemon=True).start()
+
+
+def forward(source: socket.socket, sink: socket.socket, note: Callable[[], None]) -> None:
+    with source, suppress(OSError):
+        sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        while data := source.recv(1 << 16):
+            note()
+            sink.sendall(data)
+        sink.shutdown(socket.SHUT_WR)
