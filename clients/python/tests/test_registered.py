@@ -115,10 +115,10 @@ def test_a_connection_to_another_database_is_refused_before_any_work(stack, monk
     assert servers.prepared() == []
 
 
-def test_an_absent_identity_is_asked_for_again(monkeypatch):
+def test_an_absent_identity_is_asked_for_again(triumvir_cluster, monkeypatch):
     def without_identity(cluster, participants):
         answer = yield from usual(cluster, participants)
-        del answer["participants"][0]["identity"]
+        answer["participants"][0].pop("identity", None)
         return answer
 
     client, usual = Triumvir(), Cluster._begin
