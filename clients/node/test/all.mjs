@@ -8,6 +8,7 @@ import "./inner.mjs";
 import "./orms.mjs";
 import "./objects.mjs";
 import "./sessions.mjs";
+import "./costs.mjs";
 import "./failures.mjs";
 import "./once.mjs";
 import "./sagas.mjs";

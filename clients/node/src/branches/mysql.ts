@@ -66,12 +66,14 @@ export class Mysql extends Branch {
     const values = `'${name}', '${state.id}', /*M! -connection_id() + */ 0`;
     // MariaDB lets others commit the branch only after its session has ended.
     const mustClose = this.database.isMariadb || this.mustClose();
-    await this.ask(
+    const last = [
       `INSERT INTO triumvir_branch (participant, txn, connection) VALUES (${values})`,
       ...(mustClose ? [] : [RESTORE]),
       `XA END ${this.xid}`,
       `XA PREPARE ${this.xid}`,
-    );
+    ];
+    // MariaDB takes them in one round trip, and stops at the first error.
+    await this.ask(...(this.database.isMariadb ? [`BEGIN NOT ATOMIC ${last.join("; ")}; END`] : last));
     await this.release(!mustClose);
     return "true";
   }

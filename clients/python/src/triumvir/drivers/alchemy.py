@@ -195,9 +195,10 @@ class Alchemy(Branch):
         # Only psycopg 3 sees that a statement has ended its transaction. The others get an empty one to end.
         if self.dialect == "postgres" and not self.is_autocommit() and connection.dialect.driver != "psycopg":
             statements = [*statements, "BEGIN"]
-        self.execute(statements)
+        is_mariadb = getattr(connection.dialect, "is_mariadb", False)
+        self.execute(sql.last_in_mariadb(self.sql) if is_mariadb else statements)
         self.pooled = None
-        if getattr(connection.dialect, "is_mariadb", False):
+        if is_mariadb:
             # MariaDB lets others commit the branch only after its session has ended.
             self.changes.close()
             connection.invalidate()

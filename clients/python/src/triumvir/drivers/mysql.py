@@ -54,8 +54,9 @@ class Mysql(Branch):
         is_closed = visit.is_managed or (
             visit.is_closed_after and type(connection).__module__.startswith(MYSQL_DRIVERS)
         )
-        settings = self.execute(SETTINGS) if "MariaDB" in connection.get_server_info() and not is_closed else None
-        yield from map(self.execute, self.sql.last)
+        is_mariadb = "MariaDB" in connection.get_server_info()
+        settings = self.execute(SETTINGS) if is_mariadb and not is_closed else None
+        yield from map(self.execute, sql.last_in_mariadb(self.sql) if is_mariadb else self.sql.last)
         self.is_open = False
         self.changes.close()
         if settings:

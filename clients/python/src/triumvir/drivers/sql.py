@@ -137,5 +137,11 @@ def mysql(visit: Terms) -> Sql:
     )
 
 
+def last_in_mariadb(statements: Sql) -> list[str]:
+    """One round trip, which stops at the first error. The session ends afterwards, so it needs no restoring."""
+    marker, _, end, prepare = statements.last
+    return [f"BEGIN NOT ATOMIC {marker}; {end}; {prepare}; END"]
+
+
 def isolation(visit: Terms) -> list[str]:
     return [f"SET TRANSACTION ISOLATION LEVEL {visit.isolation}"] if visit.isolation else []

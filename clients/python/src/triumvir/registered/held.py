@@ -163,7 +163,7 @@ class Held:
     def last(self) -> list[str]:
         assert self.driver
         if self.kind != "postgres":
-            return self.sql.last
+            return sql.last_in_mariadb(self.sql) if self.must_close else self.sql.last
         checks = [sql.CHECK_LOCKS] * (self.watch.has_late_lock or not self.driver.shows_statements)
         close, prepare = self.sql.last
         return [*self.watch.guard(), close, *checks, prepare, *["BEGIN"] * (not self.driver.follows_server)]

@@ -1,0 +1,31 @@
+// What the package sends for one commit. A change that adds a statement or a round trip fails here.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { client, insert, isMariadb, isMysql, newPool, nextNumber } from "./shop.mjs";
+
+const FIRST_WORDS = /(?<=^|; )(BEGIN NOT ATOMIC |XA )?\w+/g;
+const IN_POSTGRES = ["BEGIN; DECLARE; SELECT", "insert", "CLOSE; PREPARE"];
+const IN_MYSQL = ["SET", "XA START", "insert", "INSERT", "SET", "XA END", "XA PREPARE"];
+const IN_MARIADB = ["connect", "SET", "XA START", "insert", "BEGIN NOT ATOMIC INSERT; XA END; XA PREPARE; END"];
+
+test("the round trips of a commit", async (test) => {
+  const [pool, sent] = [newPool("orders", undefined, 1), []];
+  test.after(() => pool.end());
+  pool.on(isMysql ? "connection" : "connect", (connection) => {
+    const { query } = connection;
+    sent.push("connect");
+    connection.query = (given, ...rest) => {
+      sent.push((given.sql ?? given.text ?? given).match(FIRST_WORDS).join("; "));
+      return query.call(connection, given, ...rest);
+    };
+  });
+  const triumvir = client({ databases: { orders: pool } });
+  const work = (t) => {
+    sent.length = 0;
+    return t.at("orders", (db) => db.query(insert(nextNumber())));
+  };
+  await triumvir.transact(work);
+  await triumvir.transact(work);
+  assert.deepEqual(sent, isMariadb ? IN_MARIADB : isMysql ? IN_MYSQL : IN_POSTGRES);
+});

@@ -1,0 +1,61 @@
+"""What the package sends for one commit. A change that adds a statement or a round trip fails here."""
+
+import re
+from contextlib import closing, nullcontext
+
+import psycopg
+import pymysql
+import pytest
+import servers
+from servers import IS_MYSQL, numbers
+
+from triumvir import Triumvir
+
+FIRST_WORDS = re.compile(r"(?:^|; )((?:BEGIN NOT ATOMIC |XA )?\w+)")
+COMPOUND = "BEGIN NOT ATOMIC INSERT; XA END; XA PREPARE; END"
+IN_MYSQL = ["SET", "XA START", "insert", "INSERT", "SET", "XA END", "XA PREPARE"]
+# By server, and by whether the database is registered. What a driver sends by itself, such as BEGIN, is left out.
+EXPECTED = {
+    ("postgres", True): ["DECLARE; SELECT", "insert", "CLOSE; PREPARE"],
+    ("postgres", False): ["SET; COMMIT; DECLARE; SELECT", "insert", "CLOSE; SET; PREPARE"],
+    ("mysql", True): [*IN_MYSQL, "rollback"],
+    ("mysql", False): IN_MYSQL,
+    ("mariadb", True): ["connect", "SELECT", "rollback", "SET", "XA START", "insert", COMPOUND],
+    ("mariadb", False): ["SET", "XA START", "SELECT", "insert", "SELECT", COMPOUND, "connect", "select_db", "SET"],
+}
+
+
+@pytest.mark.parametrize("is_registered", [True, False])
+def test_the_round_trips_of_a_commit(triumvir_cluster, monkeypatch, is_registered):
+    def spy(owner, method, describe):
+        def noted(self, *args, **options):
+            sent.append(describe(*args))
+            return usual(self, *args, **options)
+
+        usual = getattr(owner, method)
+        monkeypatch.setattr(owner, method, noted)
+
+    def lend():
+        if IS_MYSQL and not connection.open:
+            connection.connect()
+        return nullcontext(connection)
+
+    def work(transaction):
+        sent.clear()
+        with transaction.at("orders", *([] if is_registered else [lend()])) as handle:
+            handle.cursor().execute(f"insert into t values ({next(numbers)})")
+
+    [(version,)] = servers.query("orders", "select version()")
+    server = "mariadb" if "MariaDB" in version else "mysql" if IS_MYSQL else "postgres"
+    sent, client = [], Triumvir(databases={"orders": lend} if is_registered else None)
+    with closing(servers.connect("orders")) as connection:
+        cursor = pymysql.cursors.Cursor if IS_MYSQL else psycopg.Cursor
+        spy(cursor, "execute", lambda text, *_: "; ".join(FIRST_WORDS.findall(text)))
+        if IS_MYSQL:
+            for method in ("connect", "rollback", "select_db"):
+                spy(pymysql.Connection, method, lambda *_, name=method: name)
+        for _ in range(2):
+            client.transact(work)
+        assert sent == EXPECTED[server, is_registered], str(sent)
+        lend()  # PyMySQL cannot close a connection twice.
+    client.close()
