@@ -57,6 +57,7 @@ func (t *Transaction) decide(ctx context.Context, work Work) (err error) {
 	if err := t.prepare(ctx); err != nil {
 		return err
 	}
+	defer t.openSpares(ctx)()
 	results, err = t.client.commit(ctx, t)
 	if doubt := as[*UnknownError](err); doubt != nil && doubt.Answer == nil {
 		needsAbort = false // A cluster that does not answer would not hear it.

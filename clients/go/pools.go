@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -93,6 +94,23 @@ func (t *Transaction) dropDemands() {
 		if demand.isMet {
 			t.client.holdersAt(name).Add(-1)
 		}
+	}
+}
+
+// openSpares replaces closed connections while the commit request is on its way. Nothing outlasts the function that it
+// returns, which waits for them only briefly.
+func (t *Transaction) openSpares(ctx context.Context) func() {
+	ctx, cancel := context.WithCancel(branch.Independent(ctx))
+	var spares sync.WaitGroup
+	for _, shared := range t.branches {
+		if open := shared.Spare(); open != nil {
+			spawn(&spares, func() { open(ctx) })
+		}
+	}
+	return func() {
+		defer cancel()
+		defer time.AfterFunc(briefWait, cancel).Stop()
+		spares.Wait()
 	}
 }
 

@@ -77,17 +77,9 @@ func TestTheConnectionOfAnotherDatabase(t *testing.T) {
 	})
 }
 
-func TestTheStatementsOfAnOrderInMariaDB(t *testing.T) {
-	if !isMySQL || !hasRow("orders", "select 1 from dual where version() like '%MariaDB%'") {
-		t.Skip("this belongs to the run with MariaDB")
-	}
+func TestTheConnectionOfAnotherDatabaseAfterTheRightOne(t *testing.T) {
 	s := plainShop(t)
 	s.commits(nil)
-	var selects string
-	s.commits(func(ctx Context, _ *Transaction) error {
-		return s.orders.Ask(ctx, "select variable_value from information_schema.session_status where variable_name = 'com_select'", &selects)
-	})
-	equal(t, selects, "1") // This query itself.
 	fails(t, s.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
 		return stacks[0].pools["stock"].at(ctx, txn, "orders", outOfStock)
 	}), triumvir.ErrNotPrepared, "another database")

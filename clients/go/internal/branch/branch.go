@@ -169,7 +169,7 @@ func (b *Branch) Close(ctx context.Context) {
 func (b *Branch) release(keep bool) {
 	// The pool's next user must not get the application's settings.
 	if keep = keep && (b.IsOwn || !b.isChanged); !keep {
-		b.Database.setChecked(b.key, false)
+		b.Database.forget(b.key)
 	}
 	b.conn.Release(keep)
 	b.conn = nil

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // Keys keep closed connections in memory, so there is a limit.
@@ -26,25 +27,40 @@ type Database struct {
 
 	// Whether the last connection that was checked led to it, in MariaDB and with autocommit.
 	isUsual atomic.Bool
+	// See [Shared.Spare].
+	noSpareUntil atomic.Pointer[time.Time]
 
 	mu      sync.Mutex
-	checked map[any]bool // the keys of the connections that lead to it
+	checked map[any]string // the keys of the connections that lead to it, each with its mysql.server
 }
 
 func (d *Database) isChecked(key any) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.Identity == nil || d.checked[key]
+	_, is := d.checked[key]
+	return d.Identity == nil || is
 }
 
-func (d *Database) setChecked(key any, is bool) {
+func (d *Database) serverOf(key any) string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.checked[key]
+}
+
+func (d *Database) forget(key any) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	delete(d.checked, key)
+}
+
+func (d *Database) setChecked(key any, server string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.checked == nil || len(d.checked) >= checkedMax {
-		d.checked = map[any]bool{}
+		d.checked = map[any]string{}
 	}
-	if delete(d.checked, key); is && key != nil {
-		d.checked[key] = true
+	if key != nil {
+		d.checked[key] = server
 	}
 }
 
@@ -57,7 +73,7 @@ func (b *Branch) identify(ctx context.Context, ask func(ctx context.Context, que
 		isDenied := sqlState(err) == "42501" || slices.Contains(denials, mysqlNumber(err))
 		switch {
 		case isDenied, err == nil && found == identity.Value:
-			b.Database.setChecked(b.key, true)
+			b.Database.setChecked(b.key, "")
 			return nil
 		case err != nil && sqlState(err) != "42P01" && mysqlNumber(err) != myNoTable:
 			return err

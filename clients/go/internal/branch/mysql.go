@@ -48,7 +48,7 @@ func (m *mysql) begin(ctx context.Context) error {
 	if m.HasOnce {
 		timeout = mysqlForOnce
 	}
-	if m.Database.isUsual.Load() {
+	if m.Database.isUsual.Load() && !m.Database.isChecked(m.key) {
 		// Each branch in MariaDB has a new connection, so its check shares this round trip. The server refuses the 2.
 		const ifUsual = ", sql_warnings = IF(%s = 'mariadb' AND @@autocommit AND CAST((%s) AS BINARY) = x'%x', @@sql_warnings, 2)"
 		identity := m.Database.Identity
@@ -66,10 +66,25 @@ func (m *mysql) begin(ctx context.Context) error {
 	} else if err != nil {
 		return err
 	}
-	if err := m.identify(ctx, m.ask); err != nil {
+	if err := m.recognize(ctx); err != nil {
 		return err
 	}
 	return m.start(ctx, m.Isolation)
+}
+
+// recognize checks the identity and finds the server, once for each connection.
+func (m *mysql) recognize(ctx context.Context) error {
+	if m.server = m.Database.serverOf(m.key); m.server != "" {
+		return nil
+	}
+	err := m.identify(ctx, m.ask)
+	if err == nil {
+		err = m.findServer(ctx)
+	}
+	if err == nil {
+		m.Database.setChecked(m.key, m.server)
+	}
+	return err
 }
 
 // ask runs a query outside the transaction, and learns in the same round trip which server this is.
@@ -115,9 +130,6 @@ func (m *mysql) start(ctx context.Context, isolation string) error {
 }
 
 func (m *mysql) prepare(ctx context.Context) error {
-	if err := m.findServer(ctx); err != nil {
-		return err
-	}
 	name := m.Participant
 	if m.IsPrompt && len(name) < nameMax {
 		name += " "
@@ -125,11 +137,13 @@ func (m *mysql) prepare(ctx context.Context) error {
 	marker := fmt.Sprintf("INSERT INTO triumvir_branch (participant, txn, connection) "+
 		"VALUES ('%s', '%s', /*M! -connection_id() + */ 0)", name, m.Txn)
 	// MariaDB lets others commit the branch only after its session has ended.
-	keep, statements := m.server == "mysql", []string{marker}
-	if keep {
-		statements = append(statements, mysqlRestore)
+	keep, end, prepare := m.server == "mysql", m.xa("END"), m.xa("PREPARE")
+	statements := []string{marker, mysqlRestore, end, prepare}
+	if !keep {
+		// One round trip. It stops at the first error.
+		statements = []string{fmt.Sprintf("BEGIN NOT ATOMIC %s; %s; %s; END", marker, end, prepare)}
 	}
-	if err := m.exec(ctx, append(statements, m.xa("END"), m.xa("PREPARE"))...); err != nil {
+	if err := m.exec(ctx, statements...); err != nil {
 		return err
 	}
 	m.release(keep)

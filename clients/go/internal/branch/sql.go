@@ -11,7 +11,10 @@ import (
 )
 
 // Held is a [Session] of database/sql.
-type Held struct{ *sql.Conn }
+type Held struct {
+	*sql.Conn
+	pool *sql.DB
+}
 
 // Hold takes a connection from the pool, or from the one that it wraps.
 func Hold(ctx context.Context, pool *sql.DB) (Held, error) {
@@ -22,7 +25,7 @@ func Hold(ctx context.Context, pool *sql.DB) (Held, error) {
 	waits := pool.Stats().WaitCount
 	SetGauge(ctx, func() bool { return pool.Stats().WaitCount > waits })
 	conn, err := pool.Conn(ctx)
-	return Held{conn}, err
+	return Held{conn, pool}, err
 }
 
 func (h Held) Exec(ctx context.Context, statement string) (int64, error) {
