@@ -49,11 +49,14 @@ def test_the_round_trips_of_a_commit(triumvir_cluster, monkeypatch, is_registere
     server = "mariadb" if "MariaDB" in version else "mysql" if IS_MYSQL else "postgres"
     sent, client = [], Triumvir(databases={"orders": lend} if is_registered else None)
     with closing(servers.connect("orders")) as connection:
-        cursor = pymysql.cursors.Cursor if IS_MYSQL else psycopg.Cursor
-        spy(cursor, "execute", lambda text, *_: "; ".join(FIRST_WORDS.findall(text)))
         if IS_MYSQL:
+            cursor = pymysql.cursors.Cursor
             for method in ("connect", "rollback", "select_db"):
                 spy(pymysql.Connection, method, lambda *_, name=method: name)
+        else:
+            # A new class, because the package remembers the methods of one that it has seen.
+            cursor = connection.cursor_factory = type("Cursor", (psycopg.Cursor,), {})
+        spy(cursor, "execute", lambda text, *_: "; ".join(FIRST_WORDS.findall(text)))
         for _ in range(2):
             client.transact(work)
         assert sent == EXPECTED[server, is_registered], str(sent)
