@@ -1,5 +1,6 @@
 // The application of benches/python/commits.py. Each order changes a row in each of two databases. For each line of its
-// input, "CLIENTS ROWS SECONDS", it places orders, and prints their number, the seconds, and the median milliseconds.
+// input, "CLIENTS ROWS SECONDS", it places orders, and prints their number, that of the retries, the seconds, and in
+// milliseconds the median and the p99 of the orders, and the median of their commit requests.
 //
 // Arguments: cluster|bare pgx|mysql, and the name and the DSN of each database.
 package main
@@ -9,8 +10,11 @@ import (
 	"database/sql"
 	"fmt"
 	"log"
+	"net/http"
+	"net/http/httptrace"
 	"os"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -40,9 +44,12 @@ var dialects = map[string]dialect{
 
 type database struct{ name, dsn string }
 
-type order func(ctx context.Context, row int) error
+// An order returns the time from its commit request to the answer.
+type order func(ctx context.Context, row int) (time.Duration, error)
 
 const clientsMax = 1024
+
+var retries atomic.Int64
 
 func main() {
 	ways := map[string]func(string, []database) order{"cluster": throughCluster, "bare": bare}
@@ -57,28 +64,58 @@ func main() {
 			return
 		}
 		began := time.Now()
-		times := must(turn(place, clients, rows, began.Add(time.Duration(seconds*float64(time.Second)))))
-		fmt.Println(len(times), time.Since(began).Seconds(), 1000*times[len(times)/2].Seconds())
+		orders, commits := turn(place, clients, rows, began.Add(time.Duration(seconds*float64(time.Second))))
+		elapsed := time.Since(began).Seconds()
+		fmt.Println(len(orders), retries.Swap(0), elapsed, millis(orders, 50), millis(orders, 99), millis(commits, 50))
 	}
 }
 
-// turn returns the duration of each order, sorted.
-func turn(place order, clients, rows int, end time.Time) ([]time.Duration, error) {
-	times := make([][]time.Duration, clients)
-	var group errgroup.Group
+func millis(times []time.Duration, percentile int) float64 {
+	slices.Sort(times)
+	return 1000 * times[len(times)*percentile/100].Seconds()
+}
+
+// turn returns the duration of each order, and that of its commit request. Each client places at least one.
+func turn(place order, clients, rows int, end time.Time) ([]time.Duration, []time.Duration) {
+	orders, commits := make([][]time.Duration, clients), make([][]time.Duration, clients)
+	var group sync.WaitGroup
 	for client := range clients {
-		group.Go(func() error {
-			for began := time.Now(); began.Before(end); began = time.Now() {
-				if err := place(context.Background(), client%rows); err != nil {
-					return err
-				}
-				times[client] = append(times[client], time.Since(began))
+		group.Add(1)
+		go func() {
+			defer group.Done()
+			for began := time.Now(); len(orders[client]) == 0 || began.Before(end); began = time.Now() {
+				commits[client] = append(commits[client], must(place(context.Background(), client%rows)))
+				orders[client] = append(orders[client], time.Since(began))
 			}
-			return nil
-		})
+		}()
 	}
-	err := group.Wait()
-	return slices.Sorted(slices.Values(slices.Concat(times...))), err
+	group.Wait()
+	return slices.Concat(orders...), slices.Concat(commits...)
+}
+
+// A stopwatch has the time from the first commit request of an attempt to the latest answer. A slow request is also sent
+// to a second replica, but the first answer cancels the other request.
+type stopwatch struct {
+	asked atomic.Pointer[time.Time]
+	took  atomic.Int64
+}
+
+type stopwatchKey struct{}
+
+// startStopwatch is the client's Trace, which it calls just before each commit request.
+func startStopwatch(ctx context.Context, _ http.Header) {
+	now := time.Now()
+	ctx.Value(stopwatchKey{}).(*stopwatch).asked.CompareAndSwap(nil, &now)
+}
+
+func (s *stopwatch) in(ctx context.Context) context.Context {
+	answered := func() {
+		if asked := s.asked.Load(); asked != nil {
+			s.took.Store(int64(time.Since(*asked)))
+		}
+	}
+	trace := &httptrace.ClientTrace{GotFirstResponseByte: answered}
+	return httptrace.WithClientTrace(context.WithValue(ctx, stopwatchKey{}, s), trace)
 }
 
 func throughCluster(driver string, databases []database) order {
@@ -90,9 +127,13 @@ func throughCluster(driver string, databases []database) order {
 		db := triumvir.Wrap(pool)
 		registered[one.name], wrapped = db, append(wrapped, db)
 	}
-	client := must(triumvir.New(triumvir.Config{Databases: registered}))
-	return func(ctx context.Context, row int) error {
-		return client.Transact(ctx, func(ctx context.Context, _ *triumvir.Transaction) error {
+	client := must(triumvir.New(triumvir.Config{Databases: registered, Trace: startStopwatch}))
+	return func(ctx context.Context, row int) (time.Duration, error) {
+		var watch stopwatch
+		var attempts int64
+		err := client.Transact(watch.in(ctx), func(ctx context.Context, _ *triumvir.Transaction) error {
+			attempts++
+			watch.asked.Store(nil)
 			for _, db := range wrapped {
 				if _, err := db.ExecContext(ctx, dialects[driver].work, row); err != nil {
 					return err
@@ -100,6 +141,8 @@ func throughCluster(driver string, databases []database) order {
 			}
 			return nil
 		})
+		retries.Add(attempts - 1)
+		return time.Duration(watch.took.Load()), err
 	}
 }
 
@@ -114,7 +157,7 @@ func bare(driver string, databases []database) order {
 		pools = append(pools, pool)
 	}
 	var orders atomic.Int64
-	return func(ctx context.Context, row int) error {
+	return func(ctx context.Context, row int) (time.Duration, error) {
 		name := fmt.Sprint("bare-", orders.Add(1))
 		var connections []*sql.Conn
 		for _, pool := range pools {
@@ -125,9 +168,11 @@ func bare(driver string, databases []database) order {
 			connections = append(connections, connection)
 		}
 		if err := atAll(ctx, connections, name, words.prepare...); err != nil {
-			return err
+			return 0, err
 		}
-		return atAll(ctx, connections, name, words.commit)
+		asked := time.Now()
+		err := atAll(ctx, connections, name, words.commit)
+		return time.Since(asked), err
 	}
 }
 

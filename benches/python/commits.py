@@ -1,10 +1,13 @@
 """What a commit costs as the product is deployed, beside bare prepared transactions from the same application.
 
-    python benches/python/commits.py postgres|mariadb|mysql BINARY... [--count]
+    python benches/python/commits.py postgres|mariadb|mysql BINARY... [--count | --round-trip MILLIS...]
 
 Each binary gets three replicas that host the adapters of two database servers, and a Go application with the package.
 All take turns on the same servers, and the ratios are those to the first binary. With --count, it counts statements,
 round trips and fsyncs instead, which slows everything down.
+
+With --round-trip, the application, each replica and each server get a host of their own, which needs root. One client
+is measured at each distance: with both holders at the leader, and with both at a follower.
 
 It needs Go, the database's programs, and the packages in tests/requirements.txt. It starts all servers itself, with
 their data in TMPDIR. It fails unless each order has changed each database once.
@@ -14,104 +17,65 @@ from __future__ import annotations
 
 import argparse
 import os
+import resource
 import subprocess
 import time
 from collections import Counter
-from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
+from statistics import median
 
+import commits_distance
 from commits_servers import MysqlServer, PostgresServer, Relay, Server
-from lab import HOST, Lab, metric, new_lab, spread
+from commits_system import CLIENTS_MAX, DATABASES, Run, System
+from lab import Lab, in_turns, new_lab, row, spread
+from network import Network
 
 ROOT = Path(__file__).resolve().parents[2]
-DATABASES = ("orders", "stock")
 # An idle session of PostgreSQL reports its counters after up to ten seconds.
 REPORTED_AFTER = 11
 
 
-@dataclass
-class Run:
-    orders: int
-    seconds: float
-    median_millis: float
-    # By application, replicas and databases.
-    cpu_ticks: Counter[str]
-
-    @property
-    def rate(self) -> float:
-        return self.orders / self.seconds
+def figures(runs: list[Run]) -> list[str]:
+    ticks = sum((run.cpu_ticks for run in runs), Counter[str]())
+    millis = 1000 / os.sysconf("SC_CLK_TCK") / sum(run.orders for run in runs)
+    return [
+        spread([run.rate for run in runs]),
+        f"{median(run.median_millis for run in runs):,.1f}",
+        f"{median(run.p99_millis for run in runs):,.0f}",
+        " / ".join(f"{ticks[kind] * millis:.2f}" for kind in ("application", "replicas", "databases")),
+    ]
 
 
-class System:
-    """The application with a database in each server, and with the cluster of `binary` unless that is None."""
-
-    def __init__(self, lab: Lab, servers: list[Server], ports: list[int], name: str, binary: Path | None) -> None:
-        self.lab, self.name, self.title, self.orders = lab, name, str(binary or name), 0
-        self.databases = {f"{one}{name}": server for one, server in zip(DATABASES, servers)}
-        self.http: list[int] = []
-        flags, arguments = [], ["cluster" if binary else "bare", servers[0].driver]
-        for (database, server), port in zip(self.databases.items(), ports):
-            server.sql("postgres" if server.driver == "pgx" else "mysql", f"create database {database}")
-            rows = ",".join(f"({row}, 0)" for row in range(1024))
-            server.sql(database, f"create table items (id int primary key, n int); insert into items values {rows}")
-            url, dsn = server.addresses(database, port)
-            flags += ["--database", f"{database}={url}"]
-            arguments += [database, dsn]
-        if binary:
-            self.start_replicas(binary, flags)
-        replicas = {"TRIUMVIR_REPLICAS": ",".join(f"{HOST}:{port}" for port in self.http)}
-        pipe, command = subprocess.PIPE, [str(lab.directory / "application"), *arguments]
-        application = subprocess.Popen(command, env=replicas, stdin=pipe, stdout=pipe, text=True)
-        self.application = lab.enter_context(application)
-        lab.pids[f"application-{name}"] = application.pid
-
-    def start_replicas(self, binary: Path, flags: list[str]) -> None:
-        members = ",".join(f"{number}={HOST}:{next(self.lab.ports)}" for number in (1, 2, 3))
-        for number in (1, 2, 3):
-            self.http.append(port := next(self.lab.ports))
-            own = ["--replica", str(number), "--data", "data", "--http-listen", f"{HOST}:{port}"]
-            command = [str(binary.resolve()), "server", "--initial-cluster", members, *own, *flags]
-            self.lab.start(f"replicas-{self.name}-{number}", command)
-
-    def run(self, clients: int, rows: int, seconds: float) -> Run:
-        assert self.application.stdout
-        before, ticks = self.lab.cpu_ticks(), Counter[str]()
-        print(clients, rows, seconds, file=self.application.stdin, flush=True)
-        orders, elapsed, median = self.application.stdout.readline().split()
-        for process, used in (self.lab.cpu_ticks() - before).items():
-            kind, _, owner = process.partition("-")
-            if kind == "databases" or owner.partition("-")[0] == self.name:
-                ticks[kind] += used
-        self.orders += int(orders)
-        return Run(int(orders), float(elapsed), float(median), ticks)
-
-    def check(self) -> None:
-        for database, server in self.databases.items():
-            [changes] = server.sql(database, "select sum(n) from items")
-            if int(changes) != self.orders:
-                raise RuntimeError(f"{self.orders} orders have made {changes} changes in {database}")
-
-
-def measure(systems: list[System], clients: int, rows: int, args: argparse.Namespace) -> None:
-    runs: dict[System, list[Run]] = {system: [] for system in systems}
-    for number in range(args.rounds + 1):
-        for system in systems[:: -1 if number % 2 else 1]:
-            runs[system].append(system.run(clients, rows, args.seconds))
-    # The first round opens the connections.
-    first = runs[systems[0]][1:]
-    for system, (_, *own) in runs.items():
-        ticks = sum((run.cpu_ticks for run in own), Counter[str]())
-        millis = 1000 / os.sysconf("SC_CLK_TCK") / sum(run.orders for run in own)
-        cells = [
-            f"{clients}{' on one row' * (rows < clients)}",
-            system.title,
-            spread([run.rate for run in own]),
-            spread([run.rate / other.rate for run, other in zip(own, first)], 2),
-            spread([run.median_millis for run in own], 1),
-            spread([run.median_millis / other.median_millis for run, other in zip(own, first)], 2),
-            " / ".join(f"{ticks[kind] * millis:.2f}" for kind in ("application", "replicas", "databases")),
-        ]
-        print("|", " | ".join(cells), "|", flush=True)
+def measure(systems: list[System], title: str, args: argparse.Namespace) -> None:
+    """Prints a row for each load and binary, and then the ratios to the first binary in the same round."""
+    *clusters, bare = systems
+    ratios, retries = [], Counter[str]()
+    several = len(clusters) > 1
+    cpu = "CPU ms for an order: application / replicas / servers"
+    row(
+        "servers", "clients", *["binary"] * several, "orders/s", "median ms", "p99 ms", cpu, "bare: orders/s, median ms"
+    )
+    for clients, rows in [(one, one) for one in args.clients] + [(one, 1) for one in args.on_one_row]:
+        load = f"{clients}{' on one row' * (rows < clients)}"
+        run = partial(System.run, clients=clients, rows=rows, seconds=args.seconds)
+        # This round opens the connections.
+        in_turns(systems, 1, run)
+        runs = in_turns(systems, args.rounds, run)
+        beside = f"{median(one.rate for one in runs[bare]):,.0f}, {figures(runs[bare])[1]}"
+        for system in clusters:
+            row(title, load, *[system.title] * several, *figures(runs[system]), beside)
+            retries[f"{system.title}, {load} clients"] = sum(one.retries for one in runs[system])
+        for system in clusters[1:]:
+            pairs = list(zip(runs[system], runs[clusters[0]]))
+            rate = spread([own.rate / first.rate for own, first in pairs], 2)
+            latency = spread([own.median_millis / first.median_millis for own, first in pairs], 2)
+            ratios.append([title, load, system.title, rate, latency])
+    if several:
+        row("load", "clients", "binary", f"rate, as a multiple of that of {clusters[0].title}", "median latency")
+    for cells in ratios:
+        row(*cells)
+    print("Retried attempts:", dict(+retries) or "none")
 
 
 def count(systems: list[System], servers: list[Server], relays: list[Relay], args: argparse.Namespace) -> None:
@@ -121,35 +85,48 @@ def count(systems: list[System], servers: list[Server], relays: list[Relay], arg
         time.sleep(REPORTED_AFTER)
         counters = sum((server.counters() for server in servers), Counter[str]())
         counters["round trips"] = sum(relay.round_trips for relay in relays)
-        ports = [port for system in systems for port in system.http]
-        counters["replicas"] = sum(metric(port, "triumvir_storage_commits_total") for port in ports)
+        clusters = [system.replicas for system in systems if system.replicas]
+        counters["replicas"] = sum(sum(one.metrics("triumvir_storage_commits_total")) for one in clusters)
         return time.monotonic(), counters
 
     for system in systems:
         system.run(max(args.clients), max(args.clients), 1)
     (began, before), (since, last) = now(), now()
     idle = {key: (last[key] - before[key]) / (since - began) for key in last}
-    print("| clients | system | at both databases: statements | round trips | fsyncs | fsyncs of all replicas |")
+    *clusters, bare = systems
+    several = len(clusters) > 1
+    columns = ["statements", "round trips", "fsyncs", "fsyncs of all three replicas"]
+    row("servers", "clients", *["binary"] * several, *columns)
     for clients in args.clients:
+        each = {}
         for system in systems:
             orders = system.run(clients, clients, args.rounds * args.seconds).orders
             (began, before), (since, last) = (since, last), now()
             keys = ("statements", "round trips", "fsyncs", "replicas")
-            each = [max(0, last[key] - before[key] - idle.get(key, 0) * (since - began)) / orders for key in keys]
-            print("|", " | ".join([str(clients), system.title, *(f"{one:.1f}" for one in each)]), "|", flush=True)
+            added = [last[key] - before[key] - idle.get(key, 0) * (since - began) for key in keys]
+            each[system] = [f"{max(0, one) / orders:.1f}" for one in added]
+        for system in clusters:
+            *at_servers, at_replicas = each[system]
+            cells = [f"{own} ({other})" for own, other in zip(at_servers, each[bare])]
+            row(servers[0].title, str(clients), *[system.title] * several, *cells, at_replicas)
 
 
 def start_server(lab: Lab, name: str, args: argparse.Namespace) -> Server:
+    # Each application keeps its connections while the others have their turn. MariaDB and MySQL need some time to end
+    # those that were closed.
+    connections = max(500, (len(args.binaries) + 2) * max(args.clients + args.on_one_row) + 100)
     if args.server == "postgres":
-        return PostgresServer(lab, name, args.count)
-    return MysqlServer(lab, name, args.mysql.resolve() if args.server == "mysql" else None)
+        return PostgresServer(lab, name, connections, args.count)
+    return MysqlServer(lab, name, connections, args.mysql.resolve() if args.server == "mysql" else None)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("server", choices=["postgres", "mariadb", "mysql"])
     parser.add_argument("binaries", nargs="+", type=Path, metavar="BINARY", help="triumvir")
-    parser.add_argument("--count", action="store_true")
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument("--count", action="store_true")
+    mode.add_argument("--round-trip", type=float, nargs="+", metavar="MILLIS", help="between any two hosts")
     parser.add_argument("--clients", type=int, nargs="+", default=[1, 16, 64])
     parser.add_argument("--on-one-row", type=int, nargs="*", default=[16], metavar="CLIENTS")
     parser.add_argument("--rounds", type=int, default=5)
@@ -158,9 +135,17 @@ def main() -> None:
     parser.add_argument("--mysql", type=Path, default=mysql, metavar="DIRECTORY", help="the programs of MySQL")
     parser.add_argument("--port", type=int, default=23600, help="the first of four, and of six for each binary")
     args = parser.parse_args()
+    if not all(1 <= clients <= CLIENTS_MAX for clients in args.clients + args.on_one_row):
+        parser.error(f"the number of clients must be from 1 to {CLIENTS_MAX}")
+    if args.round_trip and (min(args.round_trip) < 0 or max(args.round_trip) == 0):
+        parser.error("no round trip may be negative, and one must be positive")
+    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
     with new_lab(args.port) as lab:
         build = ["go", "build", "-o", str(lab.directory / "application"), str(ROOT / "benches/go/commits.go")]
         subprocess.run(build, cwd=ROOT / "clients/go", check=True)
+        if network := lab.enter_context(Network()) if args.round_trip else None:
+            lab.new_host = network.new_host
         servers = [start_server(lab, f"databases-{name}", args) for name in DATABASES]
         relays = [Relay(lab, server.port) for server in servers if args.count]
         ports = [relay.port for relay in relays] or [server.port for server in servers]
@@ -168,12 +153,10 @@ def main() -> None:
         systems.append(System(lab, servers, ports, "bare", None))
         if args.count:
             count(systems, servers, relays, args)
+        elif network:
+            commits_distance.measure(network, systems, servers[0].title, args)
         else:
-            print(
-                "| clients | system | orders/s | ratio | median ms | ratio | CPU ms: application / replicas / servers |"
-            )
-            for clients, rows in [(one, one) for one in args.clients] + [(one, 1) for one in args.on_one_row]:
-                measure(systems, clients, rows, args)
+            measure(systems, servers[0].title, args)
         for system in systems:
             system.check()
 

@@ -16,6 +16,8 @@ from lab import HOST, Lab, Postgres, installed, wait_until
 
 
 class Server(Protocol):
+    title: str
+    host: str
     port: int
     # The name of its driver in Go.
     driver: str
@@ -33,13 +35,15 @@ class Server(Protocol):
 class PostgresServer(Postgres):
     driver = "pgx"
 
-    def __init__(self, lab: Lab, name: str, is_counted: bool) -> None:
-        settings = ["max_prepared_transactions=500", "max_connections=500", *["log_statement=all"] * is_counted]
+    def __init__(self, lab: Lab, name: str, connections: int, is_counted: bool) -> None:
+        settings = [f"max_prepared_transactions={connections}", f"max_connections={connections}"]
+        settings += ["log_statement=all"] * is_counted
         super().__init__(lab, name, [f"--{setting}" for setting in settings])
         self.log = lab.home(name) / "log"
+        self.title = f"PostgreSQL {self.sql('postgres', 'show server_version')[0].partition('.')[0]}"
 
     def addresses(self, database: str, port: int) -> tuple[str, str]:
-        url = f"postgres://postgres@{HOST}:{port}/{database}?sslmode=disable"
+        url = f"postgres://postgres@{self.host}:{port}/{database}?sslmode=disable"
         return url, url
 
     def counters(self) -> Counter[str]:
@@ -54,7 +58,7 @@ class MysqlServer:
 
     driver = "mysql"
 
-    def __init__(self, lab: Lab, name: str, programs: Path | None) -> None:
+    def __init__(self, lab: Lab, name: str, connections: int, programs: Path | None) -> None:
         self.port, home = next(lab.ports), lab.home(name)
         flags = ["--no-defaults", "--user=root", f"--datadir={home / 'data'}", f"--tmpdir={home}"]
         if programs:
@@ -64,19 +68,26 @@ class MysqlServer:
             server, self.client = [installed("mariadbd"), *flags], "mariadb"
             install = ["mariadb-install-db", *flags, "--skip-test-db", "--auth-root-authentication-method=normal"]
         subprocess.run(install, check=True, capture_output=True)
-        listen = [f"--bind-address={HOST}", f"--port={self.port}", "--socket=socket", "--max-connections=500"]
-        lab.start(name, [*server, *listen])
+        with lab.new_host() as self.host:
+            server += [f"--bind-address={self.host}", f"--port={self.port}", "--socket=socket"]
+            if self.host != HOST:
+                (home / "init.sql").write_text("create user root;\ngrant all on *.* to root;\n")
+                server += [f"--init-file={home / 'init.sql'}", "--skip-name-resolve"]
+            lab.start(name, [*server, f"--max-connections={connections}"])
         wait_until(name, lambda: self.sql("mysql", "select 1"))
+        [version] = self.sql("mysql", "select substring_index(version(), '.', 2)")
+        self.title = f"{'MySQL' if programs else 'MariaDB'} {version}"
 
     def sql(self, database: str, text: str) -> list[str]:
-        flags = ["--no-defaults", "--user=root", f"--host={HOST}", f"--port={self.port}", "--skip-column-names"]
+        flags = ["--no-defaults", "--user=root", f"--host={self.host}", f"--port={self.port}", "--skip-column-names"]
         ran = subprocess.run([self.client, *flags, "--execute", text, database], capture_output=True, text=True)
         if ran.returncode:
             raise ConnectionError(ran.stderr)
         return ran.stdout.splitlines()
 
     def addresses(self, database: str, port: int) -> tuple[str, str]:
-        return f"mysql://root@{HOST}:{port}/{database}", f"root@tcp({HOST}:{port})/{database}?interpolateParams=true"
+        address = f"{self.host}:{port}"
+        return f"mysql://root@{address}/{database}", f"root@tcp({address})/{database}?interpolateParams=true"
 
     def counters(self) -> Counter[str]:
         status = dict(line.partition("\t")[::2] for line in self.sql("mysql", "show global status"))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import shutil
@@ -12,10 +13,10 @@ import tempfile
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from pathlib import Path
 from statistics import median
-from typing import Any
+from typing import Any, TypeVar
 from urllib.request import ProxyHandler, build_opener
 
 import psycopg
@@ -23,6 +24,9 @@ import psycopg
 PATIENCE = 120
 HOST = "127.0.0.1"
 HTTP = build_opener(ProxyHandler({}))
+
+Case = TypeVar("Case")
+Result = TypeVar("Result")
 
 
 def wait_until(what: str, condition: Callable[[], object], patience: float = PATIENCE) -> None:
@@ -41,8 +45,8 @@ def installed(name: str) -> str:
     return str(debian[-1]) if debian else name
 
 
-def metric(port: int, name: str) -> int:
-    with HTTP.open(f"http://{HOST}:{port}/metrics", timeout=PATIENCE) as answer:
+def metric(port: int, name: str, host: str = HOST) -> int:
+    with HTTP.open(f"http://{host}:{port}/metrics", timeout=PATIENCE) as answer:
         values = re.findall(rf"^{name}\b\S* (\S+)$", answer.read().decode(), re.MULTILINE)
     return round(sum(map(float, values)))
 
@@ -55,6 +59,8 @@ class Lab(ExitStack):
         self.directory = directory
         self.ports = iter(range(first_port, 65536))
         self.pids: dict[str, int] = {}
+        # Gives the address of a host. The processes that are started in its block run there.
+        self.new_host: Callable[[], AbstractContextManager[str]] = lambda: nullcontext(HOST)
 
     def home(self, name: str) -> Path:
         home = self.directory / name
@@ -95,18 +101,67 @@ class Postgres:
             user = ["setpriv", "--reuid=nobody", "--regid=65534", "--clear-groups"]
         initdb = [*user, installed("initdb"), "--auth=trust", "--username=postgres", "--encoding=UTF8", "data"]
         subprocess.run(initdb, cwd=home, check=True, stdout=subprocess.DEVNULL)
-        listen = ["-h", HOST, "-p", str(self.port), "-k", ""]
-        lab.start(name, [*user, installed("postgres"), "-D", "data", *listen, *flags], signal.SIGQUIT)
+        with lab.new_host() as self.host:
+            if self.host != HOST:
+                (home / "data/pg_hba.conf").write_text("host all all samenet trust\n")
+            listen = ["-h", self.host, "-p", str(self.port), "-k", ""]
+            lab.start(name, [*user, installed("postgres"), "-D", "data", *listen, *flags], signal.SIGQUIT)
         wait_until("PostgreSQL", lambda: self.sql("postgres", "select 1"))
 
     def url(self, database: str) -> str:
-        return f"postgres://postgres@{HOST}:{self.port}/{database}"
+        return f"postgres://postgres@{self.host}:{self.port}/{database}"
 
     def sql(self, database: str, text: str) -> list[Any]:
         """The first column of the result."""
         with psycopg.connect(self.url(database), autocommit=True) as connection:
             cursor = connection.execute(text.encode())
             return [row[0] for row in cursor] if cursor.description else []
+
+
+class Replicas:
+    """Three replicas with the default settings, which host the adapters of the databases in `urls`."""
+
+    def __init__(self, lab: Lab, name: str, binary: Path, urls: dict[str, str]) -> None:
+        self.urls, names = urls, [f"{name}-{number}" for number in (1, 2, 3)]
+        self.ports = [next(lab.ports) for _ in names]
+        with ExitStack() as stack:
+            # Each command names all hosts. So all are entered first, and each replica starts before its host is left.
+            blocks = [stack.enter_context(ExitStack()) for _ in names]
+            self.hosts = [block.enter_context(lab.new_host()) for block in blocks]
+            self.http = [f"{host}:{port}" for host, port in zip(self.hosts, self.ports)]
+            members = ",".join(f"{number}={host}:{next(lab.ports)}" for number, host in enumerate(self.hosts, 1))
+            command = [str(binary.resolve()), "server", "--initial-cluster", members, "--data", "data"]
+            command += [f"--database={database}={url}" for database, url in urls.items()]
+            command += ["--insecure"] * (self.hosts[0] != HOST)
+            for at in reversed(range(len(names))):
+                with blocks[at]:
+                    lab.start(names[at], [*command, "--replica", str(at + 1), "--http-listen", self.http[at]])
+        self.pids = [lab.pids[own] for own in names]
+        self.wait_ready()
+
+    def metrics(self, name: str) -> list[int]:
+        return [metric(port, name, host) for host, port in zip(self.hosts, self.ports)]
+
+    def held(self) -> list[int]:
+        """Of how many databases each replica has the holder."""
+        return self.metrics("triumvir_adapter_holder")
+
+    def leader(self) -> int:
+        """Its index."""
+        self.wait_ready()
+        return max(self.metrics("triumvir_raft_leader")) - 1
+
+    def wait_ready(self) -> None:
+        """Waits until all know the leader, and each database has one holder and two standbys."""
+
+        def is_ready() -> bool:
+            with HTTP.open(f"http://{self.http[0]}/v1/cluster", timeout=PATIENCE) as answer:
+                copies = json.load(answer).get("copies", [])
+            working = sum(bool(one["holder"]) and len(one["standbys"]) == 2 for one in copies)
+            leaders = set(self.metrics("triumvir_raft_leader"))
+            return len(leaders) == 1 and 0 not in leaders and working == sum(self.held()) == len(self.urls)
+
+        wait_until("the cluster", is_ready)
 
 
 @contextmanager
@@ -121,6 +176,20 @@ def new_lab(first_port: int) -> Iterator[Lab]:
             for log in lab.directory.glob("*/log"):
                 print(f"--- {log.parent.name}\n{log.read_text(errors='replace')[-2000:]}", file=sys.stderr)
             raise
+
+
+def in_turns(cases: Sequence[Case], rounds: int, run: Callable[[Case], Result]) -> dict[Case, list[Result]]:
+    """Runs each case once in each round. Every other round has the reverse order."""
+    results: dict[Case, list[Result]] = {case: [] for case in cases}
+    for number in range(rounds):
+        for case in cases[:: -1 if number % 2 else 1]:
+            results[case].append(run(case))
+    return results
+
+
+def row(*cells: str) -> None:
+    """Prints a row of a table in Markdown."""
+    print("|", " | ".join(cells), "|", flush=True)
 
 
 def spread(values: Sequence[float], digits: int = 0) -> str:

@@ -1,0 +1,74 @@
+"""What commits.py compares: the application of benches/go/commits.go, with a cluster or without."""
+
+from __future__ import annotations
+
+import subprocess
+from collections import Counter
+from dataclasses import dataclass
+from pathlib import Path
+
+from commits_servers import Server
+from lab import Lab, Replicas
+
+DATABASES = ("orders", "stock")
+# Each client has a row of its own. commits.go keeps as many connections.
+CLIENTS_MAX = 1024
+
+
+@dataclass
+class Run:
+    orders: int
+    retries: int
+    seconds: float
+    median_millis: float
+    p99_millis: float
+    # The median from the commit request to its answer.
+    commit_millis: float
+    # By application, replicas and databases.
+    cpu_ticks: Counter[str]
+
+    @property
+    def rate(self) -> float:
+        return self.orders / self.seconds
+
+
+class System:
+    """The application with a database in each server, and with the cluster of `binary` unless that is None."""
+
+    def __init__(self, lab: Lab, servers: list[Server], ports: list[int], name: str, binary: Path | None) -> None:
+        self.lab, self.name, self.title, self.orders = lab, name, str(binary or name), 0
+        self.databases = {f"{one}{name}": server for one, server in zip(DATABASES, servers)}
+        urls, arguments = {}, ["cluster" if binary else "bare", servers[0].driver]
+        for (database, server), port in zip(self.databases.items(), ports):
+            server.sql("postgres" if server.driver == "pgx" else "mysql", f"create database {database}")
+            rows = ",".join(f"({row}, 0)" for row in range(CLIENTS_MAX))
+            server.sql(database, f"create table items (id int primary key, n int); insert into items values {rows}")
+            urls[database], dsn = server.addresses(database, port)
+            arguments += [database, dsn]
+        self.replicas = Replicas(lab, f"replicas-{name}", binary, urls) if binary else None
+        environment = {"TRIUMVIR_REPLICAS": ",".join(self.replicas.http)} if self.replicas else {}
+        pipe, command = subprocess.PIPE, [str(lab.directory / "application"), *arguments]
+        application = subprocess.Popen(command, env=environment, stdin=pipe, stdout=pipe, text=True)
+        self.application = lab.enter_context(application)
+        lab.callback(application.kill)
+        lab.pids[f"application-{name}"] = application.pid
+
+    def run(self, clients: int, rows: int, seconds: float) -> Run:
+        assert self.application.stdout
+        before, ticks = self.lab.cpu_ticks(), Counter[str]()
+        print(clients, rows, seconds, file=self.application.stdin, flush=True)
+        if not (line := self.application.stdout.readline()):
+            raise RuntimeError(f"the application of {self.title} has failed with {clients} clients")
+        orders, retries, elapsed, median, p99, commit = line.split()
+        for process, used in (self.lab.cpu_ticks() - before).items():
+            kind, _, owner = process.partition("-")
+            if kind == "databases" or owner.partition("-")[0] == self.name:
+                ticks[kind] += used
+        self.orders += int(orders)
+        return Run(int(orders), int(retries), float(elapsed), float(median), float(p99), float(commit), ticks)
+
+    def check(self) -> None:
+        for database, server in self.databases.items():
+            [changes] = server.sql(database, "select sum(n) from items")
+            if int(changes) != self.orders:
+                raise RuntimeError(f"{self.orders} orders have made {changes} changes in {database}")
