@@ -7,7 +7,7 @@ updates a row in another. Every log is fsynced. The tables go to stdout, and eac
 
 After the comparison, the only instance of an application is killed for good, and the cluster's
 adapters free its locks. `--only hosted` measures just that. `--only rate` is a short comparison
-at 16 threads, in which the starters take turns.
+at 16 threads, in which the starters take turns. `--only speed` is the whole comparison without its kills.
 """
 
 import argparse
@@ -56,6 +56,11 @@ class Contender:
         name = f"{self.starter}-{next(self.numbers)}"
         return Instance(self.lab, self.starter, name, self.settings)
 
+    def hosting(self) -> list[str]:
+        """The flags with which a replica hosts the adapters of both databases."""
+        servers = {"orders": self.orders, "stock": self.stock}
+        return [f"--database={name}={server.url(self.database)}" for name, server in servers.items()]
+
     def placed(self) -> int:
         return int(self.orders.sql(self.database, "select count(*) from orders"))
 
@@ -103,6 +108,8 @@ class Contender:
         return f"{median(rates):,.0f}/s ({min(rates):,.0f} to {max(rates):,.0f})"
 
     def locks(self, wait: float) -> str:
+        if not self.kills:
+            return "not measured"
         times = [waited for waited in self.kills if waited is not None]
         if len(times) < len(self.kills):
             return f"still held after {wait:.0f} s"
@@ -171,8 +178,9 @@ def report(contenders: list[Contender], wait: float) -> None:
 
 def compare(lab: Lab, binary: str, args: argparse.Namespace) -> None:
     servers = Postgres(lab, "orders"), Postgres(lab, "stock")
-    replicas = start_cluster(lab, binary)
     contenders = [Contender(lab, starter, *servers) for starter in args.starters]
+    ours = [one for one in contenders if one.starter == "triumvir"]
+    replicas = start_cluster(lab, binary, [flag for one in ours for flag in one.hosting()])
     for contender in contenders:
         contender.settings["shop.replicas"] = replicas
     if args.only == "rate":
@@ -182,16 +190,15 @@ def compare(lab: Lab, binary: str, args: argparse.Namespace) -> None:
             print(f"| {one.starter} | {one.rates(16)} |")
     else:
         measure(contenders, THREADS, args)
-        kill(contenders, args)
+        if args.only != "speed":
+            kill(contenders, args)
         report(contenders, args.wait)
 
 
 def hosted(lab: Lab, binary: str, args: argparse.Namespace) -> None:
     """No instance survives. The replicas have adapters for both databases."""
     shop = Contender(lab, "triumvir", Postgres(lab, "orders"), MariaDb(lab, "stock"))
-    servers = {"orders": shop.orders, "stock": shop.stock}
-    flags = [f"--database={name}={server.url(shop.database)}" for name, server in servers.items()]
-    shop.settings["shop.replicas"] = start_cluster(lab, binary, flags)
+    shop.settings["shop.replicas"] = start_cluster(lab, binary, shop.hosting())
     kill([shop], args)
     print(f"\nThe only instance is killed, in hosted PostgreSQL and MariaDB. Its locks are {shop.locks(args.wait)}.")
 
@@ -201,7 +208,7 @@ def main() -> None:
     option = parser.add_argument
     option("--binary", default="triumvir", help="an optimised build")
     option("--starters", nargs="+", choices=STARTERS, default=STARTERS)
-    option("--only", choices=["comparison", "rate", "hosted"], help="one measurement")
+    option("--only", choices=["comparison", "speed", "rate", "hosted"], help="one measurement")
     option("--rounds", type=int, default=5)
     option("--seconds", type=float, default=5, help="of each run")
     option("--warm-up", type=float, help="seconds for each starter: 45, or 15 with --only rate")

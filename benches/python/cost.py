@@ -1,26 +1,28 @@
 """What an order over two PostgreSQL databases costs through Triumvir, beside plain and bare prepared commits.
 
-    python benches/python/cost.py
+    PYTHONPATH=clients/python/src python benches/python/cost.py BINARY
 
-It needs psycopg, the package, and the README's cluster with the participants `orders` and `stock`. It replaces the
-table `bench` in both databases.
+It needs psycopg and the programs of PostgreSQL. It starts one server, and three replicas that host the adapters.
 """
 
 from __future__ import annotations
 
-import statistics
+import argparse
 import time
 import uuid
+from collections.abc import Callable
 from contextlib import nullcontext
+from functools import partial
+from pathlib import Path
+from statistics import median
 
 import psycopg
+from lab import Postgres, Replicas, in_turns, new_lab, row, spread
 
 from triumvir import Transaction, Triumvir
 
 DATABASES = ("orders", "stock")
 INSERT = "insert into bench values (1)"
-ROUNDS = 9
-SECONDS = 2
 
 Connections = dict[str, psycopg.Connection]
 
@@ -41,34 +43,46 @@ def bare_prepared(connections: Connections) -> None:
         connection.tpc_commit()
 
 
-@Triumvir().transaction
-def through_triumvir(transaction: Transaction, connections: Connections) -> None:
+def in_blocks(transaction: Transaction, connections: Connections, with_once: bool) -> None:
     for name, connection in connections.items():
-        with transaction.at(name, nullcontext(connection)):
+        once = ("bench", str(uuid.uuid4())) if with_once and name == DATABASES[0] else None
+        with transaction.at(name, nullcontext(connection), once=once):
             connection.execute(INSERT)
 
 
-WAYS = {"two plain commits": plain_commits, "bare prepared transactions": bare_prepared, "Triumvir": through_triumvir}
-
-
-def median_millis(way: str, connections: Connections) -> float:
+def median_millis(order: Callable[[], None], seconds: float) -> float:
     times = []
-    end = time.monotonic() + SECONDS
+    end = time.monotonic() + seconds
     while (began := time.monotonic()) < end:
-        WAYS[way](connections)
+        order()
         times.append(time.monotonic() - began)
-    return 1000 * statistics.median(times)
+    return 1000 * median(times)
 
 
 def main() -> None:
-    connections = {name: psycopg.connect(dbname=name) for name in DATABASES}
-    for connection in connections.values():
-        connection.execute("drop table if exists bench; create table bench (n int)")
-        connection.commit()
-    rounds = [{way: median_millis(way, connections) for way in WAYS} for _ in range(ROUNDS)]
-    for way in WAYS:
-        times = sorted(one[way] for one in rounds)
-        print(f"{way}: {statistics.median(times):.2f} ms ({times[0]:.2f} to {times[-1]:.2f})")
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("binary", type=Path, metavar="BINARY", help="triumvir")
+    parser.add_argument("--rounds", type=int, default=9)
+    parser.add_argument("--seconds", type=float, default=1, help="of each run")
+    parser.add_argument("--port", type=int, default=23700, help="the first of seven")
+    args = parser.parse_args()
+    with new_lab(args.port) as lab:
+        server = Postgres(lab, flags=["--max_prepared_transactions=100"])
+        for name in DATABASES:
+            server.sql("postgres", f"create database {name}")
+            server.sql(name, "create table bench (n int)")
+        replicas = Replicas(lab, "replica", args.binary, {name: server.url(name) for name in DATABASES})
+        connections = {name: lab.enter_context(psycopg.connect(server.url(name))) for name in DATABASES}
+        through_triumvir = Triumvir(replicas.http).transaction(in_blocks)
+        ways: dict[str, Callable[[], None]] = {
+            "two plain commits": partial(plain_commits, connections),
+            "bare prepared transactions": partial(bare_prepared, connections),
+            "through Triumvir": partial(through_triumvir, connections, False),
+            "through Triumvir, with `once=` in one database": partial(through_triumvir, connections, True),
+        }
+        row("way to commit", "median ms")
+        for way, times in in_turns(list(ways), args.rounds, lambda way: median_millis(ways[way], args.seconds)).items():
+            row(way, spread(times, 1))
 
 
 if __name__ == "__main__":

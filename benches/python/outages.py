@@ -1,100 +1,87 @@
-"""How long a killed application keeps its rows, and how long a lost leader stops a running one.
+"""How long a killed application keeps its rows, and how long a silent leader stops a running one.
 
-    python benches/python/outages.py STACK INTERPRETER...
+    python benches/python/outages.py BINARY go|node|python...
 
-The application is the interpreter of a package (see tests/clients/careless/run.py), with 16 orders at once through the
-library STACK. This starts three replicas with default settings. It needs `triumvir` in PATH, psycopg, and a PostgreSQL
-server in PGHOST, PGPORT and PGUSER. In its databases `orders` and `stock`, it replaces the table `t` and the journal.
+The application is the interpreter of a package (see tests/clients/careless/run.py), with 16 orders at once. This starts
+a PostgreSQL server, and three replicas with default settings. It needs the packages in tests/requirements.txt, and Go
+or `cargo xtask node`.
 """
 
 from __future__ import annotations
 
+import argparse
 import itertools
 import json
 import os
 import random
-import re
 import signal
-import statistics
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
 
 import psycopg
+from lab import Postgres, Replicas, new_lab, row, spread
 
+ROOT = Path(__file__).resolve().parents[2]
 DATABASES = ("orders", "stock")
 CLIENTS = 16
-ROUNDS = 5
-PORT = int(os.environ.get("FIRST_PORT", "23401"))
-GRPC = [f"127.0.0.1:{PORT + at}" for at in range(3)]
-HTTP = [f"127.0.0.1:{PORT + 100 + at}" for at in range(3)]
 rows = itertools.count(0, 100)
+
+
+@dataclass
+class Package:
+    title: str
+    directory: str
+    interpreter: list[str]
+    # The interpreter's name for the library.
+    stack: str
+
+
+PACKAGES = [
+    Package("Go, pgxpool", "go", ["go", "run", "./tests/interpreter"], "pgx"),
+    Package("Node.js, pg", "node", ["node", "test/interpreter.mjs"], "pg"),
+    Package("Python, psycopg's pool", "python", [sys.executable, "tests/interpreter.py"], "psycopg-pool-registered"),
+]
 
 
 def until(condition: Callable[[], object]) -> None:
     end = time.monotonic() + 90
     while not condition():
         if time.monotonic() > end:
-            sys.exit("waited in vain")
+            raise TimeoutError("waited in vain")
         time.sleep(0.005)
-
-
-class Cluster:
-    def __init__(self, directory: str) -> None:
-        self.directory = directory
-        self.replicas = [self.start(at) for at in range(3)]
-
-    def start(self, at: int) -> subprocess.Popen[bytes]:
-        members = ",".join(f"{number}={address}" for number, address in enumerate(GRPC, 1))
-        command = ["triumvir", "server", "--replica", str(at + 1), "--initial-cluster", members]
-        command += ["--http-listen", HTTP[at], "--data", f"{self.directory}/{at}"]
-        for name in DATABASES:
-            command += [
-                "--database",
-                f"{name}=" + "postgres://{PGUSER}@{PGHOST}:{PGPORT}/".format_map(os.environ) + name,
-            ]
-        return subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-
-    def leader(self) -> int:
-        """Waits until all is well."""
-        command = ["triumvir", "--replicas", ",".join(GRPC), "cluster", "status"]
-        for _ in range(180):
-            status = subprocess.run(command, capture_output=True, text=True, check=False).stdout
-            if (found := re.search(r"replica (\d) is the leader", status)) and status.count("up 3/3") == len(DATABASES):
-                return int(found[1]) - 1
-            time.sleep(0.5)
-        sys.exit(f"the cluster is not well: {status}")
-
-    def close(self) -> None:
-        for replica in self.replicas:
-            replica.kill()
-            replica.wait()
 
 
 class Application:
     """Places orders until it is killed."""
 
-    def __init__(self, replicas: list[str], clients: int) -> None:
-        environment = {**os.environ, "TRIUMVIR_REPLICAS": ",".join(replicas)}
-        pipe, nowhere = subprocess.PIPE, subprocess.DEVNULL
+    def __init__(self, package: Package, replicas: list[str], clients: int) -> None:
+        environment = {**os.environ, "TRIUMVIR_REPLICAS": ",".join(replicas), "PYTHONPATH": "src"}
         self.process = subprocess.Popen(
-            sys.argv[2:], stdin=pipe, stdout=pipe, stderr=nowhere, text=True, env=environment, start_new_session=True
+            package.interpreter,
+            cwd=ROOT / "clients" / package.directory,
+            env=environment,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+            start_new_session=True,
         )
         self.batches: list[tuple[float, float]] = []
         self.aborts = 0
-        threading.Thread(target=self.work, args=[clients], daemon=True).start()
+        threading.Thread(target=self.work, args=[package.stack, clients], daemon=True).start()
 
-    def work(self, clients: int) -> None:
+    def work(self, stack: str, clients: int) -> None:
         assert self.process.stdout
         self.process.stdout.readline()
         with suppress(BrokenPipeError, json.JSONDecodeError):
             while True:
                 began = time.monotonic()
-                request = {"stack": sys.argv[1], "programs": [order(next(rows)) for _ in range(clients)]}
+                request = {"stack": stack, "programs": [order(next(rows)) for _ in range(clients)]}
                 print(json.dumps(request), file=self.process.stdin, flush=True)
                 results = json.loads(self.process.stdout.readline())["results"]
                 self.aborts += sum(one["attempts"] - (one["outcome"] == "committed") for one in results)
@@ -111,29 +98,31 @@ class Application:
         self.process.wait()
 
 
-def order(row: int) -> list[object]:
-    return [{"op": "at", "database": name, "body": [{"op": "write", "n": row}]} for name in DATABASES]
+def order(number: int) -> list[object]:
+    return [{"op": "at", "database": name, "body": [{"op": "write", "n": number}]} for name in DATABASES]
 
 
 @contextmanager
-def running(replicas: list[str], clients: int = CLIENTS) -> Iterator[Application]:
-    application = Application(replicas, clients)
+def running(package: Package, replicas: list[str], clients: int = CLIENTS) -> Iterator[Application]:
+    application = Application(package, replicas, clients)
     try:
-        until(lambda: len(application.batches) > 10)
+        until(lambda: len(application.batches) > 10 or application.process.poll() is not None)
+        if application.process.returncode is not None:
+            raise RuntimeError(f"the interpreter has ended: {package.title}")
         time.sleep(random.uniform(0, 2))
         yield application
     finally:
         application.kill()
 
 
-def killed_application(auditor: psycopg.Connection) -> float:
+def killed_application(package: Package, replicas: Replicas, auditor: psycopg.Connection) -> float:
     """The seconds from the kill until nothing is prepared. A kill that leaves nothing behind does not count."""
 
     def prepared() -> object:
         return auditor.execute("select from pg_prepared_xacts").rowcount
 
     while True:
-        with running(HTTP):
+        with running(package, replicas.http):
             until(prepared)
             killed = time.monotonic()
         time.sleep(0.5)
@@ -142,46 +131,44 @@ def killed_application(auditor: psycopg.Connection) -> float:
             return time.monotonic() - killed
 
 
-def lost_leader(cluster: Cluster, how: signal.Signals) -> tuple[float, float, int]:
+def silent_leader(package: Package, replicas: Replicas) -> tuple[float, float, int]:
     """The seconds until one client of the other replicas has committed, those of the application, and its aborts."""
-    leader = cluster.leader()
-    with running(HTTP[:leader] + HTTP[leader + 1 :], clients=1) as other, running(HTTP) as application:
-        cluster.replicas[leader].send_signal(how)
+    leader = replicas.leader()
+    others = replicas.http[:leader] + replicas.http[leader + 1 :]
+    with running(package, others, clients=1) as other, running(package, replicas.http) as application:
+        os.kill(replicas.pids[leader], signal.SIGSTOP)
         lost = time.monotonic()
         figures = other.resumed(lost), application.resumed(lost), application.aborts
-    cluster.replicas[leader].kill()
-    cluster.replicas[leader].wait()
-    cluster.replicas[leader] = cluster.start(leader)
+    os.kill(replicas.pids[leader], signal.SIGCONT)
+    replicas.wait_ready()
     return figures
 
 
-def spread(seconds: list[float]) -> str:
-    return f"{statistics.median(seconds):.2f} s ({min(seconds):.2f} to {max(seconds):.2f})"
-
-
 def main() -> None:
-    with ExitStack() as stack:
+    packages = {package.directory: package for package in PACKAGES}
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("binary", type=Path, metavar="BINARY", help="triumvir")
+    parser.add_argument("packages", nargs="+", choices=packages)
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--port", type=int, default=23400, help="the first of seven")
+    args = parser.parse_args()
+    with new_lab(args.port) as lab:
+        server = Postgres(lab, flags=["--max_prepared_transactions=200", "--max_connections=200"])
+        os.environ.update(PGHOST=server.host, PGPORT=str(server.port), PGUSER="postgres")
         for name in DATABASES:
-            auditor = stack.enter_context(psycopg.connect(dbname=name, autocommit=True))
-            auditor.execute("drop table if exists t, triumvir_journal, triumvir_participant")
-            auditor.execute("create table t (n int primary key)")
-        cluster = Cluster(stack.enter_context(tempfile.TemporaryDirectory()))
-        stack.callback(cluster.close)
-        cluster.leader()
-        print("rows free after a kill:", spread([killed_application(auditor) for _ in range(ROUNDS)]), flush=True)
-        for what, how in (("silent", signal.SIGSTOP), ("killed", signal.SIGKILL)):
-            rounds = [lost_leader(cluster, how) for _ in range(ROUNDS)]
-            print(
-                f"{what} leader: the cluster commits after {spread([other for other, _, _ in rounds])}, "
-                f"the application {spread([own - other for other, own, _ in rounds])} later; "
-                f"{sum(aborts for _, _, aborts in rounds)} aborts",
-                flush=True,
-            )
-        cluster.leader()
-        until(lambda: not auditor.execute("select from pg_prepared_xacts").rowcount)
+            server.sql("postgres", f"create database {name}")
+            server.sql(name, "create table t (n int primary key)")
+        replicas = Replicas(lab, "replica", args.binary, {name: server.url(name) for name in DATABASES})
+        auditor = lab.enter_context(psycopg.connect(server.url("postgres"), autocommit=True))
+        columns = ["rows are free after a kill, s", "the cluster commits again after, s", "the application later by, s"]
+        row("package", *columns, "aborts")
+        for package in map(packages.__getitem__, args.packages):
+            freed = [killed_application(package, replicas, auditor) for _ in range(args.rounds)]
+            cluster, application, aborts = zip(*(silent_leader(package, replicas) for _ in range(args.rounds)))
+            later = [own - other for own, other in zip(application, cluster)]
+            row(package.title, spread(freed, 2), spread(cluster, 2), spread(later, 2), str(sum(aborts)))
+            until(lambda: not auditor.execute("select from pg_prepared_xacts").rowcount)
 
 
 if __name__ == "__main__":
-    if len(sys.argv) < 3:
-        sys.exit(__doc__)
     main()
