@@ -10,10 +10,18 @@ use triumvir_participant::{Database, StorageError, TxnId, Write};
 /// The identity of the database that holds the branches of this data directory.
 const STORE: TableDefinition<'_, (), &str> = TableDefinition::new("mariadb_store");
 
+/// The vote has seen the branch of an application, and its connection had ended.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Seen {
+    pub(crate) sighting: Sighting,
+    /// The marker's column of that name.
+    pub(crate) connection: i64,
+}
+
 #[derive(Debug)]
 pub(crate) struct Branches {
-    /// With the time at which the vote has seen the branch without a connection, until the first attempt to finish it.
-    live: Mutex<HashMap<TxnId, Option<Sighting>>>,
+    /// With what the vote has seen, until the first attempt to finish the branch.
+    live: Mutex<HashMap<TxnId, Option<Seen>>>,
     /// Whether the journal is in the database. Then each branch has the identity as its note.
     has_notes: bool,
 }
@@ -31,8 +39,8 @@ impl Branches {
 
     /// Adds a branch that votes YES in the database `store`. The returned write must be in the same
     /// commit as the vote.
-    pub(crate) fn vote(&self, txn: TxnId, store: &str, sighting: Option<Sighting>) -> Write {
-        self.lock().insert(txn, sighting);
+    pub(crate) fn vote(&self, txn: TxnId, store: &str, seen: Option<Seen>) -> Write {
+        self.lock().insert(txn, seen);
         if self.has_notes {
             return Write::note(txn, store.into());
         }
@@ -47,8 +55,8 @@ impl Branches {
         self.lock().insert(txn, None);
     }
 
-    /// When the vote has seen the branch of `txn` without a connection. Only the first attempt to finish it gets this.
-    pub(crate) fn take_sighting(&self, txn: TxnId) -> Option<Sighting> {
+    /// What the vote has seen of the branch of `txn`. Only the first attempt to finish it gets this.
+    pub(crate) fn take_seen(&self, txn: TxnId) -> Option<Seen> {
         self.lock().get_mut(&txn)?.take()
     }
 
@@ -57,7 +65,7 @@ impl Branches {
         self.lock().remove(&txn);
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<TxnId, Option<Sighting>>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<TxnId, Option<Seen>>> {
         self.live.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -23,7 +23,9 @@ use crate::connect::connection::DatabaseError;
 use crate::connect::name_lock::{Facts, NameLock, Problem};
 use crate::connect::server::Server;
 use crate::directory::restored;
+use crate::finish::marker::State;
 use crate::namesake::Namesake;
+use crate::vote::looks::{self, Looks};
 use crate::vote::runners::{NotRun, Runners};
 use crate::vote::statements::{self, refused};
 use crate::xid::Xids;
@@ -142,7 +144,9 @@ impl Mariadb {
         config: &MariadbConfig,
         orphan_after: Duration,
     ) -> Self {
+        let (looks, questions) = Looks::new();
         let adapter = Arc::new(MariadbAdapter {
+            looks,
             branches: Branches::new(frame.journal.has_tables()),
             frame,
             xids,
@@ -155,6 +159,7 @@ impl Mariadb {
             inheritance: Inheritance::default(),
             namesake: Namesake::default(),
         });
+        tokio::spawn(looks::serve(Arc::downgrade(&adapter), questions));
         database::search(&adapter);
         tokio::spawn(triumvir_adapter::outside::recover(Arc::downgrade(&adapter)));
         Self { adapter }
@@ -354,10 +359,8 @@ impl Resource for Mariadb {
     /// The marker of a live branch is never removed, unless with its table.
     async fn has_committed(&self, txn: TxnId) -> Result<Option<bool>, ResourceError> {
         let (adapter, frame) = (&self.adapter, &self.adapter.frame);
-        let is_committed = adapter
-            .is_committed(txn)
-            .await
-            .map_err(ResourceError::new)?;
+        let state = adapter.state(txn).await.map_err(ResourceError::new)?;
+        let is_committed = state == State::Committed;
         let voted_in = frame.journal.note(txn).map_err(ResourceError::new)?;
         let session = frame.session().map_err(ResourceError::new)?;
         let is_same_table = voted_in.is_some_and(|store| store == session.facts.store.as_bytes());

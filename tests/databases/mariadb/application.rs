@@ -8,7 +8,7 @@ use triumvir_mariadb::Console;
 use triumvir_testkit::is_mysql;
 use triumvir_tests::{Setup, before_commit, stock};
 
-use super::depot::{Depot, USER};
+use super::depot::{self, Depot, USER};
 
 /// Prepares the stock's part of an order as `user`, with the statements of `branch`. The connection stays open.
 pub(crate) async fn prepare(
@@ -145,4 +145,46 @@ async fn a_vote_outlives_the_adapter() -> anyhow::Result<()> {
         depot.check(txn, true).await?;
     }
     Ok(())
+}
+
+/// Proves: a branch raises no alarm if it is committed, and its marker is removed as old, while a search for orphans has
+/// it on its list. A locked marker holds each search up.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_branch_that_ends_during_a_search_raises_no_alarm() -> anyhow::Result<()> {
+    let server = depot::server(&[]).await?;
+    let old = "create table stock.triumvir_branch (participant varchar(40), txn char(36), connection bigint not null, \
+         began timestamp(3) not null default current_timestamp(3), primary key (participant, txn)) \
+         character set ascii collate ascii_bin comment 'Triumvir 1'; \
+         insert into stock.triumvir_branch (participant, txn, connection) \
+         values ('stock', '0198c1f0-7a55-7d2e-9c11-3f5b0a4e6c21', 0)";
+    server.sql(old).await?;
+    let url = server.url_as(USER, "stock");
+    let locker = Console::connect(&url, Duration::from_secs(300)).await;
+    let mut locker = locker.map_err(anyhow::Error::msg)?;
+    for statement in [
+        "set transaction isolation level read committed",
+        "begin",
+        "select * from triumvir_branch for update",
+    ] {
+        locker.rows(statement).await?;
+    }
+    let mut depot = Depot::open_at(Setup::no_timeouts().hosted(&["stock"]), server, url).await?;
+    let wait_next_search = async |depot: &mut Depot| {
+        let removals = "select count(*) from information_schema.processlist \
+             where info like 'DELETE FROM triumvir_branch%'";
+        depot.wait_sql(removals, "0").await?;
+        depot.wait_sql(removals, "1").await
+    };
+    let txn = draw_txn();
+    drop(prepare(&depot, USER, txn, Branch::mysql("stock", txn)).await?);
+    wait_next_search(&mut depot).await?;
+    order(&depot, txn).commit().await?;
+    let ended = format!("select ended is not null from stock.triumvir_journal where txn = '{txn}'");
+    depot.wait_sql(&ended, "1").await?;
+    let removal =
+        format!("delete from stock.triumvir_branch where participant = 'stock' and txn = '{txn}'");
+    depot.server.sql(&removal).await?;
+    wait_next_search(&mut depot).await?;
+    depot.system.wait_settled().await?;
+    depot.check(txn, true).await
 }

@@ -82,7 +82,7 @@ pub(crate) struct Ran {
 /// The answer to statements that were sent together, `N` of which are queries.
 #[derive(Debug)]
 pub(crate) struct Batch<const N: usize> {
-    /// How many warnings the first statement has, if it is no query.
+    /// How many warnings the statements have that return no rows.
     pub(crate) warnings: u16,
     /// The rows of each query.
     pub(crate) results: [Vec<Row>; N],
@@ -134,9 +134,10 @@ impl Connection {
         let limits = self.limits();
         let running = async {
             let mut result = self.conn.query_iter(statements).await?;
-            let (warnings, mut results) = (result.warnings(), Vec::with_capacity(N));
+            let (mut warnings, mut results) = (0, Vec::with_capacity(N));
             while !result.is_empty() {
                 let is_query = !result.columns_ref().is_empty();
+                warnings += if is_query { 0 } else { result.warnings() };
                 let rows = result.collect().await?;
                 results.extend(is_query.then_some(rows));
             }

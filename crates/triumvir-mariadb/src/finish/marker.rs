@@ -36,6 +36,8 @@ pub(crate) const REMOVED_AT_ONCE: usize = 1000;
 
 /// The error number of the server.
 const TABLE_EXISTS: u16 = 1050;
+/// That of a number that is out of range. See [`unchanged`].
+pub(crate) const CHANGED: u16 = 1690;
 
 /// What the markers show about a branch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -53,6 +55,8 @@ pub(crate) struct Prepared {
     /// The connection that has prepared it, if it may still be open. In MariaDB, no other connection can finish the
     /// branch before it is closed.
     pub(crate) owner: Option<u64>,
+    /// The value of the column `connection`.
+    pub(crate) connection: i64,
     /// Whether the adapter has prepared it, and not an application.
     pub(crate) from_request: bool,
     /// Whether the commit request was to follow at once.
@@ -118,42 +122,59 @@ pub(crate) fn lock(participant: &str, txn: TxnId) -> String {
     )
 }
 
-/// A query that has a row if the branch is committed. Its connection must have no open transaction.
-pub(crate) fn committed_query(participant: &str, txn: TxnId) -> String {
+/// A query for those of the transactions that are committed. Its connection must have no open transaction.
+pub(crate) fn committed_query(participant: &str, txns: &[TxnId]) -> String {
     // The first statement applies to the next one only. The server's default may be to show rows that are not committed.
     format!(
         "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; \
-         SELECT 1 FROM {TABLE} WHERE participant IN ('{participant}', '{participant} ') AND txn = '{txn}'"
+         SELECT txn FROM {TABLE} WHERE participant IN ('{participant}', '{participant} ') AND txn IN ({})",
+        list(txns)
     )
 }
 
-/// Whether the branch is committed. `connection` must have no open transaction.
-pub(crate) async fn is_committed(
-    connection: &mut Connection,
-    participant: &str,
-    txn: TxnId,
-) -> Result<bool, DatabaseError> {
-    let query = committed_query(participant, txn);
-    Ok(!connection.rows::<u8>(&query).await?.is_empty())
+/// Statements that fail with [`CHANGED`] unless the marker is still uncommitted, and has this `connection`. The server
+/// then skips the rest of the call. They fail by adding to the largest number.
+pub(crate) fn unchanged(participant: &str, txn: TxnId, connection: i64) -> String {
+    let marker = format!(
+        "INTO @triumvir_check FROM {TABLE} WHERE participant IN ('{participant}', '{participant} ') AND txn = '{txn}'"
+    );
+    format!(
+        "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SELECT ~0 + count(*) {marker}; \
+         SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED; SELECT ~0 + (count(*) = 0) {marker} AND connection = {connection}; "
+    )
 }
 
-/// The two queries for [`State::of`]. Their connection must have no open transaction.
-pub(crate) fn state_queries(participant: &str, txn: TxnId) -> String {
-    let committed = committed_query(participant, txn);
-    format!("{committed}; {}", prepared_query(participant, &[txn]))
+/// What the markers show about some branches.
+#[derive(Debug)]
+pub(crate) struct States {
+    committed: BTreeSet<TxnId>,
+    marked: BTreeMap<TxnId, Prepared>,
 }
 
-impl State {
-    /// Reads the results of the [`state_queries`].
-    pub(crate) async fn of(
+impl States {
+    /// The two queries for [`read`](Self::read). Their connection must have no open transaction.
+    pub(crate) fn queries(participant: &str, txns: &[TxnId]) -> String {
+        let committed = committed_query(participant, txns);
+        format!("{committed}; {}", prepared_query(participant, txns))
+    }
+
+    pub(crate) async fn read(
         connection: &mut Connection,
         [committed, markers]: [Vec<Row>; 2],
     ) -> Result<Self, DatabaseError> {
-        if !committed.is_empty() {
-            return Ok(Self::Committed);
+        let committed = committed.into_iter().map(values);
+        Ok(Self {
+            committed: ids(committed.collect::<Result<_, _>>()?),
+            marked: read(connection, markers).await?,
+        })
+    }
+
+    pub(crate) fn of(&self, txn: TxnId) -> State {
+        match self.marked.get(&txn) {
+            _ if self.committed.contains(&txn) => State::Committed,
+            Some(prepared) => State::Prepared(*prepared),
+            None => State::Absent,
         }
-        let prepared = read(connection, markers).await?.into_values().next();
-        Ok(prepared.map_or(Self::Absent, Self::Prepared))
     }
 }
 
@@ -163,8 +184,9 @@ pub(crate) async fn state(
     participant: &str,
     txn: TxnId,
 ) -> Result<State, DatabaseError> {
-    let batch = connection.batch(&state_queries(participant, txn)).await?;
-    State::of(connection, batch.results).await
+    let queries = States::queries(participant, &[txn]);
+    let batch = connection.batch(&queries).await?;
+    Ok(States::read(connection, batch.results).await?.of(txn))
 }
 
 /// Those of the transactions that have a marker. Some may be committed. `connection` must have no open transaction.
@@ -205,6 +227,7 @@ async fn read(
         let may_be_open = owner != 0 && began >= connection.server_start().await?;
         let prepared = Prepared {
             owner: may_be_open.then_some(owner.unsigned_abs()),
+            connection: owner,
             from_request: owner > 0,
             commit_follows,
             age: Duration::from_millis(age),
@@ -253,11 +276,7 @@ pub(crate) async fn committed(
     participant: &str,
     txns: &[TxnId],
 ) -> Result<BTreeSet<TxnId>, DatabaseError> {
-    let query = format!(
-        "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; \
-         SELECT txn FROM {TABLE} WHERE participant IN ('{participant}', '{participant} ') AND txn IN ({})",
-        list(txns)
-    );
+    let query = committed_query(participant, txns);
     Ok(ids(connection.rows(&query).await?))
 }
 

@@ -45,7 +45,7 @@ impl MariadbAdapter {
         if connection.was_reset().await.ok()? {
             return None;
         }
-        let finished = self.finish_and_look(&mut connection, txn, decision);
+        let finished = self.finish_and_look(&mut connection, txn, decision, "");
         let (state, is_own) = finished.await.ok()?;
         let is_done = matches!(
             (state, decision),
@@ -71,10 +71,14 @@ impl MariadbAdapter {
     async fn attempt(&self, txn: TxnId, decision: Decision) -> Result<(Step, bool), DatabaseError> {
         let session = self.frame.session()?;
         let mut lent = self.finisher(&session).await?;
-        let sighting = self.branches.take_sighting(txn);
-        let is_seen = sighting.is_some_and(|sighting| sighting.holds(&session));
+        let seen = self.branches.take_seen(txn);
+        let seen = seen.filter(|seen| seen.sighting.session == session.number);
+        let check = seen.map(|seen| match seen.sighting.holds(&session) {
+            true => String::new(),
+            false => marker::unchanged(&self.xids.participant, txn, seen.connection),
+        });
         let step = self
-            .step(&mut lent.connection, txn, decision, is_seen)
+            .step(&mut lent.connection, txn, decision, check.as_deref())
             .await;
         // After an error, the server may be about to close the connection.
         if step.is_ok() {
@@ -83,18 +87,19 @@ impl MariadbAdapter {
         step
     }
 
-    /// Tries once to carry out a decision. `is_seen` says that the branch was just seen prepared, without a connection.
+    /// Tries once to carry out a decision. If the vote has seen the branch prepared and without a connection, `check` has
+    /// the statements that make sure of that again.
     async fn step(
         &self,
         connection: &mut Connection,
         txn: TxnId,
         decision: Decision,
-        is_seen: bool,
+        check: Option<&str>,
     ) -> Result<(Step, bool), DatabaseError> {
         let (participant, xid) = (&self.xids.participant, self.xids.sql(txn));
-        let before = match is_seen {
-            true => None,
-            false => Some(marker::state(connection, participant, txn).await?),
+        let before = match check {
+            Some(_) => None,
+            None => Some(marker::state(connection, participant, txn).await?),
         };
         let (state, is_own) = match before {
             Some(State::Prepared(prepared)) if !detach(connection, prepared, decision).await? => {
@@ -102,7 +107,9 @@ impl MariadbAdapter {
             }
             Some(ended @ (State::Committed | State::Absent)) => (ended, false),
             Some(State::Prepared(_)) | None => {
-                match self.finish_and_look(connection, txn, decision).await {
+                let check = check.unwrap_or_default();
+                match self.finish_and_look(connection, txn, decision, check).await {
+                    Err(error) if error.is(&marker::CHANGED) => return Ok((Step::Again, false)),
                     Err(error) if error.is(&UNKNOWN_XID) => {
                         (marker::state(connection, participant, txn).await?, false)
                     }
@@ -135,18 +142,21 @@ impl MariadbAdapter {
         Ok((Step::End(end), is_own))
     }
 
-    /// Asks the server to finish a prepared transaction. Returns what the marker shows then, and whether the server's
-    /// answer has no warning. A commit takes one round trip.
+    /// Asks the server to finish a prepared transaction, unless a statement of `check` fails. Returns what the marker shows
+    /// then, and whether the server's answer has no warning. A commit takes one round trip.
     async fn finish_and_look(
         &self,
         connection: &mut Connection,
         txn: TxnId,
         decision: Decision,
+        check: &str,
     ) -> Result<(State, bool), DatabaseError> {
         let participant = &self.xids.participant;
         let finish = statement(&self.xids.sql(txn), decision);
-        let look = marker::committed_query(participant, txn);
-        let batch = connection.batch(&format!("{finish}; {look}")).await?;
+        let look = marker::committed_query(participant, &[txn]);
+        let batch = connection
+            .batch(&format!("{check}{finish}; {look}"))
+            .await?;
         let state = match &batch.results {
             [committed] if !committed.is_empty() => State::Committed,
             _ => marker::state(connection, participant, txn).await?,
@@ -154,14 +164,13 @@ impl MariadbAdapter {
         Ok((state, batch.warnings == 0))
     }
 
-    /// Whether the marker of `txn` is committed.
-    pub(crate) async fn is_committed(&self, txn: TxnId) -> Result<bool, DatabaseError> {
+    /// What the marker of `txn` shows.
+    pub(crate) async fn state(&self, txn: TxnId) -> Result<State, DatabaseError> {
         let session = self.frame.session()?;
         let mut lent = self.frame.questioner(&session).await?;
-        let is_committed =
-            marker::is_committed(&mut lent.connection, &self.xids.participant, txn).await?;
+        let state = marker::state(&mut lent.connection, &self.xids.participant, txn).await?;
         lent.give_back();
-        Ok(is_committed)
+        Ok(state)
     }
 
     /// The transactions of this participant that the server has prepared.

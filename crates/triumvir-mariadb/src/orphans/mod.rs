@@ -16,7 +16,7 @@ use crate::adapter::{Known, Listed, MariadbAdapter};
 use crate::connect::connection::{Connection, DatabaseError};
 use crate::connect::name_lock::{Facts, NameLock, Session};
 use crate::directory::restored;
-use crate::finish::marker;
+use crate::finish::marker::{self, State};
 
 /// How often old markers are removed.
 const CLEAN_EVERY: Duration = Duration::from_secs(60);
@@ -260,12 +260,14 @@ fn by_journal(adapter: &MariadbAdapter, txn: TxnId) -> Option<Verdict> {
 /// For a branch that a journal in the database has as committed. That row came after the commit, so the server cannot
 /// have undone the commit and kept the row.
 async fn prepared_again(adapter: &MariadbAdapter, txn: TxnId) -> Verdict {
-    match adapter.is_committed(txn).await {
-        Ok(false) => Verdict::LeaveToOperator(
+    match adapter.state(txn).await {
+        Ok(State::Prepared(_)) => Verdict::LeaveToOperator(
             "the transaction has ended here, and this was prepared under its id afterwards",
         ),
-        // It was committed during this round.
-        Ok(true) | Err(_) => Verdict::Wait("the next check of the database"),
+        // It was committed during this round, which may also have removed its marker as old.
+        Ok(State::Committed | State::Absent) | Err(_) => {
+            Verdict::Wait("the next check of the database")
+        }
     }
 }
 

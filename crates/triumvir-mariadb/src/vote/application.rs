@@ -13,17 +13,18 @@ use triumvir_wire::Code;
 use triumvir_wire::document::prepared::NOT_PREPARED;
 
 use crate::adapter::{Listed, MariadbAdapter};
+use crate::branches::Seen;
 use crate::connect::connection::DatabaseError;
 use crate::connect::flush::Flush;
 use crate::connect::name_lock::{Kill, Session, end};
 use crate::directory::restored;
-use crate::finish::marker::{self, State};
+use crate::finish::marker::State;
 use crate::finish::{UNKNOWN_XID, finish};
 use crate::vote::statements::refused;
-use crate::xid::RECOVER;
 
 /// How long a vote waits for the application's connection to end.
 const CLOSE_WAIT: Duration = Duration::from_secs(2);
+/// For so long, it asks again without a pause: the server is usually about to end a session that was just closed.
 const AGAIN: Duration = Duration::from_millis(2);
 /// By so much, the age of a branch may be too low when it is judged.
 const AGE_ERROR: Duration = Duration::from_secs(2);
@@ -43,30 +44,27 @@ enum Found {
     Unmarked,
     /// The application's connection is open, so nobody else can finish it.
     Attached,
-    Detached(Flush),
+    Detached(Flush, Seen),
 }
 
 impl MariadbAdapter {
     /// Votes on a branch that the application has prepared.
     pub(crate) async fn vote(&self, txn: TxnId) -> Result<Prepared, Refusal> {
         let unavailable = |error| refused(&error, None);
-        let session = self.frame.session().map_err(unavailable)?;
         let (xid, began) = (self.xids.sql(txn), Instant::now());
         let (word, detail) = loop {
-            let sighting = Some(Sighting {
-                session: session.number,
-                at: Instant::now(),
-            });
-            break match self.find(&session, txn).await.map_err(unavailable)? {
-                Found::Detached(flush) => {
+            let (session, found) = self.find(txn).await.map_err(unavailable)?;
+            break match found {
+                Found::Detached(flush, seen) => {
                     flush.check().map_err(unavailable)?;
                     return Ok(Prepared::Yes {
                         results: [].into(),
-                        write: Some(self.branches.vote(txn, &session.facts.store, sighting)),
+                        write: Some(self.branches.vote(txn, &session.facts.store, Some(seen))),
                     });
                 }
+                Found::Attached if began.elapsed() < AGAIN => continue,
                 Found::Attached if began.elapsed() < CLOSE_WAIT => {
-                    sleep(AGAIN.max(began.elapsed() / 2)).await;
+                    sleep(began.elapsed() / 2).await;
                     continue;
                 }
                 Found::Attached => (
@@ -101,27 +99,31 @@ impl MariadbAdapter {
     }
 
     /// Looks at the branch, and ends the application's connection if the adapter may.
-    async fn find(&self, session: &Session, txn: TxnId) -> Result<Found, DatabaseError> {
-        let mut lent = self.finisher(session).await?;
-        let connection = &mut lent.connection;
-        let state = marker::state_queries(&self.xids.participant, txn);
-        let batch = connection.batch(&format!("{RECOVER}; {state}")).await?;
-        let [listed, committed, markers] = batch.results;
-        let found = match self.xids.ours(listed)?.contains(&txn) {
-            false => Found::Nothing,
-            true => match State::of(connection, [committed, markers]).await? {
-                State::Absent => Found::Unmarked,
-                State::Committed => Found::Nothing,
-                // It is left over from the SQL of another request.
-                State::Prepared(prepared) if prepared.from_request => Found::Nothing,
-                State::Prepared(prepared) => match prepared.owner {
-                    Some(owner) if end(connection, owner).await? != Kill::Gone => Found::Attached,
-                    _ => Found::Detached(prepared.flush),
-                },
-            },
+    async fn find(&self, txn: TxnId) -> Result<(Arc<Session>, Found), DatabaseError> {
+        let at = Instant::now();
+        let (session, state) = self.looks.at(txn).await?;
+        let prepared = match state {
+            Some(State::Absent) => return Ok((session, Found::Unmarked)),
+            // Otherwise it is left over from the SQL of another request.
+            Some(State::Prepared(prepared)) if !prepared.from_request => prepared,
+            _ => return Ok((session, Found::Nothing)),
         };
-        lent.give_back();
-        Ok(found)
+        if let Some(owner) = prepared.owner {
+            let mut lent = self.finisher(&session).await?;
+            let killed = end(&mut lent.connection, owner).await?;
+            lent.give_back();
+            if killed != Kill::Gone {
+                return Ok((session, Found::Attached));
+            }
+        }
+        let seen = Seen {
+            sighting: Sighting {
+                session: session.number,
+                at,
+            },
+            connection: prepared.connection,
+        };
+        Ok((session, Found::Detached(prepared.flush, seen)))
     }
 
     /// Whether the server has a prepared branch of `txn`.
@@ -135,9 +137,7 @@ impl MariadbAdapter {
 
     /// Rolls back what an application has prepared for a refused transaction. The next round does what is left.
     pub(crate) async fn undo_refused(self: Arc<Self>, txn: TxnId) -> Result<(), DatabaseError> {
-        if let Found::Attached | Found::Detached(_) =
-            self.find(&*self.frame.session()?, txn).await?
-        {
+        if let (_, Found::Attached | Found::Detached(..)) = self.find(txn).await? {
             let undo = async {
                 while self.try_conclude(txn, Decision::Abort).await? == Step::Again {
                     sleep(10 * AGAIN).await;
