@@ -1,10 +1,12 @@
 //! Counts the statements that a hosted adapter sends for one commit, in the server's own log. A change that adds one
 //! fails here.
 
+use std::time::Duration;
+
 use anyhow::bail;
-use triumvir_client::{Branch, TxnId, draw_txn};
+use triumvir_client::{Branch, Transaction, TxnId, draw_txn, prepared};
 use triumvir_testkit::is_mysql;
-use triumvir_tests::{Setup, Shop, wait};
+use triumvir_tests::{Setup, Shop, System, orders, wait};
 
 use super::mariadb::application::{order, prepare};
 use super::mariadb::depot::{Depot, USER};
@@ -30,22 +32,37 @@ async fn expect(
     bail!("expected {expected:#?}, but the commit with the fewest has {fewest:#?}")
 }
 
-/// Proves: the adapter looks at the work, writes its vote, commits, and writes the end.
+/// Commits `order`. If it `is_late`, the decision comes so long after the vote of `stock` that its adapter looks again.
+async fn decide(
+    system: &mut System,
+    txn: TxnId,
+    is_late: bool,
+    order: Transaction,
+) -> anyhow::Result<()> {
+    if is_late {
+        system.freeze(&orders()).await?;
+    }
+    let asked = tokio::spawn(order.commit());
+    if is_late {
+        system.wait_branch(txn, "stock", "yes").await?;
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        system.cluster.resume(&orders())?;
+    }
+    Ok(asked.await?.map(drop)?)
+}
+
+/// Proves: the adapter looks at the work, writes its vote, commits, and writes the end. A late commit has one more check.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_statements_of_a_commit_in_postgres() -> anyhow::Result<()> {
     let server = Shop::server(&[("log_statement", "all"), ("log_line_prefix", "%a ")]).await?;
-    let shop = Shop::open_at(Setup::new().hosted(&["orders", "stock"]), server).await?;
-    let journal = "insert into triumvir_journal";
-    let expected = [
-        "with now as materialized",
-        journal,
-        "COMMIT PREPARED",
-        journal,
-    ];
-    let commit = async |txn| {
+    let mut shop = Shop::open_at(Setup::no_timeouts().hosted(&["stock"]), server).await?;
+    let (look, journal) = ("with now as materialized", "insert into triumvir_journal");
+    let mut commit = async |txn, is_late| {
         shop.prepare_both(txn).await?;
         let from = std::fs::read_to_string(shop.server.log())?.len();
-        shop.commit(txn).await?;
+        let both = shop.client().transaction().id(txn);
+        let both = both.at("orders", prepared()).at("stock", prepared());
+        decide(&mut shop.system, txn, is_late, both).await?;
         let ended = format!("select ended is not null from triumvir_journal where txn = '{txn}'");
         wait("the branch to end", async || {
             let found = shop.server.psql("stock", &[&ended]).await?;
@@ -62,33 +79,39 @@ async fn the_statements_of_a_commit_in_postgres() -> anyhow::Result<()> {
         };
         Ok(log[from..].lines().filter_map(statement).collect())
     };
-    expect(&expected, commit).await
+    let usual = [look, journal, "COMMIT PREPARED", journal];
+    expect(&usual, async |txn| commit(txn, false).await).await?;
+    let late = [look, journal, "BEGIN; SELECT", "COMMIT PREPARED", journal];
+    expect(&late, async |txn| commit(txn, true).await).await
 }
 
 /// Proves: the adapter does the same in MariaDB and MySQL. It reads the marker twice for the vote, and once as the proof of
 /// the commit. Only in MariaDB does it check that the application's connection has ended.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_statements_of_a_commit_in_mysql() -> anyhow::Result<()> {
-    let mut depot = Depot::open_with(Setup::new().hosted(&["stock"])).await?;
+    let mut depot = Depot::open_with(Setup::no_timeouts().hosted(&["stock"])).await?;
     let log = "set global log_output = 'TABLE', global general_log = 1";
     depot.server.sql(log).await?;
-    let committed = ["SET TRANSACTION ISOLATION LEVEL READ COMMITTED", "SELECT 1"];
-    let prepared = [
+    let [read_committed, read_uncommitted] = [
+        "SET TRANSACTION ISOLATION LEVEL READ COMMITTED",
         "SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED",
-        "SELECT txn",
     ];
+    let committed = [read_committed, "SELECT txn FROM"];
+    let prepared = [read_uncommitted, "SELECT txn, connection"];
     let gone: &[_] = if is_mysql() { &[] } else { &["KILL"] };
     let journal = ["INSERT INTO triumvir_journal"];
     let vote = [&["XA RECOVER"][..], &committed, &prepared, gone, &journal].concat();
-    let expected = [&vote[..], &["XA COMMIT"], &committed, &journal].concat();
+    let check = [read_committed, "SELECT ~0", read_uncommitted, "SELECT ~0"];
+    let end = [&["XA COMMIT"][..], &committed, &journal].concat();
     let sent = format!(
         "select argument from mysql.general_log \
          where user_host like '{USER}[%' and command_type in ('Query', 'Execute')"
     );
-    let commit = async |txn| {
+    let mut commit = async |txn, is_late| {
         drop(prepare(&depot, "root", txn, Branch::mysql("stock", txn)).await?);
         depot.server.sql("truncate mysql.general_log").await?;
-        order(&depot, txn).commit().await?;
+        let order = order(&depot, txn);
+        decide(&mut depot.system, txn, is_late, order).await?;
         let ended =
             format!("select ended is not null from stock.triumvir_journal where txn = '{txn}'");
         depot.wait_sql(&ended, "1").await?;
@@ -98,5 +121,8 @@ async fn the_statements_of_a_commit_in_mysql() -> anyhow::Result<()> {
         let statements = statements.filter(|statement| !statement.contains("/beat/"));
         Ok(statements.map(str::to_owned).collect())
     };
-    expect(&expected, commit).await
+    let usual = [&vote[..], &end].concat();
+    expect(&usual, async |txn| commit(txn, false).await).await?;
+    let late = [&vote[..], &check, &end].concat();
+    expect(&late, async |txn| commit(txn, true).await).await
 }

@@ -74,20 +74,32 @@ impl<S: JournalServer> Copy<S> {
         let (mut used, mut shown) = (Instant::now(), Signs::default());
         let (mut expected, mut accepted) = (Expected::of(header), false);
         loop {
+            let next = match timeout(self.ping_pause(), queue.recv()).await {
+                Ok(job) => Some(job),
+                Err(_) if !self.contact.has_leader() && used.elapsed() < PING_WITHOUT_LEADER => {
+                    continue;
+                }
+                // Otherwise a vote could wait for a whole round trip.
+                Err(_) => tokio::select! {
+                    biased;
+                    pinged = server.ping(connection) => pinged.map(|()| None)?,
+                    job = queue.recv(), if S::HAS_PIPELINE => Some(job),
+                },
+            };
             // The participant may have stopped waiting for an answer.
-            match timeout(self.ping_pause(), queue.recv()).await {
-                Ok(Some(Job::Write(changes, answer))) => {
+            match next {
+                Some(Some(Job::Write(changes, answer))) => {
                     self.write(connection, &changes).await?;
                     let _ = answer.send(());
                     expected.note(&changes);
                 }
-                Ok(Some(Job::Read(wanted, answer))) => {
+                Some(Some(Job::Read(wanted, answer))) => {
                     let _ = answer.send(self.watched(server.read(connection, &wanted)).await?);
                 }
-                Ok(Some(Job::Prune(prune))) => {
+                Some(Some(Job::Prune(prune))) => {
                     self.watched(server.prune(connection, &prune)).await?
                 }
-                Ok(Some(Job::Registered)) => {
+                Some(Some(Job::Registered)) => {
                     memory.accept(&self.settings);
                     self.permit.take();
                     self.checkups.is_own.set(true);
@@ -103,11 +115,8 @@ impl<S: JournalServer> Copy<S> {
                     self.set(State::Holder { registered: true });
                 }
                 // The participant has stopped, and says why.
-                Ok(None) => std::future::pending().await,
-                Err(_) if !self.contact.has_leader() && used.elapsed() < PING_WITHOUT_LEADER => {
-                    continue;
-                }
-                Err(_) => server.ping(connection).await?,
+                Some(None) => std::future::pending().await,
+                None => {}
             }
             let ailing = self.checkups.is_ailing();
             let signs = Signs { accepted, ailing };

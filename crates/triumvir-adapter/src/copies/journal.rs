@@ -17,6 +17,9 @@ pub trait JournalServer: Send + 'static {
     /// What the resource needs to know about a term.
     type Facts: Send + 'static;
 
+    /// Whether the future of a [`ping`](Self::ping) may be dropped, and the next statement be sent before its answer.
+    const HAS_PIPELINE: bool = false;
+
     /// Connects to the primary server, and checks it. The session must be known as that of a copy.
     fn open(&self) -> impl Future<Output = Result<Self::Connection, Missed<String>>>;
 

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use futures::future::join;
 use tokio::sync::watch;
 use tokio_postgres::error::SqlState;
 use triumvir_adapter::database::{self, Pool, Sighting};
@@ -12,7 +13,6 @@ use triumvir_protocol::Decision;
 
 use crate::connect::connection::{Connection, DatabaseError, refusal};
 use crate::connect::name_lock::{Health, Session};
-use crate::finish::still_open::{self, OpenTransactions};
 
 /// A connection that finishes transactions. Only the role that prepared one, or a superuser, may finish it.
 #[derive(Debug)]
@@ -50,20 +50,48 @@ impl Finisher {
         }
         Ok(())
     }
+
+    /// Runs `statement` only if the transaction `xid` has not ended, in one round trip. The statement cannot share a
+    /// transaction block with the check, so it follows in a pipeline. A check that fails leaves its block open, and the
+    /// server then refuses the statement.
+    async fn run_if_open(&self, xid: u64, statement: &str) -> Result<(), DatabaseError> {
+        let check = format!(
+            "BEGIN; SELECT ('the transaction is ' || coalesce(status, 'unknown'))::int \
+             FROM pg_xact_status('{xid}') status WHERE status IS DISTINCT FROM 'in progress'; COMMIT"
+        );
+        let (connection, client) = (&self.connection, &self.connection.client);
+        let both = async {
+            // The driver sends requests in the order in which they are first polled.
+            match join(
+                client.batch_execute(&check),
+                client.batch_execute(statement),
+            )
+            .await
+            {
+                (Ok(()), ran) => ran,
+                (failed, _) => client.batch_execute("ROLLBACK").await.and(failed),
+            }
+        };
+        match connection.run_commit(both).await {
+            Err(error) if error.is(&SqlState::INVALID_TEXT_REPRESENTATION) => {
+                let what = format!("the transaction {xid} is not prepared any more");
+                Err(refusal(SqlState::UNDEFINED_OBJECT, &what))
+            }
+            ran => ran,
+        }
+    }
 }
 
 /// The connections that finish transactions.
 #[derive(Debug)]
 pub(crate) struct Finishers {
     health: watch::Receiver<Health>,
-    open: OpenTransactions,
     pool: Pool<Finisher>,
 }
 
 impl Finishers {
     pub(crate) fn new(health: watch::Receiver<Health>, connections: usize) -> Self {
         Self {
-            open: OpenTransactions::start(health.clone()),
             health,
             pool: Pool::new(connections),
         }
@@ -107,38 +135,20 @@ impl Finishers {
         }
         let ran = async {
             acting?;
-            let connection = &lent.connection.connection;
-            if let Some(xid) = xid
-                && !sighting.is_some_and(|sighting| sighting.holds(session))
-                && !self.is_open(session, connection, xid).await?
-            {
-                let what = format!("the transaction {xid} is not prepared any more");
-                return Err(refusal(SqlState::UNDEFINED_OBJECT, &what));
+            let Finisher { connection, .. } = &lent.connection;
+            match xid.filter(|_| !sighting.is_some_and(|sighting| sighting.holds(session))) {
+                Some(xid) => Box::pin(lent.connection.run_if_open(xid, &statement)).await,
+                None => {
+                    let ran = connection.client.batch_execute(&statement);
+                    connection.run_commit(ran).await
+                }
             }
-            connection
-                .run_commit(connection.client.batch_execute(&statement))
-                .await
         };
         let ran = ran.await;
         if !matches!(ran, Err(DatabaseError::Lost { .. })) {
             lent.give_back();
         }
         ran
-    }
-
-    /// Asks on `own` if the connection for these questions cannot be opened: the server may be full.
-    async fn is_open(
-        &self,
-        session: &Session,
-        own: &Connection,
-        xid: u64,
-    ) -> Result<bool, DatabaseError> {
-        match self.open.contain(session, xid).await {
-            Err(DatabaseError::Unreachable(_)) if self.stands(session) => {
-                Box::pin(still_open::is_open(own, xid)).await
-            }
-            answer => answer,
-        }
     }
 
     fn stands(&self, session: &Session) -> bool {

@@ -3,7 +3,6 @@
 
 pub(crate) mod finishers;
 mod outside;
-pub(crate) mod still_open;
 
 use std::time::Duration;
 

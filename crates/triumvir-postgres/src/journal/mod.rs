@@ -197,6 +197,8 @@ impl JournalServer for Journal {
     type Connection = Link;
     type Facts = Facts;
 
+    const HAS_PIPELINE: bool = true;
+
     async fn open(&self) -> Result<Link, Missed<String>> {
         let connection = self.name_lock.servers.connect().await.map_err(as_text)?;
         match name_lock::problem(&connection).await? {

@@ -69,18 +69,17 @@ fn query(facts: &Facts) -> String {
 
 /// An open connection, its session and a prepared query.
 #[derive(Debug)]
-pub(crate) struct Ready {
-    pub(crate) session: Arc<Session>,
-    pub(crate) connection: Connection,
-    pub(crate) statement: Statement,
+struct Ready {
+    session: Arc<Session>,
+    connection: Connection,
+    statement: Statement,
 }
 
 impl Ready {
     /// Connects to the server of the current session, unless `former` is still connected to it.
-    pub(crate) async fn connect(
+    async fn connect(
         health: &watch::Receiver<Health>,
         former: Option<Self>,
-        query: fn(&Facts) -> String,
     ) -> Result<Self, DatabaseError> {
         let session = health.borrow().session()?;
         let same = |ready: &Self| {
@@ -114,7 +113,7 @@ pub(crate) async fn serve(
     let mut ready: Option<Ready> = None;
     let mut looks = Vec::new();
     while questions.recv_many(&mut looks, BATCH_MAX).await > 0 {
-        let seen = match Ready::connect(&health, ready.take(), query).await {
+        let seen = match Ready::connect(&health, ready.take()).await {
             Ok(open) => {
                 let seen = look(&open, &names, &looks).await;
                 let session = open.session.clone();
