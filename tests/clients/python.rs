@@ -4,6 +4,7 @@
 use triumvir_tests::packages::{pytest, with_mysql, with_postgres};
 
 const CONTRACT: &str = "tests/test_contract.py";
+const COSTS: &str = "tests/test_costs.py";
 const ONCE: &str = "tests/test_once.py";
 const REGISTERED: &str = "tests/test_registered.py";
 const CARELESS: &str = "tests/test_careless.py";
@@ -42,7 +43,8 @@ async fn the_contract_holds_with_postgres() -> anyhow::Result<()> {
 /// Proves: docs/use/contract.md holds with each driver for MariaDB and MySQL, and `once`, local steps and outboxes work.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_contract_holds_with_mysql() -> anyhow::Result<()> {
-    with_mysql(pytest(&[CONTRACT, ONCE, REGISTERED, LOCAL_STEPS, OUTBOX])?).await
+    let files = [CONTRACT, COSTS, ONCE, REGISTERED, LOCAL_STEPS, OUTBOX];
+    with_mysql(pytest(&files)?).await
 }
 
 /// Proves: random careless programs, and cancellations at every `await`, commit all or nothing.
