@@ -86,7 +86,8 @@ def count(systems: list[System], servers: list[Server], relays: list[Relay], arg
         counters = sum((server.counters() for server in servers), Counter[str]())
         counters["round trips"] = sum(relay.round_trips for relay in relays)
         clusters = [system.replicas for system in systems if system.replicas]
-        counters["replicas"] = sum(sum(one.metrics("triumvir_storage_commits_total")) for one in clusters)
+        # Those with labels are the writes of the journals, whose fsyncs are the servers'.
+        counters["replicas"] = sum(sum(one.metrics("triumvir_storage_commits_total(?= )")) for one in clusters)
         return time.monotonic(), counters
 
     for system in systems:
