@@ -7,6 +7,8 @@ use redb::{TableDefinition, TableError};
 use triumvir_adapter::database::Sighting;
 use triumvir_participant::{Database, StorageError, TxnId, Write};
 
+use crate::finish::marker::Stamp;
+
 /// The identity of the database that holds the branches of this data directory.
 const STORE: TableDefinition<'_, (), &str> = TableDefinition::new("mariadb_store");
 
@@ -14,13 +16,12 @@ const STORE: TableDefinition<'_, (), &str> = TableDefinition::new("mariadb_store
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Seen {
     pub(crate) sighting: Sighting,
-    /// The marker's column of that name.
-    pub(crate) connection: i64,
+    pub(crate) stamp: Stamp,
 }
 
 #[derive(Debug)]
 pub(crate) struct Branches {
-    /// With what the vote has seen, until the first attempt to finish the branch.
+    /// With what the vote has seen.
     live: Mutex<HashMap<TxnId, Option<Seen>>>,
     /// Whether the journal is in the database. Then each branch has the identity as its note.
     has_notes: bool,
@@ -55,9 +56,9 @@ impl Branches {
         self.lock().insert(txn, None);
     }
 
-    /// What the vote has seen of the branch of `txn`. Only the first attempt to finish it gets this.
-    pub(crate) fn take_seen(&self, txn: TxnId) -> Option<Seen> {
-        self.lock().get_mut(&txn)?.take()
+    /// What the vote has seen of the branch of `txn`.
+    pub(crate) fn seen(&self, txn: TxnId) -> Option<Seen> {
+        *self.lock().get(&txn)?
     }
 
     /// Removes a branch that has ended.

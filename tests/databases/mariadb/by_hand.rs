@@ -61,10 +61,13 @@ async fn a_commit_by_hand_of_what_is_committed_is_as_decided() -> anyhow::Result
     depot.check(txn, true).await
 }
 
-/// Proves: if the application then prepares other work under the same name, the adapter does not commit that, too.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_copy_after_a_commit_by_hand_is_not_committed() -> anyhow::Result<()> {
-    let mut depot = Depot::open_with(Setup::no_timeouts().either_form()).await?;
+/// Finishes the work of an application by hand after the vote. Before the decision, other work is prepared under its name.
+async fn replace_by_hand(
+    verb: &str,
+) -> anyhow::Result<(Depot, TxnId, Result<Committed, CommitError>)> {
+    // The answer must wait until the adapter has found out.
+    let setup = Setup::no_timeouts().replicas_with(&["--applied-wait", "1m"]);
+    let mut depot = Depot::open_with(setup.either_form()).await?;
     let txn = draw_txn();
     let mut branch = Branch::mysql("stock", txn);
     drop(prepare(&depot, USER, txn, branch.clone()).await?);
@@ -73,22 +76,37 @@ async fn a_copy_after_a_commit_by_hand_is_not_committed() -> anyhow::Result<()> 
     depot.system.wait_branch(txn, "stock", "yes").await?;
     // For so long after its vote, the adapter relies on the name.
     tokio::time::sleep(Duration::from_millis(100)).await;
-    let by_hand = format!("xa commit '{txn}','stock',1414943281");
+    let by_hand = format!("xa {verb} '{txn}','stock',1414943281");
     depot.server.sql(&by_hand).await?;
-    // The first marker would refuse a second one.
-    branch.last.remove(0);
+    if verb == "commit" {
+        // The first marker would refuse a second one.
+        branch.last.remove(0);
+    }
     let mut copy = prepare(&depot, "root", txn, branch).await?;
-    let [id] = &copy.rows("select connection_id()").await?.concat()[..] else {
-        anyhow::bail!("the connection has no id");
-    };
-    let open = format!("select count(*) from information_schema.processlist where id = {id}");
+    let id = copy.rows("select connection_id()").await?.concat().concat();
     drop(copy);
+    let open = format!("select count(*) from information_schema.processlist where id = {id}");
     depot.wait_sql(&open, "0").await?;
     depot.system.cluster.resume(&orders())?;
-    asked.await??;
-    depot
-        .system
-        .wait_settled_despite(&["an operator must decide"])
-        .await?;
+    Ok((depot, txn, asked.await?))
+}
+
+/// Proves: after a commit by hand, the adapter does not commit other work under the same name, too.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_after_a_commit_by_hand_is_not_committed() -> anyhow::Result<()> {
+    let (depot, txn, ended) = replace_by_hand("commit").await?;
+    ensure!(ended?.applying.is_empty());
     depot.check(txn, true).await
+}
+
+/// Proves: after a rollback by hand, other work under the same name does not take its place, and the client is told.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_after_a_rollback_by_hand_is_undone() -> anyhow::Result<()> {
+    let (mut depot, _, ended) = replace_by_hand("rollback").await?;
+    let is_told = matches!(&ended, Err(CommitError::EndedOtherwise { .. }));
+    ensure!(is_told, "{ended:?}");
+    depot.wait_nothing_prepared().await?;
+    let taken = depot.server.sql("select count(*) from stock.taken").await?;
+    ensure!(taken == "0", "{taken}");
+    Ok(())
 }

@@ -26,6 +26,9 @@ use crate::connect::name_lock::Problem;
 
 const TABLE: &str = "triumvir_branch";
 
+/// When a marker was inserted, in milliseconds since the Unix epoch.
+const BEGAN: &str = "CAST(unix_timestamp(began) * 1000 AS SIGNED)";
+
 /// How long the marker of a committed transaction is kept.
 const KEPT: Duration = Duration::from_secs(24 * 60 * 60);
 /// How much longer, so that a comparison with them can end.
@@ -49,14 +52,17 @@ pub(crate) enum State {
     Absent,
 }
 
+/// Tells a marker from a later one for the same transaction: its column `connection`, and its time in milliseconds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Stamp(i64, i64);
+
 /// A branch that is not committed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Prepared {
     /// The connection that has prepared it, if it may still be open. In MariaDB, no other connection can finish the
     /// branch before it is closed.
     pub(crate) owner: Option<u64>,
-    /// The value of the column `connection`.
-    pub(crate) connection: i64,
+    pub(crate) stamp: Stamp,
     /// Whether the adapter has prepared it, and not an application.
     pub(crate) from_request: bool,
     /// Whether the commit request was to follow at once.
@@ -132,15 +138,17 @@ pub(crate) fn committed_query(participant: &str, txns: &[TxnId]) -> String {
     )
 }
 
-/// Statements that fail with [`CHANGED`] unless the marker is still uncommitted, and has this `connection`. The server
+/// Statements that fail with [`CHANGED`] unless the marker is still uncommitted, and has this `stamp`. The server
 /// then skips the rest of the call. They fail by adding to the largest number.
-pub(crate) fn unchanged(participant: &str, txn: TxnId, connection: i64) -> String {
+pub(crate) fn unchanged(participant: &str, txn: TxnId, stamp: Stamp) -> String {
+    let Stamp(connection, began) = stamp;
     let marker = format!(
         "INTO @triumvir_check FROM {TABLE} WHERE participant IN ('{participant}', '{participant} ') AND txn = '{txn}'"
     );
     format!(
         "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SELECT ~0 + count(*) {marker}; \
-         SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED; SELECT ~0 + (count(*) = 0) {marker} AND connection = {connection}; "
+         SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED; \
+         SELECT ~0 + (count(*) = 0) {marker} AND connection = {connection} AND {BEGAN} = {began}; "
     )
 }
 
@@ -208,7 +216,7 @@ fn prepared_query(participant: &str, txns: &[TxnId]) -> String {
         "SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED; \
          SELECT txn, connection, participant LIKE '% ', \
             CAST(greatest(0, (unix_timestamp() - unix_timestamp(began)) * 1000 + microsecond(now(3)) DIV 1000) AS UNSIGNED), \
-            CAST(floor(unix_timestamp(began)) AS SIGNED), {FLUSH} \
+            {BEGAN}, {FLUSH} \
          FROM {TABLE} WHERE participant IN ('{participant}', '{participant} ') AND txn IN ({})",
         list(txns)
     )
@@ -224,10 +232,10 @@ async fn read(
         let (id, owner, commit_follows, age, began, log, binlog): (String, i64, _, _, i64, _, _) =
             values(marker)?;
         // Connection ids begin again when the server starts. So the owner of an older branch is gone.
-        let may_be_open = owner != 0 && began >= connection.server_start().await?;
+        let may_be_open = owner != 0 && began >= 1000 * connection.server_start().await?;
         let prepared = Prepared {
             owner: may_be_open.then_some(owner.unsigned_abs()),
-            connection: owner,
+            stamp: Stamp(owner, began),
             from_request: owner > 0,
             commit_follows,
             age: Duration::from_millis(age),

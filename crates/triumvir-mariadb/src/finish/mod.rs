@@ -14,8 +14,9 @@ use triumvir_participant::TxnId;
 use triumvir_protocol::Decision;
 
 use crate::adapter::MariadbAdapter;
+use crate::branches::Seen;
 use crate::connect::connection::{Connection, DatabaseError};
-use crate::connect::name_lock::{Kill, end};
+use crate::connect::name_lock::{Kill, Session, end};
 use crate::finish::marker::{Prepared, State};
 
 /// The error number for an XID that the server does not know.
@@ -71,14 +72,8 @@ impl MariadbAdapter {
     async fn attempt(&self, txn: TxnId, decision: Decision) -> Result<(Step, bool), DatabaseError> {
         let session = self.frame.session()?;
         let mut lent = self.finisher(&session).await?;
-        let seen = self.branches.take_seen(txn);
-        let seen = seen.filter(|seen| seen.sighting.session == session.number);
-        let check = seen.map(|seen| match seen.sighting.holds(&session) {
-            true => String::new(),
-            false => marker::unchanged(&self.xids.participant, txn, seen.connection),
-        });
         let step = self
-            .step(&mut lent.connection, txn, decision, check.as_deref())
+            .step(&session, &mut lent.connection, txn, decision)
             .await;
         // After an error, the server may be about to close the connection.
         if step.is_ok() {
@@ -87,35 +82,18 @@ impl MariadbAdapter {
         step
     }
 
-    /// Tries once to carry out a decision. If the vote has seen the branch prepared and without a connection, `check` has
-    /// the statements that make sure of that again.
+    /// Tries once to carry out a decision.
     async fn step(
         &self,
+        session: &Session,
         connection: &mut Connection,
         txn: TxnId,
         decision: Decision,
-        check: Option<&str>,
     ) -> Result<(Step, bool), DatabaseError> {
-        let (participant, xid) = (&self.xids.participant, self.xids.sql(txn));
-        let before = match check {
-            Some(_) => None,
-            None => Some(marker::state(connection, participant, txn).await?),
-        };
-        let (state, is_own) = match before {
-            Some(State::Prepared(prepared)) if !detach(connection, prepared, decision).await? => {
-                return Ok((Step::Again, false));
-            }
-            Some(ended @ (State::Committed | State::Absent)) => (ended, false),
-            Some(State::Prepared(_)) | None => {
-                let check = check.unwrap_or_default();
-                match self.finish_and_look(connection, txn, decision, check).await {
-                    Err(error) if error.is(&marker::CHANGED) => return Ok((Step::Again, false)),
-                    Err(error) if error.is(&UNKNOWN_XID) => {
-                        (marker::state(connection, participant, txn).await?, false)
-                    }
-                    finished => finished?,
-                }
-            }
+        let xid = self.xids.sql(txn);
+        let Some((state, is_own)) = self.try_finish(session, connection, txn, decision).await?
+        else {
+            return Ok((Step::Again, false));
         };
         let end = match (state, decision) {
             (State::Committed, Decision::Commit) | (State::Absent, Decision::Abort) => {
@@ -140,6 +118,51 @@ impl MariadbAdapter {
             }
         };
         Ok((Step::End(end), is_own))
+    }
+
+    /// Like [`finish_and_look`](Self::finish_and_look), with the checks that must precede it. `None` while the branch has
+    /// a connection.
+    async fn try_finish(
+        &self,
+        session: &Session,
+        connection: &mut Connection,
+        txn: TxnId,
+        mut decision: Decision,
+    ) -> Result<Option<(State, bool)>, DatabaseError> {
+        let participant = &self.xids.participant;
+        let seen = self.branches.seen(txn);
+        let seen = seen.filter(|seen| seen.sighting.session == session.number);
+        if let Some(Seen { sighting, stamp }) = seen {
+            let check = match sighting.holds(session) {
+                true => String::new(),
+                false => marker::unchanged(participant, txn, stamp),
+            };
+            match self
+                .finish_and_look(connection, txn, decision, &check)
+                .await
+            {
+                Err(error) if error.is(&marker::CHANGED) || error.is(&UNKNOWN_XID) => {}
+                finished => return finished.map(Some),
+            }
+        }
+        let prepared = match marker::state(connection, participant, txn).await? {
+            State::Prepared(prepared) => prepared,
+            ended => return Ok(Some((ended, false))),
+        };
+        if seen.is_some_and(|seen| seen.stamp != prepared.stamp) {
+            tracing::warn!(%txn, "other work is prepared under the name of a finished branch; rolling it back");
+            decision = Decision::Abort;
+        }
+        if !detach(connection, prepared, decision).await? {
+            return Ok(None);
+        }
+        match self.finish_and_look(connection, txn, decision, "").await {
+            Err(error) if error.is(&UNKNOWN_XID) => Ok(Some((
+                marker::state(connection, participant, txn).await?,
+                false,
+            ))),
+            finished => finished.map(Some),
+        }
     }
 
     /// Asks the server to finish a prepared transaction, unless a statement of `check` fails. Returns what the marker shows

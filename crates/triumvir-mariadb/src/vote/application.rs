@@ -121,7 +121,7 @@ impl MariadbAdapter {
                 session: session.number,
                 at,
             },
-            connection: prepared.connection,
+            stamp: prepared.stamp,
         };
         Ok((session, Found::Detached(prepared.flush, seen)))
     }
