@@ -55,6 +55,20 @@ async fn a_server_that_stops_its_fsyncs_gets_no_vote() -> anyhow::Result<()> {
     take(&depot.system).await
 }
 
+/// Proves: the server cuts off no result of the adapter's sessions. Concurrent votes read their markers with one query.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_adapter_ignores_a_limit_on_results() -> anyhow::Result<()> {
+    let server = server(&[]).await?;
+    server.sql("set global sql_select_limit = 1").await?;
+    let url = server.url_as(USER, "stock");
+    let depot = Depot::open_at(Setup::new().either_form(), server, url).await?;
+    take(&depot.system).await?;
+    let both = sql("select n from (select 1 n union select 2) two").expect_rows(2);
+    let transaction = depot.system.client.transaction();
+    transaction.at("stock", both).commit().await?;
+    Ok(())
+}
+
 /// Proves: a vote is not sent if the server stops its fsyncs just before the vote's row is written.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_vote_whose_row_has_no_fsync_is_withdrawn() -> anyhow::Result<()> {

@@ -110,6 +110,7 @@ impl<S: JournalServer> Copy<S> {
             let mut connection = self.patiently(CopyFault::Database, what, login).await?;
             let found = self.look(&mut connection).await;
             found.map_err(|why| (CopyFault::Database, why))?;
+            self.server.close(connection).await;
         }
         let what = "a new connection to the store";
         self.patiently(CopyFault::Store, what, self.host.check_store())

@@ -23,6 +23,11 @@ pub trait JournalServer: Send + 'static {
     /// Connects to the primary server, and checks it. The session must be known as that of a copy.
     fn open(&self) -> impl Future<Output = Result<Self::Connection, Missed<String>>>;
 
+    /// Closes a connection that has answered all its statements, so that the server does not log it as lost.
+    fn close(&self, connection: Self::Connection) -> impl Future<Output = ()> {
+        async { drop(connection) }
+    }
+
     /// Tries to take the lock, which is also the lock of an adapter with a data directory. If another copy has it, and
     /// the server has waited for that copy for `idle_max`, ends its session. Called four times a second.
     fn lock(

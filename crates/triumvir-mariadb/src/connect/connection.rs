@@ -219,6 +219,12 @@ impl Connection {
         limited(self.limits(), self.conn.ping()).await
     }
 
+    /// Says goodbye. The server counts a connection that is only dropped as aborted.
+    pub(crate) async fn close(self) {
+        // It is closed in any case.
+        let _ = limited(self.limits(), self.conn.disconnect()).await;
+    }
+
     /// Whether somebody else, such as a proxy, has reset this connection. `XA COMMIT` would then answer
     /// OK and commit nothing. Also true if a statement of a request has released the slot.
     pub(crate) async fn was_reset(&mut self) -> Result<bool, DatabaseError> {

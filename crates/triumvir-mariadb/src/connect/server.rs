@@ -20,7 +20,7 @@ use crate::connect::encryption::{self, Encryption};
 /// so only the lock timeouts end a deadlock between them. MySQL skips what is in `/*M! */`, and MariaDB what is in
 /// `/*!80000 */`.
 const SESSION: &str = "SET SESSION TRANSACTION READ WRITE; \
-    SET SESSION autocommit = 1, wait_timeout = 20, \
+    SET SESSION autocommit = 1, wait_timeout = 20, sql_select_limit = 18446744073709551615, \
     /*M!100300 idle_transaction_timeout = 0, max_statement_time = 0, */ /*!80000 max_execution_time = 0, */ \
     innodb_lock_wait_timeout = 3, lock_wait_timeout = 3, completion_type = 'NO_CHAIN', @triumvir = 1";
 

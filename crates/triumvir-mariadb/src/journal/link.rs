@@ -24,8 +24,7 @@ const ENDING: Duration = Duration::from_millis(2);
 
 /// Whatever the server's defaults are. A statement-based binary log refuses writes at READ COMMITTED.
 const SESSION: &str = "SET NAMES utf8mb4; SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ; \
-    SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION', sql_safe_updates = 0, sql_big_selects = 1, \
-    sql_select_limit = 18446744073709551615";
+    SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION', sql_safe_updates = 0, sql_big_selects = 1";
 
 /// The connection with which a copy stands by, and then holds the lock.
 #[derive(Debug)]

@@ -100,6 +100,10 @@ impl JournalServer for Journal {
         Ok(Link::new(connection, Locks::of(name)).await?)
     }
 
+    async fn close(&self, link: Link) {
+        link.connection.close().await;
+    }
+
     async fn lock(&self, link: &mut Link, idle_max: Duration) -> Result<Lock, String> {
         link.lock(idle_max).await.map_err(reason)
     }
