@@ -77,6 +77,19 @@ func TestTheConnectionOfAnotherDatabase(t *testing.T) {
 	})
 }
 
+func TestTheErrorAboutAMissingTableOfMarkersNamesTheGrant(t *testing.T) {
+	if !isMySQL {
+		t.Skip("PostgreSQL has no markers")
+	}
+	db := triumvir.Wrap(sql.OpenDB(connectorTo("information_schema")))
+	defer db.Close()
+	other := must(triumvir.New(triumvir.Config{Replicas: cluster.Replicas, Databases: map[string]any{"orders": db}}))
+	fails(t, other.Transact(t.Context(), func(ctx Context, _ *Transaction) error {
+		_, err := db.ExecContext(ctx, "do 1")
+		return err
+	}), triumvir.ErrNotPrepared, "may insert into triumvir_branch")
+}
+
 func TestTheConnectionOfAnotherDatabaseAfterTheRightOne(t *testing.T) {
 	s := plainShop(t)
 	s.commits(nil)

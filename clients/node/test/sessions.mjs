@@ -79,6 +79,14 @@ test("an absent identity is asked for again", async (test) => {
 });
 
 if (isMysql) {
+  test("the error about a missing table of markers names the grant", async (test) => {
+    const pool = onePool(test, "information_schema");
+    await assert.rejects(
+      triumvir.transact((t) => t.at("orders", pool, assert.fail)),
+      mistake(/may insert into triumvir_branch/),
+    );
+  });
+
   test("a session without autocommit can have its identity checked", async (test) => {
     const pool = onePool(test);
     await pool.query("set autocommit = 0");

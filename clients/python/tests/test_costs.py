@@ -20,7 +20,7 @@ EXPECTED = {
     ("postgres", False): ["SET; COMMIT; DECLARE; SELECT", "insert", "CLOSE; SET; PREPARE"],
     ("mysql", True): [*IN_MYSQL, "rollback"],
     ("mysql", False): IN_MYSQL,
-    ("mariadb", True): ["connect", "SELECT", "rollback", "SET", "XA START", "insert", COMPOUND],
+    ("mariadb", True): ["connect", "SELECT", "ROLLBACK", "SET", "XA START", "insert", COMPOUND],
     ("mariadb", False): ["SET", "XA START", "SELECT", "insert", "SELECT", COMPOUND, "connect", "select_db", "SET"],
 }
 

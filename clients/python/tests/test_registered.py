@@ -115,6 +115,35 @@ def test_a_connection_to_another_database_is_refused_before_any_work(stack, monk
     assert servers.prepared() == []
 
 
+@pytest.mark.skipif(not IS_MYSQL, reason="PostgreSQL has no markers")
+def test_the_error_about_a_missing_table_of_markers_names_the_grant(triumvir_cluster):
+    def work(transaction):
+        with transaction.at("orders"):
+            pytest.fail("the block has begun")
+
+    client = Triumvir(databases={"orders": lambda: servers.connect("information_schema")})
+    with pytest.raises(NotPrepared, match="may insert into triumvir_branch"):
+        client.transact(work)
+    client.close()
+
+
+@pytest.mark.skipif(not IS_MYSQL, reason="PostgreSQL has no such setting")
+def test_a_new_connection_whose_rollback_begins_a_transaction(triumvir_cluster):
+    def connect():
+        connection = servers.connect("orders")
+        connection.query("SET completion_type = CHAIN")
+        return connection
+
+    def work(transaction):
+        with transaction.at("orders") as orders:
+            orders.cursor().execute(f"insert into t values ({number})")
+
+    number, client = next(numbers), Triumvir(databases={"orders": connect})
+    client.transact(work)
+    client.close()
+    assert (number,) in servers.query("orders", "select * from t")
+
+
 def test_an_absent_identity_is_asked_for_again(triumvir_cluster, monkeypatch):
     def without_identity(cluster, participants):
         answer = yield from usual(cluster, participants)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -78,8 +79,12 @@ func (b *Branch) identify(ctx context.Context, ask func(ctx context.Context, que
 		case err != nil && sqlState(err) != "42P01" && mysqlNumber(err) != myNoTable:
 			return err
 		case isFresh:
+			advice := "Check its URL"
+			if strings.Contains(found, "no table triumvir_branch") {
+				advice += ", and that its user may insert into triumvir_branch: the server hides the table otherwise"
+			}
 			return fmt.Errorf("%w: the connection for %s leads to another database than the cluster's %[2]s: it has "+
-				"the identity %q, not %q. Check its URL", ErrNotPrepared, b.Participant, found, identity.Value)
+				"the identity %q, not %q. %s", ErrNotPrepared, b.Participant, found, identity.Value, advice)
 		}
 		// The database may have moved.
 		moved, err := b.Cluster.Describe(ctx, b.Participant)

@@ -98,7 +98,7 @@ func (m *mysql) ask(ctx context.Context, query string) (string, error) {
 	m.Database.isUsual.Store(m.server == "mariadb" && autocommit == "1" && text == m.Database.Identity.Value)
 	if autocommit == "0" {
 		// The query may have begun a transaction.
-		err = m.exec(ctx, "ROLLBACK")
+		err = m.exec(ctx, "ROLLBACK AND NO CHAIN")
 	}
 	return text, err
 }

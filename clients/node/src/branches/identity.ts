@@ -9,6 +9,8 @@ export interface Identity {
   value: string;
 }
 
+const HIDDEN = ", and that its user may insert into triumvir_branch: the server hides the table otherwise";
+
 // The errors for a missing privilege.
 const DENIED = ["42501", "1044", "1142", "1143", "1227", "1370"];
 
@@ -54,7 +56,8 @@ export async function compareIdentity(branch: Branch, found: string): Promise<vo
     if (database.identity && found !== database.identity.value) {
       throw branch.error(
         `the connection for ${participant} leads to another database than the cluster's ${participant}: ` +
-          `it reaches ${found || "one without an identity"}, and the cluster ${database.identity.value}. Check its URL`,
+          `it reaches ${found || "one without an identity"}, and the cluster ${database.identity.value}. Check its URL` +
+          (found.includes("no table triumvir_branch") ? HIDDEN : ""),
       );
     }
   }

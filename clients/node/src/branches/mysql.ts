@@ -35,7 +35,7 @@ export class Mysql extends Branch {
     // A local step has one database, which sees its deadlocks, and prepares nothing.
     if (!this.visit.state.step?.database) await this.setUpSession();
     // XA START needs a session without a transaction.
-    if (session.isInTransaction) await this.ask("ROLLBACK");
+    if (session.isInTransaction) await this.ask("ROLLBACK AND NO CHAIN");
     this.isolation = this.visit.isolation ?? session.isolation ?? this.isolation;
     await this.start();
   }

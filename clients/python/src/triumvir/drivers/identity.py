@@ -62,10 +62,12 @@ def verify(terms: Terms, connection: Any, ask: Ask) -> Steps[bool]:
         # The database may have moved.
         database = yield from cluster.check(name, again=True)
     if database.query and found != database.identity:
+        hidden = ", and that its user may insert into triumvir_branch: the server hides the table otherwise"
         in_test = ". In a test, use `triumvir.testing.Fake`, or a cluster on the test databases"
         raise NotPrepared(
             f"the connection for {name} leads to another database than the cluster's {name}: it reaches "
             f"{found or 'no database'}, and the cluster {database.identity}. Check its URL"
+            + (hidden if "no table triumvir_branch" in (found or "") else "")
             + (in_test if "test_" in (found or "") else "")
         )
     if len(passed) >= PASSED_MAX:

@@ -95,7 +95,8 @@ class Held:
         if self.kind == "postgres" and is_idle(driver.connection) is False:
             self.watch.refuse(ALREADY_OPEN)
         if (yield from identity.verify(visit, driver.connection, self.ask)):
-            yield from result_of(driver.rollback())
+            # The server's `completion_type` could make a plain ROLLBACK begin another transaction.
+            yield from result_of(driver.rollback()) if self.kind == "postgres" else self.ask("ROLLBACK AND NO CHAIN")
         self.sql = statements
         if self.kind == "postgres":
             yield from result_of(driver.begin())
