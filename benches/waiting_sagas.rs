@@ -1,26 +1,32 @@
-//! What waiting sagas cost: compares a cluster that has many with one that has none, in alternating pairs.
+//! What waiting sagas cost: compares a cluster that has many with one that has none, in alternating pairs. Then it
+//! lets many timers fire at once.
 
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, ensure};
 use futures::future::try_join_all;
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 use triumvir_client::{Client, ListSagasRequest, SagaPlan, SagaStep};
-use triumvir_testkit::{Cluster, Postgres, ProcessName};
+use triumvir_testkit::{Cluster, ClusterConfig, Postgres, ProcessName};
 
 use crate::closed_loop::{self, Times};
 use crate::databases::{DATABASES, client_of, server};
-use crate::{Application, cluster, median, megabytes, takeover};
+use crate::{Application, median, megabytes, takeover};
 
 const CLIENTS: usize = 16;
-const STARTERS: u64 = 250;
+const STARTERS: u64 = 1000;
+/// The outcomes of the sagas' first steps would take more memory than the sagas, for an hour.
+const FLAGS: [&str; 4] = ["--sagas-max", "10000000", "--outcomes-max", "20000"];
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    #[arg(long, default_value_t = 100_000)]
+    #[arg(long, default_value_t = 1_000_000)]
     sagas: u64,
+    /// How many more sagas have one time for their timers
+    #[arg(long, default_value_t = 100_000)]
+    timers: u64,
     #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u8).range(1..))]
     pairs: u8,
     #[command(flatten)]
@@ -37,11 +43,15 @@ struct Side {
     pause_millis: Vec<f64>,
     /// The largest replica after each run, and then after each restart.
     megabytes: Vec<f64>,
+    /// How many runs had a snapshot at the leader.
+    runs_with_snapshots: usize,
 }
 
 pub(crate) async fn run(triumvir: &Path, args: &Args) -> anyhow::Result<Value> {
     let mut sides = [Side::start(triumvir).await?, Side::start(triumvir).await?];
-    fill(&client_of(&sides[1].cluster)?, args.sagas).await?;
+    let (client, began) = (client_of(&sides[1].cluster)?, Instant::now());
+    fill(&client, "order", args.sagas, None).await?;
+    let filled = began.elapsed();
     let order = (0..usize::from(args.pairs)).flat_map(|pair| [pair % 2, 1 - pair % 2]);
     for side in order.clone() {
         sides[side].commit(args.times).await?;
@@ -49,35 +59,68 @@ pub(crate) async fn run(triumvir: &Path, args: &Args) -> anyhow::Result<Value> {
     for side in order {
         sides[side].kill_leader().await?;
     }
+    let needed = filled.mul_f64(args.timers as f64 / args.sagas as f64);
+    let fired = fire(&client, args.timers, 2 * needed + Duration::from_secs(5)).await?;
     let [without, with] = sides.map(Side::report);
-    Ok(json!({ "without": without, "with": with }))
+    Ok(json!({
+        "without": without,
+        "with": with,
+        "seconds_to_fill": filled.as_secs_f64(),
+        "seconds_until_all_timers_have_fired": fired.as_secs_f64(),
+    }))
+}
+
+async fn waiting(client: &Client, kind: &str) -> anyhow::Result<u64> {
+    let kinds = client
+        .sagas()
+        .list(ListSagasRequest::default())
+        .await?
+        .kinds;
+    Ok(kinds
+        .iter()
+        .filter(|one| one.name == kind)
+        .map(|one| one.waiting)
+        .sum())
+}
+
+/// Returns how late the last of `count` timers fires. They are all due after `time`.
+async fn fire(client: &Client, count: u64, time: Duration) -> anyhow::Result<Duration> {
+    let due = SystemTime::now() + time;
+    fill(client, "timer", count, Some(due)).await?;
+    while waiting(client, "timer").await? > 0 {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    Ok(due.elapsed()?)
 }
 
 /// Starts sagas with 200 bytes of input, and takes each through one step to its wait.
-async fn fill(client: &Client, count: u64) -> anyhow::Result<()> {
+async fn fill(
+    client: &Client,
+    kind: &str,
+    count: u64,
+    due: Option<SystemTime>,
+) -> anyhow::Result<()> {
     let (sagas, day) = (client.sagas(), Duration::from_secs(86_400));
     let steps = [
         SagaStep::step("reserve").undo(),
-        SagaStep::wait("approved").within(2 * day),
+        SagaStep::wait("approved").within(2 * day).otherwise(false),
         SagaStep::step("ship"),
     ];
-    let plan = &SagaPlan::new("order", steps).within(7 * day);
+    let plan = &SagaPlan::new(kind, steps).within(7 * day);
     let starters = (0..STARTERS).map(|first| async move {
         for key in (first..count).step_by(STARTERS as usize) {
             sagas
-                .start(&format!("order/{key}"), json!(format!("{key:0198}")))
+                .start(&format!("{kind}/{key}"), json!(format!("{key:0198}")))
                 .await?;
             let step = sagas.claim(plan, day).await?.context("no attempt")?;
+            due.into_iter().for_each(|due| step.wake_at(due));
             step.commit(key).await?;
         }
         anyhow::Ok(())
     });
     try_join_all(starters).await?;
-    let kinds = sagas.list(ListSagasRequest::default()).await?.kinds;
-    ensure!(
-        kinds.iter().map(|kind| kind.waiting).sum::<u64>() == count,
-        "{kinds:?}"
-    );
+    let found = waiting(client, kind).await?;
+    ensure!(found == count, "{found} sagas wait");
     Ok(())
 }
 
@@ -85,8 +128,14 @@ impl Side {
     /// The adapters run apart, so that a replica's memory and its loss are its own.
     async fn start(triumvir: &Path) -> anyhow::Result<Self> {
         let server = server(CLIENTS).await?;
+        let mut config = ClusterConfig::new(triumvir);
+        config
+            .databases
+            .extend(DATABASES.map(|name| (name.to_owned(), server.url(name))));
+        config.replica_args.extend(FLAGS.map(Into::into));
         Ok(Self {
-            cluster: cluster(triumvir, &server, &DATABASES, true).await?,
+            runs_with_snapshots: 0,
+            cluster: Cluster::start(config).await?,
             server,
             latency: Histogram::new(3)?,
             p99_millis: Vec::new(),
@@ -99,7 +148,12 @@ impl Side {
         let client = client_of(&self.cluster)?;
         let applications =
             (0..CLIENTS).map(|number| Application::connect(number, &self.server, &client));
-        let measured = closed_loop::run(try_join_all(applications).await?, times).await?;
+        let applications = try_join_all(applications).await?;
+        let leader = ProcessName::Replica(self.cluster.wait_leader().await?);
+        let before = self.cluster.status(&leader).await?.snapshot;
+        let measured = closed_loop::run(applications, times).await?;
+        self.runs_with_snapshots +=
+            usize::from(self.cluster.status(&leader).await?.snapshot > before);
         self.p99_millis.push(measured.millis(0.99));
         self.latency.add(measured.latency)?;
         self.note_memory()
@@ -128,6 +182,7 @@ impl Side {
     fn report(self) -> Value {
         json!({
             "megabytes": self.megabytes,
+            "runs_with_snapshots": self.runs_with_snapshots,
             "commits": self.latency.len(),
             "p99_millis": self.latency.value_at_quantile(0.99) as f64 / 1e3,
             "p99_millis_of_each_run": self.p99_millis,

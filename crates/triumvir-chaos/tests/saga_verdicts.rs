@@ -131,3 +131,62 @@ fn a_history_without_sagas_claims_nothing_about_them() {
     let checks = judge(&History::default()).checks;
     assert!(checks.iter().all(|check| !check.claim.contains("saga")));
 }
+
+/// The kinds of the anomalies of a tour with the route `fork`, `left`, and of its child.
+fn found_in_tour((state, list): (&str, &[u64]), (of_child, child_list): (&str, &[u64])) -> String {
+    let parent = Saga {
+        route: vec!["fork".into(), "left".into()],
+        ..saga(state, "", "")
+    };
+    let child = Saga {
+        name: "chaos/1-0a".into(),
+        route: vec!["left".into()],
+        parent: Some((parent.name.clone(), 0)),
+        acknowledged: false,
+        ..saga(of_child, "", "")
+    };
+    let contents = parent.at.iter().map(|at| Contents {
+        participant: at.clone(),
+        lists: [
+            (parent.name.clone(), list.into()),
+            (child.name.clone(), child_list.into()),
+        ]
+        .into(),
+        ..Contents::default()
+    });
+    let history = History {
+        contents: contents.collect(),
+        sagas: vec![parent, child],
+        ..History::default()
+    };
+    let checks = judge(&history).checks.into_iter();
+    let own = checks.filter(|check| check.claim.contains("loops") || check.claim.contains("child"));
+    let kinds: Vec<_> = own
+        .flat_map(|check| check.anomalies)
+        .map(|one| one.kind)
+        .collect();
+    kinds.join(", ")
+}
+
+#[test]
+fn a_tour_takes_its_route_and_its_children_end_like_it() {
+    let (done, undone) = (("done", &[0][..]), ("undone", &[0, 1][..]));
+    for (parent, child, anomalies) in [
+        (("done", &[0, 2][..]), done, ""),
+        (("undone", &[0, 2, 3, 1]), undone, ""),
+        (("undone", &[]), ("missing", &[]), ""),
+        (("done", &[0]), done, "wrong route"),
+        (("done", &[0, 2, 2]), done, "wrong route"),
+        (("undone", &[0, 2, 1, 3]), undone, "wrong route"),
+        (("undone", &[0, 2, 3]), undone, "wrong route"),
+        (("undone", &[0, 1]), done, "wrong child"),
+        (("undone", &[]), undone, "wrong child"),
+        (("done", &[0, 2]), ("missing", &[]), "wrong child"),
+    ] {
+        assert_eq!(
+            found_in_tour(parent, child),
+            anomalies,
+            "{parent:?} {child:?}"
+        );
+    }
+}

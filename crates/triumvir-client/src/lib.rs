@@ -77,7 +77,7 @@ pub use outcome::{EndedOtherwise, Outcome, OutcomeReport};
 pub use outside::Outside;
 pub use participants::ParticipantRef;
 pub use results::{Committed, Results, ResultsError};
-pub use sagas::{SagaPlan, SagaStep, Sagas, StepAttempt, StepError};
+pub use sagas::{SagaPlan, SagaSignal, SagaStep, Sagas, StepAttempt, StepError};
 pub use transact::{Attempt, TransactError};
 pub use transaction::{Transaction, Wait};
 pub use value::Value;
@@ -89,6 +89,6 @@ pub use triumvir_wire::document::branch::Branch;
 pub use triumvir_wire::document::prepared::statement as prepare_statement;
 pub use triumvir_wire::v1::{
     ListResponse, ListSagasRequest, ListSagasResponse, RemoveParticipantResponse, SagaDescription,
-    SagaSkip, SagaState, State, StatusResponse, TransactionDescription,
+    SagaSchedule, SagaSkip, SagaState, State, StatusResponse, TransactionDescription,
 };
 pub use triumvir_wire::{Applied, Code, Failure};

@@ -93,6 +93,27 @@ impl OutboxRow {
         Self::for_saga(name, "signal", &fields)
     }
 
+    /// Like [`Self::signal`], but the saga is first started with `input` if it does not exist.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::start`].
+    pub fn signal_or_start(
+        name: &str,
+        signal: &str,
+        value: impl Display,
+        input: impl Display,
+    ) -> Result<Self, Failure> {
+        let signal = sagas::word("a signal's name", signal)?;
+        let (value, input) = (value.to_string(), input.to_string());
+        let (value, input) = (
+            sagas::value("value", &value)?,
+            sagas::value("input", &input)?,
+        );
+        let fields = format!(r#""name":"{signal}","value":{value},"start":{{"input":{input}}}"#);
+        Self::for_saga(name, "signal", &fields)
+    }
+
     fn for_saga(name: &str, verb: &str, fields: &str) -> Result<Self, Failure> {
         sagas::name(name)?;
         let (kind, key) = name.split_once('/').unwrap_or_default();

@@ -1,6 +1,9 @@
 //! Starts, reads and signals sagas. docs/use/sagas.md explains them.
 
+mod flow;
 mod plan;
+mod schedules;
+mod signal;
 mod step;
 mod work;
 
@@ -17,6 +20,7 @@ use triumvir_wire::v1::{self, SagaDescription};
 use triumvir_wire::{Applied, Code, Failure, ids, limits};
 
 pub use self::plan::{SagaPlan, SagaStep};
+pub use self::signal::SagaSignal;
 pub use self::step::{StepAttempt, StepError};
 use crate::Client;
 use crate::call::{CallError, call};
@@ -143,28 +147,6 @@ impl<'a> Sagas<'a> {
             .map_err(CallError::into_read_failure)
     }
 
-    /// Gives the wait `signal` its result, even before the saga is there. The first signal wins.
-    ///
-    /// # Errors
-    ///
-    /// [`Code::SagaConflict`] if the saga has no such wait, or if that is over.
-    pub async fn signal(
-        self,
-        name: &str,
-        signal: &str,
-        value: impl Display,
-    ) -> Result<SagaDescription, Failure> {
-        let request = v1::SignalSagaRequest {
-            name: name.into(),
-            signal: signal.into(),
-            value: value.to_string(),
-        };
-        self.change(request, |mut stub, request| async move {
-            stub.signal(request).await
-        })
-        .await
-    }
-
     /// Undoes a saga, unless the attempt that is out takes it past its pivot.
     ///
     /// # Errors
@@ -254,14 +236,15 @@ impl<'a> Sagas<'a> {
         .await
     }
 
-    async fn change<M, F>(
+    async fn change<M, T, F>(
         self,
         message: M,
         send: fn(Stub, Request<M>) -> F,
-    ) -> Result<SagaDescription, Failure>
+    ) -> Result<T, Failure>
     where
         M: Clone + Send + Sync + 'a,
-        F: Future<Output = Result<Response<SagaDescription>, Status>> + Send + 'a,
+        T: Send + 'a,
+        F: Future<Output = Result<Response<T>, Status>> + Send + 'a,
     {
         let answer = self
             .call(message, Duration::ZERO, Code::SagaUnanswered, send)

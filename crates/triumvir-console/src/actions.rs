@@ -127,8 +127,9 @@ impl Action {
             }
             "skip" | "skip-undo" => {
                 let (saga, step) = what.split_once('/')?;
-                let (step, undo) = (name(step)?, verb == "skip-undo");
-                Some(Self::Saga(name(saga)?, Verb::Skip { step, undo }))
+                let (step, visit) = step.split_once('/').unwrap_or((step, "1"));
+                let (step, visit, undo) = (name(step)?, visit.parse().ok()?, verb == "skip-undo");
+                Some(Self::Saga(name(saga)?, Verb::Skip { step, visit, undo }))
             }
             "signal" => {
                 let (saga, wait) = what.split_once('/')?;

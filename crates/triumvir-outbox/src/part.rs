@@ -29,6 +29,10 @@ pub(crate) struct SagaCall {
     pub(crate) signal: Option<String>,
     /// The input, or the signal's value.
     pub(crate) value: String,
+    /// The signal's id. Unless the row has one, it stands for the row.
+    pub(crate) id: String,
+    /// The input with which the signal starts its saga.
+    pub(crate) start: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -49,7 +53,15 @@ enum Saga {
         key: String,
         name: String,
         value: Option<Box<RawValue>>,
+        id: Option<String>,
+        start: Option<Start>,
     },
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Start {
+    input: Option<Box<RawValue>>,
 }
 
 fn read<'a, T: Deserialize<'a>>(row: &'a Row, form: &str) -> Result<T, String> {
@@ -122,17 +134,32 @@ fn corrected(json: &str) -> Option<String> {
 pub(crate) fn saga_call(row: &Row, kind: &str) -> Result<SagaCall, String> {
     let form =
         r#"{"start": {"key": …, "input": …}} or {"signal": {"key": …, "name": …, "value": …}}"#;
-    let (key, signal, field, value) = match read(row, form)? {
-        Saga::Start { key, input } => (key, None, "input", input),
-        Saga::Signal { key, name, value } => (key, Some(name), "value", value),
+    let (key, signal, (field, value), id, start) = match read(row, form)? {
+        Saga::Start { key, input } => (key, None, ("input", input), None, None),
+        Saga::Signal {
+            key,
+            name,
+            value,
+            id,
+            start,
+        } => (key, Some(name), ("value", value), id, start),
     };
     let saga = format!("{kind}/{key}");
     sagas::name(&saga).map_err(|failure| failure.detail)?;
-    let value = sagas::value(field, value.as_deref().map_or("", RawValue::get));
+    let json = |field, value: Option<Box<RawValue>>| {
+        let value = sagas::value(field, value.as_deref().map_or("", RawValue::get));
+        value
+            .map(|json| json.to_string())
+            .map_err(|failure| failure.detail)
+    };
+    // The number alone could come again, in another database or after a restore.
+    let id = id.filter(|id| !id.is_empty());
     Ok(SagaCall {
         saga,
         signal,
-        value: value.map_err(|failure| failure.detail)?.to_string(),
+        value: json(field, value)?,
+        id: id.unwrap_or_else(|| format!("outbox-{}-{}", row.id, row.created)),
+        start: start.map(|start| json("input", start.input)).transpose()?,
     })
 }
 

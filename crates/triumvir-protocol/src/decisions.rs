@@ -9,7 +9,10 @@ mod losses;
 mod lost;
 mod outside;
 mod registry;
+mod saga_attempts;
 mod saga_doubts;
+mod saga_family;
+mod saga_starts;
 mod sagas;
 
 use std::collections::{BTreeMap, VecDeque};

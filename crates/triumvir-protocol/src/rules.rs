@@ -266,6 +266,58 @@ rules! {
     fixed_lease,
     /// S22: a saga is terminated without aborting its attempt.
     terminate_unfenced,
+    /// S23: the compensations follow the list of steps, and not the path.
+    undo_by_list,
+    /// S23: all visits of a step have one idempotency key.
+    visit_unnumbered,
+    /// S23: a saga forgets earlier visits before its pivot.
+    path_dropped_early,
+    /// S23: a skip ends whichever visit of its step is the current one.
+    skip_any_visit,
+    /// S24: a saga follows its list if a step chooses a name that does not exist.
+    unknown_step_ignored,
+    /// S24: a loop has no limit.
+    endless_loop,
+    /// S25: a step's time for the next one is ignored.
+    timer_ignored,
+    /// S25: an operator's retry ends a sleep.
+    retry_wakes,
+    /// S26: a signal replaces the queued one of its name.
+    signal_unqueued,
+    /// S26: a signal that is sent again queues again.
+    signal_twice,
+    /// S26: a signal does not wait for its transaction.
+    signal_before_commit,
+    /// S26: a plain wait that is visited again takes its old signal.
+    old_signal_counts,
+    /// S27: children start before their step has committed.
+    child_before_commit,
+    /// S27: a join does not wait for running children.
+    join_early,
+    /// S27: a join that runs out leaves the late children running.
+    late_child_runs_on,
+    /// S28: a child ends although its parent can still be undone.
+    child_ends_early,
+    /// S28: a parent's compensations do not wait for its children.
+    children_not_undone,
+    /// S28: a parent is undone although a child cannot be.
+    lost_child_ignored,
+    /// S29: a call that has asked for a later attempt counts as never made.
+    later_is_nothing,
+    /// S29: the next attempt gets no progress.
+    progress_lost,
+    /// S29: the horizon ends a call that sends heartbeats.
+    long_call_expires,
+    /// S30: a schedule that is declared again counts its times from now.
+    schedule_begins_anew,
+    /// S30: a schedule fires although it was removed or changed meanwhile.
+    fire_unchecked,
+    /// S30: a restored schedule starts the times since the backup.
+    restored_schedule_runs,
+    /// S31: a terminated saga leaves no history.
+    history_lost,
+    /// S31: the saga of a history leaves a history.
+    history_of_history,
 }
 
 #[cfg(feature = "mutants")]

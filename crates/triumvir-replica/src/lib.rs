@@ -21,6 +21,7 @@ mod named_ids;
 mod observe;
 mod owner;
 mod run;
+mod shelf;
 mod shutdown;
 mod simulation;
 mod state;

@@ -26,6 +26,7 @@ mod proposal;
 mod raft_state;
 mod replicated_log;
 mod service;
+mod shelf;
 mod snapshot_stream;
 mod snapshots;
 mod status;
@@ -48,3 +49,8 @@ pub use replicated_log::{ReplicatedLog, is_pristine};
 pub use service::ReplicationService;
 pub use status::{Leadership, PeerStatus, Status};
 pub use types::{Member, Members};
+#[doc(hidden)]
+pub use {
+    machine::NewSnapshot,
+    shelf::{Change, Row, Shelf},
+};

@@ -11,6 +11,7 @@ use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::applied_members::AppliedMembers;
+use crate::shelf::{Change, Rows, Shelf};
 use crate::snapshots::Snapshots;
 use crate::types::{
     Data, Entry, LogId, Snapshot, SnapshotContents, SnapshotMeta, StoredMembership, TypeConfig,
@@ -35,7 +36,9 @@ pub enum MachineEvent {
     /// Serialise the state as of this event.
     Snapshot {
         /// Send the bytes here, now or later. They must not contain the effects of later events.
-        reply: oneshot::Sender<Bytes>,
+        reply: oneshot::Sender<NewSnapshot>,
+        /// The rows as they are so far.
+        shelf: Shelf,
     },
     /// Replace the state with bytes from an earlier [`MachineEvent::Snapshot`], of this or another
     /// replica. Also sent at start-up, before any `Apply`, if there is a snapshot on disk.
@@ -44,9 +47,31 @@ pub enum MachineEvent {
         index: u64,
         /// The serialised state.
         state: Bytes,
+        /// The rows that belong to it.
+        shelf: Shelf,
         /// Send a value here after replacing the state.
         done: oneshot::Sender<()>,
     },
+}
+
+/// The answer to [`MachineEvent::Snapshot`].
+#[derive(Debug, Default)]
+pub struct NewSnapshot {
+    /// The serialised state.
+    pub state: Bytes,
+    /// What becomes of the shelf when the snapshot is durable. `state` must not depend on these rows.
+    pub changes: Vec<Change>,
+    /// It gets a value when the changes are durable, too, and that is before the next snapshot.
+    pub shelved: Option<oneshot::Sender<()>>,
+}
+
+impl From<Bytes> for NewSnapshot {
+    fn from(state: Bytes) -> Self {
+        Self {
+            state,
+            ..Self::default()
+        }
+    }
 }
 
 /// A committed proposal.
@@ -66,6 +91,7 @@ pub(crate) type Raft = openraft::Raft<TypeConfig, MachineProxy>;
 pub(crate) struct MachineProxy {
     events: mpsc::Sender<MachineEvent>,
     snapshots: Snapshots,
+    shelf: Shelf,
     applied: Option<LogId>,
     membership: StoredMembership,
     applied_members: AppliedMembers,
@@ -80,6 +106,7 @@ impl MachineProxy {
         let membership = StoredMembership::default();
         Self {
             events,
+            shelf: snapshots.first_shelf.clone(),
             snapshots,
             applied: None,
             membership,
@@ -191,7 +218,8 @@ impl RaftStateMachine<TypeConfig> for MachineProxy {
         // Request the state here, not in the builder, which runs concurrently with later applies.
         let (reply, state) = oneshot::channel();
         // If the owner has ended, `reply` is dropped and the builder fails.
-        let _ = self.send(MachineEvent::Snapshot { reply }).await;
+        let shelf = self.shelf.clone();
+        let _ = self.send(MachineEvent::Snapshot { reply, shelf }).await;
         Builder {
             meta: self.meta(),
             state: Some(state),
@@ -205,16 +233,18 @@ impl RaftStateMachine<TypeConfig> for MachineProxy {
         meta: &SnapshotMeta,
         snapshot: SnapshotContents,
     ) -> Result<(), io::Error> {
-        self.snapshots.save(meta, &snapshot).await?;
+        self.shelf = self.snapshots.install(meta, &snapshot).await?;
         let (done, installed) = oneshot::channel();
         let index = meta.last_log_id.map_or(0, |last| last.index);
         self.send(MachineEvent::Install {
             index,
             state: snapshot.state,
+            shelf: self.shelf.clone(),
             done,
         })
         .await?;
         installed.await.map_err(|_| owner_gone())?;
+        self.snapshots.sweep().await?;
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.applied_members.replace_used(snapshot.used);
@@ -231,7 +261,7 @@ impl RaftStateMachine<TypeConfig> for MachineProxy {
 #[derive(Debug)]
 pub(crate) struct Builder {
     meta: SnapshotMeta,
-    state: Option<oneshot::Receiver<Bytes>>,
+    state: Option<oneshot::Receiver<NewSnapshot>>,
     used: BTreeSet<u64>,
     snapshots: Snapshots,
 }
@@ -241,11 +271,20 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let state = self.state.take().ok_or_else(owner_gone)?;
+        let new = state.await.map_err(|_| owner_gone())?;
+        // openraft reads only the metadata of the result. It gets what it sends from `get_current_snapshot`.
         let snapshot = SnapshotContents {
-            state: state.await.map_err(|_| owner_gone())?,
+            state: new.state,
             used: self.used.clone(),
+            rows: Rows::default(),
         };
-        self.snapshots.save(&self.meta, &snapshot).await?;
+        if self
+            .snapshots
+            .save(&self.meta, &snapshot, new.changes)
+            .await?
+        {
+            let _ = new.shelved.map(|shelved| shelved.send(()));
+        }
         Ok(Snapshot {
             meta: self.meta.clone(),
             snapshot,

@@ -8,13 +8,14 @@ use std::io;
 use bytes::Bytes;
 use openraft::EntryPayload;
 use openraft::storage::RaftLogStorage as _;
-use triumvir_storage::{Database, RaftSnapshots, Writer};
+use triumvir_storage::{Database, RaftSnapshots, ShelfTable, StorageError, Writer};
 use triumvir_wire::v1;
 
 use crate::codec;
 use crate::error::StartError;
 use crate::log_store::LogStore;
 use crate::machine::AppliedEntry;
+use crate::shelf::{Rows, Shelf};
 use crate::snapshots::Snapshots;
 use crate::types::{
     Data, GROUP, LeaderId, LogId, Member, Members, Membership, SnapshotContents, SnapshotMeta,
@@ -39,7 +40,7 @@ impl fmt::Display for Position {
 }
 
 /// What is known of a cluster from one replica.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default)]
 pub struct SavedState {
     /// The last entry that is known to be committed.
     pub position: Position,
@@ -51,6 +52,8 @@ pub struct SavedState {
     pub used: BTreeSet<u64>,
     /// The replicated state in the snapshot, and the index of its last entry.
     pub snapshot: Option<(u64, Bytes)>,
+    /// The rows that belong to that snapshot.
+    pub shelf: Shelf,
     /// The committed proposals after the snapshot.
     pub entries: Vec<AppliedEntry>,
 }
@@ -64,7 +67,16 @@ impl SavedState {
     /// The log or the snapshot is unreadable.
     pub fn read(database: &Database) -> Result<Self, StartError> {
         let mut saved = match RaftSnapshots::new(GROUP).load(database)? {
-            Some((meta, state)) => Self::of_snapshot(codec::stored("snapshot meta", meta)?, state)?,
+            Some((meta, state)) => {
+                let read = database.read()?;
+                let shelf = ShelfTable::current(&read)?;
+                Self::of_backup(v1::Backup {
+                    meta: Some(codec::stored("snapshot meta", meta)?),
+                    state,
+                    rows: Rows::Own(read.into(), shelf).pack().map_err(unreadable)?,
+                    ..v1::Backup::default()
+                })?
+            }
             None => Self::default(),
         };
         let (vote, committed, entries) = LogStore::load(database)?.into_parts();
@@ -93,23 +105,28 @@ impl SavedState {
         Ok(saved)
     }
 
-    /// The same from the parts that [`ReplicatedLog::save`](crate::ReplicatedLog::save) returned.
+    /// The same from what [`ReplicatedLog::save`](crate::ReplicatedLog::save) returned.
     ///
     /// # Errors
     ///
-    /// `meta` is malformed.
-    pub fn of_snapshot(meta: v1::RaftSnapshotMeta, state: Bytes) -> Result<Self, StartError> {
-        let (meta, used) = codec::snapshot_meta_from(meta)?;
+    /// Its metadata or its rows are malformed.
+    pub fn of_backup(backup: v1::Backup) -> Result<Self, StartError> {
+        let (meta, used) = codec::snapshot_meta_from(backup.meta.unwrap_or_default())?;
         let position = meta.last_log_id.map(position).unwrap_or_default();
         Ok(Self {
             position,
             term: position.term,
             members: Members::of(meta.last_membership.membership()),
             used,
-            snapshot: Some((position.index, state)),
+            snapshot: Some((position.index, backup.state)),
+            shelf: Shelf::of_packed(backup.rows).map_err(unreadable)?,
             entries: Vec::new(),
         })
     }
+}
+
+fn unreadable(error: impl ToString) -> StorageError {
+    StorageError::Corrupted(error.to_string())
 }
 
 fn position(id: LogId) -> Position {
@@ -169,8 +186,8 @@ impl Founder {
         };
         log.save_vote(&vote).await?;
         let snapshots = Snapshots::open(database, writer.clone()).map_err(io::Error::other)?;
-        snapshots
-            .save(&meta, &SnapshotContents { state, used })
-            .await
+        let rows = Rows::default();
+        let contents = SnapshotContents { state, used, rows };
+        snapshots.save(&meta, &contents, Vec::new()).await.map(drop)
     }
 }

@@ -201,12 +201,12 @@ impl ReplicatedLog {
     }
 
     /// Saves the applied state as a snapshot, and returns it, with what belongs to it: see
-    /// [`SavedState::of_snapshot`](crate::SavedState::of_snapshot).
+    /// [`SavedState::of_backup`](crate::SavedState::of_backup).
     ///
     /// # Errors
     ///
     /// This replica has stopped, or its disk cannot be read.
-    pub async fn save(&self) -> Result<(v1::RaftSnapshotMeta, Bytes), Stopped> {
+    pub async fn save(&self) -> Result<v1::Backup, Stopped> {
         compaction::snapshot(&self.raft).await.map_err(stopped)?;
         let snapshot = self.raft.get_snapshot().await.map_err(|error| Stopped {
             reason: error.to_string(),
@@ -215,7 +215,17 @@ impl ReplicatedLog {
             reason: "there is no state yet".to_owned(),
         })?;
         let meta = codec::snapshot_meta(&snapshot.meta, &snapshot.snapshot.used);
-        Ok((meta, snapshot.snapshot.state))
+        let (state, rows) = (snapshot.snapshot.state, snapshot.snapshot.rows);
+        let rows = triumvir_storage::spawn_blocking(move || rows.pack()).await;
+        let rows = rows.map_err(std::io::Error::other).and_then(|rows| rows);
+        Ok(v1::Backup {
+            meta: Some(meta),
+            state,
+            rows: rows.map_err(|error| Stopped {
+                reason: error.to_string(),
+            })?,
+            ..v1::Backup::default()
+        })
     }
 
     /// The leader, as this replica knows it. When this replica stops, the value shows no leader and

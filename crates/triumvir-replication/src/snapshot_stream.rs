@@ -12,6 +12,7 @@ use triumvir_wire::v1;
 
 use crate::codec;
 use crate::peer_client::{CallError, PeerClient};
+use crate::shelf::{Done, Rows};
 use crate::types::{Snapshot, SnapshotContents, TypeConfig, Vote};
 
 /// Size of a piece, well below the message limit.
@@ -55,27 +56,43 @@ fn pieces(
 ) -> impl Stream<Item = v1::SnapshotPiece> + Send + 'static {
     let Snapshot {
         meta,
-        snapshot: SnapshotContents { state: data, used },
+        snapshot:
+            SnapshotContents {
+                state: data,
+                used,
+                rows,
+            },
     } = snapshot;
     let head = v1::SnapshotHead {
         vote: Some(codec::vote(&vote)),
         meta: Some(codec::snapshot_meta(&meta, &used)),
         size_bytes: data.len() as u64,
+        // The receiver refuses a snapshot whose rows cannot be read here.
+        row_count: rows.count().unwrap_or(u64::MAX),
     };
     let first = v1::SnapshotPiece {
         envelope,
         head: Some(head),
-        data: Bytes::new(),
+        ..v1::SnapshotPiece::default()
     };
     let size = data.len();
     let rest = (0..size)
         .step_by(PIECE_BYTES)
         .map(move |start| v1::SnapshotPiece {
-            envelope: None,
-            head: None,
             data: data.slice(start..size.min(start + PIECE_BYTES)),
+            ..v1::SnapshotPiece::default()
         });
-    futures::stream::iter(std::iter::once(first).chain(rest))
+    let packs = futures::stream::unfold((rows, Done::default()), |(rows, mut done)| async {
+        let read =
+            triumvir_storage::spawn_blocking(move || (rows.next_pack(&mut done), (rows, done)));
+        let (pack, rest) = read.await.ok()?;
+        let piece = v1::SnapshotPiece {
+            rows: pack.ok()??,
+            ..v1::SnapshotPiece::default()
+        };
+        Some((piece, rest))
+    });
+    futures::stream::iter(std::iter::once(first).chain(rest)).chain(packs)
 }
 
 /// Receives the pieces after `first` and assembles the snapshot.
@@ -93,7 +110,9 @@ pub(crate) async fn receive(
         .ok_or_else(|| Status::invalid_argument("the snapshot metadata is missing"))?;
     let (meta, used) = codec::snapshot_meta_from(meta).map_err(malformed)?;
     let mut data = BytesMut::from(&first.data[..]);
+    let mut packs: Vec<Bytes> = Vec::new();
     while let Some(piece) = rest.message().await? {
+        packs.extend(Some(piece.rows).filter(|pack| !pack.is_empty()));
         data.extend_from_slice(&piece.data);
         if data.len() as u64 > head.size_bytes {
             break;
@@ -107,6 +126,10 @@ pub(crate) async fn receive(
         );
         return Err(Status::invalid_argument(reason));
     }
+    let rows = Rows::Packed(packs);
+    if rows.count().ok() != Some(head.row_count) {
+        return Err(Status::invalid_argument("rows of the snapshot are missing"));
+    }
     Ok((
         vote,
         Snapshot {
@@ -114,6 +137,7 @@ pub(crate) async fn receive(
             snapshot: SnapshotContents {
                 state: data.freeze(),
                 used,
+                rows,
             },
         },
     ))

@@ -76,12 +76,14 @@ impl fmt::Display for Data {
 }
 
 /// The content of a snapshot.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct SnapshotContents {
     /// The replicated state, as opaque bytes.
     pub(crate) state: Bytes,
     /// Every replica id that is or was a member.
     pub(crate) used: BTreeSet<u64>,
+    /// The shelf.
+    pub(crate) rows: crate::shelf::Rows,
 }
 
 /// Sends the outcome of a proposal to the proposer, if it still waits.

@@ -194,6 +194,13 @@ impl Judge {
 
 impl State {
     fn applied(&mut self, node: NodeId, index: u64, decisions: &Decisions) {
+        // Each replica has other sagas on disk.
+        let sagas = decisions.sagas();
+        if sagas.parked() > 0 || !sagas.shadows().0.is_empty() {
+            let mut whole = decisions.clone();
+            whole.sagas_mut().fetch_all();
+            return self.applied(node, index, &whole);
+        }
         if let Some(split) = &mut self.split {
             return split.applied(node, decisions);
         }

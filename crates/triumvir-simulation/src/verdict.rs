@@ -60,7 +60,7 @@ fn leave_out(participant: &str, history: &mut History) {
     for saga in &mut history.sagas {
         // A step that finds its list gone is refused, and one without a confirmation needs an operator.
         if saga.at.iter().any(|at| is_lost(at)) {
-            (saga.expected, saga.stuck) = (None, None);
+            (saga.expected, saga.stuck, saga.disorder) = (None, None, None);
         }
     }
     for operation in &mut history.operations {

@@ -327,6 +327,12 @@ impl Database {
         Ok(self.inner.database.begin_read()?)
     }
 
+    /// Like [`Database::read`], but it sees only what an earlier `read` has seen for certain. It never waits for the writer.
+    #[doc(hidden)]
+    pub fn read_again(&self) -> Result<ReadTransaction, StorageError> {
+        Ok(self.inner.database.begin_read()?)
+    }
+
     /// Starts a write transaction; blocks while another one is open. Only the
     /// [`Writer`](crate::Writer) and start-up code that runs before it may call this.
     pub(crate) fn begin_write(&self) -> Result<WriteTransaction, StorageError> {

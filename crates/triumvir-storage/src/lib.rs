@@ -28,6 +28,7 @@ mod limits;
 #[cfg(feature = "power-loss")]
 pub mod power_loss;
 mod raft_log;
+mod raft_shelf;
 mod raft_snapshot;
 mod remote;
 mod rows;
@@ -44,6 +45,8 @@ pub use fault::Fault;
 pub use identity::{Identity, IdentityError, Process};
 pub use limits::Limits;
 pub use raft_log::{LoadedLog, RaftLog};
+#[doc(hidden)]
+pub use raft_shelf::ShelfTable;
 pub use raft_snapshot::{RaftSnapshots, SNAPSHOT_CHUNK_BYTES};
 pub use redb::ReadTransaction;
 pub use remote::{Remote, Row};

@@ -6,7 +6,7 @@
 //! until the next snapshot is finished. The next snapshot may use the same generation.
 
 use bytes::{Bytes, BytesMut};
-use redb::TableDefinition;
+use redb::{ReadTransaction, TableDefinition};
 
 use crate::batch::WriteBatch;
 use crate::database::{Database, existing};
@@ -57,8 +57,16 @@ impl RaftSnapshots {
     ///
     /// [`StorageError::Corrupted`] if the data has the wrong length; or a read error.
     pub fn load(&self, database: &Database) -> Result<Option<(Bytes, Bytes)>, StorageError> {
-        let read = database.read()?;
-        let Some(metas) = existing(&read, METAS)? else {
+        self.load_from(&database.read()?)
+    }
+
+    /// The same, as `read` sees it.
+    #[doc(hidden)]
+    pub fn load_from(
+        &self,
+        read: &ReadTransaction,
+    ) -> Result<Option<(Bytes, Bytes)>, StorageError> {
+        let Some(metas) = existing(read, METAS)? else {
             return Ok(None);
         };
         let Some(row) = metas.get(self.group)? else {

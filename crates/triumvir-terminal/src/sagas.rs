@@ -1,9 +1,12 @@
 //! Sagas in words, for `triumvir saga`, `triumvir cluster status` and the console.
 
+mod timeline;
+
 use triumvir_client::{Client, Failure};
-use triumvir_wire::sagas::{FailedView, SagaView, StepView};
+use triumvir_wire::sagas::{EventView, FailedView, SagaView, StepView};
 use triumvir_wire::v1::{ListSagasRequest, SagaKind};
 
+pub use self::timeline::{Line, timeline};
 use crate::view;
 
 /// The numbers of each kind, and how many sagas may be open.
@@ -53,6 +56,9 @@ pub fn directed(step: &str, undo: bool) -> String {
 pub fn headline(saga: &SagaView) -> String {
     let (name, state) = (&saga.name, state(saga));
     match (state, &saga.step) {
+        _ if saga.finished && state == "waiting" => {
+            format!("{name} has finished, and waits for its parent")
+        }
         (_, None) => format!("{name} is {state}"),
         ("undoing", Some(step)) => format!("{name} is undoing {step}"),
         (_, Some(step)) => format!("{name} is {state} at {}", directed(step, saga.undo)),
@@ -100,11 +106,28 @@ pub fn advice(saga: &SagaView) -> &'static str {
         "stuck" if saga.restored => {
             "After `triumvir backup close`, skip each step that your data shows. Then retry it."
         }
-        "stuck" if is_at_call(saga) => {
+        "stuck" if saga.undo && awaits_children(saga) => {
+            "Undo the child's work and this step's own by hand. Then skip the compensation."
+        }
+        "stuck"
+            if is_at_call(saga)
+                && !saga
+                    .stuck
+                    .as_ref()
+                    .is_some_and(|why| why.starts_with("it has ")) =>
+        {
             "Ask the provider about the call with this idempotency key. Then retry or skip it."
         }
         "stuck" => "Look at your data, and repair the cause. Then retry or skip the step.",
+        "waiting" if saga.finished => "It is done as soon as its parent can no longer be undone.",
+        "waiting" if current(saga).is_some_and(|step| step.children) => {
+            "It waits for its children."
+        }
+        "waiting" if signals(saga).is_empty() => "The step begins at its time.",
         "waiting" => "It waits for a signal, or until its time runs out.",
+        "undoing" if awaits_children(saga) => {
+            "It waits until the children of this step are undone."
+        }
         _ if saga.unserved => {
             "Start a worker that has the step. If a deploy has removed it or its compensation, deploy it again as retired, or skip it."
         }
@@ -126,14 +149,37 @@ pub fn advice(saga: &SagaView) -> &'static str {
 
 /// Whether the current step is a call of an API.
 pub fn is_at_call(saga: &SagaView) -> bool {
-    steps(saga)
-        .get(position(saga))
-        .is_some_and(|step| step.kind == "call")
+    current(saga).is_some_and(|step| step.kind == "call")
+}
+
+/// The signals that would end the wait at which it is.
+#[doc(hidden)]
+pub fn signals(saga: &SagaView) -> &[String] {
+    match current(saga).filter(|step| step.kind == "wait" && !step.children && !saga.undo) {
+        Some(wait) if wait.signals.is_empty() => std::slice::from_ref(&wait.name),
+        Some(wait) => &wait.signals,
+        None => &[],
+    }
+}
+
+/// Whether the current step has started children that are not undone.
+fn awaits_children(saga: &SagaView) -> bool {
+    let mut children = saga.details.iter().flat_map(|details| &details.children);
+    children.any(|one| {
+        Some(&one.step) == saga.step.as_ref()
+            && Some(one.visit) == saga.visit
+            && one.state != "undone"
+    })
 }
 
 /// Whether the current step can be skipped as refused.
 pub fn may_refuse(saga: &SagaView) -> bool {
-    !saga.undo && !steps(saga)[..position(saga)].iter().any(|step| step.pivot)
+    let is_done = |step: &StepView| {
+        events(saga)
+            .iter()
+            .any(|one| one.kind == "done" && one.step == step.name)
+    };
+    !saga.undo && !saga.finished && !steps(saga).iter().any(|step| step.pivot && is_done(step))
 }
 
 /// Whether a cancel would be accepted, and would be new.
@@ -178,80 +224,25 @@ pub fn data(saga: &SagaView) -> Vec<(String, &str)> {
     }
     let signals = details.signals.iter();
     data.extend(signals.map(|(wait, value)| (format!("signal {wait}"), value.get())));
+    let queued = details.queued.iter();
+    data.extend(queued.map(|one| (format!("queued {}", one.name), one.value.get())));
+    data.extend(
+        details
+            .progress
+            .iter()
+            .map(|json| ("progress".to_owned(), json.get())),
+    );
     data
 }
 
-/// A step or a compensation in the timeline.
-#[derive(Debug)]
-pub struct Line {
-    /// As [`directed`] gives it.
-    pub step: String,
-    /// How it has ended, or the saga's [`state`], or `to do`.
-    pub state: &'static str,
-    /// Its kind, its failures, and who has run or skipped it.
-    pub note: String,
-    /// When it has ended.
-    pub at_millis: Option<u64>,
-    /// Its last attempt.
-    pub transaction: Option<String>,
+fn events(saga: &SagaView) -> &[EventView] {
+    saga.details
+        .as_ref()
+        .map_or(&[], |details| &details.timeline)
 }
 
-/// What has happened, the current step, and those that follow.
-pub fn timeline(saga: &SagaView) -> Vec<Line> {
-    let events = saga.details.iter().flat_map(|details| &details.timeline);
-    let past = events.map(|event| Line {
-        step: directed(&event.step, event.kind == "undone"),
-        state: event.kind,
-        note: note(
-            saga,
-            &event.step,
-            event.failures,
-            event.skipped,
-            event.worker.as_deref(),
-        ),
-        at_millis: Some(event.at_millis),
-        transaction: event.transaction.clone(),
-    });
-    let Some(current) = &saga.step else {
-        return past.collect();
-    };
-    let open = |step: &str, failures, worker| Line {
-        step: directed(step, saga.undo),
-        state: if saga.ended_millis.is_some() {
-            "not run"
-        } else {
-            "to do"
-        },
-        note: note(saga, step, failures, false, worker),
-        at_millis: None,
-        transaction: None,
-    };
-    let now = Line {
-        state: state(saga),
-        transaction: saga.transaction.clone(),
-        ..open(current, saga.failures, saga.worker.as_deref())
-    };
-    let (before, from) = steps(saga).split_at(position(saga));
-    let later: Vec<_> = match saga.undo {
-        true => before.iter().rev().filter(|step| step.undo).collect(),
-        false => from.iter().skip(1).collect(),
-    };
-    let later = later.into_iter().map(|step| open(&step.name, 0, None));
-    past.chain([now]).chain(later).collect()
-}
-
-fn note(saga: &SagaView, step: &str, failures: u32, skipped: bool, worker: Option<&str>) -> String {
-    let by = worker.map(|name| format!("by {name}"));
-    let step = steps(saga).iter().find(|one| one.name == step);
-    let failed = format!("{failures} failure{}", if failures == 1 { "" } else { "s" });
-    let words = [
-        step.map(|step| step.kind).filter(|kind| *kind != "step"),
-        step.filter(|step| step.pivot).map(|_| "pivot"),
-        (failures > 0).then_some(&*failed),
-        skipped.then_some("skipped by an operator"),
-        by.as_deref(),
-    ];
-    words.into_iter().flatten().collect::<Vec<_>>().join(", ")
+fn current(saga: &SagaView) -> Option<&StepView> {
+    steps(saga).get(position(saga))
 }
 
 fn steps(saga: &SagaView) -> &[StepView] {

@@ -46,7 +46,7 @@ const TABLE: &[(&str, &[Role])] = &[
     ("/triumvir.v1.Outside/List", &[Operator]),
     ("/triumvir.v1.Outside/Forget", &[Operator]),
 
-    // A client only for the kinds in its certificate: `saga.KIND`, and for the last five `worker.KIND`.
+    // A client only for the kinds in its certificate: `saga.KIND`, and for the last six `worker.KIND`.
     ("/triumvir.v1.Sagas/List", &[Operator]),
     ("/triumvir.v1.Sagas/Resolve", &[Operator]),
     ("/triumvir.v1.Sagas/Terminate", &[Operator]),
@@ -54,10 +54,15 @@ const TABLE: &[(&str, &[Role])] = &[
     ("/triumvir.v1.Sagas/Start", &[Client, Operator]),
     ("/triumvir.v1.Sagas/Describe", &[Client, Operator]),
     ("/triumvir.v1.Sagas/Signal", &[Client, Operator]),
+    ("/triumvir.v1.Sagas/Send", &[Client, Operator]),
+    ("/triumvir.v1.Sagas/Schedule", &[Client, Operator]),
+    ("/triumvir.v1.Sagas/Unschedule", &[Client, Operator]),
+    ("/triumvir.v1.Sagas/Schedules", &[Client, Operator]),
     ("/triumvir.v1.Sagas/Cancel", &[Client, Operator]),
     ("/triumvir.v1.Sagas/Claim", &[Client, Operator]),
     ("/triumvir.v1.Sagas/Commit", &[Client, Operator]),
     ("/triumvir.v1.Sagas/Renew", &[Client, Operator]),
+    ("/triumvir.v1.Sagas/Heartbeat", &[Client, Operator]),
     ("/triumvir.v1.Sagas/Advance", &[Client, Operator]),
     ("/triumvir.v1.Sagas/Abort", &[Client, Operator]),
 
@@ -141,6 +146,11 @@ const TABLE: &[(&str, &[Role])] = &[
     ("POST /v1/sagas/{kind}/{key}/retry", &[Operator]),
     ("POST /v1/sagas/{kind}/{key}/skip", &[Operator]),
     ("POST /v1/sagas/{kind}/{key}/terminate", &[Operator]),
+    ("POST /v1/sagas/{kind}/{key}/signals", &[Client, Operator]),
+    ("GET /v1/schedules/{kind}", &[Client, Operator]),
+    ("PUT /v1/schedules/{kind}/{name}", &[Client, Operator]),
+    ("DELETE /v1/schedules/{kind}/{name}", &[Client, Operator]),
+    ("POST /v1/claims/{kind}/heartbeat", &[Client, Operator]),
     ("POST /v1/claims/{kind}", &[Client, Operator]),
     ("POST /v1/claims/{kind}/renew", &[Client, Operator]),
     ("GET /v1/cluster", EVERYBODY),

@@ -3,6 +3,7 @@
 mod check;
 mod convert;
 mod describe;
+mod flow;
 mod view;
 mod worker;
 
@@ -13,3 +14,9 @@ pub use view::{
     state_word,
 };
 pub use worker::{Code as StepCode, TIMEOUT_DEFAULT, Worker, claimant};
+#[doc(hidden)]
+pub use {
+    flow::{schedule_name, signal_id, then},
+    view::{ChildView, QueuedView, ScheduleView},
+    worker::Limit,
+};

@@ -13,8 +13,11 @@ mod decisions;
 mod losses;
 mod outside;
 mod records;
+mod saga;
 mod saga_records;
 mod sagas;
+#[doc(hidden)]
+pub mod shelf;
 
 pub use branch::{decode_branch, encode_branch};
 pub use decisions::{decode_decisions, encode_decisions};

@@ -134,6 +134,17 @@ impl Orders {
         Ok(if status == 202 { 200 } else { status })
     }
 
+    /// Commits `attempt` without parts, and with this `step`.
+    pub(crate) async fn choose(
+        &self,
+        attempt: &Value,
+        step: Value,
+    ) -> anyhow::Result<(u16, Value)> {
+        self.0
+            .commit(id(attempt)?, json!({"parts": [], "step": step}))
+            .await
+    }
+
     pub(crate) async fn run(
         &self,
         steps: &[Value],

@@ -12,6 +12,7 @@ mod sagas;
 mod stops;
 #[cfg(test)]
 mod tests;
+mod tours;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -163,6 +164,7 @@ pub fn judge(history: &History) -> Verdict {
         end::no_alarm(history),
     ]);
     checks.extend(sagas::check(history, &end));
+    checks.extend(tours::check(history, &end));
     checks.extend(outboxes(&history.outboxes));
     checks.extend(lost_machines::check(history));
     let mut verdict = Verdict::new(history, checks);

@@ -14,7 +14,7 @@ const COURSES: [(&str, &[&str]); 4] = [
 ];
 
 /// The kind of an anomaly, and the words that follow the saga's name.
-type Finding = Option<(&'static str, String)>;
+pub(super) type Finding = Option<(&'static str, String)>;
 
 /// No checks if the run had no sagas.
 pub(super) fn check(history: &History, end: &End<'_>) -> Vec<Check> {
@@ -25,7 +25,7 @@ pub(super) fn check(history: &History, end: &End<'_>) -> Vec<Check> {
     ]
     .map(Check::new);
     let mut keys = BTreeSet::new();
-    for saga in &history.sagas {
+    for saga in history.sagas.iter().filter(|saga| saga.route.is_empty()) {
         let stores = saga.at.iter().filter_map(|at| end.at(at));
         let lists = stores.map(|store| store.lists.get(&saga.name).map_or(&[][..], Vec::as_slice));
         let lists: Vec<_> = lists.map(effects).collect();
@@ -43,7 +43,7 @@ pub(super) fn check(history: &History, end: &End<'_>) -> Vec<Check> {
 }
 
 /// A restored cluster cannot know what a saga has done that it has lost.
-fn has_second_life(saga: &Saga) -> bool {
+pub(super) fn has_second_life(saga: &Saga) -> bool {
     saga.restored && saga.started_again
 }
 
@@ -100,12 +100,12 @@ fn calls<'a>(saga: &'a Saga, lists: &[Vec<&str>], keys: &mut BTreeSet<&'a String
 }
 
 /// A restore can lose sagas, signals and cancels.
-fn outcome(saga: &Saga) -> Finding {
+pub(super) fn outcome(saga: &Saga) -> Finding {
     if let Some(why) = &saga.stuck {
         return Some(("stuck saga", format!("has needed an operator: {why}")));
     }
     match saga.state.as_deref() {
-        None | Some("done" | "undone") if saga.restored => None,
+        None | Some("done" | "undone" | "terminated") if saga.restored => None,
         None => {
             let what = "was acknowledged, but the cluster does not have it";
             saga.acknowledged.then(|| ("lost saga", what.to_owned()))

@@ -19,11 +19,20 @@ const PAUSE_MAX: Duration = Duration::from_millis(600);
 const PATIENCE: Duration = Duration::from_secs(10);
 
 impl Sagas<'_> {
-    pub(super) async fn customer(&self, mut rng: StdRng, until: &Until) {
+    pub(super) async fn customer(&self, mut rng: StdRng, has_tours: bool, until: &Until) {
         while !until.is_reached() {
             pause(&mut rng).await;
-            let name = self.new_order(&mut rng);
-            self.buy(&name, &mut rng).await;
+            let is_tour = has_tours && rng.random_bool(0.35);
+            let kind = if is_tour {
+                self.tour_kind()
+            } else {
+                self.kind.clone()
+            };
+            let name = self.new_order(&kind, &mut rng);
+            match is_tour {
+                true => self.travel(&name, &mut rng).await,
+                false => self.buy(&name, &mut rng).await,
+            }
             tokio::select! {
                 biased;
                 () = until.reached() => {}
@@ -32,10 +41,10 @@ impl Sagas<'_> {
         }
     }
 
-    fn new_order(&self, rng: &mut StdRng) -> String {
+    fn new_order(&self, kind: &str, rng: &mut StdRng) -> String {
         let participants = self.target.participants.iter();
         let stores: Vec<_> = participants.filter(|one| one.other.is_none()).collect();
-        let name = format!("{}/{}", self.kind, self.orders().len());
+        let name = format!("{kind}/{}", self.orders().len());
         let saga = Saga {
             name: name.clone(),
             at: stores.sample(rng, 2).map(|one| one.name.clone()).collect(),
@@ -96,6 +105,6 @@ impl Sagas<'_> {
     }
 }
 
-async fn pause(rng: &mut StdRng) {
+pub(super) async fn pause(rng: &mut StdRng) {
     sleep(PAUSE_MAX.mul_f64(rng.random())).await;
 }

@@ -1,8 +1,10 @@
 //! The sagas of a run. Each is an order: `reserve`, the call `charge`, `pack`, the wait `approved`, and `ship`. A step or
-//! its compensation appends to the saga's list at two participants, so it shows if one runs twice.
+//! its compensation appends to the saga's list at two participants, so it shows if one runs twice. If the cluster
+//! has the feature level, some are [tours](tour) instead.
 
 mod customer;
 mod operator;
+mod tour;
 mod worker;
 
 use std::collections::BTreeMap;
@@ -16,6 +18,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use triumvir_client::{Code, Failure, Part, TxnId};
 use triumvir_wire::sagas::state_word;
+use triumvir_wire::versions::FLOW_LEVEL;
 
 use crate::command::RunArgs;
 use crate::history::{EFFECTS, Record, Recorder, Saga};
@@ -23,7 +26,7 @@ use crate::store::Store;
 use crate::target::Target;
 use crate::until::Until;
 
-/// How many customers there are at most. Each has one saga at a time. There are as many workers, and one more.
+/// How many customers there are at most. Each has one saga at a time. Each kind has as many workers, and one more.
 const CUSTOMERS_MAX: u32 = 8;
 /// How long after the last transaction a saga may still be open.
 const REST_MAX: Duration = Duration::from_secs(120);
@@ -75,8 +78,13 @@ impl<'a> Sagas<'a> {
         let mut next = || StdRng::from_rng(&mut rng);
         let count = (args.rate / 2).clamp(1, CUSTOMERS_MAX);
         let (all_started, all_ended) = (CancellationToken::new(), CancellationToken::new());
-        let customers = join_all((0..count).map(|_| self.customer(next(), until)));
-        let workers = join_all((0..=count).map(|_| self.worker(next(), &all_ended)));
+        let has_tours = self.has_flow_level().await;
+        let customers = join_all((0..count).map(|_| self.customer(next(), has_tours, until)));
+        let plans = [self.order_plan(), self.tour_plan()]
+            .into_iter()
+            .take(1 + usize::from(has_tours));
+        let plans = plans.flat_map(|plan| std::iter::repeat_n(plan, count as usize + 1));
+        let workers = join_all(plans.map(|plan| self.worker(plan, next(), &all_ended)));
         let customers = async {
             customers.await;
             all_started.cancel();
@@ -95,6 +103,12 @@ impl<'a> Sagas<'a> {
             _ = async { tokio::join!(customers, workers, operator) } => {}
             () = too_late => {}
         }
+    }
+
+    async fn has_flow_level(&self) -> bool {
+        let replicas = self.target.client.status().await.into_iter();
+        let mut statuses = replicas.filter_map(|one| one.status.ok());
+        statuses.any(|one| one.feature_level >= FLOW_LEVEL)
     }
 
     /// Records all sagas with their present states.
@@ -141,6 +155,14 @@ impl<'a> Sagas<'a> {
     /// The parts that append `effect` to both lists of a saga.
     async fn append(&self, name: &str, effect: &str) -> anyhow::Result<Vec<(String, Part)>> {
         let element = EFFECTS.iter().take_while(|one| **one != effect).count();
+        self.append_element(name, element).await
+    }
+
+    async fn append_element(
+        &self,
+        name: &str,
+        element: usize,
+    ) -> anyhow::Result<Vec<(String, Part)>> {
         let mut parts = Vec::new();
         for at in self.order(name, |order| order.saga.at.clone()) {
             let part = self.store.append(&at, name, element as u64).await?;

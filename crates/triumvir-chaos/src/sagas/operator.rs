@@ -16,17 +16,22 @@ impl Sagas<'_> {
     /// Returns when all sagas have started and ended.
     pub(super) async fn operator(&self, all_started: &CancellationToken, closes_restore: bool) {
         let client = &self.target.client;
-        let request = ListSagasRequest {
-            kind: self.kind.clone(),
-            limit: 1000,
-            ..ListSagasRequest::default()
+        let list = |kind| {
+            client.sagas().list(ListSagasRequest {
+                kind,
+                limit: 1000,
+                ..ListSagasRequest::default()
+            })
         };
         loop {
             sleep(AGAIN).await;
             let is_last = all_started.is_cancelled();
-            let Ok(open) = client.sagas().list(request.clone()).await else {
+            let (Ok(mut open), Ok(tours)) =
+                (list(self.kind.clone()).await, list(self.tour_kind()).await)
+            else {
                 continue;
             };
+            open.sagas.extend(tours.sagas);
             if is_last && open.sagas.is_empty() {
                 return;
             }
@@ -50,6 +55,15 @@ impl Sagas<'_> {
     }
 
     async fn help(&self, saga: &SagaDescription) -> anyhow::Result<()> {
+        if saga.restored && saga.name.starts_with(&self.tour_kind()) {
+            let because = "the children that it has started since the backup are lost";
+            self.target
+                .client
+                .sagas()
+                .terminate(&saga.name, because)
+                .await?;
+            return Ok(());
+        }
         if saga.restored {
             return self.resume(&saga.name).await;
         }
@@ -88,6 +102,8 @@ impl Sagas<'_> {
                 break;
             }
             let skip = SagaSkip {
+                visit: saga.visit,
+                choice: None,
                 force: false,
                 step: saga.step,
                 undo: saga.undo,

@@ -11,13 +11,12 @@ use triumvir_client::{Part, SagaPlan, SagaStep, StepAttempt, StepError};
 use super::{AGAIN, Sagas, effect};
 
 /// How long a first attempt may take, and how long a saga waits for its signal.
-const TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a claim waits.
 const CLAIM_WAIT: Duration = Duration::from_secs(5);
 
 impl Sagas<'_> {
-    /// Works until `stop`. It finishes its last attempt, so that the run sees a late commit.
-    pub(super) async fn worker(&self, mut rng: StdRng, stop: &CancellationToken) {
+    pub(super) fn order_plan(&self) -> SagaPlan {
         let steps = [
             SagaStep::step("reserve").undo().timeout(TIMEOUT),
             SagaStep::call("charge").undo().timeout(TIMEOUT),
@@ -25,8 +24,13 @@ impl Sagas<'_> {
             SagaStep::wait("approved").within(TIMEOUT),
             SagaStep::step("ship").pivot().timeout(TIMEOUT),
         ];
+        SagaPlan::new(&self.kind, steps)
+    }
+
+    /// Works until `stop`. It finishes its last attempt, so that the run sees a late commit.
+    pub(super) async fn worker(&self, plan: SagaPlan, mut rng: StdRng, stop: &CancellationToken) {
         // The default name has the id of the process, so a seed of the simulator would not repeat exactly.
-        let plan = SagaPlan::new(&self.kind, steps).worker("chaos");
+        let plan = plan.worker("chaos");
         let sagas = self.target.client.sagas();
         while let Some(claimed) = stop
             .run_until_cancelled(sagas.claim(&plan, CLAIM_WAIT))
@@ -67,14 +71,17 @@ impl Sagas<'_> {
         if is_late {
             sleep(TIMEOUT.mul_f64(rng.random_range(0.9..1.8))).await;
         }
-        let parts = self.parts(attempt).await?;
+        let (result, parts) = match attempt.saga.starts_with(&self.tour_kind()) {
+            true => self.tour_step(attempt, rng).await?,
+            false => (true.into(), self.parts(attempt).await?),
+        };
         if is_careless {
             self.commit(attempt.txn(), parts).await;
         } else {
             parts
                 .into_iter()
                 .for_each(|(at, part)| attempt.at(&at, part));
-            let _ = attempt.commit(true).await;
+            let _ = attempt.commit(result).await;
         }
         Ok(())
     }

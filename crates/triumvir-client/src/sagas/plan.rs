@@ -49,6 +49,24 @@ impl SagaPlan {
         self
     }
 
+    /// The end of each saga starts one of this kind, whose input is its history.
+    pub fn history(mut self, kind: &str) -> Self {
+        self.wire.history = Some(kind.into());
+        self
+    }
+
+    /// At most so many attempts of this kind are out, over all workers.
+    pub fn at_once(mut self, attempts: u32) -> Self {
+        self.wire.limit.get_or_insert_default().at_once = attempts;
+        self
+    }
+
+    /// At most so many attempts of this kind begin within any second, over all workers.
+    pub fn per_second(mut self, attempts: u32) -> Self {
+        self.wire.limit.get_or_insert_default().per_second = attempts;
+        self
+    }
+
     /// The name that operators see beside each attempt. Default: the host's name and the id of the process.
     pub fn worker(mut self, name: &str) -> Self {
         self.worker = name.into();
@@ -90,6 +108,13 @@ impl SagaStep {
     /// A wait for the signal with this name.
     pub fn wait(name: &str) -> Self {
         Self::new(name, Kind::Wait)
+    }
+
+    /// A wait for the children that no earlier one has waited for. Its result is the list of theirs.
+    pub fn join(name: &str) -> Self {
+        let mut join = Self::wait(name);
+        join.0.children = true;
+        join
     }
 
     /// A step that another service declares. It has no options, and its plan needs a [version](SagaPlan::version).
@@ -150,6 +175,24 @@ impl SagaStep {
     /// The longest pause. Default: 5 minutes.
     pub fn pause_max(mut self, time: Duration) -> Self {
         self.0.retry.get_or_insert_default().pause_max_millis = Some(millis(time));
+        self
+    }
+
+    /// Like [`SagaPlan::at_once`], for this step and its compensation.
+    pub fn at_once(mut self, attempts: u32) -> Self {
+        self.0.limit.get_or_insert_default().at_once = attempts;
+        self
+    }
+
+    /// Like [`SagaPlan::per_second`], for this step and its compensation.
+    pub fn per_second(mut self, attempts: u32) -> Self {
+        self.0.limit.get_or_insert_default().per_second = attempts;
+        self
+    }
+
+    /// Signals with these names queue, and each visit of this wait takes the oldest: `{"signal": NAME, "value": …}`.
+    pub fn signals<'a>(mut self, names: impl IntoIterator<Item = &'a str>) -> Self {
+        self.0.signals = names.into_iter().map(Into::into).collect();
         self
     }
 

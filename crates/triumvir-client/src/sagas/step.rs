@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::ops::Deref;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime};
 
 use serde_json::Value;
 use triumvir_wire::sagas::WAIT_MAX;
 use triumvir_wire::v1::saga_release::Why;
 use triumvir_wire::{Applied, Code, Failure, ids, v1};
 
+use super::flow::Flow;
 use super::{SagaPlan, Sagas, Stub, millis};
 use crate::call::CallError;
 use crate::stub::unreadable;
@@ -19,8 +20,9 @@ use crate::{Attempt, Client, CommitError, Committed, Outcome, OutcomeReport, com
 /// One attempt at a saga's step. It is also an [`Attempt`], which collects the parts. A call has none.
 #[derive(Clone, Debug)]
 pub struct StepAttempt {
-    client: Client,
+    pub(super) client: Client,
     attempt: Attempt,
+    pub(super) flow: Arc<Mutex<Flow>>,
     /// The saga's name.
     pub saga: String,
     /// The step's name.
@@ -39,6 +41,14 @@ pub struct StepAttempt {
     pub step_key: Option<String>,
     /// Of a compensation: its call was given up, so it has no result, and may or may not have had its effect.
     pub given_up: bool,
+    /// How often the saga has come to this step, from 1.
+    pub visit: u32,
+    /// The cluster's time when the attempt began. `None` below feature level 9.
+    pub now: Option<SystemTime>,
+    /// What an earlier attempt at this visit has left.
+    pub progress: Option<Value>,
+    /// The saga that has started this one as its child.
+    pub parent: Option<String>,
     /// Zero if the cluster has granted none.
     pub(super) lease: Duration,
 }
@@ -108,6 +118,12 @@ impl Sagas<'_> {
                 wire.failures.saturating_add(1),
                 Arc::new(self.0.still_down().await),
             ),
+            flow: Flow::new(Duration::from_millis(wire.timeout_millis)).into(),
+            visit: wire.visit.max(1),
+            now: (wire.visit > 0)
+                .then(|| SystemTime::UNIX_EPOCH + Duration::from_millis(wire.now_millis)),
+            progress: wire.progress.as_deref().map(json).transpose()?,
+            parent: wire.parent,
             input: json(&wire.input)?,
             results: results.collect::<Result<_, Failure>>()?,
             saga: wire.saga,
@@ -211,6 +227,7 @@ impl StepAttempt {
             request: Some(request),
             outside: Vec::new(),
             result,
+            then: self.chosen().map_err(CommitError::Refused)?,
         };
         let sagas = self.client.sagas();
         let answer = if claim.is_some() {
@@ -266,7 +283,7 @@ impl StepAttempt {
     pub async fn abort(&self, why: StepError) -> Result<OutcomeReport, Failure> {
         self.release(match why {
             StepError::Refused(why) => Why::Refused(why),
-            StepError::Failed(why) => Why::Error(why),
+            StepError::Failed(why) => self.failed(why),
             StepError::Stuck(why) => Why::Stuck(why),
         })
         .await

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use triumvir_protocol::TxnId;
 use triumvir_wire::{Code, Failure, ids, v1};
 
@@ -66,7 +66,8 @@ impl Sagas<'_> {
         }
         let done = tokio::select! {
             biased;
-            done = timeout(step.timeout, work) => done.ok(),
+            done = work => Some(done),
+            () = step.overdue() => None,
             Some(_) = renewing.join_next() => None,
         };
         let done = done.unwrap_or_else(|| {

@@ -16,7 +16,11 @@ use crate::words::segment;
 #[derive(Clone, Debug)]
 pub(crate) enum Verb {
     Retry,
-    Skip { step: String, undo: bool },
+    Skip {
+        step: String,
+        visit: u32,
+        undo: bool,
+    },
     Signal(String),
     Cancel,
     Terminate,
@@ -37,11 +41,15 @@ pub(super) async fn page(
         Err(card) => return (*card, None),
     };
     let is_open = saga.ended_millis.is_none();
-    let is_at = |step| is_open && saga.step.as_ref() == Some(step);
+    let is_at = |step, visit: &u32| {
+        is_open && saga.step.as_ref() == Some(step) && saga.visit.unwrap_or(1) == *visit
+    };
     let (card, form) = match verb {
         Verb::Retry if is_open => retry(&saga),
-        Verb::Skip { step, undo } if is_at(step) && saga.undo == *undo => skip(&saga, step),
-        Verb::Signal(wait) if is_at(wait) && !saga.undo => signal(&saga, wait),
+        Verb::Skip { step, visit, undo } if is_at(step, visit) && saga.undo == *undo => {
+            skip(&saga, step)
+        }
+        Verb::Signal(wait) if is_open && say::signals(&saga).contains(wait) => signal(&saga, wait),
         Verb::Cancel if say::may_cancel(&saga) => cancel(&saga),
         Verb::Terminate if is_open => terminate(&saga),
         _ => {
@@ -100,8 +108,14 @@ fn skip(saga: &SagaView, step: &str) -> (Card, Form) {
     let card = Card::new(Tone::Bad, format!("Skip {what} {step} in {}?", saga.name));
     let mut counts_as = vec![("done", "its work is there")];
     counts_as.extend(say::may_refuse(saga).then_some(("refused", "undo the steps before it")));
+    let lose = "It never runs again, and nothing checks your choice against your data. A skip cannot be taken back.";
+    let choice = "A step that is done is followed by the next of the list. To choose another, use `triumvir saga skip --go-to`.";
     let form = Form {
-        lose: vec!["It never runs again, and nothing checks your choice against your data. A skip cannot be taken back.".to_owned()],
+        lose: [lose]
+            .into_iter()
+            .chain((!saga.undo).then_some(choice))
+            .map(Into::into)
+            .collect(),
         because: true,
         counts_as,
         result: (!saga.undo).then_some("Its result as JSON, if other steps read it"),
@@ -112,14 +126,17 @@ fn skip(saga: &SagaView, step: &str) -> (Card, Form) {
 }
 
 fn signal(saga: &SagaView, wait: &str) -> (Card, Form) {
+    let mut steps = saga.details.iter().flat_map(|details| &details.steps);
+    let lose = match steps.any(|step| step.signals.iter().any(|name| name == wait)) {
+        true => "This signal queues, so the saga also takes one that the application sends later.",
+        false => "The first signal wins, so a later one of the application has no effect.",
+    };
     let card = Card::new(
         Tone::Wait,
         format!("Send the signal {wait} to {}?", saga.name),
     );
     let form = Form {
-        lose: vec![
-            "The first signal wins, so a later one of the application has no effect.".to_owned(),
-        ],
+        lose: vec![lose.to_owned()],
         result: Some("Its value as JSON, such as true"),
         button: "Send it".to_owned(),
         ..Form::default()
@@ -189,7 +206,7 @@ pub(super) async fn act(
         Verb::Cancel if because.is_empty() => return Err("say why".to_owned().into()),
         Verb::Cancel => sagas.cancel_because(name, because).await?,
         Verb::Terminate => sagas.terminate(name, because).await?,
-        Verb::Skip { step, undo } => {
+        Verb::Skip { step, visit, undo } => {
             let refused = match entered.ends.as_str() {
                 "done" => false,
                 "refused" if result.is_empty() => true,
@@ -197,6 +214,8 @@ pub(super) async fn act(
                 _ => return Err("choose how it counts".to_owned().into()),
             };
             let skip = SagaSkip {
+                visit: *visit,
+                choice: None,
                 force: false,
                 step: step.clone(),
                 undo: *undo,

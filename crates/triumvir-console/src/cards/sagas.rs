@@ -10,7 +10,7 @@ pub(crate) fn tone(state: &str) -> Tone {
     match state {
         "stuck" => Tone::Bad,
         "failing" | "undoing" | "refused" | "given-up" | "terminated" => Tone::Wait,
-        "done" => Tone::Good,
+        "done" | "finished" => Tone::Good,
         _ => Tone::None,
     }
 }

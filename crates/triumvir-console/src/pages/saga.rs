@@ -1,4 +1,4 @@
-//! One saga: its error, its timeline, its data, and what an operator can do.
+//! One saga: its error, its path with its children, its timeline, its data, and what an operator can do.
 
 use askama::Template;
 use triumvir_client::{Client, Code};
@@ -9,6 +9,10 @@ use super::Frame;
 use crate::cards::{Card, Tone, sagas};
 use crate::look::Look;
 use crate::source::Source;
+
+/// The drawing of a path has so many steps at most, and shows so many children of each before a click.
+const DRAWN_MAX: usize = 40;
+const CHILDREN_SHOWN: usize = 5;
 
 #[derive(Template)]
 #[template(path = "saga.html")]

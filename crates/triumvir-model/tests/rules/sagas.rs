@@ -2,22 +2,25 @@
 //! these files.
 
 mod clients;
+mod flows;
 mod model;
 mod properties;
 mod run;
 mod runs;
+mod schedules;
 mod state;
 mod stores;
 mod world;
 
 use std::collections::{HashSet, VecDeque};
-use std::hash::BuildHasher as _;
+use std::fmt::Debug;
+use std::hash::{BuildHasher as _, Hash};
 
 use foldhash::quality::FixedState;
 use properties::*;
-use run::{Event, Run, Slow};
+use run::{Run, Slow};
 use runs::*;
-use stateright::{Checker, HasDiscoveries, Model as _};
+use stateright::{Checker, Expectation, HasDiscoveries, Model};
 use triumvir_protocol::Mode::{ThreePhase, TwoPhase};
 
 use crate::testdata;
@@ -25,13 +28,21 @@ use crate::testdata;
 /// Maximum number of generated states of one search, including repeated ones.
 const STATES_MAX: usize = 1_000_000;
 
-fn holds(run: Run, reaches: &[&'static str]) {
+fn holds<M>(run: M, reaches: &[&'static str])
+where
+    M: Model<State: Clone + Hash + PartialEq + Send + Sync, Action: Clone + Debug + PartialEq>
+        + Send
+        + Sync
+        + 'static,
+{
+    let mut always = run.properties();
+    always.retain(|property| property.expectation == Expectation::Always);
     let checker = run.checker().target_state_count(STATES_MAX);
     let checker = checker.finish_when(HasDiscoveries::AnyFailures);
     let checker = checker.spawn_bfs().join();
     assert!(checker.state_count() < STATES_MAX, "too many states");
     let mut found = checker.discoveries();
-    for property in always() {
+    for property in always {
         let wrong = found.remove(property.name).map(|path| path.into_actions());
         assert_eq!(wrong, None, "not true: {}", property.name);
     }
@@ -41,7 +52,10 @@ fn holds(run: Run, reaches: &[&'static str]) {
 }
 
 /// A shortest execution that violates `property`. The checker returns longer ones.
-fn shortest(run: &Run, property: &'static str) -> Vec<Event> {
+fn shortest<M: Model<State: Hash, Action: Copy>>(
+    run: &M,
+    property: &'static str,
+) -> Vec<M::Action> {
     let (holds, mut seen) = (run.property(property).condition, HashSet::new());
     let mut queue = VecDeque::from([(run.init_states().remove(0), Vec::new())]);
     while let Some((state, events)) = queue.pop_front() {
@@ -57,7 +71,7 @@ fn shortest(run: &Run, property: &'static str) -> Vec<Event> {
     panic!("still true: {property}");
 }
 
-fn caught(name: &str, run: &Run, property: &'static str) {
+fn caught(name: &str, run: &impl Model<State: Hash, Action: Copy + Debug>, property: &'static str) {
     let title = format!("{name}: not true: {property}");
     testdata::compare_steps(name, &title, &shortest(run, property));
 }

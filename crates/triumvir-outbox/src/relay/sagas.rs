@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use futures::future::join_all;
-use triumvir_client::{Code, Failure, State as TxnState, draw_txn};
+use triumvir_client::{Code, Failure, SagaSignal, State as TxnState, draw_txn};
 use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
 
 use super::Relay;
@@ -117,7 +117,9 @@ impl<T: Table> Relay<T> {
         let mut signalling = Vec::new();
         for (_, call) in calls {
             let name = call.signal.as_deref().unwrap_or_default();
-            signalling.push(shared.client.sagas().signal(&call.saga, name, &call.value));
+            let signal = SagaSignal::new(&call.saga, name, &call.value).id(&call.id);
+            let signal = call.start.iter().fold(signal, SagaSignal::or_start);
+            signalling.push(shared.client.sagas().send(signal));
         }
         let (sent, failure) = self.sort_out(calls, join_all(signalling).await);
         let Batch {

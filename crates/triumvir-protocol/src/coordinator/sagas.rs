@@ -1,7 +1,7 @@
 //! Which attempts of sagas the leader takes back.
 
 use super::{Coordinator, Phase};
-use crate::{Decisions, RecordState, TxnId};
+use crate::{Decisions, TxnId};
 
 impl Coordinator {
     /// The attempts whose time has passed without a commit request.
@@ -24,7 +24,6 @@ impl Coordinator {
     #[doc(hidden)]
     pub fn may_take_back(&self, decisions: &Decisions, txn: TxnId) -> bool {
         let votes = self.phase(txn).is_some_and(|phase| phase != Phase::Aborted);
-        decisions.record_state(txn) == RecordState::Absent
-            && (!votes || self.rules.release_during_vote())
+        decisions.is_undecided(txn) && (!votes || self.rules.release_during_vote())
     }
 }

@@ -31,18 +31,7 @@ impl Decisions {
     pub fn sagas_of(&self, txn: TxnId) -> Vec<SagaName> {
         let mut names = self.bound_sagas(txn);
         if names.is_empty() {
-            let has_run = |saga: &Saga| {
-                saga.error
-                    .as_ref()
-                    .is_some_and(|(failed, _)| *failed == txn)
-                    || saga.moves.iter().any(|one| one.txn == Some(txn))
-            };
-            let found = self
-                .sagas
-                .all()
-                .iter()
-                .find(|(_, saga)| saga.ended.is_none() && has_run(saga));
-            names.extend(found.map(|(name, _)| name.clone()));
+            names.extend(self.sagas.saga_of(txn));
         }
         names
     }
@@ -69,8 +58,20 @@ impl Decisions {
         }
     }
 
+    /// The lost cluster may have started the sagas of the times since.
+    fn lose_schedules(&mut self) {
+        for (name, mut schedule) in self.sagas.schedules().clone() {
+            schedule
+                .next
+                .take_if(|_| !self.rules.restored_schedule_runs());
+            self.sagas.schedule(name, Some(schedule));
+        }
+    }
+
     /// The lost cluster may have moved every open saga on.
     pub(super) fn lose_sagas(&mut self) {
+        self.sagas.fetch_all();
+        self.lose_schedules();
         let open = self
             .sagas
             .all()
@@ -84,6 +85,11 @@ impl Decisions {
             let bound = self.sagas.get(&name).and_then(Saga::binding);
             let stays = bound.is_some_and(|bound| self.is_known_to_commit(bound.txn))
                 && !self.rules.restore_drops_commit();
+            let is_child = |saga: &Saga| saga.starting.is_some() && saga.parent.is_some();
+            if !stays && self.sagas.get(&name).is_some_and(is_child) {
+                // Its parent does not know it, and may start it again.
+                self.sagas.put(&name, None);
+            }
             self.change_saga(&name, |saga| {
                 let starting = saga.starting.take_if(|_| !stays);
                 let mut why = match (starting, saga.attempt.take_if(|_| !stays)) {

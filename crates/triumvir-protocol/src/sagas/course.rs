@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use super::family::Waited;
 use super::{
-    Attempt, Binding, Claimant, Declared, Move, MoveKind, NO_VALUE, Offer, Refusal, STEPS_MAX,
-    Saga, Skip, Step, StepKind,
+    Attempt, Binding, Claimant, Declared, Move, MoveKind, NO_VALUE, Offer, Refusal, Saga, Skip,
+    Step, StepKind, Then,
 };
 use crate::{Rules, TxnId};
 
@@ -12,6 +13,8 @@ use crate::{Rules, TxnId};
 const TIMEOUT_DOUBLINGS: u32 = 3;
 
 impl Saga {
+    pub(super) const TOO_LATE: &str = "the time limit has passed";
+
     /// Does all that needs no worker.
     pub(crate) fn settle(&mut self, rules: Rules, declared: &Declared, now: u64) {
         if self.retry_at.is_some_and(|at| at <= now) {
@@ -26,21 +29,54 @@ impl Saga {
     fn advance(&mut self, rules: Rules, declared: &Declared, now: u64) -> bool {
         self.find_compensation(rules, declared);
         if self.stuck.is_some() {
-            let is_cancelled = self.cause.is_some() && self.stuck == self.given_up;
-            if !is_cancelled || !self.may_give_up(rules, declared) {
+            let may_turn = match self.is_halted() {
+                true => !self.is_past_pivot(),
+                false => self.stuck == self.given_up && self.may_give_up(rules, declared),
+            };
+            if self.cause.is_none() || !may_turn {
                 return false;
             }
             (self.stuck, self.retry_at) = (None, None);
         }
+        if self.turn(rules, declared, now) {
+            return true;
+        }
+        if self.awaits_children() {
+            self.recall_children(rules);
+            return !self.awaits_children();
+        }
+        let Some(step) = self.current().cloned() else {
+            if (self.back || self.plan.is_some()) && self.may_end(rules) {
+                self.end(now);
+            }
+            return false;
+        };
+        if let Some(why) = self.overrun(rules) {
+            self.stuck = Some(why.into());
+            return false;
+        }
+        if self.key_expires().is_some_and(|at| at <= now) && !rules.call_for_ever() {
+            self.stuck =
+                Some("the call has had no answer for 12 hours, and its key may expire".into());
+        }
+        if self.sleeps() && self.wake.is_some_and(|at| at <= now) {
+            (self.wake, self.due) = (None, now);
+        }
+        step.kind == StepKind::Wait && self.end_wait(rules, step, now)
+    }
+
+    /// Turns back if there is a cause, and the current step allows it. Returns whether the saga has moved.
+    fn turn(&mut self, rules: Rules, declared: &Declared, now: u64) -> bool {
         if self.is_past_pivot() && !rules.undo_after_pivot() {
             self.cause = None;
         } else if self.time_limit().is_some_and(|limit| limit <= now) {
-            self.cause = Some("the time limit has passed".into());
+            self.cause = Some(Self::TOO_LATE.into());
         }
         let turns = self.cause.is_some() && !self.back;
-        if turns && self.called.is_some() && self.is_at(StepKind::Local) && self.given_up.is_none()
-        {
-            (self.given_up, self.retry_at) = (self.cause.clone(), None);
+        let needs_no_answer =
+            || self.is_at(StepKind::Local) || self.postponed && self.may_give_up(rules, declared);
+        if turns && self.called.is_some() && self.given_up.is_none() && needs_no_answer() {
+            (self.given_up, self.retry_at, self.wake) = (self.cause.clone(), None, None);
         }
         if self.give_up(rules, declared, now) {
             return true;
@@ -50,39 +86,40 @@ impl Saga {
             self.enter(now);
             return true;
         }
-        let Some(step) = self.current().cloned() else {
-            if self.back || self.plan.is_some() {
-                self.end(now);
-            }
-            return false;
-        };
-        if self.key_expires().is_some_and(|at| at <= now) && !rules.call_for_ever() {
-            self.stuck =
-                Some("the call has had no answer for 12 hours, and its key may expire".into());
-        }
-        if step.kind != StepKind::Wait {
-            return false;
-        }
+        false
+    }
+
+    /// Returns whether `wait`, the current step, is over.
+    fn end_wait(&mut self, rules: Rules, wait: Step, now: u64) -> bool {
         let has_run_out = self.wait_until().is_some_and(|until| until <= now);
-        match self
-            .signal(&step.name)
-            .cloned()
-            .or(step.otherwise.filter(|_| has_run_out))
-        {
-            Some(value) => self.finish(None, value, now),
-            None if has_run_out => self.refuse(
-                rules,
-                None,
-                &format!("no signal {} came in time", step.name),
-                now,
-            ),
-            None => return false,
+        let signal = self.take_signal(&wait);
+        let is_signalled = signal.is_some();
+        let waited = match signal.or_else(|| wait.otherwise.clone().filter(|_| has_run_out)) {
+            _ if wait.joins => self.join(rules, &wait, has_run_out),
+            Some(value) => Waited::Result(value),
+            None if has_run_out => Waited::Refused(format!("no signal {} came in time", wait.name)),
+            None => Waited::NotYet,
+        };
+        match waited {
+            Waited::NotYet => return false,
+            Waited::Result(value) => self.finish(rules, None, (value, &Then::default()), now),
+            Waited::Refused(why) => self.refuse(rules, None, &why, now),
+            Waited::Stuck(why) => {
+                self.stuck = Some(why.into());
+                self.given_up.clone_from(&self.stuck);
+            }
+        }
+        if is_signalled {
+            self.run = 0;
         }
         true
     }
 
     /// On the way back, passes the steps for which neither the plan nor any worker has a compensation.
     fn find_compensation(&mut self, rules: Rules, declared: &Declared) {
+        if let Some(next) = self.next.take_if(|_| self.back && rules.undo_by_list()) {
+            self.at = next;
+        }
         while let Some(step) = self.current().filter(|step| self.back && !step.undo) {
             match declared.compensated(rules, step) {
                 Some(own) if !rules.late_undo_ignored() => self.redefine(Step {
@@ -90,6 +127,7 @@ impl Saga {
                     undo: true,
                     ..step.clone()
                 }),
+                _ if self.awaits_children() => return,
                 _ => self.at -= 1,
             }
         }
@@ -125,7 +163,7 @@ impl Saga {
     fn enter(&mut self, now: u64) {
         (self.failures, self.error, self.retry_at, self.called) = (0, None, None, None);
         (self.began, self.lapses, self.quiet, self.given_up) = (None, 0, None, None);
-        self.due = now;
+        (self.wake, self.postponed, self.progress, self.due) = (None, false, None, now);
     }
 
     pub(super) fn note(
@@ -137,7 +175,8 @@ impl Saga {
     ) {
         self.moves.reserve_exact(1);
         self.moves.push(Move {
-            step: self.at,
+            step: self.position().unwrap_or_default(),
+            repeats: self.current_repeats(),
             kind,
             at: now,
             txn,
@@ -150,18 +189,21 @@ impl Saga {
     }
 
     /// The current step or compensation is done.
-    pub(crate) fn finish(&mut self, txn: Option<TxnId>, result: Arc<str>, now: u64) {
+    pub(crate) fn finish(
+        &mut self,
+        rules: Rules,
+        txn: Option<TxnId>,
+        (result, then): (Arc<str>, &Then),
+        now: u64,
+    ) {
         if self.back {
-            self.at -= 1;
             self.note(MoveKind::Undone, txn, None, now);
+            self.at -= 1;
         } else {
-            self.note(
-                MoveKind::Done,
-                txn,
-                Some(result).filter(|value| **value != *NO_VALUE),
-                now,
-            );
-            self.at += 1;
+            let result = Some(result).filter(|value| **value != *NO_VALUE);
+            self.count_run(now);
+            self.note(MoveKind::Done, txn, result, now);
+            self.go_on(rules, then, now);
         }
     }
 
@@ -171,7 +213,7 @@ impl Saga {
             self.note(MoveKind::Refused, txn, None, now);
             self.back = true;
         } else if rules.never_stuck() {
-            self.finish(txn, NO_VALUE.into(), now);
+            self.finish(rules, txn, (NO_VALUE.into(), &Then::default()), now);
         } else {
             let what = if self.back {
                 "the compensation was refused"
@@ -210,7 +252,9 @@ impl Saga {
                 if !keeps_signals || rules.unheard_signal_lost() {
                     self.signals.retain(|(wait, _)| plan.wait(wait).is_some());
                 }
-                self.plan = Some(declared.complete(rules, plan));
+                let plan = declared.complete(rules, plan);
+                self.sort_signals(&plan);
+                self.plan = Some(plan);
             }
             Offer::Step(step) => {
                 let unknown = Step::new(&step.name, StepKind::Elsewhere).task(false);
@@ -258,7 +302,10 @@ impl Saga {
         } else {
             self.failures.min(TIMEOUT_DOUBLINGS)
         };
+        self.postponed = false;
         self.attempt = Some(Box::new(Attempt {
+            then: Then::default(),
+            beat: None,
             binding: Binding {
                 txn,
                 committed: false,
@@ -268,37 +315,6 @@ impl Saga {
             began: by.as_ref().map_or(0, |_| now),
             by,
         }));
-    }
-
-    pub(crate) fn on_signal(
-        &mut self,
-        rules: Rules,
-        wait: Arc<str>,
-        value: Arc<str>,
-    ) -> Result<(), Refusal> {
-        let position = match &self.plan {
-            Some(plan) => Some(plan.wait(&wait).ok_or(Refusal::NoSuchWait)?),
-            None => None,
-        };
-        if let Some((_, first)) = self.signals.iter_mut().find(|(name, _)| *name == wait) {
-            if rules.last_signal_wins() {
-                *first = value;
-            }
-            return Ok(());
-        }
-        if self.back || position.is_some_and(|position| position < self.at) {
-            return Err(Refusal::WaitOver);
-        }
-        if self.plan.is_none() && self.signals.len() >= STEPS_MAX {
-            return Err(Refusal::NoSuchWait);
-        }
-        if !self.has_room_for(&value) {
-            return Err(Refusal::TooLarge);
-        }
-        if position == Some(self.at) || !rules.early_signal_lost() {
-            self.signals.push((wait, value));
-        }
-        Ok(())
     }
 
     pub(crate) fn cancel(&mut self, rules: Rules) -> Result<(), Refusal> {
@@ -315,17 +331,19 @@ impl Saga {
     pub(crate) fn retry(&mut self, rules: Rules, now: u64) {
         // The lost cluster may have handed the call out.
         let may_be_called = std::mem::take(&mut self.restored)
+            && self.wake.is_none_or(|at| at <= now)
             && self
                 .current()
                 .is_some_and(|step| step.kind.acts_alone() || step.kind == StepKind::Elsewhere);
         if self.stuck.take().is_some() {
-            (self.began, self.given_up) = (None, None);
+            (self.began, self.given_up, self.run) = (None, None, 0);
             if self.is_at(StepKind::Local) {
                 self.called = self.called.or(may_be_called.then_some(self.started));
             } else if may_be_called || self.called.is_some() {
-                self.called = Some(now);
+                self.called = self.wake.max(Some(now));
             }
         }
+        self.wake.take_if(|_| rules.retry_wakes());
         // Before its first attempt, a compensation waits for the call that was given up.
         let waits = self.back && self.failures == 0 && !rules.retry_before_quiet();
         (self.retry_at, self.due) = (self.quiet.filter(|at| waits && *at > now), now);
@@ -344,20 +362,28 @@ impl Saga {
     }
 
     pub(crate) fn skip(&mut self, rules: Rules, skip: Skip, now: u64) -> Result<(), Refusal> {
-        let is_current =
-            |step: &Step| step.name == skip.step && self.back == skip.undo || rules.skip_any_step();
+        let is_visit = self.current_repeats() == skip.repeats || rules.skip_any_visit();
+        let is_current = |step: &Step| {
+            step.name == skip.step && self.back == skip.undo && is_visit || rules.skip_any_step()
+        };
         if !self.current().is_some_and(is_current) {
             return self
                 .has_skipped(&skip)
                 .then_some(())
                 .ok_or(Refusal::OtherStep);
         }
+        self.check_goto(rules, skip.goto.as_ref())
+            .map_err(|(refusal, _)| refusal)?;
+        let then = Then {
+            goto: skip.goto,
+            ..Then::default()
+        };
         let is_checked = !skip.force && !self.restored && !rules.skip_beside_attempt();
         match skip.result {
             _ if self.attempt.is_some() => return Err(Refusal::Undecided),
             _ if is_checked && self.has_stray_attempt(now) => return Err(Refusal::StrayAttempt),
-            Some(result) if !self.has_room_for(&result) => return Err(Refusal::TooLarge),
-            Some(result) => self.finish(None, result, now),
+            Some(result) if !self.has_room_for_result(&result) => return Err(Refusal::TooLarge),
+            Some(result) => self.finish(rules, None, (result, &then), now),
             None if self.back || self.is_past_pivot() => return Err(Refusal::NoWayBack),
             None => self.refuse(rules, None, &skip.because, now),
         }
@@ -379,7 +405,7 @@ impl Saga {
         let skipped = self
             .moves
             .iter()
-            .filter(|one| one.skipped && one.kind == kind);
+            .filter(|one| one.skipped && one.kind == kind && one.repeats == skip.repeats);
         skipped
             .filter_map(|one| self.steps().get(one.step))
             .any(|step| step.name == skip.step)

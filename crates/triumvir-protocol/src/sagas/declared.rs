@@ -87,8 +87,20 @@ impl Declared {
                 || !self.is_retired(&step.name)
                 || rules.retired_step_returns()
         };
+        // Signals can come long before another service says what its wait is.
+        let with_signals = |step: &Step| {
+            let current = self.plans().filter(|other| !self.is_outdated(other));
+            let mut named = current.filter_map(|other| other.step(&step.name));
+            let wait = (step.kind == StepKind::Elsewhere)
+                .then(|| named.find(|own| own.kind == StepKind::Wait));
+            Step {
+                signals: wait.flatten().unwrap_or(step).signals.clone(),
+                ..step.clone()
+            }
+        };
         Arc::new(Plan {
-            steps: plan.steps.iter().filter(stays).cloned().collect(),
+            steps: plan.steps.iter().filter(stays).map(with_signals).collect(),
+            history: plan.history.clone(),
             within: limits.chain(plan.within).min(),
             version: plan.version,
             retired: Vec::new(),
@@ -106,6 +118,12 @@ impl Declared {
         let counted = named.filter(|(_, own)| own.undo || !rules.outdated_undo_counts());
         let (_, own) = counted.max_by_key(|(version, own)| (*version, own.undo))?;
         own.undo.then_some(own)
+    }
+
+    /// The kind to which the current plan of some service sends the history.
+    pub(super) fn history(&self) -> Option<&Arc<str>> {
+        self.plans()
+            .find_map(|plan| plan.history.as_ref().filter(|_| !self.is_outdated(plan)))
     }
 
     /// The names of the steps that the current plan of some service marks as its pivot.

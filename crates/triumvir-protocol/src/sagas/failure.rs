@@ -76,7 +76,7 @@ impl Saga {
         let Some(by) = attempt.by.as_ref() else {
             return;
         };
-        if matches!(how, Release::Refused(_)) {
+        if matches!(how, Release::Refused(_) | Release::Later(..)) {
             return;
         }
         if !has_room {
@@ -93,7 +93,7 @@ impl Saga {
             worker: by.worker.clone(),
             began: attempt.began,
             ended: now,
-            error: how.why().clone(),
+            error: how.why().into(),
             traceback: traceback.filter(|_| has_room),
         });
     }
@@ -116,11 +116,14 @@ impl Saga {
 
     /// The attempt `txn` will never commit.
     pub(crate) fn release(&mut self, rules: Rules, txn: TxnId, how: &Release, now: u64) {
-        let (attempt, why) = (self.attempt.take(), how.why());
+        let (attempt, why) = (self.attempt.take(), &Arc::<str>::from(how.why()));
         let by = attempt.as_ref().and_then(|attempt| attempt.by.as_ref());
         let policy = by.map(|by| by.policy).unwrap_or_default();
         match how {
             Release::Refused(_) => return self.refuse(rules, Some(txn), why, now),
+            Release::Later(after, progress) => {
+                return self.postpone(rules, policy, progress.clone(), now.saturating_add(*after));
+            }
             Release::Error(_) if rules.error_undoes() => {
                 return self.refuse(rules, Some(txn), why, now);
             }
@@ -168,7 +171,9 @@ impl Saga {
 
     /// Whether the saga can be undone without an answer of the current step.
     pub(super) fn may_give_up(&self, rules: Rules, declared: &Declared) -> bool {
-        let is_last = self.at + 1 == self.steps().len();
+        let is_last = self
+            .position()
+            .is_some_and(|at| at + 1 == self.steps().len());
         let may_be_final = self.current().is_some_and(|step| {
             let has_undo = step.undo || declared.compensated(rules, step).is_some();
             step.kind == StepKind::Call && (step.pivot || is_last && !has_undo)

@@ -1,4 +1,4 @@
-//! Sagas: lists of steps that the application's workers run, while the log says where each saga is.
+//! Sagas: steps that the application's workers run, while the log says where each saga is.
 //!
 //! An attempt at a step is an ordinary transaction whose id the log has bound to the saga. The record that ends the
 //! transaction moves the saga. docs/internals/sagas.md has the rules.
@@ -9,9 +9,15 @@
 mod course;
 mod declared;
 mod failure;
+mod family;
+mod history;
+mod long;
+mod path;
 mod plan;
 mod record;
 mod saga;
+mod schedule;
+mod signals;
 mod table;
 
 pub use declared::Declared;
@@ -20,6 +26,14 @@ pub use plan::{Plan, Step, StepKind, Task};
 pub use record::{Claimant, Offer, Refusal, Release, SagaRecord, Skip};
 pub use saga::{Attempt, Binding, Move, MoveKind, Saga, SagaName, SagaState, hash};
 pub use table::{Counts, Kind, Sagas, Tombstone};
+#[doc(hidden)]
+pub use {
+    family::{CHILDREN_MAX, Child, ChildState, Parent, Wish},
+    path::{Goto, PATH_MAX, RUN_MAX, Then, Wake},
+    schedule::{SCHEDULES_MAX, Schedule},
+    signals::{QUEUED_MAX, Signal},
+    table::{Parking, Shelf},
+};
 
 /// The most bytes that a saga's input, results and signals have together.
 pub const DATA_MAX: usize = 16 << 10;

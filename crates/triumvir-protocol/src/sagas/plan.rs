@@ -13,6 +13,8 @@ pub struct Plan {
     pub version: u32,
     /// Steps that the worker still has, but that new sagas do not get. A saga's own plan has none.
     pub retired: Vec<Step>,
+    /// The kind of the saga that its end starts.
+    pub history: Option<Arc<str>>,
 }
 
 /// One step of a plan.
@@ -30,6 +32,10 @@ pub struct Step {
     pub within: Option<u64>,
     /// The result of a wait that runs out. Without one, that is a refusal.
     pub otherwise: Option<Arc<str>>,
+    /// The signals that queue for a wait. Without any, it takes one signal with its own name.
+    pub signals: Vec<Arc<str>>,
+    /// The wait is for children.
+    pub joins: bool,
 }
 
 /// What a step is.
@@ -75,7 +81,16 @@ impl Step {
             pivot: false,
             within: None,
             otherwise: None,
+            signals: Vec::new(),
+            joins: false,
         }
+    }
+
+    /// Whether it is a wait for one signal with its own name, or may turn out to be one.
+    pub(super) fn is_plain_wait(&self) -> bool {
+        matches!(self.kind, StepKind::Wait | StepKind::Elsewhere)
+            && self.signals.is_empty()
+            && !self.joins
     }
 
     /// The code of this step, or of its compensation.
@@ -89,12 +104,17 @@ impl Step {
 }
 
 impl Plan {
-    /// The position of the step with this name, if that is a wait or may turn out to be one.
+    /// The position of the step with this name, if that is a plain wait or may turn out to be one.
     pub fn wait(&self, name: &str) -> Option<usize> {
-        let is_it = |step: &Step| {
-            matches!(step.kind, StepKind::Wait | StepKind::Elsewhere) && *step.name == *name
-        };
+        let is_it = |step: &Step| step.is_plain_wait() && *step.name == *name;
         self.steps.iter().position(is_it)
+    }
+
+    /// Whether signals with this name queue.
+    #[doc(hidden)]
+    pub fn queues(&self, name: &str) -> bool {
+        let mut listed = self.steps.iter().flat_map(|step| &step.signals);
+        listed.any(|one| **one == *name)
     }
 
     /// The step with this name, even if it is retired.

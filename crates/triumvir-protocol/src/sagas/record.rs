@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Plan, Policy, SagaName, Step, Task};
+use super::{Goto, Plan, Policy, SagaName, Schedule, Signal, Step, Task, Then};
 use crate::{Digest, TxnId};
 
 /// One change of the sagas.
@@ -38,6 +38,8 @@ pub enum SagaRecord {
         digest: Option<Digest>,
         /// The step's result.
         value: Arc<str>,
+        /// What follows. It is empty below feature level 9.
+        then: Then,
     },
     /// Aborts an attempt that has no record. It can have a traceback.
     Release(TxnId, Release, Option<Arc<str>>),
@@ -80,6 +82,30 @@ pub enum SagaRecord {
         /// The record.
         record: Box<SagaRecord>,
     },
+    /// A signal that has an id. Since feature level 9, as all that follow.
+    Send {
+        /// The saga.
+        name: SagaName,
+        /// The signal.
+        signal: Signal,
+        /// If the saga does not exist, it is first started with this input, in the signal's transaction.
+        start: Option<Arc<str>>,
+    },
+    /// The call that is this attempt is alive, and may have made progress.
+    Heartbeat(TxnId, Option<Arc<str>>),
+    /// Sets or removes a schedule.
+    Schedule(SagaName, Option<Schedule>),
+    /// The next time of a schedule has come, or is not known.
+    Fire {
+        /// The schedule.
+        name: SagaName,
+        /// The record counts only if the schedule is still like this.
+        seen: Schedule,
+        /// The saga for that time.
+        saga: Option<SagaName>,
+        /// The time after it.
+        next: u64,
+    },
 }
 
 /// Who gets an attempt, and on what terms.
@@ -117,17 +143,21 @@ pub enum Release {
     Fatal(Arc<str>),
     /// Like an error, but the worker has not renewed its lease, and may still be at work. Since feature level 8.
     Lapsed(Arc<str>),
+    /// It is no failure: the step wants another attempt after this time, perhaps with a progress. Since feature level 9.
+    Later(u64, Option<Arc<str>>),
 }
 
 impl Release {
     /// Its text.
-    pub fn why(&self) -> &Arc<str> {
-        let (Self::Refused(why)
-        | Self::Error(why)
-        | Self::Stuck(why)
-        | Self::Fatal(why)
-        | Self::Lapsed(why)) = self;
-        why
+    pub fn why(&self) -> &str {
+        match self {
+            Self::Refused(why)
+            | Self::Error(why)
+            | Self::Stuck(why)
+            | Self::Fatal(why)
+            | Self::Lapsed(why) => why,
+            Self::Later(..) => "the step has asked for a later attempt",
+        }
     }
 }
 
@@ -144,6 +174,10 @@ pub struct Skip {
     pub because: Arc<str>,
     /// The operator knows that no worker is still at an attempt that was taken back.
     pub force: bool,
+    /// How many visits of the step came before the one that is meant.
+    pub repeats: u32,
+    /// What follows a step that counts as done.
+    pub goto: Option<Goto>,
 }
 
 /// Why a record was refused.
@@ -165,7 +199,7 @@ pub enum Refusal {
     #[error("no saga has an attempt with this id")]
     NotBound,
     /// The saga is somewhere else.
-    #[error("the saga is not at this step. For a compensation, add `undo`")]
+    #[error("the saga is not at this step. For a compensation, add `undo`, and in a loop `visit`")]
     OtherStep,
     /// The plan has no such wait.
     #[error("the saga has no wait with this name")]
@@ -193,4 +227,22 @@ pub enum Refusal {
     /// An attempt of the lost cluster may still commit.
     #[error("a step from before the restore may still commit: run `triumvir backup close` first")]
     RestoreOpen,
+    /// A step has chosen a name that the plan lacks.
+    #[error("the saga's plan has no step with the name that was chosen")]
+    NoSuchStep,
+    /// A child must be a new saga.
+    #[error("a saga with the name of a child exists already")]
+    ChildExists,
+    /// See [`CHILDREN_MAX`](super::CHILDREN_MAX).
+    #[error("a saga has 1,000 children at most, and they are at most 8 levels deep")]
+    TooManyChildren,
+    /// See [`QUEUED_MAX`](super::QUEUED_MAX).
+    #[error("its queue is full: it holds 256 signals with 64 KiB at most")]
+    QueueFull,
+    /// Anything else holds locks while it runs.
+    #[error("only a call has heartbeats")]
+    NoCall,
+    /// See [`SCHEDULES_MAX`](super::SCHEDULES_MAX).
+    #[error("a cluster has 1,000 schedules at most")]
+    TooManySchedules,
 }

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use sha2::{Digest as _, Sha256};
 
 use super::{
-    CALL_RETRIED_FOR, Claimant, DATA_MAX, FailedAttempt, NO_VALUE, Plan, Step, StepKind, Task,
+    CALL_RETRIED_FOR, Child, Claimant, DATA_MAX, FailedAttempt, NO_VALUE, Parent, Plan, Signal,
+    Step, StepKind, Task, Then,
 };
 use crate::{Digest, TxnId};
 
@@ -38,13 +39,13 @@ pub struct Saga {
     pub starting: Option<Binding>,
     /// `None` until the first claim.
     pub plan: Option<Arc<Plan>>,
-    /// How many steps are done, and not undone.
+    /// How many of the visits in `moves` are not undone.
     pub at: usize,
     /// Whether it is being undone.
     pub back: bool,
-    /// What has happened, oldest first: at most two moves for each step.
+    /// What has happened, oldest first: at most two moves for each visit of a step.
     pub moves: Vec<Move>,
-    /// The first signal for each wait.
+    /// The first signal for each plain wait.
     pub signals: Vec<(Arc<str>, Arc<str>)>,
     /// The attempt that is out.
     pub attempt: Option<Box<Attempt>>,
@@ -78,6 +79,28 @@ pub struct Saga {
     pub ended: Option<u64>,
     /// An operator has ended it where it was.
     pub terminated: bool,
+    /// The position of the step that is done next. `None` while it has followed its list: that is then `at`.
+    pub next: Option<usize>,
+    /// How often it has done that step before.
+    pub repeats: u32,
+    /// How many visits in a row were repeats without a rest.
+    pub run: u32,
+    /// When the current wait runs out, or another step begins, if a step has said so.
+    pub wake: Option<u64>,
+    /// The last attempt has asked for a later one.
+    pub postponed: bool,
+    /// What an attempt at the current visit has left for the next.
+    pub progress: Option<Arc<str>>,
+    /// The signals that queue or wait for their transaction, oldest first.
+    pub inbox: Vec<Signal>,
+    /// The ids of the last signals, oldest first.
+    pub seen: Vec<u64>,
+    /// The saga that has started it as a child.
+    pub parent: Option<Parent>,
+    /// In the order of their starts.
+    pub children: Vec<Child>,
+    /// The end of another saga has started it, so its own end starts none.
+    pub is_history: bool,
 }
 
 /// A transaction on which a saga depends.
@@ -102,6 +125,10 @@ pub struct Attempt {
     pub by: Option<Claimant>,
     /// When it was handed out, if `by` is known.
     pub began: u64,
+    /// What follows if it commits with its result. The children are without their inputs.
+    pub then: Then,
+    /// The time that each heartbeat gives it, if one has come.
+    pub beat: Option<u64>,
 }
 
 /// The end of a step or of a compensation.
@@ -123,6 +150,8 @@ pub struct Move {
     pub skipped: bool,
     /// The worker of the last attempt, if it has a name.
     pub worker: Option<Arc<str>>,
+    /// How many visits of this step came before.
+    pub repeats: u32,
 }
 
 /// How a step has ended.
@@ -145,7 +174,7 @@ pub enum SagaState {
     Starting,
     /// A step is due, or runs.
     Running,
-    /// It waits for a signal or a time.
+    /// It waits for a signal, a time, its children or its parent.
     Waiting,
     /// A compensation is due, or runs.
     Undoing,
@@ -177,7 +206,9 @@ impl Saga {
             Self { ended: Some(_), .. } => SagaState::Done,
             Self { stuck: Some(_), .. } => SagaState::Stuck,
             Self { back: true, .. } => SagaState::Undoing,
-            _ if self.is_at(StepKind::Wait) => SagaState::Waiting,
+            _ if self.is_at(StepKind::Wait) || self.sleeps() || self.is_through() => {
+                SagaState::Waiting
+            }
             _ => SagaState::Running,
         }
     }
@@ -192,19 +223,14 @@ impl Saga {
         self.steps().get(self.position()?)
     }
 
-    pub(super) fn position(&self) -> Option<usize> {
-        self.at.checked_sub(usize::from(self.back))
-    }
-
     /// Whether the current step is of this kind.
     pub fn is_at(&self, kind: StepKind) -> bool {
         self.current().is_some_and(|step| step.kind == kind)
     }
 
-    /// Whether it can no longer be undone. The last step is a pivot, too.
+    /// Whether it can no longer be undone, unless it is a child. The last step is a pivot, too.
     pub fn is_past_pivot(&self) -> bool {
-        let is_through = self.plan.is_some() && self.at == self.steps().len();
-        !self.back && (is_through || self.steps().iter().take(self.at).any(|step| step.pivot))
+        self.is_through() && !self.is_recalled() || self.is_past_marked_pivot()
     }
 
     /// Whether it may still need the step `name`, or the compensation in its plan.
@@ -220,9 +246,10 @@ impl Saga {
             .iter()
             .enumerate()
             .filter(|(_, step)| *step.name == *name);
-        named.any(|(at, step)| match at < self.at {
-            true => has_undo(step) && !self.is_past_pivot(),
-            false => !self.back,
+        named.any(|(at, step)| {
+            let has_run = self.visits().take(self.at).any(|one| one.step == at);
+            let may_come = !self.back && !self.is_through() && (self.next.is_some() || !has_run);
+            may_come || has_run && has_undo(step) && !self.is_final()
         })
     }
 
@@ -240,7 +267,10 @@ impl Saga {
                 Some(None)
             }
             SagaState::Running | SagaState::Undoing
-                if self.attempt.is_none() && self.retry_at.is_none() =>
+                if self.attempt.is_none()
+                    && self.retry_at.is_none()
+                    && !self.sleeps()
+                    && !self.awaits_children() =>
             {
                 Some(Some(self.current()?.task(self.back)))
             }
@@ -250,11 +280,15 @@ impl Saga {
 
     /// When it changes by itself next, unless an attempt is out.
     pub fn timer(&self) -> Option<u64> {
+        if self.untold().next().is_some() {
+            return Some(0);
+        }
         if self.ended.is_some() || self.stuck.is_some() || self.binding().is_some() {
             return None;
         }
-        let call = self.key_expires();
-        [self.retry_at, call, self.time_limit(), self.wait_until()]
+        let (call, wake) = (self.key_expires(), self.wake.filter(|_| self.sleeps()));
+        let wait = self.wait_until().filter(|_| !self.has_recalled_late_ones());
+        [self.retry_at, call, self.time_limit(), wait, wake]
             .into_iter()
             .flatten()
             .min()
@@ -293,20 +327,9 @@ impl Saga {
 
     /// When the current wait runs out.
     pub fn wait_until(&self) -> Option<u64> {
-        let entered = self.moves.last().map_or(self.started, |last| last.at);
         let wait = self.current().filter(|step| step.kind == StepKind::Wait)?;
-        Some(entered.saturating_add(wait.within?))
-    }
-
-    /// The results of the steps that were done, by name.
-    pub fn results(&self) -> impl Iterator<Item = (&str, &str)> {
-        let done = self.moves.iter().filter(|one| one.kind == MoveKind::Done);
-        done.filter_map(|one| {
-            Some((
-                &*self.steps().get(one.step)?.name,
-                one.result.as_deref().unwrap_or(NO_VALUE),
-            ))
-        })
+        let own = wait.within.map(|time| self.entered().saturating_add(time));
+        self.wake.or(own)
     }
 
     /// The signal for the wait `name`.
@@ -315,22 +338,26 @@ impl Saga {
         found.map(|(_, value)| value)
     }
 
-    /// The bytes of its input, results and signals.
+    /// The bytes of its input, its results, and the signals of its plain waits.
     pub fn data_bytes(&self) -> usize {
-        let results = self
-            .results()
-            .filter(|(step, _)| self.signal(step).is_none());
+        let results = self.moves.iter().filter_map(|one| {
+            let step = self.steps().get(one.step)?;
+            let is_signal = self.signal(&step.name).is_some();
+            one.result.as_deref().filter(|_| !is_signal)
+        });
         let signals = self.signals.iter().map(|(_, value)| &**value);
         let pending = self
             .attempt
             .iter()
             .filter_map(|one| Some(&*one.result.as_ref()?.1));
-        let all = results
-            .map(|(_, value)| value)
-            .chain(signals)
-            .chain(pending)
-            .chain([&*self.input]);
+        let all = results.chain(signals).chain(pending).chain([&*self.input]);
         all.filter(|value| *value != NO_VALUE).map(str::len).sum()
+    }
+
+    /// The same, and the bytes that have limits of their own.
+    pub(super) fn held_bytes(&self) -> usize {
+        let progress = self.progress.as_deref().map_or(0, str::len);
+        self.data_bytes() + self.inbox_bytes() + self.children_bytes() + progress
     }
 
     /// The name of the worker that has the attempt.
@@ -357,13 +384,17 @@ impl Saga {
     /// The key of the current step, or with `undo` that of its compensation.
     pub fn key_of(&self, name: &SagaName, undo: bool) -> u128 {
         let step = self.current().map_or("", |step| &step.name);
-        hash(&format!("{}/{step}/{undo}/{name}", self.started))
+        let first = format!("{}/{step}/{undo}/{name}", self.started);
+        match self.current_repeats() {
+            0 => hash(&first),
+            repeats => hash(&format!("{repeats}#{first}")),
+        }
     }
 
     /// Whether the current compensation is that of a call which was given up.
     pub fn undoes_unknown(&self) -> bool {
-        let is_it = |one: &Move| one.kind == MoveKind::GivenUp && Some(one.step) == self.position();
-        self.back && self.moves.iter().any(is_it)
+        self.undoing()
+            .is_some_and(|one| one.kind == MoveKind::GivenUp)
     }
 }
 

@@ -1,10 +1,14 @@
 //! All sagas, with their indexes. Every replica keeps the indexes, so a new leader has nothing to build.
 
+mod parking;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use self::parking::Parked;
+pub use self::parking::{Parking, Shelf};
 use super::saga::hash;
-use super::{Declared, Plan, Saga, SagaName, SagaState, Task};
+use super::{Declared, Plan, Saga, SagaName, SagaState, Schedule, Task};
 use crate::TxnId;
 
 /// How many ended sagas stay whole.
@@ -29,6 +33,8 @@ pub struct Sagas {
     plans: BTreeMap<Arc<Plan>, usize>,
     attempts: BTreeMap<TxnId, SagaName>,
     starts: BTreeMap<TxnId, BTreeSet<SagaName>>,
+    /// The sagas that have signals which wait for each transaction.
+    signalled: BTreeMap<TxnId, BTreeSet<SagaName>>,
     timers: BTreeSet<(u64, SagaName)>,
     /// The ended sagas in `all`, oldest first.
     ended: VecDeque<SagaName>,
@@ -39,6 +45,9 @@ pub struct Sagas {
     failed_bytes: usize,
     /// By kind. No entry is empty.
     declared: BTreeMap<Arc<str>, Arc<Declared>>,
+    schedules: BTreeMap<SagaName, Schedule>,
+    /// The sagas that are only on disk. Of the indexes, only the numbers of each kind and `failed_bytes` include them.
+    parked: Parked,
 }
 
 /// The sagas of one kind. It is dropped with the last whole one.
@@ -56,6 +65,10 @@ pub struct Kind {
     pub marked: BTreeSet<(u64, SagaName)>,
     /// What has happened so far.
     pub counts: Counts,
+    /// How many of the waiting ones are only on disk.
+    pub parked: usize,
+    /// How many attempts are out for each step. No entry is zero.
+    pub busy: BTreeMap<Arc<str>, usize>,
 }
 
 /// Events, for metrics.
@@ -114,12 +127,12 @@ impl Sagas {
         self.now
     }
 
-    /// The open sagas, and those that ended last.
+    /// The open sagas that are in memory, and those that ended last.
     pub fn all(&self) -> &BTreeMap<SagaName, Arc<Saga>> {
         &self.all
     }
 
-    /// One of them.
+    /// One of them. Only a waiting saga can be missing here: see [`Sagas::find`].
     pub fn get(&self, name: &SagaName) -> Option<&Saga> {
         self.all.get(name).map(Arc::as_ref)
     }
@@ -173,6 +186,21 @@ impl Sagas {
         });
     }
 
+    /// The schedules, by name.
+    #[doc(hidden)]
+    pub fn schedules(&self) -> &BTreeMap<SagaName, Schedule> {
+        &self.schedules
+    }
+
+    /// Sets or removes one.
+    #[doc(hidden)]
+    pub fn schedule(&mut self, name: SagaName, schedule: Option<Schedule>) {
+        match schedule {
+            Some(schedule) => self.schedules.insert(name, schedule),
+            None => self.schedules.remove(&name),
+        };
+    }
+
     /// No saga of this kind needs a marker from before this time.
     pub fn markers_expired_before(&self, kind: &str, now: u64) -> u64 {
         let oldest = self.kinds.get(kind).and_then(|kind| kind.marked.first());
@@ -194,6 +222,12 @@ impl Sagas {
         &self.starts
     }
 
+    /// The transactions that signal sagas, and have not ended.
+    #[doc(hidden)]
+    pub fn signalled(&self) -> &BTreeMap<TxnId, BTreeSet<SagaName>> {
+        &self.signalled
+    }
+
     /// The saga whose attempt `txn` is.
     pub fn attempted(&self, txn: TxnId) -> Option<&Saga> {
         self.get(self.attempts.get(&txn)?)
@@ -201,20 +235,22 @@ impl Sagas {
 
     /// Whether a saga depends on `txn`.
     pub fn is_bound(&self, txn: TxnId) -> bool {
-        self.attempts.contains_key(&txn) || self.starts.contains_key(&txn)
+        self.attempts.contains_key(&txn)
+            || self.starts.contains_key(&txn)
+            || self.signalled.contains_key(&txn)
     }
 
     /// How many sagas have not ended.
     pub fn open(&self) -> usize {
-        self.all.len() - self.ended.len()
+        self.all.len() - self.ended.len() + self.parked()
     }
 
-    /// The bytes of their inputs, results and signals.
+    /// The bytes of the inputs, results and signals of those that are in memory.
     pub fn open_bytes(&self) -> usize {
         self.open_bytes
     }
 
-    /// The sagas whose time has come.
+    /// The sagas in memory whose time has come.
     pub fn due(&self, now: u64) -> impl Iterator<Item = &SagaName> {
         self.timers
             .iter()
@@ -231,12 +267,11 @@ impl Sagas {
             .is_some_and(|ended| ended.saturating_add(KEPT_FOR) <= now)
     }
 
-    /// Rebuilds the table from a snapshot. Ended sagas and tombstones come oldest first.
+    /// Rebuilds the table from a snapshot. Ended sagas and tombstones come oldest first. The caller adds the rest.
     pub fn restore<E>(
         now: u64,
         sagas: impl Iterator<Item = Result<(SagaName, Saga), E>>,
         tombstones: impl Iterator<Item = (u128, Tombstone)>,
-        counts: impl Iterator<Item = (Arc<str>, Counts)>,
     ) -> Result<Self, E> {
         let mut table = Self {
             now,
@@ -247,19 +282,18 @@ impl Sagas {
             let (name, saga) = saga?;
             table.put(&name, Some(saga));
         }
-        for (kind, counts) in counts {
-            table.count(&kind, |own| *own = counts);
-        }
         Ok(table)
     }
 
-    pub(crate) fn count(&mut self, kind: &str, count: impl FnOnce(&mut Counts)) {
+    /// Changes the counts of a kind that has sagas.
+    #[doc(hidden)]
+    pub fn count(&mut self, kind: &str, count: impl FnOnce(&mut Counts)) {
         if let Some(kind) = self.kinds.get_mut(kind) {
             count(&mut kind.counts);
         }
     }
 
-    /// Adds, replaces or removes a saga.
+    /// Adds, replaces or removes a saga that is not parked.
     pub(crate) fn put(&mut self, name: &SagaName, new: Option<Saga>) {
         let (name, old) = match self.all.remove_entry(name) {
             Some((name, old)) => (name, Some(old)),
@@ -309,7 +343,7 @@ impl Sagas {
             let is_failing = saga.failures >= Kind::FAILING && saga.stuck.is_none();
             change(&mut kind.failing, is_failing.into());
             change(&mut kind.unheard, saga.unheard().next().is_some().into());
-            change(&mut self.open_bytes, saga.data_bytes());
+            change(&mut self.open_bytes, saga.held_bytes());
             change(&mut self.failed_bytes, saga.failed_bytes());
         }
         if let Some(since) = saga.needs_markers_since() {
@@ -317,13 +351,22 @@ impl Sagas {
         }
         if let Some(need) = saga.need() {
             // A retry queues behind what has waited meanwhile, so that failing sagas cannot keep all workers busy.
-            let since = if saga.failures > 0 {
+            // The same holds for a loop.
+            let since = if saga.failures > 0 || saga.repeats > 0 || saga.postponed {
                 saga.due
             } else {
                 saga.started
             };
             update(&mut kind.queues, need, |queue| {
                 toggle(queue, (since, name.clone()), add)
+            });
+        }
+        if let Some(step) = saga.attempt.as_ref().and_then(|_| saga.current()) {
+            update(&mut kind.busy, step.name.clone(), |count| change(count, 1));
+        }
+        for sender in saga.senders() {
+            update(&mut self.signalled, sender.txn, |names| {
+                toggle(names, name.clone(), add)
             });
         }
         if let Some(plan) = &saga.plan {

@@ -1,7 +1,9 @@
 //! The table of sagas under records in any order, and exact times. The model checks the rules.
 
+mod limits;
 mod policies;
 mod random;
+mod shelf;
 mod stuck;
 mod times;
 
@@ -20,12 +22,11 @@ fn rebuilt(table: &Sagas) -> Sagas {
     let open = table.all().iter().filter(|(_, saga)| saga.ended.is_none());
     let names = open.map(|(name, _)| name).chain(table.ended());
     let sagas = names.map(|name| Ok((name.clone(), Saga::clone(&table.all()[name]))));
-    let counts = table
-        .kinds()
-        .iter()
-        .map(|(name, kind)| (name.clone(), kind.counts));
-    let Ok(mut rebuilt) =
-        Sagas::restore::<Infallible>(table.now(), sagas, table.tombstones(), counts);
+    let Ok(mut rebuilt) = Sagas::restore::<Infallible>(table.now(), sagas, table.tombstones());
+    let (kinds, (shadowed, failed_bytes)) = (table.kinds().iter(), table.shadows());
+    let parked = kinds.clone().map(|(name, kind)| (&**name, kind.parked));
+    rebuilt.restore_parked(parked, (shadowed.clone(), failed_bytes));
+    kinds.for_each(|(name, kind)| rebuilt.count(name, |counts| *counts = kind.counts));
     for (kind, declared) in table.declared() {
         for (plan, keep) in &declared.0 {
             rebuilt.declare(kind.clone(), plan.clone(), Some(*keep));
@@ -103,9 +104,18 @@ impl Log {
     }
 
     fn commit(&mut self) {
+        self.commit_with(Then::default());
+    }
+
+    fn commit_with(&mut self, then: Then) {
         let (txn, digest, value) = (self.txn, None, NO_VALUE.into());
         assert_eq!(
-            self.apply(SagaRecord::Result { txn, digest, value }),
+            self.apply(SagaRecord::Result {
+                txn,
+                digest,
+                value,
+                then
+            }),
             Effect::Saga(Ok(Some(txn)))
         );
     }

@@ -7,15 +7,19 @@ use std::sync::Arc;
 use triumvir_protocol::sagas::*;
 use triumvir_protocol::*;
 
+use super::shelf::Replica;
 use super::{HOUR, TIMEOUT, WEEK, name, rebuilt};
 use crate::explore::rng::Rng;
 
 const STEPS: [&str; 4] = ["a", "b", "c", "d"];
+const SAGAS: usize = 5;
 const STORE: ParticipantId = ParticipantId(1);
 
 struct Dice {
     rng: Rng,
     state: Decisions,
+    /// It gets the same records.
+    replica: Replica,
     now: u64,
     newest: TxnId,
 }
@@ -32,6 +36,7 @@ impl Dice {
             .attempts()
             .keys()
             .chain(table.starts().keys())
+            .chain(table.signalled().keys())
             .copied()
             .collect();
         let bound = self.rng.pick(&bound).filter(|_| !self.rng.chance(5));
@@ -58,6 +63,48 @@ impl Dice {
         Digest([self.rng.chance(8).into(); 32])
     }
 
+    fn apply(&mut self, record: Record) {
+        assert_eq!(
+            self.replica.apply(record.clone()),
+            self.state.apply(1, record)
+        );
+    }
+
+    fn then(&mut self) -> Then {
+        let (step, soon) = (self.pick(&STEPS).into(), self.now + 500);
+        let child = self
+            .rng
+            .chance(3)
+            .then(|| (name(self.rng.below(SAGAS)), NO_VALUE.into()));
+        Then {
+            goto: self.pick(&[None, None, None, Some(Goto::End), Some(Goto::Step(step))]),
+            wake: self.pick(&[None, None, Some(Wake::At(soon)), Some(Wake::After(HOUR))]),
+            children: child.into_iter().collect(),
+        }
+    }
+
+    fn since_level_9(&mut self, name: SagaName, value: Arc<str>) -> SagaRecord {
+        let txn = self.txn();
+        let signal = Signal {
+            name: self.pick(&["a", "b", "queued"]).into(),
+            value: value.clone(),
+            id: self.rng.below(8) as u64,
+            txn: self.rng.chance(2).then_some(Binding {
+                txn,
+                committed: false,
+            }),
+        };
+        match self.rng.below(4) {
+            0 => SagaRecord::Heartbeat(txn, Some(value)),
+            1 => SagaRecord::Release(txn, Release::Later(500, Some(value)), None),
+            _ => SagaRecord::Send {
+                name,
+                signal,
+                start: self.rng.chance(2).then_some(value),
+            },
+        }
+    }
+
     fn plan(&mut self) -> Plan {
         let names = &STEPS[..self.pick(&[0, 1, 2, 3, 4, 4])];
         let step = |name: &&str| Step {
@@ -74,6 +121,8 @@ impl Dice {
             pivot: self.rng.chance(6),
             within: self.pick(&[None, Some(0), Some(500), Some(u64::MAX)]),
             otherwise: self.pick(&[None, Some("0".into())]),
+            signals: self.pick(&[vec![], vec![], vec!["queued".into()]]),
+            joins: self.rng.chance(4),
         };
         let steps = names.iter().map(step).collect();
         Plan {
@@ -81,6 +130,7 @@ impl Dice {
             within: self.pick(&[None, Some(HOUR), Some(u64::MAX)]),
             version: self.pick(&[0, 0, 1]),
             retired: Vec::new(),
+            history: self.rng.chance(8).then(|| "kind1".into()),
         }
     }
 
@@ -115,9 +165,10 @@ impl Dice {
     }
 
     fn about_saga(&mut self) -> SagaRecord {
-        let (name, value) = (name(self.rng.below(3)), self.value());
+        let (name, value) = (name(self.rng.below(SAGAS)), self.value());
         let step = self.pick(&STEPS).into();
-        match self.rng.below(24) {
+        match self.rng.below(28) {
+            24.. => self.since_level_9(name, value),
             0..3 => SagaRecord::Start {
                 name,
                 input: value,
@@ -128,6 +179,7 @@ impl Dice {
                 txn: self.txn(),
                 digest: self.rng.chance(2).then(|| self.digest()),
                 value,
+                then: self.then(),
             },
             16..18 => {
                 let how = self.pick(&[
@@ -172,6 +224,8 @@ impl Dice {
                     name,
                     Skip {
                         force: self.pick(&[false, true]),
+                        repeats: self.pick(&[0, 0, 1]),
+                        goto: self.then().goto,
                         step,
                         undo,
                         result,
@@ -237,11 +291,18 @@ impl Dice {
 
     fn step(&mut self) {
         match self.rng.below(200) {
-            0 => self.state.restore_after_loss(Horizon(self.newest)),
+            0 => {
+                self.state.restore_after_loss(Horizon(self.newest));
+                self.replica.state.restore_after_loss(Horizon(self.newest));
+                self.replica.assert_is(&self.state);
+                self.replica = Replica::default();
+                self.replica.state = self.state.clone();
+                self.replica.shelve();
+            }
             1..20 => self.now = self.now + self.pick(&[0, 200, 200, 1000, 13 * HOUR, WEEK]) - 100,
             20..35 => {
-                self.state
-                    .apply(1, Record::Saga(self.now, SagaRecord::Tick));
+                // Each generation of children needs one.
+                (0..SAGAS).for_each(|_| self.apply(Record::Saga(self.now, SagaRecord::Tick)));
                 let table = self.state.sagas();
                 assert_eq!(
                     table.due(self.now).next(),
@@ -252,37 +313,53 @@ impl Dice {
             }
             35..85 => {
                 let record = self.about_transaction();
-                self.state.apply(1, record);
+                self.apply(record);
             }
             _ => {
                 let record = self.about_saga();
-                self.state.apply(1, Record::Saga(self.now, record));
+                self.apply(Record::Saga(self.now, record));
             }
+        }
+        match self.rng.below(20) {
+            0 => self.replica.crash(),
+            1..10 => self.replica.shelve(),
+            _ => {}
         }
     }
 }
 
 /// Whether the saga has ended, or waits for something that can come.
 fn can_go_on(state: &Decisions, saga: &Saga) -> bool {
+    let is_open = |child: &Child| {
+        state
+            .sagas()
+            .get(&child.name)
+            .is_some_and(|child| child.ended.is_none())
+    };
     match saga.binding() {
         Some(bound) if bound.committed => state.outside().kept.contains_key(&bound.txn),
-        Some(bound) => matches!(
-            state.record_state(bound.txn),
-            RecordState::Absent | RecordState::Open(_)
-        ),
+        Some(bound) => state.is_undecided(bound.txn) || state.open().contains_key(&bound.txn),
         None if matches!(saga.state(), SagaState::Running | SagaState::Undoing) => {
-            saga.need().is_some() || saga.timer().is_some()
+            saga.need().is_some() || saga.timer().is_some() || saga.children.iter().any(is_open)
+        }
+        None if saga.is_through() && saga.ended.is_none() && saga.stuck.is_none() => {
+            let parent = saga
+                .parent
+                .as_ref()
+                .and_then(|one| state.sagas().get(&one.name));
+            saga.timer().is_some() || parent.is_some_and(|parent| parent.ended.is_none())
         }
         None => true,
     }
 }
 
-/// Returns the states that sagas were in.
-fn run(seed: u64) -> BTreeSet<SagaState> {
+/// Returns the states that sagas were in, and what else has happened.
+fn run(seed: u64) -> BTreeSet<String> {
     let (state, newest, mut reached) = (Decisions::default(), TxnId::default(), BTreeSet::new());
     let mut dice = Dice {
         rng: Rng::new(seed),
         state,
+        replica: Replica::default(),
         now: WEEK,
         newest,
     };
@@ -290,18 +367,26 @@ fn run(seed: u64) -> BTreeSet<SagaState> {
         dice.step();
         let table = dice.state.sagas();
         assert_eq!(rebuilt(table), *table);
+        dice.replica.assert_is(&dice.state);
+        reached.extend((dice.replica.state.sagas().parked() > 1).then(|| "parked".to_owned()));
         for saga in table.all().values() {
             assert!(can_go_on(&dice.state, saga), "stranded: {saga:?}");
             let moves = saga
                 .moves
                 .iter()
-                .map(|one| (one.step, one.kind == MoveKind::Undone));
+                .map(|one| (one.step, one.repeats, one.kind == MoveKind::Undone));
             assert_eq!(
                 BTreeSet::from_iter(moves).len(),
                 saga.moves.len(),
                 "twice: {saga:?}"
             );
-            reached.insert(saga.state());
+            reached.insert(format!("{:?}", saga.state()));
+            reached.extend((saga.repeats > 0).then(|| "loop".to_owned()));
+            reached.extend(
+                saga.children
+                    .iter()
+                    .map(|child| format!("child {:?}", child.state)),
+            );
         }
     }
     reached
@@ -311,5 +396,5 @@ fn run(seed: u64) -> BTreeSet<SagaState> {
 fn no_order_of_records_breaks_the_table_or_strands_a_saga() {
     let run = |seed| catch_unwind(|| run(seed)).unwrap_or_else(|_| panic!("seed {seed}"));
     let reached: BTreeSet<_> = (0..500).flat_map(run).collect();
-    assert_eq!(reached.len(), 8, "not every state: {reached:?}");
+    assert_eq!(reached.len(), 8 + 2 + 5, "not every state: {reached:?}");
 }

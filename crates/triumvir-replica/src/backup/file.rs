@@ -65,6 +65,7 @@ mod tests {
             at_millis: 7,
             meta: Some(v1::RaftSnapshotMeta::default()),
             state: Bytes::from_static(b"state"),
+            rows: Bytes::from_static(b"rows"),
         };
         let file = encode(&backup);
         assert_eq!(decode(&file), Ok(backup));

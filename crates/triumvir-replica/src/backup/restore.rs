@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -18,6 +19,7 @@ use triumvir_wire::versions::{RESTORE_LEVEL, feature_level_max};
 use uuid::{NoContext, Timestamp, Uuid};
 
 use crate::backup::file::{self, BackupFileError};
+use crate::shelf::SagaShelf;
 use crate::time::clock::own_millis;
 
 /// The highest id of a first replica. All ids below it count as used.
@@ -155,9 +157,9 @@ impl LastState {
     /// See [`RecoveryError`].
     pub fn of_backup(file: Vec<u8>, name: &str) -> Result<Self, RecoveryError> {
         let backup = file::decode(&file.into())?;
-        let saved = SavedState::of_snapshot(backup.meta.unwrap_or_default(), backup.state)?;
+        let (cluster, at) = (backup.cluster.clone(), backup.at_millis);
         let source = format!("the backup {name}");
-        Self::new(backup.cluster, source, Some(backup.at_millis), saved)
+        Self::new(cluster, source, Some(at), SavedState::of_backup(backup)?)
     }
 
     /// A cluster of which nothing is left but the participants.
@@ -183,6 +185,8 @@ impl LastState {
             Some((_, state)) => decode_decisions(state, rules)?,
             None => Decisions::new(rules),
         };
+        let shelf = SagaShelf(std::mem::take(&mut saved.shelf));
+        decisions.sagas_mut().use_shelf(Arc::new(shelf));
         for entry in std::mem::take(&mut saved.entries) {
             for record in decode_records(entry.data)? {
                 decisions.apply(entry.index, record);
@@ -391,12 +395,10 @@ fn failed(path: &Path) -> impl FnOnce(io::Error) -> RecoveryError {
 }
 
 /// The content of a backup file with this state.
-pub(crate) fn backup(cluster: &str, saved: (triumvir_wire::v1::RaftSnapshotMeta, Bytes)) -> Bytes {
-    let (meta, state) = saved;
+pub(crate) fn backup(cluster: &str, saved: triumvir_wire::v1::Backup) -> Bytes {
     file::encode(&triumvir_wire::v1::Backup {
         cluster: cluster.to_owned(),
         at_millis: own_millis(),
-        meta: Some(meta),
-        state,
+        ..saved
     })
 }

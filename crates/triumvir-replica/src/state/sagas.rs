@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 use tokio::time::Instant;
-use triumvir_protocol::sagas::{Claimant, Release, SagaName, SagaRecord};
+use triumvir_protocol::sagas::{Claimant, Release, SagaName, SagaRecord, Then};
 use triumvir_protocol::{Digest, TxnId};
 use triumvir_transport::Origin;
 use triumvir_wire::sagas::Worker;
@@ -20,7 +20,20 @@ pub(crate) enum SagaCall {
     Change(Change, Answer<v1::SagaDescription>),
     /// Answered when the saga has ended, or at that time.
     Describe(SagaName, Instant, Answer<v1::SagaDescription>),
-    List(v1::ListSagasRequest, Answer<v1::ListSagasResponse>),
+    /// If the search takes too long, the answer also has the name after which it must go on.
+    List(
+        v1::ListSagasRequest,
+        Answer<(v1::ListSagasResponse, Option<SagaName>)>,
+    ),
+    /// The schedules of a kind, after this change of one.
+    Schedules(Arc<str>, Option<Change>, Answer<v1::SagaSchedulesResponse>),
+    /// An attempt of this kind, and its progress.
+    Heartbeat(
+        Arc<str>,
+        TxnId,
+        Option<Arc<str>>,
+        Answer<v1::HeartbeatResponse>,
+    ),
     /// With an operator's action, it first withdraws the plans whose workers are gone.
     Plans(Arc<str>, Option<Action>, Answer<v1::SagaPlansResponse>),
     Claim(WorkerCall),
@@ -31,7 +44,7 @@ pub(crate) enum SagaCall {
     Release(ReleaseCall),
 }
 
-/// Start, Signal, Cancel, Retry, Skip or Terminate.
+/// Start, Signal, Send, Cancel, Retry, Skip, Terminate or Schedule.
 #[derive(Clone, Debug)]
 pub(crate) struct Change {
     pub(crate) name: SagaName,
@@ -78,6 +91,7 @@ pub(crate) struct ResultCall {
     /// `None` if the transaction has no parts.
     pub(crate) digest: Option<Digest>,
     pub(crate) value: Arc<str>,
+    pub(crate) then: Then,
     pub(crate) origin: Origin,
     /// `Ok(None)`: commit the parts now.
     pub(crate) reply: Answer<Option<Answered>>,
@@ -87,13 +101,11 @@ impl SagaCall {
     /// The transaction that the call names.
     pub(crate) fn txn(&self) -> Option<TxnId> {
         match self {
-            Self::Change(
-                Change {
-                    record: SagaRecord::Start { txn, .. },
-                    ..
-                },
-                _,
-            ) => *txn,
+            Self::Change(change, _) => match &change.record {
+                SagaRecord::Start { txn, .. } => *txn,
+                SagaRecord::Send { signal, .. } => signal.txn.map(|bound| bound.txn),
+                _ => None,
+            },
             Self::Result(ResultCall { txn, .. }) | Self::Release(ReleaseCall { txn, .. }) => {
                 Some(*txn)
             }

@@ -46,8 +46,8 @@ async fn own(mut inbox: mpsc::Receiver<MachineEvent>) {
                 }
                 let _ = done.send(());
             }
-            MachineEvent::Snapshot { reply } => {
-                let _ = reply.send(Bytes::copy_from_slice(&state));
+            MachineEvent::Snapshot { reply, .. } => {
+                let _ = reply.send(Bytes::copy_from_slice(&state).into());
             }
             MachineEvent::Install {
                 state: installed,

@@ -154,8 +154,8 @@ async fn own(mut inbox: mpsc::Receiver<MachineEvent>, state: watch::Sender<Vec<S
                 state.send_modify(|state| state.extend(texts));
                 let _ = done.send(());
             }
-            MachineEvent::Snapshot { reply } => {
-                let _ = reply.send(Bytes::from(state.borrow().join(" ")));
+            MachineEvent::Snapshot { reply, .. } => {
+                let _ = reply.send(Bytes::from(state.borrow().join(" ")).into());
             }
             MachineEvent::Install {
                 state: installed,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use triumvir_protocol::Record;
 use triumvir_protocol::sagas::{DATA_MAX, NO_VALUE, Release, SagaName, Skip};
 
+use super::worker::WITHIN_MAX;
 use crate::{Code, Failure, document, v1};
 
 /// How long a call waits for an attempt, or for a saga's end, at most.
@@ -61,7 +62,7 @@ pub fn value(field: &str, json: &str) -> Result<Arc<str>, Failure> {
 /// Checks why a worker gives up an attempt.
 pub fn release(wire: Option<v1::SagaRelease>) -> Result<Release, Failure> {
     let release = Release::try_from(wire.unwrap_or_default())?;
-    let why = plain(match &**release.why() {
+    let why = plain(match release.why() {
         "" => "the worker gave no reason",
         why => why,
     });
@@ -70,6 +71,13 @@ pub fn release(wire: Option<v1::SagaRelease>) -> Result<Release, Failure> {
         Release::Error(_) | Release::Lapsed(_) => Release::Error(why),
         Release::Stuck(_) => Release::Stuck(why),
         Release::Fatal(_) => Release::Fatal(why),
+        Release::Later(after, _) if after > WITHIN_MAX => {
+            return Err(malformed("`after_millis` is 100 years at most"));
+        }
+        Release::Later(after, progress) => {
+            let progress = progress.map(|json| value("progress", &json));
+            Release::Later(after, progress.transpose()?)
+        }
     })
 }
 
@@ -96,7 +104,14 @@ pub fn because(what: &str, text: &str) -> Result<Arc<str>, Failure> {
 
 /// Checks an operator's skip.
 pub fn skip(wire: &v1::SagaSkip) -> Result<Skip, Failure> {
+    if wire.choice.is_some() && (wire.undo || wire.refused) {
+        return Err(malformed(
+            "only a step that counts as done chooses the next one",
+        ));
+    }
     Ok(Skip {
+        repeats: wire.visit.saturating_sub(1),
+        goto: wire.choice.clone().map(Into::into),
         because: because("a skip", &wire.because)?,
         step: word("a step's name", &wire.step)?,
         undo: wire.undo,

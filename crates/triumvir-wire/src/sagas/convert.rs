@@ -16,6 +16,8 @@ impl From<&Plan> for v1::SagaPlan {
             steps: plan.steps.iter().map(Into::into).chain(retired).collect(),
             within_millis: plan.within,
             version: plan.version,
+            history: plan.history.as_deref().map(Into::into),
+            limit: None,
         }
     }
 }
@@ -33,6 +35,7 @@ impl TryFrom<&v1::SagaPlan> for Plan {
             within: plan.within_millis,
             version: plan.version,
             retired: steps(true)?,
+            history: plan.history.as_deref().map(Into::into),
         })
     }
 }
@@ -53,6 +56,8 @@ impl From<&Step> for v1::SagaStep {
             pivot: step.pivot,
             within_millis: step.within,
             otherwise: step.otherwise.as_deref().map(Into::into),
+            signals: step.signals.iter().map(ToString::to_string).collect(),
+            children: step.joins,
             ..Self::default()
         }
     }
@@ -81,6 +86,12 @@ impl TryFrom<&v1::SagaStep> for Step {
             undo: step.undo,
             pivot: step.pivot,
             within: step.within_millis,
+            signals: step
+                .signals
+                .iter()
+                .map(|name| name.as_str().into())
+                .collect(),
+            joins: step.children,
             otherwise: step.otherwise.as_deref().map(Into::into),
         })
     }
@@ -136,6 +147,10 @@ impl From<&Release> for v1::SagaRelease {
             Release::Stuck(why) => Why::Stuck(why.to_string()),
             Release::Fatal(why) => Why::Fatal(why.to_string()),
             Release::Lapsed(why) => Why::Lapsed(why.to_string()),
+            Release::Later(after, progress) => Why::Later(v1::SagaLater {
+                after_millis: *after,
+                progress: progress.as_deref().map(Into::into),
+            }),
         };
         Self { why: Some(why) }
     }
@@ -151,6 +166,10 @@ impl TryFrom<v1::SagaRelease> for Release {
             Some(Why::Stuck(why)) => Ok(Self::Stuck(why.into())),
             Some(Why::Fatal(why)) => Ok(Self::Fatal(why.into())),
             Some(Why::Lapsed(why)) => Ok(Self::Lapsed(why.into())),
+            Some(Why::Later(later)) => Ok(Self::Later(
+                later.after_millis,
+                later.progress.map(Into::into),
+            )),
             None => Err(WireError::Missing { field: "release" }),
         }
     }
@@ -164,6 +183,8 @@ impl From<&Skip> for v1::SagaSkip {
             refused: skip.result.is_none(),
             result: skip.result.as_deref().unwrap_or_default().into(),
             because: skip.because.to_string(),
+            visit: skip.repeats.saturating_add((skip.repeats > 0).into()),
+            choice: skip.goto.as_ref().map(Into::into),
             force: skip.force,
         }
     }
@@ -176,6 +197,8 @@ impl From<v1::SagaSkip> for Skip {
             undo: skip.undo,
             result: (!skip.refused).then(|| skip.result.into()),
             because: skip.because.into(),
+            repeats: skip.visit.saturating_sub(1),
+            goto: skip.choice.map(Into::into),
             force: skip.force,
         }
     }

@@ -1,7 +1,8 @@
 //! What callers are told about sagas.
 
 use triumvir_protocol::sagas::{
-    FailedAttempt, Kind, Move, Plan, Saga, SagaName, SagaState, Sagas, Step, StepKind, Tombstone,
+    Child, FailedAttempt, Kind, Move, Plan, Saga, SagaName, SagaState, Sagas, Step, StepKind,
+    Tombstone,
 };
 
 use crate::{ids, v1};
@@ -21,6 +22,7 @@ pub fn summary(name: &SagaName, saga: &Saga) -> v1::SagaDescription {
     let due = saga
         .retry_at
         .or(saga.wait_until())
+        .or(saga.wake)
         .filter(|_| saga.stuck.is_none() && saga.ended.is_none());
     v1::SagaDescription {
         name: name.to_string(),
@@ -52,6 +54,9 @@ pub fn summary(name: &SagaName, saga: &Saga) -> v1::SagaDescription {
         restored: saga.restored,
         worker: saga.worker().map(ToString::to_string).unwrap_or_default(),
         unheard: saga.unheard().map(ToString::to_string).collect(),
+        visit: saga.current().map_or(0, |_| visit(saga.current_repeats())),
+        parent: saga.parent.as_ref().map(|parent| parent.name.to_string()),
+        finished: saga.is_through() && saga.ended.is_none(),
         ..v1::SagaDescription::default()
     }
 }
@@ -66,6 +71,7 @@ pub fn description(name: &SagaName, saga: &Saga) -> v1::SagaDescription {
             txn: one.txn.map(ids::txn_bytes).unwrap_or_default(),
             failures: one.failures,
             skipped: one.skipped,
+            visit: visit(one.repeats),
             worker: one.worker.as_deref().unwrap_or_default().into(),
         })
     };
@@ -82,7 +88,21 @@ pub fn description(name: &SagaName, saga: &Saga) -> v1::SagaDescription {
             traceback: one.traceback.as_deref().unwrap_or_default().into(),
         })
     };
+    let child = |one: &Child| {
+        Some(v1::SagaChild {
+            name: one.name.to_string(),
+            step: saga.steps().get(one.step)?.name.to_string(),
+            visit: visit(one.repeats),
+            state: v1::saga_child::State::from(one.state).into(),
+        })
+    };
+    let arrived = saga.inbox.iter().filter(|one| one.txn.is_none());
     v1::SagaDescription {
+        progress: saga.progress.as_deref().map(Into::into),
+        queued: arrived
+            .map(|one| v1::SagaValue::new(&one.name, &one.value))
+            .collect(),
+        children: saga.children.iter().filter_map(child).collect(),
         input: saga.input.to_string(),
         results: results(saga),
         signals: saga
@@ -115,8 +135,8 @@ pub fn buried(name: &SagaName, tombstone: &Tombstone) -> v1::SagaDescription {
     }
 }
 
-/// The attempt that is out, for its worker.
-pub fn attempt(sagas: &Sagas, name: &SagaName, now: u64) -> Option<v1::SagaAttempt> {
+/// The attempt that is out, for its worker. `flows` says whether the cluster has the level that its choices need.
+pub fn attempt(sagas: &Sagas, name: &SagaName, flows: bool, now: u64) -> Option<v1::SagaAttempt> {
     let saga = sagas.get(name)?;
     let attempt = saga.attempt.as_ref()?;
     let local = saga.is_at(StepKind::Local).then(|| v1::LocalAttempt {
@@ -140,6 +160,14 @@ pub fn attempt(sagas: &Sagas, name: &SagaName, now: u64) -> Option<v1::SagaAttem
         step_key: step_key.unwrap_or_default(),
         given_up: saga.undoes_unknown(),
         local,
+        visit: if flows {
+            visit(saga.current_repeats())
+        } else {
+            0
+        },
+        now_millis: if flows { now } else { 0 },
+        progress: saga.progress.as_deref().map(Into::into),
+        parent: saga.parent.as_ref().map(|parent| parent.name.to_string()),
     })
 }
 
@@ -178,11 +206,16 @@ pub fn kind(sagas: &Sagas, name: &str, kind: &Kind, now: u64) -> v1::SagaKind {
         failing: kind.failing as u64,
         unheard: kind.unheard as u64,
         blocked: String::new(),
+        on_disk: kind.parked as u64,
         unclaimed_millis: next
             .map(|saga| now.saturating_sub(saga.due))
             .max()
             .unwrap_or_default(),
     }
+}
+
+fn visit(repeats: u32) -> u32 {
+    repeats.saturating_add(1)
 }
 
 fn results(saga: &Saga) -> Vec<v1::SagaValue> {

@@ -30,6 +30,9 @@ pub struct SagaView {
     pub worker: Option<String>,
     pub unheard: Vec<String>,
     pub unserved: bool,
+    pub visit: Option<u32>,
+    pub parent: Option<String>,
+    pub finished: bool,
     /// `None` in a list, and for a saga that ended long ago.
     #[serde(flatten)]
     pub details: Option<SagaDetails>,
@@ -46,6 +49,36 @@ pub struct SagaDetails {
     pub version: Option<u32>,
     pub timeline: Vec<EventView>,
     pub failed: Vec<FailedView>,
+    pub progress: Option<Box<RawValue>>,
+    pub queued: Vec<QueuedView>,
+    pub children: Vec<ChildView>,
+}
+
+/// A signal that no wait has taken.
+#[derive(Clone, Debug, Serialize)]
+pub struct QueuedView {
+    pub name: String,
+    pub value: Box<RawValue>,
+}
+
+/// See [`v1::SagaChild`].
+#[derive(Clone, Debug, Serialize)]
+pub struct ChildView {
+    pub name: String,
+    pub step: String,
+    pub visit: u32,
+    /// `running`, `finished`, `done`, `undone` or `terminated`.
+    pub state: &'static str,
+}
+
+/// See [`v1::SagaSchedule`].
+#[derive(Clone, Debug, Serialize)]
+pub struct ScheduleView {
+    pub name: String,
+    pub cron: String,
+    pub zone: String,
+    pub input: Box<RawValue>,
+    pub next_millis: Option<u64>,
 }
 
 /// See [`v1::FailedAttempt`].
@@ -84,6 +117,10 @@ pub struct StepView {
     pub undo: bool,
     pub pivot: bool,
     pub within_millis: Option<u64>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub signals: Vec<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub children: bool,
 }
 
 /// See [`v1::SagaEvent`].
@@ -96,6 +133,7 @@ pub struct EventView {
     pub transaction: Option<String>,
     pub failures: u32,
     pub skipped: bool,
+    pub visit: u32,
     pub worker: Option<String>,
 }
 
@@ -118,6 +156,14 @@ pub struct AttemptView {
     pub given_up: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub local: Option<LocalView>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub visit: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub now_millis: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub progress: Option<Box<RawValue>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub parent: Option<String>,
 }
 
 /// See [`v1::LocalAttempt`].
@@ -145,6 +191,7 @@ pub struct KindView {
     pub terminated: u64,
     pub unheard: u64,
     pub blocked: Option<String>,
+    pub on_disk: u64,
 }
 
 /// The stable word for a state.
@@ -174,6 +221,9 @@ impl From<v1::SagaDescription> for SagaView {
             version: set(plan.version),
             timeline: wire.timeline.into_iter().map(event).collect(),
             failed: wire.failed.into_iter().map(failed).collect(),
+            progress: wire.progress.map(json),
+            queued: wire.queued.into_iter().map(queued).collect(),
+            children: wire.children.into_iter().map(child).collect(),
         });
         Self {
             name: wire.name,
@@ -193,6 +243,9 @@ impl From<v1::SagaDescription> for SagaView {
             worker: set(wire.worker),
             unheard: wire.unheard,
             unserved: wire.unserved,
+            visit: set(wire.visit),
+            parent: wire.parent,
+            finished: wire.finished,
             details,
         }
     }
@@ -213,6 +266,10 @@ impl From<v1::SagaAttempt> for AttemptView {
             lease_millis: set(wire.lease_millis),
             step_key: set(wire.step_key),
             given_up: wire.given_up,
+            visit: set(wire.visit),
+            now_millis: set(wire.now_millis),
+            progress: wire.progress.map(json),
+            parent: wire.parent,
             local: wire.local.map(|local| LocalView {
                 at_millis: local.at_millis,
                 refusal_undoes: local.refusal_undoes,
@@ -239,6 +296,7 @@ impl From<v1::SagaKind> for KindView {
             terminated: wire.terminated,
             unheard: wire.unheard,
             blocked: set(wire.blocked),
+            on_disk: wire.on_disk,
         }
     }
 }
@@ -258,6 +316,40 @@ impl From<v1::DeclaredPlan> for PlanView {
             running: wire.running,
             worker: set(wire.worker),
         }
+    }
+}
+
+impl From<v1::SagaSchedule> for ScheduleView {
+    fn from(wire: v1::SagaSchedule) -> Self {
+        Self {
+            name: wire.name,
+            cron: wire.cron,
+            zone: wire.zone,
+            input: json(wire.input),
+            next_millis: wire.next_millis,
+        }
+    }
+}
+
+fn queued(wire: v1::SagaValue) -> QueuedView {
+    QueuedView {
+        name: wire.name,
+        value: json(wire.value),
+    }
+}
+
+fn child(wire: v1::SagaChild) -> ChildView {
+    ChildView {
+        state: match wire.state() {
+            v1::saga_child::State::Running => "running",
+            v1::saga_child::State::Finished => "finished",
+            v1::saga_child::State::Done => "done",
+            v1::saga_child::State::Undone => "undone",
+            v1::saga_child::State::Terminated => "terminated",
+        },
+        name: wire.name,
+        step: wire.step,
+        visit: wire.visit,
     }
 }
 
@@ -288,6 +380,8 @@ fn step(wire: v1::SagaStep) -> StepView {
         undo: wire.undo,
         pivot: wire.pivot,
         within_millis: wire.within_millis,
+        signals: wire.signals,
+        children: wire.children,
     }
 }
 
@@ -304,6 +398,7 @@ fn event(wire: v1::SagaEvent) -> EventView {
         transaction: id(&wire.txn),
         failures: wire.failures,
         skipped: wire.skipped,
+        visit: wire.visit.max(1),
         worker: set(wire.worker),
     }
 }

@@ -14,12 +14,13 @@ pub const TIMEOUT_DEFAULT: u64 = 10_000;
 /// Eight times this is less than the hour after which an id expires.
 const TIMEOUT_MAX: u64 = 300_000;
 /// A hundred years.
-const WITHIN_MAX: u64 = 100 * 365 * 86_400_000;
+pub(super) const WITHIN_MAX: u64 = 100 * 365 * 86_400_000;
 const PAUSE_MAX: u64 = 86_400_000;
 const ATTEMPTS_MAX: u64 = 1_000_000;
 const LEASES: RangeInclusive<u64> = 500..=TIMEOUT_MAX;
 const OTHERWISE_MAX: usize = 256;
 const NAME_MAX: usize = 128;
+const LIMIT_MAX: u32 = 100_000;
 
 /// What a worker can run.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -30,6 +31,17 @@ pub struct Worker {
     pub plan: Arc<Plan>,
     /// Its code.
     pub tasks: BTreeMap<Task, Code>,
+    /// For all steps together.
+    pub limit: Limit,
+}
+
+/// A limit over all workers. 0 means none.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub struct Limit {
+    /// Attempts that are out.
+    pub at_once: usize,
+    /// Attempts that begin within any second.
+    pub per_second: usize,
 }
 
 /// How a piece of a worker's code is run.
@@ -39,6 +51,8 @@ pub struct Code {
     pub timeout: u64,
     /// What follows a failure.
     pub policy: Policy,
+    /// For the step and its compensation together.
+    pub limit: Limit,
 }
 
 impl Worker {
@@ -48,6 +62,31 @@ impl Worker {
             task.kind == StepKind::Local || code.policy != Policy::default()
         };
         self.plan.version > 0 || self.tasks.iter().any(is_new)
+    }
+
+    /// Whether a limit applies to this code.
+    #[doc(hidden)]
+    pub fn is_limited(&self, task: &Task) -> bool {
+        let own = self.tasks.get(task).map(|code| code.limit);
+        [self.limit, own.unwrap_or_default()] != [Limit::default(); 2]
+    }
+
+    /// Like [`Worker::needs_plan_level`], for [`FLOW_LEVEL`](crate::versions::FLOW_LEVEL).
+    #[doc(hidden)]
+    pub fn needs_flow_level(&self) -> bool {
+        let is_new = |step: &Step| {
+            step.joins
+                || !step.signals.is_empty()
+                || step.otherwise.is_some() && step.within.is_none()
+        };
+        let mut limits = self
+            .tasks
+            .values()
+            .map(|code| code.limit)
+            .chain([self.limit]);
+        self.plan.history.is_some()
+            || self.plan.steps.iter().chain(&self.plan.retired).any(is_new)
+            || limits.any(|limit| limit != Limit::default())
     }
 }
 
@@ -67,6 +106,11 @@ impl TryFrom<&v1::ClaimRequest> for Worker {
         let mut plan = Plan {
             within: offered.within_millis,
             version: offered.version,
+            history: offered
+                .history
+                .as_deref()
+                .map(|kind| word("the kind of a history", kind))
+                .transpose()?,
             ..Plan::default()
         };
         let (mut names, mut tasks) = (BTreeSet::new(), BTreeMap::new());
@@ -80,6 +124,7 @@ impl TryFrom<&v1::ClaimRequest> for Worker {
                 let code = Code {
                     timeout: timeout.unwrap_or(TIMEOUT_DEFAULT),
                     policy: wire.retry.unwrap_or_default().into(),
+                    limit: limit(wire.limit)?,
                 };
                 tasks.extend([false, step.undo].map(|undo| (step.task(undo), code)));
             }
@@ -88,7 +133,18 @@ impl TryFrom<&v1::ClaimRequest> for Worker {
                 false => plan.steps.push(step),
             }
         }
+        let mut queued = plan.steps.iter().flat_map(|step| &step.signals);
+        let is_plain = |name: &str| {
+            plan.wait(name)
+                .is_some_and(|at| plan.steps[at].kind == StepKind::Wait)
+        };
+        if let Some(name) = queued.find(|name| is_plain(name)) {
+            return Err(malformed(format!(
+                "the signal {name} queues, so the wait {name} must list it in `signals`, too"
+            )));
+        }
         Ok(Self {
+            limit: limit(offered.limit)?,
             kind: word("a saga's kind", &request.kind)?,
             plan: plan.into(),
             tasks,
@@ -114,6 +170,21 @@ pub fn claimant(request: &v1::ClaimRequest) -> Result<Claimant, Failure> {
     })
 }
 
+fn limit(wire: Option<v1::SagaLimit>) -> Result<Limit, Failure> {
+    let v1::SagaLimit {
+        at_once,
+        per_second,
+    } = wire.unwrap_or_default();
+    if at_once.max(per_second) > LIMIT_MAX {
+        return Err(malformed("`at_once` and `per_second` are 1 to 100,000"));
+    }
+    let (at_once, per_second) = (at_once as usize, per_second as usize);
+    Ok(Limit {
+        at_once,
+        per_second,
+    })
+}
+
 fn step(wire: &v1::SagaStep, version: u32) -> Result<Step, Failure> {
     let name = word("a step's name", &wire.name)?;
     let otherwise = wire.otherwise.as_deref();
@@ -122,18 +193,25 @@ fn step(wire: &v1::SagaStep, version: u32) -> Result<Step, Failure> {
         ..Step::try_from(wire)?
     };
     let policy = Policy::from(wire.retry.unwrap_or_default());
-    let has_code = wire.timeout_millis > 0 || policy != Policy::default();
+    let has_code = wire.timeout_millis > 0
+        || policy != Policy::default()
+        || limit(wire.limit)? != Limit::default();
+    for signal in &wire.signals {
+        word("a signal's name", signal)?;
+    }
     let wrong = match step.kind {
         StepKind::Elsewhere if version == 0 => "a plan with a step elsewhere needs a version",
         StepKind::Elsewhere if has_code || step != Step::new(&name, step.kind) => {
             "a step elsewhere has only a name"
         }
         StepKind::Wait if step.undo || has_code => {
-            "a wait has neither `undo` nor a timeout, and no retry policy"
+            "a wait has neither `undo` nor a timeout, and no retry policy or limit"
         }
-        StepKind::Wait if step.otherwise.is_some() && step.within.is_none() => {
-            "`otherwise` needs `within`"
+        kind if kind != StepKind::Wait && (step.joins || !step.signals.is_empty()) => {
+            "only a wait has `signals` or `children`"
         }
+        _ if step.joins && !step.signals.is_empty() => "a join has no `signals`",
+        _ if step.signals.len() > STEPS_MAX => "a wait has 32 signals at most",
         kind if kind != StepKind::Wait && (step.within.is_some() || step.otherwise.is_some()) => {
             "only a wait has `within` and `otherwise`"
         }

@@ -2,16 +2,37 @@
 
 use std::sync::Arc;
 
-use triumvir_protocol::Record;
 use triumvir_protocol::sagas::{Offer, Plan, SagaName, SagaRecord, Step};
+use triumvir_protocol::{Record, TxnId};
 
+use super::saga::{signal, signal_wire};
 use super::set;
-use crate::v1::saga_record::{Audit, Claim, Empty, Kind, claim};
+use crate::v1::saga_record::{Audit, Claim, Empty, Fire, Heartbeat, Kind, Send, claim};
 use crate::{WireError, ids, v1};
 
 pub(super) fn wire(now_millis: u64, record: &SagaRecord) -> v1::SagaRecord {
-    let mut traceback = None;
-    let (name, txn, kind) = match record {
+    let (mut traceback, mut audit, mut inner) = (None, None, record);
+    if let SagaRecord::Audited { by, action, record } = record {
+        let (by, action) = (by.to_string(), action.to_string());
+        (audit, inner) = (Some(Audit { by, action }), record);
+    }
+    if let SagaRecord::Release(_, _, at) = inner {
+        traceback = at.as_deref().map(Into::into);
+    }
+    let (name, txn, kind) = kind_wire(inner);
+    v1::SagaRecord {
+        now_millis,
+        name: name.map(ToString::to_string).unwrap_or_default(),
+        txn: txn.map(ids::txn_bytes).unwrap_or_default(),
+        kind: Some(kind),
+        traceback,
+        audit,
+    }
+}
+
+#[expect(clippy::too_many_lines, reason = "one arm for each kind of record")]
+fn kind_wire(record: &SagaRecord) -> (Option<&SagaName>, Option<TxnId>, Kind) {
+    match record {
         SagaRecord::Start { name, input, txn } => {
             (Some(name), *txn, Kind::Start(input.to_string()))
         }
@@ -29,15 +50,22 @@ pub(super) fn wire(now_millis: u64, record: &SagaRecord) -> v1::SagaRecord {
             };
             (Some(name), Some(*txn), Kind::Claim(claim))
         }
-        SagaRecord::Result { txn, digest, value } => {
+        SagaRecord::Result {
+            txn,
+            digest,
+            value,
+            then,
+        } => {
             let (digest, value) = (digest.map(ids::digest_bytes), value.to_string());
-            let result = v1::StoredStepResult { digest, value };
+            let then = v1::SagaThen::of(then);
+            let result = v1::StoredStepResult {
+                digest,
+                value,
+                then,
+            };
             (None, Some(*txn), Kind::Result(result))
         }
-        SagaRecord::Release(txn, how, at) => {
-            traceback = at.as_deref().map(Into::into);
-            (None, Some(*txn), Kind::Release(how.into()))
-        }
+        SagaRecord::Release(txn, how, _) => (None, Some(*txn), Kind::Release(how.into())),
         SagaRecord::Tick => (None, None, Kind::Tick(Empty {})),
         SagaRecord::Signal { name, wait, value } => {
             let signal = v1::SagaValue::new(wait, value);
@@ -53,21 +81,43 @@ pub(super) fn wire(now_millis: u64, record: &SagaRecord) -> v1::SagaRecord {
         SagaRecord::Withdraw(kind, plan) => {
             (None, None, Kind::Withdraw(plan_wire(kind, plan, false)))
         }
-        SagaRecord::Audited { by, action, record } => {
-            let (by, action) = (by.to_string(), action.to_string());
-            return v1::SagaRecord {
-                audit: Some(Audit { by, action }),
-                ..wire(now_millis, record)
-            };
+        SagaRecord::Audited { record, .. } => kind_wire(record),
+        SagaRecord::Send {
+            name,
+            signal,
+            start,
+        } => {
+            let (signal, start) = (Some(signal_wire(signal)), start.as_deref().map(Into::into));
+            (Some(name), None, Kind::Send(Send { signal, start }))
         }
-    };
-    v1::SagaRecord {
-        now_millis,
-        name: name.map(ToString::to_string).unwrap_or_default(),
-        txn: txn.map(ids::txn_bytes).unwrap_or_default(),
-        kind: Some(kind),
-        traceback,
-        audit: None,
+        SagaRecord::Heartbeat(txn, progress) => {
+            let progress = progress.as_deref().map(Into::into);
+            (None, Some(*txn), Kind::Heartbeat(Heartbeat { progress }))
+        }
+        SagaRecord::Schedule(name, Some(new)) => {
+            (Some(name), None, Kind::Schedule((name, new).into()))
+        }
+        SagaRecord::Schedule(name, None) => (Some(name), None, Kind::Unschedule(Empty {})),
+        SagaRecord::Fire {
+            name,
+            seen,
+            saga,
+            next,
+        } => {
+            let (seen, saga) = (
+                Some((name, seen).into()),
+                saga.as_ref().map(ToString::to_string),
+            );
+            (
+                Some(name),
+                None,
+                Kind::Fire(Fire {
+                    seen,
+                    saga,
+                    next: *next,
+                }),
+            )
+        }
     }
 }
 
@@ -95,11 +145,27 @@ pub(super) fn plan(stored: &v1::StoredPlan) -> Result<Arc<Plan>, WireError> {
 }
 
 pub(super) fn read(stored: v1::SagaRecord) -> Result<Record, WireError> {
-    let (name, txn) = (
-        SagaName(stored.name.into()),
-        ids::optional_txn("saga.txn", &stored.txn)?,
-    );
-    let record = match set("saga.kind", stored.kind)? {
+    let name = SagaName(stored.name.into());
+    let txn = ids::optional_txn("saga.txn", &stored.txn)?;
+    let record = kind(name, txn, set("saga.kind", stored.kind)?, stored.traceback)?;
+    let record = match stored.audit {
+        None => record,
+        Some(Audit { by, action }) => SagaRecord::Audited {
+            by: by.into(),
+            action: action.into(),
+            record: record.into(),
+        },
+    };
+    Ok(Record::Saga(stored.now_millis, record))
+}
+
+fn kind(
+    name: SagaName,
+    txn: Option<TxnId>,
+    kind: Kind,
+    traceback: Option<String>,
+) -> Result<SagaRecord, WireError> {
+    Ok(match kind {
         Kind::Start(input) => SagaRecord::Start {
             name,
             input: input.into(),
@@ -123,9 +189,10 @@ pub(super) fn read(stored: v1::SagaRecord) -> Result<Record, WireError> {
                 .map(|digest| ids::digest("result.digest", &digest))
                 .transpose()?,
             value: result.value.into(),
+            then: result.then.map(Into::into).unwrap_or_default(),
         },
         Kind::Release(how) => {
-            let traceback = stored.traceback.map(Into::into);
+            let traceback = traceback.map(Into::into);
             SagaRecord::Release(set("saga.txn", txn)?, how.try_into()?, traceback)
         }
         Kind::Tick(_) => SagaRecord::Tick,
@@ -144,14 +211,21 @@ pub(super) fn read(stored: v1::SagaRecord) -> Result<Record, WireError> {
             keep: one.keep,
         },
         Kind::Withdraw(one) => SagaRecord::Withdraw(one.kind.as_str().into(), plan(&one)?),
-    };
-    let record = match stored.audit {
-        None => record,
-        Some(Audit { by, action }) => SagaRecord::Audited {
-            by: by.into(),
-            action: action.into(),
-            record: record.into(),
+        Kind::Send(send) => SagaRecord::Send {
+            name,
+            signal: signal(set("send.signal", send.signal)?)?,
+            start: send.start.map(Into::into),
         },
-    };
-    Ok(Record::Saga(stored.now_millis, record))
+        Kind::Heartbeat(beat) => {
+            SagaRecord::Heartbeat(set("saga.txn", txn)?, beat.progress.map(Into::into))
+        }
+        Kind::Schedule(new) => SagaRecord::Schedule(name, Some(new.into())),
+        Kind::Unschedule(_) => SagaRecord::Schedule(name, None),
+        Kind::Fire(fire) => SagaRecord::Fire {
+            name,
+            seen: set("fire.seen", fire.seen)?.into(),
+            saga: fire.saga.map(|saga| SagaName(saga.into())),
+            next: fire.next,
+        },
+    })
 }

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use triumvir_protocol::sagas::{
-    Claimant, Offer, Plan, Policy, Refusal, Release, SagaName, SagaRecord, Skip, Step, StepKind,
-};
+use triumvir_protocol::sagas::*;
 use triumvir_protocol::{Decisions, Digest, Effect, Horizon, Record, Rules, TxnId};
-use triumvir_wire::stored::{decode_decisions, decode_records, encode_decisions, encode_records};
+use triumvir_wire::stored::{
+    decode_decisions, decode_records, encode_decisions, encode_records, shelf,
+};
 
 fn name(key: u64) -> SagaName {
     SagaName(format!("order/{key}").into())
@@ -58,9 +58,12 @@ fn records() -> Vec<SagaRecord> {
         txn: txn(id),
         digest,
         value: "7".into(),
+        then: Then::default(),
     };
     let skip = Skip {
         force: false,
+        repeats: 0,
+        goto: None,
         step: "charge".into(),
         undo: true,
         result: Some("null".into()),
@@ -104,6 +107,7 @@ fn records_with_terms() -> Vec<SagaRecord> {
         within: None,
         version: 2,
         retired: vec![Step::new("mail", StepKind::Step)],
+        history: None,
     });
     let policy = Policy {
         attempts: Some(1),
@@ -137,6 +141,7 @@ fn records_with_terms() -> Vec<SagaRecord> {
             txn: txn(1),
             digest: None,
             value: "7".into(),
+            then: Then::default(),
         },
         claim(1, 2, Offer::Step(charge)),
         SagaRecord::Release(
@@ -158,6 +163,125 @@ fn records_with_terms() -> Vec<SagaRecord> {
     ]
 }
 
+fn plan_with_flows() -> Offer {
+    let fork = Step {
+        undo: true,
+        ..Step::new("fork", StepKind::Call)
+    };
+    let mail = Step {
+        signals: vec!["add".into()],
+        ..Step::new("mail", StepKind::Wait)
+    };
+    let join = Step {
+        joins: true,
+        ..Step::new("join", StepKind::Wait)
+    };
+    Offer::Plan(Arc::new(Plan {
+        steps: vec![fork, mail, join, Step::new("ship", StepKind::Step)],
+        history: Some("archive".into()),
+        ..Plan::default()
+    }))
+}
+
+fn records_with_flows() -> Vec<SagaRecord> {
+    let txn = TxnId::at_millis;
+    let claim = |key, id, offer| SagaRecord::Claim {
+        name: name(key),
+        txn: txn(id),
+        offer,
+        timeout: 60_000,
+        by: Some(Claimant::default()),
+    };
+    let again = |id, step, kind| claim(1, id, Offer::Task(Step::new(step, kind).task(false)));
+    let result = |id, digest, goto, wake, children: &[u64]| {
+        let children = children
+            .iter()
+            .map(|key| (name(*key), "5".into()))
+            .collect();
+        let then = Then {
+            goto: Some(goto),
+            wake,
+            children,
+        };
+        SagaRecord::Result {
+            txn: txn(id),
+            digest,
+            value: "7".into(),
+            then,
+        }
+    };
+    let send = |key, id, txn: Option<TxnId>| {
+        let txn = txn.map(|txn| Binding {
+            txn,
+            committed: false,
+        });
+        let signal = Signal {
+            name: "add".into(),
+            value: "3".into(),
+            id,
+            txn,
+        };
+        SagaRecord::Send {
+            name: name(key),
+            signal,
+            start: Some("1".into()),
+        }
+    };
+    let (nightly, to) = (SagaName("order/nightly".into()), |step: &str| {
+        Goto::Step(step.into())
+    });
+    let seen = Schedule {
+        cron: "0 2 * * *".into(),
+        zone: "UTC".into(),
+        input: "2".into(),
+        next: Some(5),
+    };
+    let skip = Skip {
+        step: "fork".into(),
+        undo: false,
+        result: Some("8".into()),
+        because: "seen".into(),
+        force: false,
+        repeats: 1,
+        goto: Some(to("ship")),
+    };
+    vec![
+        send(1, 11, None),
+        claim(1, 1, plan_with_flows()),
+        SagaRecord::Heartbeat(txn(1), Some("40".into())),
+        result(1, None, to("fork"), Some(Wake::At(1)), &[2, 3]),
+        claim(2, 2, plan_with_flows()),
+        result(2, None, Goto::End, None, &[]),
+        SagaRecord::Cancel(name(3)),
+        again(3, "fork", StepKind::Call),
+        SagaRecord::Release(txn(3), Release::Later(500, Some("41".into())), None),
+        SagaRecord::Skip(name(1), skip),
+        again(4, "ship", StepKind::Step),
+        send(1, 12, Some(txn(4))),
+        result(
+            4,
+            Some(Digest([3; 32])),
+            to("mail"),
+            Some(Wake::After(9)),
+            &[4],
+        ),
+        start(5, "\"a\"", None),
+        claim(5, 5, plan_with_flows()),
+        SagaRecord::Terminate(name(5), "say \"no\"".into()),
+        SagaRecord::Schedule(nightly.clone(), Some(seen.clone())),
+        SagaRecord::Fire {
+            name: nightly,
+            seen,
+            saga: Some(name(6)),
+            next: 9,
+        },
+        SagaRecord::Schedule(name(7), None),
+        start(8, "8", None),
+        claim(8, 8, plan_with_flows()),
+        result(8, None, to("mail"), Some(Wake::After(86_400_000)), &[]),
+    ]
+}
+
 /// The records that feature level 7 has brought, and the state after them.
 pub(crate) fn level_7() -> (Vec<Record>, Decisions) {
     applied(records())
@@ -166,6 +290,22 @@ pub(crate) fn level_7() -> (Vec<Record>, Decisions) {
 /// The same for level 8.
 pub(crate) fn level_8() -> (Vec<Record>, Decisions) {
     applied(records_with_terms())
+}
+
+/// The same for level 9.
+pub(crate) fn level_9() -> (Vec<Record>, Decisions) {
+    applied(records_with_flows())
+}
+
+/// The keys and values of the rows of a waiting saga.
+pub(crate) fn shelved() -> Vec<u8> {
+    let (state, name) = (level_9().1, name(8));
+    let saga = state.sagas().get(&name).unwrap();
+    let own = (shelf::saga_key(&name), shelf::encode_saga(saga));
+    assert_eq!(shelf::decode_saga(&own.1).unwrap(), *saga);
+    let rows = shelf::index_rows(&name, saga).chain([own]);
+    rows.flat_map(|(key, value)| [key, value.into()].concat())
+        .collect()
 }
 
 /// Every state on the way is read back.
@@ -187,7 +327,7 @@ fn applied(records: Vec<SagaRecord>) -> (Vec<Record>, Decisions) {
 
 #[test]
 fn sagas_are_read_back() {
-    for (records, mut state) in [level_7(), level_8()] {
+    for (records, mut state) in [level_7(), level_8(), level_9()] {
         assert_eq!(decode_records(&*encode_records(&records)).unwrap(), records);
         state.restore_after_loss(Horizon(TxnId::at_millis(10)));
         read_back(&state);

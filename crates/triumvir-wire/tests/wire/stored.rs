@@ -12,7 +12,7 @@ use triumvir_wire::stored::{
     encode_records,
 };
 
-use crate::sagas::{level_7, level_8};
+use crate::sagas::{level_7, level_8, level_9};
 
 fn terms(mode: Mode) -> Terms {
     Terms::from_parts(mode, Digest([7; 32]), [1, 2].map(ParticipantId)).unwrap()
@@ -336,6 +336,9 @@ fn the_formats_are_fixed() {
         format!("level-7-state {}", hex(encode_decisions(&level_7().1))),
         format!("level-8 {}", hex(encode_records(&level_8().0))),
         format!("level-8-state {}", hex(encode_decisions(&level_8().1))),
+        format!("level-9 {}", hex(encode_records(&level_9().0))),
+        format!("level-9-state {}", hex(encode_decisions(&level_9().1))),
+        format!("level-9-shelf {}", hex(crate::sagas::shelved())),
     ];
     lines.extend(
         branches()

@@ -73,6 +73,28 @@ impl Verb<'_> {
         }
     }
 
+    /// A skip means the visit at which the saga was found.
+    async fn send_to(
+        self,
+        client: &Client,
+        saga: &SagaView,
+    ) -> Result<SagaDescription, triumvir_client::Failure> {
+        let Self::Skip(skip) = self else {
+            return self.send(client, &saga.name).await;
+        };
+        let visit = saga.visit.unwrap_or_default();
+        client
+            .sagas()
+            .skip(
+                &saga.name,
+                SagaSkip {
+                    visit,
+                    ..skip.clone()
+                },
+            )
+            .await
+    }
+
     /// The verb, its participle, and what to consider first.
     fn words(self) -> [&'static str; 3] {
         match self {
@@ -116,6 +138,7 @@ impl Selection {
         all.retain(|saga| saga.state != "starting" && (self.at.is_none() || saga.step == self.at));
         if let Verb::Skip(skip) = verb {
             all.retain(|saga| saga.step.as_ref() == Some(&skip.step) && saga.undo == skip.undo);
+            all.retain(|saga| skip.visit == 0 || saga.visit == Some(skip.visit));
         }
         let is_meant =
             |saga: &SagaView| saga.stuck.is_some() == wants_stuck && saga.restored == self.restored;
@@ -152,7 +175,7 @@ pub(super) async fn run(
         }
         .into());
     }
-    let requests = stream::iter(&chosen).map(|saga| verb.send(client, &saga.name));
+    let requests = stream::iter(&chosen).map(|saga| verb.send_to(client, saga));
     let mut answers = requests.buffer_unordered(AT_ONCE);
     let (mut accepted, mut refused) = (0, 0);
     while let Some(answer) = answers.next().await {

@@ -4,16 +4,18 @@ mod arguments;
 mod list;
 mod many;
 mod plans;
+mod schedules;
 mod show;
 
+use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use triumvir_client::{Applied, Client};
+use triumvir_client::{Applied, Client, SagaSignal};
 use triumvir_terminal::sagas::headline;
 use triumvir_wire::sagas::SagaView;
-use triumvir_wire::v1::{SagaDescription, SagaSkip};
+use triumvir_wire::v1::{SagaDescription, SagaGoto, SagaSkip};
 
 use self::arguments::{json, json_or_file, name, word};
 use self::many::{Selection, Verb};
@@ -31,7 +33,8 @@ Examples:
   triumvir saga start order/43 --file order.json";
 
 const SIGNAL_HELP: &str = "\
-The signal is kept if the saga has not reached the wait yet. The first signal wins.
+The signal is kept if the saga has not reached the wait yet. At a plain wait, the first signal
+wins. Those that a wait lists queue.
 
 Example:
   triumvir saga signal order/42 approved --value '{\"by\": \"ann\"}'";
@@ -92,7 +95,7 @@ pub(crate) enum SagaCommand {
     Signal {
         #[command(flatten)]
         saga: Named,
-        /// The name of the wait
+        /// The name of the wait, or one that it lists
         #[arg(value_parser = word)]
         signal: String,
         /// Its result. Without one, it is null
@@ -101,6 +104,12 @@ pub(crate) enum SagaCommand {
         /// Read the value from a file. `-` reads stdin
         #[arg(long, conflicts_with = "value")]
         file: Option<PathBuf>,
+        /// The saga ignores the signal if it has had one with this name and id
+        #[arg(long, value_name = "TEXT")]
+        id: Option<String>,
+        /// If the saga does not exist, first start it with this input
+        #[arg(long, value_name = "JSON", value_parser = json, allow_negative_numbers = true)]
+        or_start: Option<String>,
     },
     /// Undo sagas, unless they are past their pivot
     #[command(after_help = CANCEL_HELP)]
@@ -128,6 +137,12 @@ pub(crate) enum SagaCommand {
     /// End the current step of sagas without running it
     #[command(after_help = SKIP_HELP)]
     Skip(SkipArgs),
+    /// Start a saga at each time of a cron expression
+    Schedule(schedules::Set),
+    /// Remove a schedule. Its sagas go on
+    Unschedule(schedules::Named),
+    /// List the schedules, with their next times
+    Schedules(schedules::List),
 }
 
 #[derive(Debug, clap::Args)]
@@ -169,6 +184,15 @@ pub(crate) struct SkipArgs {
     /// Also if a worker has lost an attempt at this call or local step. End that worker first, or it may still finish the step
     #[arg(long)]
     force: bool,
+    /// Which visit of the step is meant, in a loop. Without this, the first
+    #[arg(long, value_name = "NUMBER")]
+    visit: Option<NonZeroU32>,
+    /// The step that follows one that is done. Without this, the next of the list
+    #[arg(long, value_name = "STEP", value_parser = word, conflicts_with = "undo")]
+    go_to: Option<String>,
+    /// No step follows: the saga is done
+    #[arg(long, conflicts_with_all = ["undo", "go_to"])]
+    last: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
@@ -204,11 +228,18 @@ pub(crate) async fn run(
             signal,
             value,
             file,
+            id,
+            or_start,
         } => {
+            let signal = SagaSignal::new(&saga.name, &signal, json_or_file(value, file)?);
+            let signal = id.iter().fold(signal, |signal, id| signal.id(id));
             sagas
-                .signal(&saga.name, &signal, json_or_file(value, file)?)
+                .send(or_start.iter().fold(signal, SagaSignal::or_start))
                 .await
         }
+        SagaCommand::Schedule(args) => return schedules::set(args, client, output).await,
+        SagaCommand::Unschedule(args) => return schedules::remove(args, client, output).await,
+        SagaCommand::Schedules(args) => return schedules::list(args, client, output).await,
         SagaCommand::Cancel { sagas, because } => {
             return act(&sagas, Verb::Cancel(&because), client, output).await;
         }
@@ -274,7 +305,13 @@ impl SkipArgs {
         if refused && (self.undo || self.result.is_some()) {
             return Err(Failure::usage("--undo and --result need `--as done`"));
         }
+        let choice = self.go_to.clone().or(self.last.then(String::new));
+        if refused && choice.is_some() {
+            return Err(Failure::usage("--go-to and --last need `--as done`"));
+        }
         Ok(SagaSkip {
+            visit: self.visit.map_or(0, NonZeroU32::get),
+            choice: choice.map(|step| SagaGoto { step }),
             step: self.step.clone(),
             undo: self.undo,
             refused,

@@ -72,6 +72,7 @@ fn text(plans: &[PlanView], output: &Output) -> String {
 fn step(step: &StepView) -> String {
     let marks = [
         (step.kind, step.kind != "step"),
+        ("for children", step.children),
         ("undo", step.undo),
         ("pivot", step.pivot),
     ];

@@ -25,6 +25,15 @@ pub(super) fn text(saga: &SagaView, output: &Output) -> String {
     if !table.is_empty() {
         parts.push(fixed(table, &[0, 1, 3]).trim_fmt());
     }
+    let mut table = output.table(["child", "state", "started by"]);
+    for line in sagas::timeline(saga) {
+        for child in line.children {
+            table.add_row([&view::plain(&child.name), child.state, &line.step]);
+        }
+    }
+    if !table.is_empty() {
+        parts.push(table.trim_fmt());
+    }
     parts.extend(failed_attempts(saga));
     parts.push(format!(
         "{}{}",
@@ -64,6 +73,7 @@ fn facts(saga: &SagaView) -> Vec<(String, String)> {
     let mut facts = Vec::new();
     let mut add = |label: &str, text: &str| facts.push((label.to_owned(), view::plain(text)));
     sagas::reasons(saga).for_each(|(label, text)| add(label, text));
+    saga.parent.iter().for_each(|parent| add("parent", parent));
     sagas::times(saga).for_each(|(label, at)| add(label, &instant(at)));
     match (&saga.key, &saga.transaction) {
         (Some(key), _) if sagas::is_at_call(saga) => add("idempotency key", key),
@@ -89,7 +99,11 @@ fn commands(saga: &SagaView) -> Vec<(String, String)> {
     match (sagas::state(saga), &saga.step) {
         (state, Some(step)) if state == "stuck" || saga.unserved => {
             let undo = if saga.undo { " --undo" } else { "" };
-            let skip = |end| format!(" --step {step}{undo} --as {end} --because 'TEXT'");
+            let visit = saga.visit.filter(|visit| *visit > 1);
+            let visit = visit
+                .map(|visit| format!(" --visit {visit}"))
+                .unwrap_or_default();
+            let skip = |end| format!(" --step {step}{visit}{undo} --as {end} --because 'TEXT'");
             let mut all = match saga.unserved {
                 true => vec![command("to go on without it", "skip", &skip("done"))],
                 false => vec![
@@ -108,11 +122,10 @@ fn commands(saga: &SagaView) -> Vec<(String, String)> {
         }
         ("stuck", None) => vec![command("to go on", "retry", "")],
         ("failing", _) if saga.due_millis.is_some() => vec![command("to run it now", "retry", "")],
-        ("waiting", Some(wait)) => vec![command(
-            "to send it",
-            "signal",
-            &format!(" {wait} --value JSON"),
-        )],
+        ("waiting", _) => {
+            let send = |name| command("to send it", "signal", &format!(" {name} --value JSON"));
+            sagas::signals(saga).iter().map(send).collect()
+        }
         _ => Vec::new(),
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use triumvir_protocol::sagas::{
-    NO_VALUE, Offer, Plan, Release, SagaRecord, Skip, Step, StepKind, Task,
+    NO_VALUE, Offer, Plan, Release, SagaRecord, Skip, Step, StepKind, Task, Then,
 };
 
 use super::run::Event::{self, *};
@@ -55,6 +55,8 @@ impl State {
             result,
             because,
             force,
+            repeats: 0,
+            goto: None,
         };
         self.world.skip = Some(skip.clone());
         self.record(SagaRecord::Skip(name(), skip))
@@ -128,7 +130,12 @@ impl Run {
         match state.txns[txn].task().map(|task| task.kind) {
             Some(StepKind::Call | StepKind::Local) => {
                 let (txn, digest, value) = (id(txn), None, NO_VALUE.into());
-                state.record(SagaRecord::Result { txn, digest, value });
+                state.record(SagaRecord::Result {
+                    txn,
+                    digest,
+                    value,
+                    then: Then::default(),
+                });
                 return;
             }
             Some(_) => state.propose_result(txn),

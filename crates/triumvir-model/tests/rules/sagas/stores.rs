@@ -1,7 +1,7 @@
 //! The commit of a transaction at the two stores. A participant is reduced to its states, because the main model checks it.
 
 use triumvir_protocol::Decision::{Abort, Commit};
-use triumvir_protocol::sagas::{NO_VALUE, SagaRecord};
+use triumvir_protocol::sagas::{NO_VALUE, SagaRecord, Then};
 use triumvir_protocol::*;
 
 use super::run::Event::{self, *};
@@ -55,7 +55,12 @@ impl State {
 
     pub(super) fn propose_result(&mut self, txn: usize) {
         let (txn, digest, value) = (id(txn), Some(DIGEST), NO_VALUE.into());
-        let result = SagaRecord::Result { txn, digest, value };
+        let result = SagaRecord::Result {
+            txn,
+            digest,
+            value,
+            then: Then::default(),
+        };
         self.proposed.push_back(Record::Saga(self.now, result));
     }
 }

@@ -42,6 +42,46 @@ impl Sagas for TransactionsService {
         self.answer(self.signal_saga(call, request.into_inner()).await)
     }
 
+    async fn send(
+        &self,
+        request: Request<v1::SendSignalRequest>,
+    ) -> Result<Response<v1::SagaDescription>, Status> {
+        let call = self.call(&request, Code::SagaUnanswered);
+        self.answer(self.send_signal(call, request.into_inner()).await)
+    }
+
+    async fn schedule(
+        &self,
+        request: Request<v1::SagaSchedule>,
+    ) -> Result<Response<v1::SagaSchedulesResponse>, Status> {
+        let call = self.call(&request, Code::SagaUnanswered);
+        self.answer(self.set_schedule(call, request.into_inner()).await)
+    }
+
+    async fn unschedule(
+        &self,
+        request: Request<v1::UnscheduleRequest>,
+    ) -> Result<Response<v1::SagaSchedulesResponse>, Status> {
+        let call = self.call(&request, Code::SagaUnanswered);
+        self.answer(self.remove_schedule(call, request.into_inner()).await)
+    }
+
+    async fn schedules(
+        &self,
+        request: Request<v1::SagaSchedulesRequest>,
+    ) -> Result<Response<v1::SagaSchedulesResponse>, Status> {
+        let call = self.call(&request, Code::NoAnswer);
+        self.answer(self.list_schedules(call, request.into_inner()).await)
+    }
+
+    async fn heartbeat(
+        &self,
+        request: Request<v1::HeartbeatRequest>,
+    ) -> Result<Response<v1::HeartbeatResponse>, Status> {
+        let call = self.call(&request, Code::NoAnswer);
+        self.answer(self.beat(call, request.into_inner()).await)
+    }
+
     async fn cancel(
         &self,
         request: Request<v1::CancelSagaRequest>,

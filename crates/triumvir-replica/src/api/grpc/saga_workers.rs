@@ -6,9 +6,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tonic::Response;
 use triumvir_protocol::TxnId;
-use triumvir_protocol::sagas::Claimant;
+use triumvir_protocol::sagas::{Claimant, Release, Then};
 use triumvir_wire::sagas::{self, Worker};
-use triumvir_wire::versions::PLAN_LEVEL;
+use triumvir_wire::versions::{FLOW_LEVEL, PLAN_LEVEL};
 use triumvir_wire::{Code, Failure, ids, v1};
 
 use super::TransactionsService;
@@ -34,6 +34,13 @@ impl TransactionsService {
         self.await_saga_level().await?;
         if worker.needs_plan_level() {
             self.await_level(PLAN_LEVEL, "versions, retry policies and local steps")
+                .await?;
+        }
+        if let Some(kind) = &worker.plan.history {
+            permit(&call.origin, "saga", kind)?;
+        }
+        if worker.needs_flow_level() {
+            self.await_level(FLOW_LEVEL, "queued signals, children, limits and histories")
                 .await?;
         }
         let nonce = match request.claim.as_str() {
@@ -105,6 +112,29 @@ impl TransactionsService {
             .await
     }
 
+    pub(crate) async fn beat(
+        &self,
+        call: Call,
+        request: v1::HeartbeatRequest,
+    ) -> Result<v1::HeartbeatResponse, Failure> {
+        let (kind, txn) = (
+            sagas::word("a saga's kind", &request.kind)?,
+            ids::txn("txn", &request.txn)?,
+        );
+        permit(&call.origin, "worker", &kind)?;
+        let progress = request
+            .progress
+            .as_deref()
+            .map(|json| sagas::value("progress", json));
+        let progress = progress.transpose()?;
+        self.await_level(FLOW_LEVEL, "heartbeats").await?;
+        let local = || {
+            self.ask_sagas(|reply| SagaCall::Heartbeat(kind.clone(), txn, progress.clone(), reply))
+        };
+        call.at_leader(&self.shared, local, forward!(heartbeat, request.clone()))
+            .await
+    }
+
     pub(crate) async fn commit_step(
         &self,
         call: Call,
@@ -113,7 +143,15 @@ impl TransactionsService {
         let result = sagas::value("result", &request.result)?;
         let (commit, outside) = self.check_outside(&call, request.request, &request.outside)?;
         self.await_saga_level().await?;
-        self.commit_with(call, commit, &outside, Some(&result))
+        let then = sagas::then(request.then.as_ref())?;
+        for (child, _) in &then.children {
+            permit(&call.origin, "saga", child.kind())?;
+        }
+        if then != Then::default() {
+            self.await_level(FLOW_LEVEL, "branches, timers and children")
+                .await?;
+        }
+        self.commit_with(call, commit, &outside, Some(&(result, then)))
             .await
     }
 
@@ -173,6 +211,9 @@ impl TransactionsService {
             &sagas::release(request.release.clone())?,
         );
         self.await_saga_level().await?;
+        if matches!(how, Release::Later(..)) {
+            self.await_level(FLOW_LEVEL, "later attempts").await?;
+        }
         let release = |reply| {
             SagaCall::Release(ReleaseCall {
                 txn,

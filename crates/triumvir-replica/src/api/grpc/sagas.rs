@@ -10,7 +10,7 @@ use triumvir_protocol::sagas::{SagaName, SagaRecord};
 use triumvir_transport::Role;
 use triumvir_wire::sagas::{self, WAIT_MAX};
 use triumvir_wire::v1::sagas_client::SagasClient;
-use triumvir_wire::versions::{PLAN_LEVEL, SAGA_LEVEL};
+use triumvir_wire::versions::{FLOW_LEVEL, PLAN_LEVEL, SAGA_LEVEL};
 use triumvir_wire::{Code, Failure, ids, limits, v1};
 
 use super::TransactionsService;
@@ -19,12 +19,14 @@ use super::forward::{Call, Leader};
 use crate::state::input::Input;
 use crate::state::sagas::{Action, Answer, Change, SagaCall, permit};
 
+const LIST_DEFAULT: u32 = 100;
+const LIST_MAX: u32 = 1000;
 /// How long a call waits for the feature level. A new cluster has it within this time.
 const LEVEL_WAIT: Duration = Duration::from_secs(3);
 /// A wait ends so long before the call's deadline, because the owner looks at it only on ticks.
 const WAIT_MARGIN: Duration = Duration::from_millis(500);
 
-type Described = Result<v1::SagaDescription, Failure>;
+pub(super) type Described = Result<v1::SagaDescription, Failure>;
 
 pub(super) fn client(leader: &Leader) -> SagasClient<Channel> {
     SagasClient::new(leader.channel.clone()).max_decoding_message_size(limits::RESPONSE_BYTES_MAX)
@@ -76,32 +78,6 @@ impl TransactionsService {
         .await
     }
 
-    pub(crate) async fn signal_saga(
-        &self,
-        call: Call,
-        request: v1::SignalSagaRequest,
-    ) -> Described {
-        let name = permitted(&call, &request.name)?;
-        let wait = sagas::word("a signal's name", &request.signal)?;
-        let audit =
-            is_operator(&call).then(|| action(&call, format!("signal {wait} to saga {name}")));
-        let record = SagaRecord::Signal {
-            name: name.clone(),
-            wait,
-            value: sagas::value("value", &request.value)?,
-        };
-        self.change(
-            call,
-            Change {
-                name,
-                record,
-                audit,
-            },
-            forward!(signal, request.clone()),
-        )
-        .await
-    }
-
     pub(crate) async fn cancel_saga(
         &self,
         call: Call,
@@ -140,6 +116,9 @@ impl TransactionsService {
                 SagaRecord::Retry(name.clone()),
             ),
             Some(skip) => {
+                if skip.repeats > 0 || skip.goto.is_some() {
+                    self.await_level(FLOW_LEVEL, "loops and branches").await?;
+                }
                 let what = if skip.undo {
                     "the compensation of"
                 } else {
@@ -209,7 +188,12 @@ impl TransactionsService {
             .await
     }
 
-    async fn change<R>(&self, call: Call, change: Change, remote: impl Fn(Leader) -> R) -> Described
+    pub(super) async fn change<R>(
+        &self,
+        call: Call,
+        change: Change,
+        remote: impl Fn(Leader) -> R,
+    ) -> Described
     where
         R: Future<Output = Result<v1::SagaDescription, Status>>,
     {
@@ -240,7 +224,7 @@ impl TransactionsService {
         call: Call,
         request: v1::ListSagasRequest,
     ) -> Result<v1::ListSagasResponse, Failure> {
-        let local = || self.ask_sagas(|reply| SagaCall::List(request.clone(), reply));
+        let local = || self.list_here(request.clone());
         let forward = forward!(list, request.clone());
         let remote = |leader| async {
             match forward(leader).await {
@@ -252,6 +236,38 @@ impl TransactionsService {
             }
         };
         call.at_leader(&self.shared, local, remote).await
+    }
+
+    /// A search through many sagas asks the owner several times.
+    async fn list_here(
+        &self,
+        mut request: v1::ListSagasRequest,
+    ) -> Option<Result<v1::ListSagasResponse, Failure>> {
+        let limit = match request.limit {
+            0 => LIST_DEFAULT,
+            limit => limit.min(LIST_MAX),
+        };
+        let mut found = Vec::new();
+        loop {
+            request.limit = limit - found.len() as u32;
+            let (mut response, last) = match self
+                .ask_sagas(|reply| SagaCall::List(request.clone(), reply))
+                .await?
+            {
+                Ok(answer) => answer,
+                Err(failure) => return Some(Err(failure)),
+            };
+            found.append(&mut response.sagas);
+            match last {
+                Some(last) => request.after = last.to_string(),
+                None => {
+                    return Some(Ok(v1::ListSagasResponse {
+                        sagas: found,
+                        ..response
+                    }));
+                }
+            }
+        }
     }
 
     pub(super) async fn ask_sagas<T>(
@@ -298,20 +314,20 @@ impl TransactionsService {
 }
 
 /// For applications, these calls are part of their normal work.
-fn is_operator(call: &Call) -> bool {
+pub(super) fn is_operator(call: &Call) -> bool {
     call.origin
         .identity()
         .is_some_and(|identity| identity.role() == Role::Operator)
 }
 
-fn action(call: &Call, text: String) -> Action {
+pub(super) fn action(call: &Call, text: String) -> Action {
     Action {
         by: call.origin.uri().into(),
         action: sagas::plain(&text),
     }
 }
 
-fn permitted(call: &Call, name: &str) -> Result<SagaName, Failure> {
+pub(super) fn permitted(call: &Call, name: &str) -> Result<SagaName, Failure> {
     let name = sagas::name(name)?;
     permit(&call.origin, "saga", name.kind())?;
     Ok(name)

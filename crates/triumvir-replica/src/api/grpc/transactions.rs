@@ -7,6 +7,7 @@ use prost::Message as _;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status};
 use tracing::Instrument as _;
+use triumvir_protocol::sagas::Then;
 use triumvir_protocol::{Claim, ParticipantId, TxnId};
 use triumvir_transport::{Origin, Role};
 use triumvir_wire::status::LEADER_METADATA;
@@ -67,7 +68,7 @@ impl TransactionsService {
         call: Call,
         mut request: v1::CommitRequest,
         outside: &BTreeSet<Arc<str>>,
-        result: Option<&Arc<str>>,
+        result: Option<&(Arc<str>, Then)>,
     ) -> Result<v1::CommitResponse, Failure> {
         let shared = &*self.shared;
         let checked = Checked::new(&mut request, &shared.config, &shared.clock)?;
@@ -92,11 +93,12 @@ impl TransactionsService {
         let local = || self.if_permitted((checked.txn, origin), commit());
         let remote = |leader: Leader| async move {
             let request = request.clone();
-            let answer = if let Some(result) = result {
+            let answer = if let Some((result, then)) = result {
                 let forwarded = leader.request(v1::CommitStepRequest {
                     request: Some(request),
                     outside: outside.iter().map(ToString::to_string).collect(),
                     result: result.to_string(),
+                    then: v1::SagaThen::of(then),
                 });
                 super::sagas::client(&leader).commit(forwarded).await
             } else if outside.is_empty() {
@@ -120,7 +122,7 @@ impl TransactionsService {
         &self,
         checked: &Checked,
         outside: &BTreeSet<Arc<str>>,
-        result: Option<&Arc<str>>,
+        result: Option<&(Arc<str>, Then)>,
         origin: &Origin,
     ) -> Result<Option<v1::CommitResponse>, Failure> {
         let (txn, directory) = (checked.txn, self.shared.view().directory);
@@ -131,13 +133,14 @@ impl TransactionsService {
         };
         let terms = resolved.as_mut().map(|one| &mut one.submission.terms);
         let claim = (!outside.is_empty()).then(|| Claim::new(outside.clone(), terms));
-        if let Some(value) = result {
+        if let Some((value, then)) = result {
             let digest = resolved.as_ref().map(|one| one.submission.terms.digest);
             let result = |reply| {
                 SagaCall::Result(ResultCall {
                     txn,
                     digest: digest.or(claim.as_ref().map(|claim| claim.digest)),
                     value: value.clone(),
+                    then: then.clone(),
                     origin: origin.clone(),
                     reply,
                 })

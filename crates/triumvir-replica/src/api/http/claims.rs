@@ -1,5 +1,6 @@
 //! The workers of sagas over HTTP. Their attempts end in `transactions.rs`.
 
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use axum::Extension;
@@ -33,6 +34,9 @@ pub(super) struct Claim {
     worker: Option<String>,
     claim: Option<String>,
     lease_millis: Option<u64>,
+    history: Option<String>,
+    at_once: Option<NonZeroU32>,
+    per_second: Option<NonZeroU32>,
 }
 
 #[derive(Default, Deserialize)]
@@ -51,6 +55,10 @@ struct Step {
     deadline_millis: Option<u64>,
     pause_millis: Option<u64>,
     pause_max_millis: Option<u64>,
+    signals: Vec<String>,
+    children: bool,
+    at_once: Option<NonZeroU32>,
+    per_second: Option<NonZeroU32>,
 }
 
 #[derive(Default, Deserialize)]
@@ -68,6 +76,23 @@ enum StepKind {
 #[serde(deny_unknown_fields)]
 struct Renewal {
     attempts: Vec<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Heartbeat {
+    attempt: String,
+    #[serde(default, deserialize_with = "even_null")]
+    progress: Option<Box<RawValue>>,
+}
+
+#[derive(Serialize)]
+pub(super) struct Beaten {
+    lost: bool,
+    cancelled: Option<String>,
+    timeout_millis: u64,
+    /// Whether the answering replica leads.
+    leader: bool,
 }
 
 #[derive(Serialize)]
@@ -95,6 +120,8 @@ impl From<Claim> for v1::ClaimRequest {
                 steps: asked.steps.into_iter().map(step).collect(),
                 within_millis: asked.within_millis,
                 version: asked.version.unwrap_or_default(),
+                history: asked.history,
+                limit: Some(limit(asked.at_once, asked.per_second)),
             }),
             worker: asked.worker.unwrap_or_default(),
             claim: asked.claim.unwrap_or_default(),
@@ -158,6 +185,39 @@ pub(super) async fn renew(
     Ok(Json(StatusCode::OK, renewed))
 }
 
+pub(super) async fn heartbeat(
+    State(api): State<Api>,
+    Extension(origin): Extension<Origin>,
+    path: Segments,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Json<Beaten>, Problem> {
+    let Fields::<Heartbeat>(asked) = required(&api.body(&headers, body).await?)?;
+    let request = v1::HeartbeatRequest {
+        kind: named(path)?.kind,
+        txn: ids::txn_bytes(requests::txn("attempt", &asked.attempt)?),
+        progress: asked.progress.map(|json| json.get().into()),
+    };
+    let answer = api
+        .service
+        .beat(api.call(origin, Code::NoAnswer), request)
+        .await?;
+    let beaten = Beaten {
+        lost: answer.lost,
+        cancelled: answer.cancelled,
+        timeout_millis: answer.timeout_millis,
+        leader: api.leads(),
+    };
+    Ok(Json(StatusCode::OK, beaten))
+}
+
+fn limit(at_once: Option<NonZeroU32>, per_second: Option<NonZeroU32>) -> v1::SagaLimit {
+    v1::SagaLimit {
+        at_once: at_once.map_or(0, NonZeroU32::get),
+        per_second: per_second.map_or(0, NonZeroU32::get),
+    }
+}
+
 fn step(Fields(step): Fields<Step>) -> v1::SagaStep {
     let kind = match step.kind {
         StepKind::Step => v1::saga_step::Kind::Step,
@@ -175,6 +235,9 @@ fn step(Fields(step): Fields<Step>) -> v1::SagaStep {
         otherwise: step.otherwise.map(|value| value.get().into()),
         timeout_millis: step.timeout_millis.unwrap_or_default(),
         retired: step.retired,
+        signals: step.signals,
+        children: step.children,
+        limit: Some(limit(step.at_once, step.per_second)),
         retry: Some(v1::RetryPolicy {
             attempts: step.attempts,
             deadline_millis: step.deadline_millis,
@@ -185,6 +248,8 @@ fn step(Fields(step): Fields<Step>) -> v1::SagaStep {
 }
 
 /// `null` is a value, too.
-fn even_null<'a, D: Deserializer<'a>>(json: D) -> Result<Option<Box<RawValue>>, D::Error> {
+pub(super) fn even_null<'a, D: Deserializer<'a>>(
+    json: D,
+) -> Result<Option<Box<RawValue>>, D::Error> {
     Deserialize::deserialize(json).map(Some)
 }

@@ -11,7 +11,9 @@ mod problem;
 mod requests;
 mod routes;
 mod sagas;
+mod schedules;
 mod server;
+mod steps;
 mod transactions;
 mod watch;
 

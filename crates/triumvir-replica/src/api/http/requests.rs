@@ -9,15 +9,13 @@ use bytes::Bytes;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
-use serde_json::value::RawValue;
 use triumvir_protocol::TxnId;
 use triumvir_wire::document::Object;
-use triumvir_wire::v1::saga_release::Why;
 use triumvir_wire::{Code, Failure, ids, v1};
 use uuid::Uuid;
 
-use super::claims::Claim;
 use super::problem::{Problem, Retry};
+use super::steps::{Release, Step};
 
 /// The body of `POST /v1/transactions`.
 #[derive(Default, Deserialize)]
@@ -37,28 +35,6 @@ pub(super) struct Abort {
     pub(super) participants: Vec<String>,
     pub(super) step: Option<Release>,
     pub(super) traceback: Option<String>,
-}
-
-/// Why an attempt of a saga is aborted.
-#[derive(Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum Release {
-    Refused(String),
-    Error(String),
-    Stuck(String),
-    Fatal(String),
-}
-
-impl From<Release> for v1::SagaRelease {
-    fn from(release: Release) -> Self {
-        let why = match release {
-            Release::Refused(why) => Why::Refused(why),
-            Release::Error(why) => Why::Error(why),
-            Release::Stuck(why) => Why::Stuck(why),
-            Release::Fatal(why) => Why::Fatal(why),
-        };
-        Self { why: Some(why) }
-    }
 }
 
 /// The query parameters for a list of transactions.
@@ -92,17 +68,6 @@ struct Commit<'a> {
     outside: Vec<String>,
     step: Option<Fields<Step>>,
 }
-
-/// Marks the commit of a saga's attempt.
-#[derive(Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-struct Step {
-    result: Box<RawValue>,
-    next: Option<Fields<Claim>>,
-}
-
-/// The result of a step, and the claim of the next one.
-type StepEnd = (String, Option<v1::ClaimRequest>);
 
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -189,7 +154,7 @@ pub(super) fn event_id(text: &str) -> Result<TxnId, Problem> {
 pub(super) fn commit(
     txn: TxnId,
     body: &[u8],
-) -> Result<(v1::CommitRequest, Vec<String>, Option<StepEnd>), Problem> {
+) -> Result<(v1::CommitRequest, Vec<String>, Option<Step>), Problem> {
     let read: Commit<'_> =
         serde_json::from_slice(body).map_err(|error| Problem::malformed(error.to_string()))?;
     let first_attempt = read.first_attempt.as_deref();
@@ -219,16 +184,7 @@ pub(super) fn commit(
         trace_parent: String::new(),
         own_id: false,
     };
-    Ok((
-        request,
-        read.outside,
-        read.step.map(|Fields(step)| {
-            (
-                step.result.get().into(),
-                step.next.map(|next| next.0.into()),
-            )
-        }),
-    ))
+    Ok((request, read.outside, read.step.map(|Fields(step)| step)))
 }
 
 /// Converts one part: `at` names the participant, the other fields are its payload. The payload is sent in

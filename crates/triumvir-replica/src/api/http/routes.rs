@@ -8,14 +8,14 @@ use axum::extract::{ConnectInfo, MatchedPath, Request, State};
 use axum::http::{StatusCode, header};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{delete, get, post};
+use axum::routing::{delete, get, post, put};
 use metrics_exporter_prometheus::PrometheusHandle;
 use triumvir_transport::Origin;
 
 use super::problem::{self, Problem};
 use super::server::HttpCaller;
 use super::transactions::{self, Api};
-use super::{claims, cluster, holds, host, outside, sagas, watch};
+use super::{claims, cluster, holds, host, outside, sagas, schedules, watch};
 use crate::observe::health;
 use crate::state::handle::Shared;
 
@@ -75,6 +75,13 @@ fn api_routes(shared: Arc<Shared>) -> Router {
         .route("/v1/sagas/{kind}/{key}/retry", post(sagas::retry))
         .route("/v1/sagas/{kind}/{key}/skip", post(sagas::skip))
         .route("/v1/sagas/{kind}/{key}/terminate", post(sagas::terminate))
+        .route("/v1/sagas/{kind}/{key}/signals", post(sagas::send))
+        .route("/v1/schedules/{kind}", get(schedules::list))
+        .route(
+            "/v1/schedules/{kind}/{name}",
+            put(schedules::set).delete(schedules::remove),
+        )
+        .route("/v1/claims/{kind}/heartbeat", post(claims::heartbeat))
         .route("/v1/claims/{kind}", post(claims::claim))
         .route("/v1/claims/{kind}/renew", post(claims::renew))
         .with_state(Api::new(shared))

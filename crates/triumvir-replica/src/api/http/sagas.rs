@@ -1,5 +1,6 @@
 //! Sagas over HTTP. Each call is the gRPC call of the same name, in JSON. Workers call `claims.rs`.
 
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use axum::Extension;
@@ -26,6 +27,8 @@ type Described = Result<Json<Saga>, Problem>;
 #[serde(default)]
 pub(super) struct Named {
     pub(super) kind: String,
+    /// A schedule has a name in its place.
+    #[serde(alias = "name")]
     key: String,
     signal: String,
 }
@@ -57,6 +60,30 @@ struct Start {
     transaction: Option<String>,
 }
 
+/// Unknown parameters of a signal have always been ignored.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct SignalId {
+    id: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Send {
+    name: String,
+    #[serde(default)]
+    value: Box<RawValue>,
+    id: Option<String>,
+    start: Option<Fields<Input>>,
+    transaction: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Input {
+    input: Box<RawValue>,
+}
+
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Empty {}
@@ -80,6 +107,10 @@ struct Skip {
     because: String,
     #[serde(default)]
     force: bool,
+    visit: Option<NonZeroU32>,
+    goto: Option<String>,
+    #[serde(default)]
+    end: bool,
 }
 
 #[derive(PartialEq, Deserialize)]
@@ -183,6 +214,7 @@ pub(super) async fn signal(
     State(api): State<Api>,
     Extension(origin): Extension<Origin>,
     path: Segments,
+    query: Result<Query<SignalId>, QueryRejection>,
     headers: HeaderMap,
     body: Body,
 ) -> Described {
@@ -192,11 +224,38 @@ pub(super) async fn signal(
         name: named.saga(),
         signal: named.signal,
         value: value.get().into(),
+        id: parameters(query)?.id,
     };
     let call = api.call(origin, Code::SagaUnanswered);
     Ok(described(
         &api,
         api.service.signal_saga(call, request).await?,
+    ))
+}
+
+pub(super) async fn send(
+    State(api): State<Api>,
+    Extension(origin): Extension<Origin>,
+    path: Segments,
+    headers: HeaderMap,
+    body: Body,
+) -> Described {
+    let Fields::<Send>(asked) = required(&api.body(&headers, body).await?)?;
+    let txn = asked
+        .transaction
+        .map(|id| requests::txn("transaction", &id));
+    let request = v1::SendSignalRequest {
+        name: named(path)?.saga(),
+        signal: asked.name,
+        value: asked.value.get().into(),
+        id: asked.id.unwrap_or_default(),
+        txn: txn.transpose()?.map(ids::txn_bytes).unwrap_or_default(),
+        start: asked.start.map(|start| start.0.input.get().into()),
+    };
+    let call = api.call(origin, Code::SagaUnanswered);
+    Ok(described(
+        &api,
+        api.service.send_signal(call, request).await?,
     ))
 }
 
@@ -272,6 +331,8 @@ pub(super) async fn skip(
         result: asked.result.get().into(),
         because: asked.because,
         force: asked.force,
+        visit: asked.visit.map_or(0, NonZeroU32::get),
+        choice: super::steps::choice(asked.goto, asked.end)?,
     });
     let request = v1::ResolveSagaRequest {
         name: named(path)?.saga(),
@@ -295,7 +356,7 @@ pub(super) fn waiting(api: &Api, origin: Origin, wait: Duration) -> (Call, u64) 
 }
 
 impl Named {
-    fn saga(&self) -> String {
+    pub(super) fn saga(&self) -> String {
         format!("{}/{}", self.kind, self.key)
     }
 }

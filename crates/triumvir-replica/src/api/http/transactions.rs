@@ -191,16 +191,12 @@ pub(super) async fn commit(
     request.trace_parent = trace_parent.unwrap_or_default().to_owned();
     let call = api.call(origin, Code::OutcomeUnknown);
     let request = Some(request);
-    let Some((result, next)) = step else {
+    let Some(step) = step else {
         let request = v1::OutsideCommitRequest { request, outside };
         let response = api.service.commit_outside(call, request).await?;
         return answers::committed(response, None, api.leads());
     };
-    let commit = v1::CommitStepRequest {
-        request,
-        outside,
-        result,
-    };
+    let (commit, next) = step.commit(request, outside)?;
     if next.is_none() {
         let response = api.service.commit_step(call, commit).await?;
         return answers::committed(response, None, api.leads());

@@ -55,6 +55,10 @@ struct Pending {
 }
 
 /// What a call needs next.
+#[expect(
+    clippy::large_enum_variant,
+    reason = "it is returned, and never stored"
+)]
 enum Step {
     Propose(Record),
     Remove(Vec<ParticipantId>),

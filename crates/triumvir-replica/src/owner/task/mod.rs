@@ -9,6 +9,7 @@ mod lead;
 mod outside;
 mod records;
 mod sagas;
+mod snapshots;
 
 use std::collections::HashMap;
 use std::ops::ControlFlow;
@@ -23,6 +24,7 @@ use triumvir_replication::{MachineEvent, ReplicatedLog};
 use triumvir_wire::{MemoryBudget, v1};
 
 use self::lead::Election;
+use self::snapshots::Shelving;
 use super::callers::Callers;
 use super::context::Context;
 use super::memory::Memory;
@@ -87,6 +89,7 @@ pub(crate) struct Owner {
     refusals: Refusals,
     activity: Activity,
     saga_metrics: SagaMetrics,
+    shelving: Shelving,
     tracer: Tracer,
     directory: Arc<Directory>,
     /// The cluster's members as last published to participants.
@@ -136,6 +139,7 @@ impl Owner {
             refusals: Refusals::default(),
             activity: Activity::default(),
             saga_metrics: SagaMetrics::default(),
+            shelving: Shelving::default(),
             tracer: Tracer::start(config.trace_endpoint.as_deref()),
             directory: Arc::default(),
             replicas: None,
@@ -338,6 +342,7 @@ impl Owner {
         self.parts.removals.forget_cancelled();
         self.answer_questions();
         self.on_sagas_tick();
+        self.park_some();
         let (parts, cx) = &mut self.parts();
         parts
             .restores

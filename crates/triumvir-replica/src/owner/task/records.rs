@@ -1,16 +1,15 @@
-//! Applies log entries to the replicated state, and writes and installs its snapshots. Every replica
+//! Applies log entries to the replicated state, and installs its snapshots. Every replica
 //! does the same here. In addition, the leader tells its coordinator what an entry has changed.
 
 use std::sync::Arc;
 use std::time::Instant;
 
-use bytes::Bytes;
 use tokio::sync::oneshot;
 use triumvir_protocol::{
     AbortCause, Decision, Effect, Incarnation, ParticipantId, Record, RecordState, TxnId,
 };
 use triumvir_replication::{AppliedEntry, MachineEvent};
-use triumvir_wire::stored::{decode_decisions, decode_records, encode_decisions};
+use triumvir_wire::stored::{decode_decisions, decode_records};
 use triumvir_wire::v1;
 
 use super::Owner;
@@ -30,15 +29,22 @@ impl Owner {
                 }
                 self.publish_last_commit();
                 let _ = done.send(());
+                self.park_some();
             }
-            MachineEvent::Snapshot { reply } => self.snapshot(reply),
-            MachineEvent::Install { index, state, done } => {
+            MachineEvent::Snapshot { reply, shelf } => self.snapshot(reply, shelf),
+            MachineEvent::Install {
+                index,
+                state,
+                shelf,
+                done,
+            } => {
                 let unreadable = |error| ReplicaError::State {
                     index,
                     reason: format!("{error}"),
                 };
                 self.decisions = decode_decisions(state.clone(), self.rules).map_err(unreadable)?;
                 feature_level::check(self.decisions.feature_level())?;
+                self.on_installed(shelf);
                 tracing::info!(index, bytes = state.len(), "installed a snapshot");
                 self.observe(index);
                 if self.role.epoch().is_some() {
@@ -70,14 +76,6 @@ impl Owner {
         if let Some(observer) = &self.channels.observer {
             observer(index, &self.decisions);
         }
-    }
-
-    /// Copies the state and encodes the copy on another thread.
-    fn snapshot(&self, reply: oneshot::Sender<Bytes>) {
-        let state = self.decisions.clone();
-        triumvir_storage::spawn_blocking(move || {
-            let _ = reply.send(encode_decisions(&state).into());
-        });
     }
 
     fn apply_entry(&mut self, entry: AppliedEntry) -> Result<(), ReplicaError> {

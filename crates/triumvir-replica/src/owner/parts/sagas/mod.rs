@@ -1,21 +1,24 @@
 //! The leader's side of sagas: it proposes their records, and answers when these are applied. docs/internals/sagas.md has
 //! the rules.
 
+mod ends;
 mod leases;
 mod plans;
 mod readers;
 mod refusals;
+mod schedules;
+mod throttle;
 mod workers;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use triumvir_protocol::sagas::{Refusal, Release, SagaName, SagaRecord, StepKind};
-use triumvir_protocol::{AbortCause, Decision, Record, RecordState, Reply, TxnId};
-use triumvir_transport::Origin;
+use triumvir_protocol::{AbortCause, Record, TxnId};
 use triumvir_wire::versions::PLAN_LEVEL;
 use triumvir_wire::{Code, Failure, sagas, v1};
 
+use self::ends::{admit_late, answer_result, beaten, tell_databases};
 use self::leases::Leases;
 use self::plans::Plans;
 use self::readers::Readers;
@@ -23,10 +26,7 @@ use self::workers::{Assigned, Workers};
 use super::abort_notices::AbortNotices;
 use super::audit;
 use crate::owner::context::Context;
-use crate::state::input::{Answered, Parts};
-use crate::state::sagas::{
-    Action, Answer, Change, ReleaseCall, ResultCall, SagaCall, WorkerCall, permit,
-};
+use crate::state::sagas::{Action, Answer, Change, ResultCall, SagaCall, WorkerCall};
 
 /// How many workers may wait for an attempt, and how many callers for an end.
 const WAITERS_MAX: usize = 10_000;
@@ -43,6 +43,8 @@ pub(crate) struct Sagas {
     releasing: BTreeSet<TxnId>,
     /// How many Tick records are there.
     ticking: usize,
+    /// The schedules that fire there.
+    firing: BTreeSet<SagaName>,
     workers: Workers,
     plans: Plans,
     leases: Leases,
@@ -58,7 +60,10 @@ enum Proposed {
     Claim(Assigned),
     /// A plan is declared or withdrawn. An operator may wait for the list of its kind.
     Plan(plans::Key, Option<Answer<v1::SagaPlansResponse>>),
-    Result(ResultCall, Result<(), Refusal>),
+    Result(ResultCall, Result<(), Failure>),
+    Heartbeat(TxnId, Answer<v1::HeartbeatResponse>),
+    Schedule(SagaName, Answer<v1::SagaSchedulesResponse>),
+    Fire(SagaName),
     Release(Answer<()>),
 }
 
@@ -83,6 +88,19 @@ impl Sagas {
                 drop(reply.send(Ok(readers::list(cx, &self.plans, &request, self.kinds(cx)))));
             }
             SagaCall::Plans(kind, forget, reply) => self.on_plans(cx, &kind, forget, reply),
+            SagaCall::Schedules(kind, None, reply) => {
+                drop(reply.send(Ok(schedules::list(cx, &kind))))
+            }
+            SagaCall::Schedules(_, Some(change), reply) => match self.admit(cx, &change) {
+                Ok(()) => {
+                    let record = audited(cx, change.record, change.audit);
+                    self.propose(cx, record, Proposed::Schedule(change.name, reply));
+                }
+                Err(failure) => drop(reply.send(Err(failure))),
+            },
+            SagaCall::Heartbeat(kind, txn, progress, reply) => {
+                self.on_heartbeat(cx, (&kind, txn), progress, reply)
+            }
             SagaCall::Claim(call) => self.on_claim(cx, call),
             SagaCall::Renew(kind, txns, reply) => {
                 drop(reply.send(Ok(self.leases.renew(cx, &kind, txns))));
@@ -189,15 +207,6 @@ impl Sagas {
         Ok(())
     }
 
-    fn on_release(&mut self, cx: &mut Context<'_>, call: ReleaseCall) {
-        let record = match call.how {
-            how if has_plan_level(cx) => SagaRecord::Release(call.txn, how, call.traceback),
-            Release::Fatal(why) => SagaRecord::Release(call.txn, Release::Stuck(why), None),
-            how => SagaRecord::Release(call.txn, how, None),
-        };
-        self.propose(cx, record, Proposed::Release(call.reply));
-    }
-
     fn propose(&mut self, cx: &mut Context<'_>, record: SagaRecord, waiting: Proposed) {
         self.proposed.push_back(waiting);
         cx.proposals
@@ -216,57 +225,28 @@ impl Sagas {
             return Err(Code::Busy.into());
         }
         let sagas = cx.decisions.sagas();
-        let is_known = || {
-            sagas.get(name).is_some()
-                || sagas.tombstone(name).is_some()
-                || self.starting.contains(name)
+        let (start, signal) = match record {
+            SagaRecord::Start { txn, .. } => (Some(*txn), None),
+            SagaRecord::Signal { wait, .. } => (None, Some(wait)),
+            SagaRecord::Send { signal, start, .. } => {
+                let txn = signal.txn.map(|bound| bound.txn);
+                (start.as_ref().map(|_| txn), Some(&signal.name))
+            }
+            _ => return Ok(()),
         };
-        let lacks_plan = || sagas.get(name).is_some_and(|saga| saga.plan.is_none());
-        match record {
-            SagaRecord::Start { txn, .. } if !is_known() => {
-                refusals::check_room(cx, name, *txn, self.starting.len())?;
-                self.starting.insert(name.clone());
-                if txn.is_none() {
-                    self.workers.expect_start(name.clone());
-                }
+        let start = start.filter(|_| !sagas.knows(name) && !self.starting.contains(name));
+        let lacks_plan = start.is_some() || sagas.get(name).is_some_and(|saga| saga.plan.is_none());
+        if lacks_plan && signal.is_some_and(|wait| self.plans.lack_wait(cx, name.kind(), wait)) {
+            return Err(refusals::failure(name, Refusal::NoSuchWait));
+        }
+        if let Some(txn) = start {
+            refusals::check_room(cx, name, txn, self.starting.len())?;
+            self.starting.insert(name.clone());
+            if txn.is_none() {
+                self.workers.expect_start(name.clone());
             }
-            SagaRecord::Signal { wait, .. }
-                if lacks_plan() && self.plans.lack_wait(cx, name.kind(), wait) =>
-            {
-                return Err(refusals::failure(name, Refusal::NoSuchWait));
-            }
-            _ => {}
         }
         Ok(())
-    }
-
-    /// A flood of starts leaves room for the answers of workers.
-    fn admit_worker(&self, cx: &Context<'_>, txn: TxnId, origin: &Origin) -> Result<(), Failure> {
-        if self.proposed.len() >= cx.config.inflight_max.saturating_add(WAITERS_MAX) {
-            return Err(Code::Busy.into());
-        }
-        let saga = cx.decisions.sagas().attempts().get(&txn);
-        saga.map_or(Ok(()), |name| permit(origin, "worker", name.kind()))
-    }
-
-    fn on_result(&mut self, cx: &mut Context<'_>, notices: &mut AbortNotices, call: ResultCall) {
-        let (txn, digest, value) = (call.txn, call.digest, call.value.clone());
-        if cx.decisions.record_state(txn) != RecordState::Absent {
-            return answer_result(cx, call, Ok(()));
-        }
-        let checked = cx.decisions.check_result(txn, digest.is_some(), &value);
-        let record = SagaRecord::Result { txn, digest, value };
-        if checked.is_ok() && digest.is_some() {
-            // It only has to precede the record that commits the parts.
-            self.propose(cx, record, Proposed::Nobody);
-            cx.proposals.let_last_wait();
-            return drop(call.reply.send(Ok(None)));
-        }
-        if matches!(checked, Err(Refusal::TooLarge | Refusal::CallWithParts)) {
-            tell_databases(cx, notices, txn);
-        }
-        self.expect_next_step(cx, txn);
-        self.propose(cx, record, Proposed::Result(call, checked));
     }
 
     /// A record about sagas was applied.
@@ -297,6 +277,18 @@ impl Sagas {
                 }
             }
             Some(Proposed::Result(call, checked)) => answer_result(cx, call, checked),
+            Some(Proposed::Heartbeat(txn, reply)) => drop(reply.send(match applied {
+                Err(Refusal::NoCall) => Err(refusals::failure(&txn, Refusal::NoCall)),
+                _ => Ok(beaten(cx, Some(txn))),
+            })),
+            Some(Proposed::Schedule(name, reply)) => {
+                let applied = applied.map_err(|refusal| refusals::failure(&name, refusal));
+                let _ = reply.send(applied.map(|()| schedules::list(cx, name.kind())));
+            }
+            Some(Proposed::Fire(name)) => {
+                self.firing.remove(&name);
+                self.fire(cx, &name);
+            }
             Some(Proposed::Release(reply)) => drop(reply.send(Ok(()))),
         }
     }
@@ -326,7 +318,7 @@ impl Sagas {
 
     /// See [`Workers::expect_next_step`].
     pub(crate) fn expect_next_step(&mut self, cx: &Context<'_>, txn: TxnId) {
-        self.workers.expect_next_step(cx, txn);
+        self.workers.expect_next_step(cx, txn, None);
     }
 
     /// Puts the time into the log. Call this before proposing a record without a time that may move a saga.
@@ -344,8 +336,7 @@ impl Sagas {
             }
             let (sagas, now) = (cx.decisions.sagas(), cx.clock.millis());
             // Old sagas are forgotten in batches, a minute late.
-            let is_due =
-                sagas.due(now).next().is_some() || sagas.has_expired(now.saturating_sub(60_000));
+            let is_due = sagas.has_due(now) || sagas.has_expired(now.saturating_sub(60_000));
             if is_due && self.ticking == 0 {
                 self.tick(cx);
             }
@@ -365,7 +356,14 @@ impl Sagas {
         let Some(coordinator) = cx.coordinator.filter(|_| may_move) else {
             return;
         };
-        let overdue = coordinator.overdue_attempts(cx.decisions, cx.clock.millis());
+        let mut overdue = coordinator.overdue_attempts(cx.decisions, cx.clock.millis());
+        // A worker that is told that it has more time must have it.
+        overdue.retain(|txn| {
+            !self
+                .proposed
+                .iter()
+                .any(|one| matches!(one, Proposed::Heartbeat(own, _) if own == txn))
+        });
         let overdue = overdue.into_iter().map(|txn| {
             (
                 txn,
@@ -387,6 +385,7 @@ impl Sagas {
             }
         }
         self.review_plans(cx);
+        self.fire_due(cx);
     }
 
     fn review_plans(&mut self, cx: &mut Context<'_>) {
@@ -425,45 +424,4 @@ fn audited(cx: &mut Context<'_>, record: SagaRecord, action: Option<Action>) -> 
             record
         }
     }
-}
-
-/// An attempt that was taken back can still make its saga stuck. That needs the worker's permission, too.
-fn admit_late(cx: &Context<'_>, txn: TxnId, how: &Release, origin: &Origin) -> Result<(), Failure> {
-    if !matches!(how, Release::Stuck(_)) || origin.limited_client().is_none() {
-        return Ok(());
-    }
-    let found = cx.decisions.sagas().all().iter().find(|(_, saga)| {
-        saga.error
-            .as_ref()
-            .is_some_and(|(failed, _)| *failed == txn)
-            || saga.moves.iter().any(|one| one.txn == Some(txn))
-    });
-    found.map_or(Ok(()), |(name, _)| permit(origin, "worker", name.kind()))
-}
-
-/// Once `txn` is aborted, every database rolls back what its worker has prepared.
-fn tell_databases(cx: &mut Context<'_>, notices: &mut AbortNotices, txn: TxnId) {
-    let all = cx.decisions.participants().iter();
-    let databases = all.filter(|(_, known)| known.is_current() && !known.kind.prepare.is_empty());
-    notices.on_call(cx, txn, databases.map(|(id, _)| *id).collect());
-}
-
-/// Answers by what the log says now. `checked` is what was wrong with the call when it came.
-fn answer_result(cx: &Context<'_>, call: ResultCall, checked: Result<(), Refusal>) {
-    let txn = call.txn;
-    let answered = match cx.decisions.record_state(txn) {
-        _ if call.digest.is_some() => None,
-        RecordState::Ended(ended)
-            if ended.outcome == Decision::Abort || cx.decisions.is_committed_without_parts(txn) =>
-        {
-            Some(Answered::Ended {
-                ended: *ended,
-                ended_otherwise: Parts::new(),
-            })
-        }
-        RecordState::Forgotten => Some(Answered::Reply(Reply::Expired)),
-        _ => Some(Answered::Reply(Reply::IdInUse)),
-    };
-    let checked = checked.map_err(|refusal| refusals::failure(&txn, refusal));
-    let _ = call.reply.send(checked.map(|()| answered));
 }

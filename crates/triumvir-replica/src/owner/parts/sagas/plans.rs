@@ -226,7 +226,7 @@ impl Plans {
     pub(super) fn lack_wait(&self, cx: &Context<'_>, kind: &str, wait: &str) -> bool {
         let mut declared = cx.decisions.sagas().declared_for(kind).0.keys();
         self.running(cx, &kind.into()).next().is_some()
-            && declared.all(|plan| plan.wait(wait).is_none())
+            && declared.all(|plan| plan.wait(wait).is_none() && !plan.queues(wait))
     }
 
     /// If workers of `kind` run, but new sagas get the plan of none of them: why.

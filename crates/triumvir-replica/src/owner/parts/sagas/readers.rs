@@ -1,7 +1,6 @@
 //! Describes and lists sagas, and keeps the callers that wait for a saga's end.
 
 use std::collections::BTreeMap;
-use std::ops::Bound::{Excluded, Unbounded};
 
 use tokio::time::Instant;
 use triumvir_protocol::sagas::{Refusal, Saga, SagaName, Step};
@@ -12,8 +11,8 @@ use super::{WAITERS_MAX, refusals};
 use crate::owner::context::Context;
 use crate::state::sagas::Answer;
 
-const LIST_DEFAULT: usize = 100;
-const LIST_MAX: usize = 1000;
+/// How many sagas a list looks at before other work has its turn.
+const SEARCHED_MAX: usize = 4000;
 
 #[derive(Default)]
 pub(super) struct Readers {
@@ -76,7 +75,7 @@ impl Readers {
 fn is_open(cx: &Context<'_>, name: &SagaName) -> bool {
     cx.decisions
         .sagas()
-        .get(name)
+        .find(name)
         .is_some_and(|saga| saga.ended.is_none())
 }
 
@@ -86,9 +85,9 @@ pub(super) fn describe(
     name: &SagaName,
 ) -> Result<v1::SagaDescription, Failure> {
     let table = cx.decisions.sagas();
-    let whole = table.get(name).map(|saga| v1::SagaDescription {
-        unserved: plans.is_unserved(cx, name, saga),
-        ..sagas::description(name, saga)
+    let whole = table.find(name).map(|saga| v1::SagaDescription {
+        unserved: plans.is_unserved(cx, name, &saga),
+        ..sagas::description(name, &saga)
     });
     let found = whole.or_else(|| Some(sagas::buried(name, table.tombstone(name)?)));
     found.ok_or_else(|| refusals::failure(name, Refusal::Unknown))
@@ -99,34 +98,41 @@ pub(super) fn list(
     plans: &Plans,
     request: &v1::ListSagasRequest,
     kinds: Vec<v1::SagaKind>,
-) -> v1::ListSagasResponse {
+) -> (v1::ListSagasResponse, Option<SagaName>) {
     let table = cx.decisions.sagas();
-    let limit = match request.limit as usize {
-        0 => LIST_DEFAULT,
-        limit => limit.min(LIST_MAX),
-    };
     let prefix = if request.kind.is_empty() {
         String::new()
     } else {
         format!("{}/", request.kind)
     };
     let after = SagaName(request.after.as_str().max(&prefix).into());
-    let named = table.all().range((Excluded(after), Unbounded));
-    let named = named.take_while(|(name, _)| name.0.starts_with(&prefix));
-    let mut found = named.filter(|(name, saga)| is_selected(cx, plans, request, name, saga));
-    v1::ListSagasResponse {
-        sagas: found
-            .by_ref()
-            .take(limit)
-            .map(|(name, saga)| v1::SagaDescription {
-                unserved: plans.is_unserved(cx, name, saga),
-                ..sagas::summary(name, saga)
-            })
-            .collect(),
-        more: found.next().is_some(),
+    // A saga in trouble is never on disk.
+    let named = table.after(
+        after,
+        !request.stuck && !request.failing && !request.unserved,
+    );
+    let mut named = named
+        .take_while(|(name, _)| name.0.starts_with(&prefix))
+        .enumerate();
+    let mut response = v1::ListSagasResponse {
         kinds,
         open_max: cx.config.sagas_max as u64,
+        ..v1::ListSagasResponse::default()
+    };
+    while let Some((number, (name, saga))) = named.next().filter(|_| !response.more) {
+        match is_selected(cx, plans, request, &name, &saga) {
+            true if response.sagas.len() == request.limit as usize => response.more = true,
+            true => response.sagas.push(v1::SagaDescription {
+                unserved: plans.is_unserved(cx, &name, &saga),
+                ..sagas::summary(&name, &saga)
+            }),
+            false => {}
+        }
+        if number >= SEARCHED_MAX && !response.more {
+            return (response, Some(name));
+        }
     }
+    (response, None)
 }
 
 fn is_selected(

@@ -1,5 +1,6 @@
 //! Why the leader refuses a call about sagas, and what a participant's refusal means for a saga.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use triumvir_protocol::sagas::{Refusal, Release, SagaName};
@@ -26,17 +27,35 @@ pub(super) fn check_room(
 ) -> Result<(), Failure> {
     let (sagas, max) = (cx.decisions.sagas(), cx.config.sagas_max);
     let factor = 1 + usize::from(txn.is_some_and(|txn| sagas.attempted(txn).is_some()));
-    let in_use = sagas.kinds().iter().filter(|(_, kind)| kind.open() > 0);
     let detail = if sagas.open() + starting >= max.saturating_mul(factor) {
         format!("{max} are open, which is `sagas_max`")
     } else if sagas.open_bytes() >= BYTES_MAX * factor {
         format!("their inputs and results have {} MiB", BYTES_MAX >> 20)
-    } else if !sagas.kinds().contains_key(name.kind()) && in_use.count() >= KINDS_MAX * factor {
-        format!("they are of {KINDS_MAX} kinds")
     } else {
-        return Ok(());
+        return check_kinds(cx, &[name.kind()].into(), factor);
     };
     Err(Failure::new(Code::TooManySagas, detail))
+}
+
+/// Refuses new sagas of `kinds` if there would be more than `factor` times as many kinds as usual.
+pub(super) fn check_kinds(
+    cx: &Context<'_>,
+    kinds: &BTreeSet<&str>,
+    factor: usize,
+) -> Result<(), Failure> {
+    let known = cx.decisions.sagas().kinds();
+    let new = kinds
+        .iter()
+        .filter(|kind| !known.contains_key(**kind))
+        .count();
+    let in_use = known.values().filter(|kind| kind.open() > 0);
+    match new > 0 && in_use.count() + new > KINDS_MAX * factor {
+        true => Err(Failure::new(
+            Code::TooManySagas,
+            format!("they are of {KINDS_MAX} kinds"),
+        )),
+        false => Ok(()),
+    }
 }
 
 /// The error for a record about `what` that was refused.

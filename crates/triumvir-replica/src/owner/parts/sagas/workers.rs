@@ -1,15 +1,17 @@
 //! The workers that wait for an attempt, and which saga each gets.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use tokio::time::Instant;
 use triumvir_protocol::TxnId;
-use triumvir_protocol::sagas::{Claimant, Offer, SagaName, SagaRecord, StepKind, Task};
+use triumvir_protocol::sagas::{Claimant, Offer, SagaName, SagaRecord, StepKind, Task, Then};
 use triumvir_wire::sagas::{StepCode, TIMEOUT_DEFAULT, Worker, attempt};
+use triumvir_wire::versions::FLOW_LEVEL;
 use triumvir_wire::{Code, v1};
 
 use super::plans::why_not;
+use super::throttle::Throttle;
 use super::{WAITERS_MAX, has_plan_level};
 use crate::owner::context::Context;
 use crate::state::sagas::WorkerCall;
@@ -26,8 +28,7 @@ pub(super) struct Workers {
     following: BTreeMap<TxnId, Vec<WorkerCall>>,
     /// One of them came with no time left.
     has_impatient: bool,
-    /// The sagas for which a claim is proposed.
-    reserved: BTreeSet<SagaName>,
+    throttle: Throttle,
     /// What sagas will need after the records of this round. A claim after a wrong guess binds nothing.
     expected: Vec<(SagaName, Option<Task>)>,
     /// The same for those that follow, with their calls.
@@ -36,8 +37,8 @@ pub(super) struct Workers {
     holding: BTreeMap<TxnId, Arc<Worker>>,
 }
 
-/// A saga, and what a worker has for it.
-type Found = (SagaName, Offer, Option<StepCode>);
+/// A saga, and what a worker has for it: the offer, and the step that the claim may get.
+type Found = (SagaName, Offer, Option<(Arc<str>, StepCode)>);
 
 /// A worker whose claim is proposed.
 pub(super) struct Assigned {
@@ -98,19 +99,21 @@ impl Workers {
     }
 
     /// The record that commits `txn` is proposed. The claim of its saga's next step can share that round of Raft.
-    pub(super) fn expect_next_step(&mut self, cx: &Context<'_>, txn: TxnId) {
+    pub(super) fn expect_next_step(&mut self, cx: &Context<'_>, txn: TxnId, then: Option<&Then>) {
         let mut copies = self.following.remove(&txn).unwrap_or_default();
-        let Some((name, task)) = cx.decisions.need_after(txn, cx.clock.millis()) else {
+        let Some((name, task)) = cx.decisions.need_after(txn, then, cx.clock.millis()) else {
             return;
         };
         let found = copies
             .last()
+            // Under a limit, the saga queues behind older ones.
+            .filter(|call| !call.worker.is_limited(&task))
             .and_then(|call| offer(cx, &call.worker, &name, Some(&task)));
         let Some(found) = found else {
             return self.expected.push((name, Some(task)));
         };
         let is_claimed =
-            self.reserved.contains(&name) || self.followed.iter().any(|(one, _)| one.0 == name);
+            self.throttle.is_reserved(&name) || self.followed.iter().any(|(one, _)| one.0 == name);
         if let Some(call) = copies.pop_if(|_| !is_claimed) {
             self.followed.push((found, call));
         }
@@ -121,8 +124,8 @@ impl Workers {
     pub(super) fn assign(&mut self, cx: &Context<'_>) -> Vec<(SagaRecord, Assigned)> {
         let mut claims = Vec::new();
         for (found, call) in self.followed.drain(..) {
-            if self.reserved.insert(found.0.clone()) {
-                claims.push(claim(cx, found, call));
+            if is_free(cx, &self.throttle, &call.worker, &found) {
+                claims.push(claim(cx, &mut self.throttle, found, call));
             }
         }
         // The longest wait wins. In a fixed order, broken code could take every attempt from the code that replaces it.
@@ -130,12 +133,11 @@ impl Workers {
         idle.sort_by_key(|(_, calls)| calls.front().map(|call| call.since));
         for (worker, calls) in idle {
             while !calls.is_empty()
-                && let Some(found) = oldest(cx, worker, &self.reserved)
-                    .or_else(|| expected(cx, &self.expected, worker, &self.reserved))
+                && let Some(found) = oldest(cx, worker, &self.throttle)
+                    .or_else(|| expected(cx, &self.expected, worker, &self.throttle))
             {
                 if let Some(call) = calls.pop_front().filter(|call| !call.reply.is_closed()) {
-                    self.reserved.insert(found.0.clone());
-                    claims.push(claim(cx, found, call));
+                    claims.push(claim(cx, &mut self.throttle, found, call));
                 }
             }
         }
@@ -148,9 +150,11 @@ impl Workers {
         cx: &Context<'_>,
         Assigned { call, name, txn }: Assigned,
     ) -> Option<TxnId> {
-        self.reserved.remove(&name);
+        let saga = cx.decisions.sagas().attempted(txn);
+        let step = saga.and_then(|saga| Some(&saga.current()?.name));
+        self.throttle.on_applied(&name, &call.worker.kind, step);
         let copies = call.after.and_then(|after| self.following.remove(&after));
-        let Some(saga) = cx.decisions.sagas().attempted(txn) else {
+        let Some(saga) = saga else {
             // The saga has only got its plan, or something else has moved it.
             if call.after.is_none() {
                 self.wait(call);
@@ -185,6 +189,7 @@ impl Workers {
             copies.retain(|call| !is_over(call));
             !copies.is_empty()
         });
+        self.throttle.sweep();
         self.holding.retain(|txn, _| attempts.contains_key(txn));
         self.idle.retain(|_, calls| {
             for call in std::mem::take(calls) {
@@ -212,7 +217,25 @@ fn with_nonce(txn: TxnId, nonce: u64) -> TxnId {
     TxnId::from_u128(txn.as_u128() & !NONCE | u128::from(nonce) & NONCE)
 }
 
-fn claim(cx: &Context<'_>, (name, offer, code): Found, call: WorkerCall) -> (SagaRecord, Assigned) {
+/// Whether `worker` may claim this now.
+fn is_free(
+    cx: &Context<'_>,
+    throttle: &Throttle,
+    worker: &Worker,
+    (name, _, code): &Found,
+) -> bool {
+    let is_allowed = |(step, code): &(_, StepCode)| throttle.allows(cx, worker, step, code.limit);
+    !throttle.is_reserved(name) && code.as_ref().is_none_or(is_allowed)
+}
+
+fn claim(
+    cx: &Context<'_>,
+    throttle: &mut Throttle,
+    (name, offer, code): Found,
+    call: WorkerCall,
+) -> (SagaRecord, Assigned) {
+    let (step, code) = code.unzip();
+    throttle.reserve(name.clone(), step);
     let txn = with_nonce(cx.clock.new_txn(), call.nonce);
     let record = SagaRecord::Claim {
         name: name.clone(),
@@ -232,19 +255,21 @@ fn answer(cx: &Context<'_>, call: WorkerCall, name: Option<&SagaName>) -> bool {
     let (sagas, Worker { kind, plan, .. }) = (cx.decisions.sagas(), &*call.worker);
     let notice = why_not(cx, kind, plan)
         .map(|why| format!("new sagas do not get this worker's plan: {why}"));
+    let flows = cx.decisions.feature_level() >= FLOW_LEVEL;
     let response = v1::ClaimResponse {
-        attempt: name.and_then(|name| attempt(sagas, name, cx.clock.millis())),
+        attempt: name.and_then(|name| attempt(sagas, name, flows, cx.clock.millis())),
         notice: notice.unwrap_or_default(),
     };
     call.reply.send(Ok(response)).is_ok()
 }
 
 /// The oldest saga that needs what `worker` has.
-fn oldest(cx: &Context<'_>, worker: &Worker, reserved: &BTreeSet<SagaName>) -> Option<Found> {
+fn oldest(cx: &Context<'_>, worker: &Worker, throttle: &Throttle) -> Option<Found> {
     let queues = &cx.decisions.sagas().kinds().get(&worker.kind)?.queues;
     let firsts = queues.iter().filter_map(|(need, queue)| {
-        let first = queue.iter().find(|(_, name)| !reserved.contains(name))?;
-        Some((first, offer(cx, worker, &first.1, need.as_ref())?))
+        let first = queue.iter().find(|(_, name)| !throttle.is_reserved(name))?;
+        let found = offer(cx, worker, &first.1, need.as_ref())?;
+        is_free(cx, throttle, worker, &found).then_some((first, found))
     });
     firsts
         .min_by_key(|(first, _)| *first)
@@ -256,17 +281,17 @@ fn expected(
     cx: &Context<'_>,
     all: &[(SagaName, Option<Task>)],
     worker: &Worker,
-    reserved: &BTreeSet<SagaName>,
+    throttle: &Throttle,
 ) -> Option<Found> {
-    let mut own = all
-        .iter()
-        .filter(|(name, _)| *name.kind() == *worker.kind && !reserved.contains(name));
-    own.find_map(|(name, need)| offer(cx, worker, name, need.as_ref()))
+    let own = all.iter().filter(|(name, _)| *name.kind() == *worker.kind);
+    let mut found = own.filter_map(|(name, need)| offer(cx, worker, name, need.as_ref()));
+    found.find(|found| is_free(cx, throttle, worker, found))
 }
 
 /// What `worker` has for a saga that needs this code, or a plan.
 fn offer(cx: &Context<'_>, worker: &Worker, name: &SagaName, need: Option<&Task>) -> Option<Found> {
-    let (plan, code) = (&worker.plan, |task: &Task| worker.tasks.get(task).copied());
+    let plan = &worker.plan;
+    let code = |task: &Task| Some((task.step.clone(), *worker.tasks.get(task)?));
     let (offer, code) = match need {
         Some(task) if task.kind == StepKind::Elsewhere => {
             let step = plan

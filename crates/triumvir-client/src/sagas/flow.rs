@@ -1,0 +1,153 @@
+//! What a step says about the rest of its saga, and how it takes long. docs/use/saga-paths.md explains both.
+
+use std::fmt::Display;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, SystemTime};
+
+use serde_json::Value;
+use tokio::time::{Instant, sleep_until};
+use triumvir_wire::v1::saga_release::Why;
+use triumvir_wire::v1::saga_then::Wake;
+use triumvir_wire::{Code, Failure, ids, v1};
+
+use super::{StepAttempt, StepError, Stub, millis};
+
+const TOO_OLD: &str =
+    "branches, timers, children, later attempts and heartbeats need feature level 9";
+
+/// What the clones of an attempt share.
+#[derive(Debug)]
+pub(super) struct Flow {
+    then: v1::SagaThen,
+    later: Option<v1::SagaLater>,
+    /// When the cluster takes the attempt back.
+    deadline: Instant,
+    /// When it has last sent a heartbeat.
+    beaten: Option<Instant>,
+}
+
+impl Flow {
+    pub(super) fn new(timeout: Duration) -> Mutex<Self> {
+        Mutex::new(Self {
+            then: v1::SagaThen::default(),
+            later: None,
+            deadline: Instant::now() + timeout,
+            beaten: None,
+        })
+    }
+}
+
+impl StepAttempt {
+    fn flow(&self) -> MutexGuard<'_, Flow> {
+        self.flow.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// If this attempt commits, the step with this name is next.
+    pub fn go_to(&self, step: &str) {
+        // An empty name would end the saga.
+        let step = if step.is_empty() { " " } else { step }.into();
+        self.flow().then.choice = Some(v1::SagaGoto { step });
+    }
+
+    /// If this attempt commits, the saga is done.
+    pub fn end(&self) {
+        self.flow().then.choice = Some(v1::SagaGoto::default());
+    }
+
+    /// The next step begins so long after this one. If it is a wait, it runs out then.
+    pub fn wake_after(&self, time: Duration) {
+        self.flow().then.wake = Some(Wake::AfterMillis(millis(time)));
+    }
+
+    /// Like [`StepAttempt::wake_after`], for a point in time.
+    pub fn wake_at(&self, time: SystemTime) {
+        let since = time
+            .duration_since(SystemTime::UNIX_EPOCH)
+            .unwrap_or_default();
+        self.flow().then.wake = Some(Wake::AtMillis(millis(since)));
+    }
+
+    /// If this attempt commits, it starts the new saga `KIND/KEY` as a child. `input` is JSON.
+    pub fn start_child(&self, name: &str, input: impl Display) {
+        let (name, input) = (name.into(), input.to_string());
+        self.flow().then.children.push(v1::NewSaga { name, input });
+    }
+
+    /// Return this error, or [abort](StepAttempt::abort) with it, to get another attempt after `time`. That is no failure.
+    #[must_use]
+    pub fn later(&self, time: Duration, progress: Option<Value>) -> StepError {
+        if self.now.is_none() {
+            return TOO_OLD.into();
+        }
+        self.flow().later = Some(v1::SagaLater {
+            after_millis: millis(time),
+            progress: progress.map(|value| value.to_string()),
+        });
+        "the step has asked for a later attempt".into()
+    }
+
+    /// Gives a call its whole time again, and stores its `progress` for the next attempt. Heartbeats that come soon after
+    /// another are dropped, and so is one that does not reach the cluster.
+    ///
+    /// # Errors
+    ///
+    /// The attempt was taken back, or its saga is to be undone. Return this error.
+    pub async fn heartbeat(&self, progress: Option<Value>) -> Result<(), StepError> {
+        self.now.ok_or(TOO_OLD)?;
+        let (sent, pause) = (Instant::now(), Duration::from_secs(1).min(self.timeout / 4));
+        if self.flow().beaten.is_some_and(|last| sent < last + pause) {
+            return Ok(());
+        }
+        self.flow().beaten = Some(sent);
+        let request = v1::HeartbeatRequest {
+            kind: self.saga.split('/').next().unwrap_or_default().into(),
+            txn: ids::txn_bytes(self.txn()),
+            progress: progress.map(|value| value.to_string()),
+        };
+        let send = |mut stub: Stub, request| async move { stub.heartbeat(request).await };
+        match self
+            .client
+            .sagas()
+            .call(request, Duration::ZERO, Code::NoAnswer, send)
+            .await
+        {
+            Ok(answer) if answer.lost => Err("the attempt was taken back".into()),
+            Ok(answer) if answer.cancelled.is_some() => Err(self.later(Duration::ZERO, None)),
+            Ok(answer) => {
+                self.flow().deadline = sent + Duration::from_millis(answer.timeout_millis);
+                Ok(())
+            }
+            Err(error) if error.last.is_retryable() => Ok(()),
+            Err(error) => Err(error.last.into()),
+        }
+    }
+
+    /// Returns when its time is over.
+    pub(super) async fn overdue(&self) {
+        let deadline = || self.flow().deadline;
+        while Instant::now() < deadline() {
+            sleep_until(deadline()).await;
+        }
+    }
+
+    /// What its commit says about the rest of the saga.
+    pub(super) fn chosen(&self) -> Result<Option<v1::SagaThen>, Failure> {
+        let then = Some(self.flow().then.clone()).filter(|then| *then != v1::SagaThen::default());
+        match then {
+            Some(_) if self.now.is_none() => Err(Failure::new(Code::Malformed, TOO_OLD)),
+            Some(_) if self.undo => Err(Failure::new(
+                Code::Malformed,
+                "a compensation cannot choose what follows",
+            )),
+            then => Ok(then),
+        }
+    }
+
+    /// Why it has failed with this error.
+    pub(super) fn failed(&self, error: String) -> Why {
+        self.flow()
+            .later
+            .clone()
+            .map_or(Why::Error(error), Why::Later)
+    }
+}

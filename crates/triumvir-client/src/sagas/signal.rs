@@ -1,0 +1,94 @@
+//! Signals for sagas.
+
+use std::fmt::Display;
+
+use triumvir_protocol::TxnId;
+use triumvir_wire::v1::{self, SagaDescription};
+use triumvir_wire::{Failure, ids};
+
+use super::Sagas;
+
+/// A signal for [`Sagas::send`].
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct SagaSignal(v1::SendSignalRequest);
+
+impl SagaSignal {
+    /// The signal `signal` for the saga `name`. `value` is JSON.
+    pub fn new(name: &str, signal: &str, value: impl Display) -> Self {
+        Self(v1::SendSignalRequest {
+            name: name.into(),
+            signal: signal.into(),
+            value: value.to_string(),
+            id: rand::random::<u128>().to_string(),
+            ..v1::SendSignalRequest::default()
+        })
+    }
+
+    /// The saga ignores it if it has had one with this name and id. Default: a random one.
+    pub fn id(mut self, id: &str) -> Self {
+        self.0.id = id.into();
+        self
+    }
+
+    /// It arrives only if `txn` commits. Send it before that commit.
+    pub fn within(mut self, txn: TxnId) -> Self {
+        self.0.txn = ids::txn_bytes(txn);
+        self
+    }
+
+    /// If the saga does not exist, it is first started with this input.
+    pub fn or_start(mut self, input: impl Display) -> Self {
+        self.0.start = Some(input.to_string());
+        self
+    }
+}
+
+impl Sagas<'_> {
+    /// Gives a wait its result, even before the saga is there. At a plain wait, the first signal wins. Others queue.
+    ///
+    /// # Errors
+    ///
+    /// [`Code::SagaConflict`](crate::Code::SagaConflict) if the saga has no such wait, if that is over, or if its queue is full.
+    pub async fn signal(
+        self,
+        name: &str,
+        signal: &str,
+        value: impl Display,
+    ) -> Result<SagaDescription, Failure> {
+        self.send(SagaSignal::new(name, signal, value)).await
+    }
+
+    /// Like [`Sagas::signal`], with options.
+    ///
+    /// # Errors
+    ///
+    /// As [`Sagas::signal`] and [`Sagas::start`]. Do not commit its transaction then.
+    pub async fn send(self, SagaSignal(request): SagaSignal) -> Result<SagaDescription, Failure> {
+        if request.start.is_some() || !request.txn.is_empty() {
+            return self
+                .change(request, |mut stub, request| async move {
+                    stub.send(request).await
+                })
+                .await;
+        }
+        // Clusters below feature level 9 know only this call.
+        let v1::SendSignalRequest {
+            name,
+            signal,
+            value,
+            id,
+            ..
+        } = request;
+        let request = v1::SignalSagaRequest {
+            name,
+            signal,
+            value,
+            id,
+        };
+        self.change(request, |mut stub, request| async move {
+            stub.signal(request).await
+        })
+        .await
+    }
+}

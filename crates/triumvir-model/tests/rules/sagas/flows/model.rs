@@ -1,0 +1,438 @@
+//! A family of sagas whose workers choose freely. The replicated state is the shipped code. Each saga has one worker, and a
+//! commit has two events: the other model has rival workers, and the inside of a commit.
+
+use std::sync::Arc;
+
+use stateright::{Model, Property};
+use triumvir_protocol::sagas::*;
+use triumvir_protocol::{
+    Decision, Decisions, Digest, Effect, Horizon, Mode, ParticipantId, Record, Rules, Terms, TxnId,
+};
+
+use self::Event::*;
+use super::judge::{self, Life};
+
+/// The first is the root. Each has a kind of its own.
+pub(super) const NAMES: [&str; 3] = ["root/1", "one/1", "two/1"];
+pub(super) const ARCHIVE: &str = "archive";
+const SENDER: TxnId = TxnId::from_u128(1 << 40);
+const DIGEST: Digest = Digest([1; 32]);
+const STORE: ParticipantId = ParticipantId(1);
+
+pub(super) struct Run {
+    pub(super) rules: Rules,
+    /// For each of [`NAMES`] that takes part.
+    pub(super) plans: Vec<Arc<Plan>>,
+    /// What the step with this name may say.
+    pub(super) choices: fn(&str) -> Vec<Then>,
+    /// When a saga has done so many steps, they take their first choice.
+    pub(super) steps_max: usize,
+    pub(super) allows: fn(&Event) -> bool,
+    pub(super) disturbances: usize,
+}
+
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(super) enum Event {
+    Claims { saga: usize },
+    Works { saga: usize, choice: usize },
+    Commits { saga: usize },
+    TimePasses,
+    SenderCommits,
+    HistoryEnds,
+    // Disturbances.
+    Aborts { saga: usize },
+    Refuses { saga: usize },
+    LosesTheAnswer { saga: usize },
+    Postpones { saga: usize },
+    Beats { saga: usize },
+    HorizonPasses,
+    Cancel { saga: usize },
+    Terminate { saga: usize },
+    OperatorRetries,
+    OperatorDoesTheStep,
+    SkipIsRetried,
+    Signal { name: &'static str, id: u64 },
+    SignalInTransaction { name: &'static str, id: u64 },
+    SenderAborts,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(super) struct State {
+    pub(super) log: Decisions,
+    pub(super) now: u64,
+    pub(super) lives: [Life; 3],
+    /// The ids of the signals that have arrived, and that of the one in a transaction.
+    pub(super) sent: Vec<u64>,
+    sending: Option<u64>,
+    skip: Option<Skip>,
+    /// The property that an event has broken.
+    pub(super) wrong: Option<&'static str>,
+    /// Something has happened for which a saga may need an operator.
+    pub(super) is_excused: bool,
+    disturbances: usize,
+}
+
+pub(super) fn name(saga: usize) -> SagaName {
+    SagaName(NAMES[saga].into())
+}
+
+impl State {
+    pub(super) fn saga(&self, saga: usize) -> Option<&Saga> {
+        self.log.sagas().get(&name(saga))
+    }
+
+    pub(super) fn is(&self, saga: usize, state: SagaState) -> bool {
+        self.saga(saga).map(Saga::state) == Some(state)
+    }
+
+    /// The attempt that is out, and whether its commit has begun.
+    fn attempt(&self, saga: usize) -> Option<(TxnId, bool)> {
+        let attempt = self.saga(saga)?.attempt.as_ref()?;
+        Some((attempt.binding.txn, attempt.result.is_some()))
+    }
+
+    fn working(&self, saga: usize) -> Option<TxnId> {
+        self.attempt(saga)
+            .filter(|(_, commits)| !commits)
+            .map(|(txn, _)| txn)
+    }
+
+    fn record(&mut self, record: SagaRecord) -> Option<()> {
+        let effect = self.log.apply(1, Record::Saga(self.now, record));
+        matches!(effect, Effect::Saga(Ok(_))).then_some(())
+    }
+
+    fn open_history(&self) -> Option<SagaName> {
+        let mut all = self.log.sagas().all().iter();
+        let (name, _) = all.find(|(name, saga)| name.kind() == ARCHIVE && saga.ended.is_none())?;
+        Some(name.clone())
+    }
+
+    fn first_timer(&self) -> Option<u64> {
+        self.log
+            .sagas()
+            .all()
+            .values()
+            .filter_map(|saga| saga.timer())
+            .min()
+    }
+
+    fn signal(&mut self, signal: &str, id: u64, txn: Option<TxnId>) -> Option<()> {
+        let signal = triumvir_protocol::sagas::Signal {
+            name: signal.into(),
+            value: id.to_string().into(),
+            id,
+            txn: txn.map(|txn| Binding {
+                txn,
+                committed: false,
+            }),
+        };
+        self.record(SagaRecord::Send {
+            name: name(0),
+            signal,
+            start: None,
+        })
+    }
+
+    fn arrives(&mut self, id: u64) {
+        if !self.sent.contains(&id) {
+            self.sent.push(id);
+        }
+    }
+
+    fn end(&mut self, txn: TxnId, outcome: Decision) {
+        self.record(SagaRecord::Tick);
+        self.log.apply(1, Record::End { txn, outcome });
+    }
+}
+
+impl Run {
+    /// The events that are no disturbance.
+    pub(super) fn course(&self, state: &State) -> Vec<Event> {
+        let mut events = Vec::new();
+        for saga in 0..self.plans.len() {
+            let Some(own) = state.saga(saga) else {
+                continue;
+            };
+            events.extend(own.need().map(|_| Claims { saga }));
+            match (state.attempt(saga), own.current()) {
+                (Some((_, true)), _) => events.push(Commits { saga }),
+                (Some(_), Some(step)) => {
+                    let is_free = !own.back && state.lives[saga].done < self.steps_max;
+                    let count = if is_free {
+                        (self.choices)(&step.name).len()
+                    } else {
+                        1
+                    };
+                    events.extend((0..count).map(|choice| Works { saga, choice }));
+                }
+                _ => {}
+            }
+        }
+        events.extend(state.first_timer().map(|_| TimePasses));
+        events.extend(state.sending.map(|_| SenderCommits));
+        events.extend(state.open_history().map(|_| HistoryEnds));
+        events
+    }
+
+    fn claim(&self, state: &mut State, saga: usize) -> Option<()> {
+        let offer = state.saga(saga)?.need()?;
+        state.lives[saga].claims += 1;
+        let txn = TxnId::from_u128((saga as u128) << 32 | state.lives[saga].claims);
+        state.record(SagaRecord::Claim {
+            name: name(saga),
+            txn,
+            offer: offer.map_or(Offer::Plan(self.plans[saga].clone()), Offer::Task),
+            timeout: 1000,
+            by: Some(Claimant::default()),
+        })?;
+        if state.working(saga).is_some() {
+            state.judge_attempt(saga);
+        }
+        Some(())
+    }
+
+    fn work(&self, state: &mut State, saga: usize, choice: usize) -> Option<()> {
+        let (txn, own) = (state.working(saga)?, state.saga(saga)?);
+        let then = (self.choices)(&own.current()?.name).remove(choice);
+        let (task, is_call) = (own.current()?.task(own.back), own.is_at(StepKind::Call));
+        let effect = is_call.then(|| state.take_effect(saga));
+        let value = effect.unwrap_or(state.lives[saga].effects + 1);
+        let digest = Some(DIGEST).filter(|_| !is_call);
+        state.record(SagaRecord::Result {
+            txn,
+            digest,
+            value: value.to_string().into(),
+            then: then.clone(),
+        })?;
+        if state.is(saga, SagaState::Stuck) && state.saga(saga)?.error.is_some() {
+            state.is_excused |= matches!(&then.goto, Some(Goto::Step(step)) if self.plans[saga].step(step).is_none());
+        } else if is_call {
+            state.note_end(&self.plans[saga], saga, (&task, value), &then);
+        } else {
+            let terms = Terms::from_parts(Mode::ThreePhase, DIGEST, [STORE]).ok()?;
+            state.log.apply(
+                1,
+                Record::PreCommit {
+                    txn,
+                    terms,
+                    voters: [STORE].into(),
+                },
+            );
+        }
+        Some(())
+    }
+
+    fn at_worker(&self, state: &mut State, event: Event) -> Option<()> {
+        let calls = |state: &State, saga| {
+            state.working(saga).filter(|_| {
+                state
+                    .saga(saga)
+                    .is_some_and(|own| own.is_at(StepKind::Call))
+            })
+        };
+        match event {
+            Claims { saga } => self.claim(state, saga)?,
+            Works { saga, choice } => self.work(state, saga, choice)?,
+            Commits { saga } => {
+                let own = state.saga(saga)?;
+                let (task, attempt) = (own.current()?.task(own.back), own.attempt.clone()?);
+                let effect = state.take_effect(saga);
+                state.note_end(&self.plans[saga], saga, (&task, effect), &attempt.then);
+                state.end(attempt.binding.txn, Decision::Commit);
+            }
+            Aborts { saga } => {
+                let (txn, _) = state.attempt(saga).filter(|(_, commits)| *commits)?;
+                state.end(txn, Decision::Abort);
+            }
+            Refuses { saga } => {
+                let (txn, own) = (state.working(saga)?, state.saga(saga)?);
+                // A provider answers a key as before.
+                (!own.back && !state.lives[saga].keys.contains_key(&own.key(&name(saga))))
+                    .then_some(())?;
+                state.is_excused |= state.lives[saga].has_pivoted;
+                state.record(SagaRecord::Release(
+                    txn,
+                    Release::Refused("no".into()),
+                    None,
+                ))?;
+            }
+            LosesTheAnswer { saga } => {
+                let txn = calls(state, saga)?;
+                state.take_effect(saga);
+                state.record(SagaRecord::Release(
+                    txn,
+                    Release::Error("lost".into()),
+                    None,
+                ))?;
+            }
+            Postpones { saga } => {
+                let txn = calls(state, saga)?;
+                state.take_effect(saga);
+                (state.lives[saga].progress, state.lives[saga].not_before) =
+                    (Some("1"), state.now + 100);
+                state.record(SagaRecord::Release(
+                    txn,
+                    Release::Later(100, Some("1".into())),
+                    None,
+                ))?;
+            }
+            Beats { saga } => {
+                let txn = calls(state, saga)?;
+                (state.lives[saga].progress, state.lives[saga].beaten) = (Some("2"), Some(txn));
+                state.record(SagaRecord::Heartbeat(txn, Some("2".into())))?;
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+
+    fn elsewhere(&self, state: &mut State, event: Event) -> Option<()> {
+        match event {
+            TimePasses => {
+                state.now = state.now.max(state.first_timer()?);
+                state.record(SagaRecord::Tick)?;
+            }
+            HorizonPasses => {
+                let txn = state.working(0)?;
+                state.log.apply(1, Record::Horizon(Horizon(txn)));
+                let is_lost = state.lives[0].beaten == Some(txn) && state.working(0).is_none();
+                state.check(judge::LONG, !is_lost);
+            }
+            HistoryEnds => state.record(SagaRecord::Cancel(state.open_history()?))?,
+            Cancel { saga } => state.record(SagaRecord::Cancel(name(saga)))?,
+            Terminate { saga } => {
+                state.is_excused = true;
+                state.record(SagaRecord::Terminate(name(saga), "seen".into()))?;
+            }
+            OperatorRetries => state.record(SagaRecord::Retry(name(0)))?,
+            OperatorDoesTheStep => {
+                let task = state.saga(0)?.need()??;
+                let (repeats, effect) = (state.saga(0)?.current_repeats(), state.take_effect(0));
+                let then = Then {
+                    goto: Some(Goto::Step(task.step.clone())),
+                    ..Then::default()
+                };
+                state.note_end(&self.plans[0], 0, (&task, effect), &then);
+                let (result, because) = (Some(effect.to_string().into()), "seen".into());
+                let Task { step, undo, .. } = task;
+                state.skip = Some(Skip {
+                    step,
+                    undo,
+                    result,
+                    because,
+                    force: false,
+                    repeats,
+                    goto: then.goto,
+                });
+                state.record(SagaRecord::Skip(name(0), state.skip.clone()?))?;
+            }
+            SkipIsRetried => state.record(SagaRecord::Skip(name(0), state.skip.clone()?))?,
+            Event::Signal { name, id } => {
+                state.signal(name, id, None)?;
+                state.arrives(id);
+            }
+            SignalInTransaction { name, id } if state.sending.is_none() => {
+                state.signal(name, id, Some(SENDER))?;
+                state.sending = Some(id).filter(|id| !state.sent.contains(id));
+            }
+            SenderCommits => {
+                let (id, value, then) = (state.sending.take()?, NO_VALUE.into(), Then::default());
+                state.record(SagaRecord::Result {
+                    txn: SENDER,
+                    digest: None,
+                    value,
+                    then,
+                });
+                state.arrives(id);
+            }
+            SenderAborts => {
+                state.sending.take()?;
+                state.record(SagaRecord::Release(
+                    SENDER,
+                    Release::Error("no".into()),
+                    None,
+                ));
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+}
+
+impl Model for Run {
+    type State = State;
+    type Action = Event;
+
+    fn init_states(&self) -> Vec<State> {
+        let mut state = State {
+            log: Decisions::new(self.rules),
+            now: 0,
+            lives: Default::default(),
+            sent: Vec::new(),
+            sending: None,
+            skip: None,
+            wrong: None,
+            is_excused: false,
+            disturbances: 0,
+        };
+        for kind in [name(0).kind(), ARCHIVE] {
+            let (kind, plan, keep) = (kind.into(), self.plans[0].clone(), true);
+            state.record(SagaRecord::Declare { kind, plan, keep });
+        }
+        for (life, plan) in state.lives.iter_mut().zip(&self.plans) {
+            life.follow(plan, 0);
+        }
+        state.lives[0].is_started = true;
+        state.record(SagaRecord::Start {
+            name: name(0),
+            input: NO_VALUE.into(),
+            txn: None,
+        });
+        vec![state]
+    }
+
+    fn actions(&self, state: &State, events: &mut Vec<Event>) {
+        if state.disturbances < self.disturbances {
+            events.extend([
+                HorizonPasses,
+                OperatorRetries,
+                OperatorDoesTheStep,
+                SkipIsRetried,
+                SenderAborts,
+            ]);
+            for saga in 0..self.plans.len() {
+                events.extend([
+                    Aborts { saga },
+                    Refuses { saga },
+                    LosesTheAnswer { saga },
+                    Postpones { saga },
+                ]);
+                events.extend([Beats { saga }, Cancel { saga }, Terminate { saga }]);
+            }
+            for (name, id) in [("add", 1), ("add", 2), ("stop", 3)] {
+                events.extend([Event::Signal { name, id }, SignalInTransaction { name, id }]);
+            }
+            events.retain(self.allows);
+        }
+        events.extend(self.course(state));
+    }
+
+    fn next_state(&self, last: &State, event: Event) -> Option<State> {
+        let mut state = last.clone();
+        if self.at_worker(&mut state, event).is_none() {
+            state = last.clone();
+            self.elsewhere(&mut state, event)?;
+        }
+        (state != *last).then_some(())?;
+        state.disturbances += usize::from((self.allows)(&event));
+        Some(state)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        judge::always()
+            .into_iter()
+            .chain(judge::sometimes())
+            .collect()
+    }
+}

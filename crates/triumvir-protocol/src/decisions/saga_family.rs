@@ -1,0 +1,115 @@
+//! Changes one saga, and lets its children, its parent and its history know.
+
+use std::collections::BTreeSet;
+
+use super::Decisions;
+use crate::TxnId;
+use crate::sagas::{Refusal, Saga, SagaName, Then};
+
+impl Decisions {
+    /// Children hear of the change in the same record. Their own children hear at the next Tick, so that a large family
+    /// does not hold up the log.
+    pub(super) fn change_saga<T>(
+        &mut self,
+        name: &SagaName,
+        change: impl FnOnce(&mut Saga) -> T,
+    ) -> Option<T> {
+        self.sagas.fetch(name);
+        let before = self.sagas.get(name)?.report();
+        let result = self.change_alone(name, change);
+        while self.tell_children(name).is_some() {}
+        if self.sagas.get(name)?.report() != before {
+            self.tell_parent(name);
+        }
+        result
+    }
+
+    fn change_alone<T>(
+        &mut self,
+        name: &SagaName,
+        change: impl FnOnce(&mut Saga) -> T,
+    ) -> Option<T> {
+        self.sagas.fetch(name);
+        let mut saga = self.sagas.get(name)?.clone();
+        let (declared, was_open) = (self.sagas.declared_for(name.kind()), saga.ended.is_none());
+        saga.find_pivots(self.rules, declared);
+        let result = change(&mut saga);
+        saga.settle(self.rules, declared, self.sagas.now);
+        let counts = was_open && !(saga.terminated && self.rules.history_lost());
+        let history = counts.then(|| saga.history(name, declared)).flatten();
+        self.sagas.put(name, Some(saga));
+        if let Some((name, input)) = history.filter(|(name, _)| !self.sagas.knows(name)) {
+            let saga = Saga {
+                is_history: !self.rules.history_of_history(),
+                ..self.new_saga(input, None)
+            };
+            self.sagas.put(&name, Some(saga));
+        }
+        Some(result)
+    }
+
+    /// `None` if there is nothing to tell.
+    fn tell_children(&mut self, name: &SagaName) -> Option<()> {
+        let saga = self.sagas.get(name)?;
+        let untold = saga.untold();
+        let untold = untold.map(|(at, wish)| (at, saga.children[at].name.clone(), wish));
+        let mut answers = Vec::new();
+        for (at, child, wish) in untold.collect::<Vec<_>>() {
+            self.change_alone(&child, |child| child.hear_parent(wish));
+            answers.push((at, wish, self.sagas.get(&child).and_then(Saga::report)));
+        }
+        answers.first()?;
+        self.change_alone(name, |saga| {
+            for (at, wish, report) in answers {
+                saga.children[at].told = wish;
+                report.into_iter().for_each(|one| saga.hear_child(at, one));
+            }
+        })
+    }
+
+    fn tell_parent(&mut self, name: &SagaName) -> Option<()> {
+        let child = self.sagas.get(name)?;
+        let (parent, report) = (child.parent.as_ref()?.name.clone(), child.report()?);
+        self.change_saga(&parent, |parent| {
+            // A name can be used again when its saga is forgotten.
+            if let Some(at) = parent.children.iter().rposition(|one| one.name == *name) {
+                parent.hear_child(at, report);
+            }
+        })
+    }
+
+    /// Why the attempt of the saga `name` cannot start the children of `then`, with the child that is to blame.
+    pub(super) fn check_children<'a>(
+        &self,
+        (name, saga): (&SagaName, &Saga),
+        then: &'a Then,
+    ) -> Result<(), (Refusal, &'a str)> {
+        let (mut names, count) = (BTreeSet::new(), then.children.len());
+        for (child, _) in &then.children {
+            if !names.insert(child) || self.sagas.knows(child) {
+                return Err((Refusal::ChildExists, &child.0));
+            }
+        }
+        match names
+            .last()
+            .map(|last| (saga.as_parent(name, count), *last))
+        {
+            Some((Err(refusal), last)) => Err((refusal, &last.0)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Takes the names of the children, which exist if the attempt `txn` commits. Leaves only those names in `then`.
+    pub(super) fn start_children(&mut self, name: &SagaName, txn: TxnId, then: &mut Then) {
+        let saga = self.sagas.get(name).filter(|_| !then.children.is_empty());
+        let parent = saga.and_then(|saga| saga.as_parent(name, then.children.len()).ok());
+        let txn = Some(txn).filter(|_| !self.rules.child_before_commit());
+        for (child, input) in &mut then.children {
+            let saga = Saga {
+                parent: parent.clone(),
+                ..self.new_saga(std::mem::take(input), txn)
+            };
+            self.sagas.put(child, Some(saga));
+        }
+    }
+}

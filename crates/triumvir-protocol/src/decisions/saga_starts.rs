@@ -1,0 +1,140 @@
+//! How sagas come to be, and get signals: by a request, with a transaction, or from a schedule.
+
+use std::sync::Arc;
+
+use super::Decisions;
+use super::sagas::Applied;
+use crate::sagas::{Binding, Refusal, SCHEDULES_MAX, Saga, SagaName, Schedule, Signal};
+use crate::{AbortReason, TxnId};
+
+impl Decisions {
+    pub(super) fn apply_start(
+        &mut self,
+        name: &SagaName,
+        input: Arc<str>,
+        txn: Option<TxnId>,
+    ) -> Applied {
+        self.sagas.fetch(name);
+        let known = self.sagas.get(name);
+        let rival = known
+            .and_then(|saga| Some(saga.starting?.txn))
+            .filter(|first| Some(*first) != txn);
+        let is_same = match known {
+            Some(saga) => Some(saga.input == input || self.rules.start_any_input()),
+            None => self
+                .sagas
+                .tombstone(name)
+                .map(|ended| ended.has_input(&input)),
+        };
+        let restarts = self.rules.start_again() && known.is_some_and(|saga| saga.ended.is_none());
+        if let (Some(is_same), None, false) = (is_same, rival, restarts) {
+            return is_same.then_some(None).ok_or(Refusal::OtherInput);
+        }
+        if txn.is_some_and(|txn| !self.is_absent(txn)) {
+            return Err(Refusal::TransactionOver);
+        }
+        if let Some(rival) = rival {
+            if !self.is_absent(rival) {
+                return Err(Refusal::Undecided);
+            }
+            // It may be an earlier try of the same work, whose abort was lost.
+            if !self.rules.start_unfenced() {
+                self.apply_abort(rival, None, AbortReason::Decided);
+            }
+        }
+        self.sagas.put(name, Some(self.new_saga(input, txn)));
+        Ok(rival)
+    }
+
+    /// A saga that exists if `txn` commits, or at once.
+    pub(super) fn new_saga(&self, input: Arc<str>, txn: Option<TxnId>) -> Saga {
+        let committed = false;
+        Saga {
+            input,
+            started: self.sagas.now,
+            starting: txn.map(|txn| Binding { txn, committed }),
+            due: self.sagas.now,
+            ..Saga::default()
+        }
+    }
+
+    pub(super) fn apply_send(
+        &mut self,
+        name: &SagaName,
+        signal: Signal,
+        start: Option<Arc<str>>,
+    ) -> Applied {
+        let (rules, txn) = (self.rules, signal.txn.map(|bound| bound.txn));
+        if txn.is_some_and(|txn| !self.is_absent(txn)) {
+            return Err(Refusal::TransactionOver);
+        }
+        let starter = self.sagas.get(name).and_then(|saga| saga.starting);
+        let is_own = starter.is_some_and(|starter| Some(starter.txn) == txn);
+        let is_new = !is_own && (starter.is_some() || !self.sagas.knows(name));
+        match start {
+            Some(input) if is_new => {
+                // The saga is not started for a signal that it would refuse.
+                let mut saga = self.new_saga(input.clone(), txn);
+                saga.receive(rules, signal)?;
+                let rival = self.apply_start(name, input, txn)?;
+                self.sagas.put(name, Some(saga));
+                Ok(rival)
+            }
+            _ if is_own => {
+                let received = self.change_saga(name, |saga| saga.receive(rules, signal));
+                received.ok_or(Refusal::Unknown)?.map(|()| None)
+            }
+            _ => self.apply_to(name, |saga| saga.receive(rules, signal)),
+        }
+    }
+
+    /// The signals of `txn` arrive, or never will.
+    pub(super) fn end_signals(&mut self, txn: TxnId, has_committed: bool) {
+        let (rules, names) = (self.rules, self.sagas.signalled().get(&txn).cloned());
+        for name in names.unwrap_or_default() {
+            self.change_saga(&name, |saga| {
+                if !has_committed || saga.senders().any(|one| one.txn == txn && one.committed) {
+                    saga.end_signals(rules, txn, has_committed);
+                }
+            });
+        }
+    }
+
+    pub(super) fn apply_schedule(&mut self, name: SagaName, mut new: Option<Schedule>) -> Applied {
+        let all = self.sagas.schedules();
+        match (all.get(&name), &mut new) {
+            (None, Some(_)) if all.len() >= SCHEDULES_MAX => return Err(Refusal::TooManySchedules),
+            (Some(old), Some(new))
+                if (&old.cron, &old.zone) == (&new.cron, &new.zone)
+                    && !self.rules.schedule_begins_anew() =>
+            {
+                new.next = old.next.or(new.next);
+            }
+            _ => {}
+        }
+        self.sagas.schedule(name, new);
+        Ok(None)
+    }
+
+    pub(super) fn apply_fire(
+        &mut self,
+        name: SagaName,
+        seen: &Schedule,
+        saga: Option<SagaName>,
+        next: u64,
+    ) -> Applied {
+        if self.sagas.schedules().get(&name) != Some(seen) && !self.rules.fire_unchecked() {
+            return Ok(None);
+        }
+        if let Some(saga) = saga.filter(|saga| !self.sagas.knows(saga)) {
+            let new = self.new_saga(seen.input.clone(), None);
+            self.sagas.put(&saga, Some(new));
+        }
+        let moved = Schedule {
+            next: Some(next),
+            ..seen.clone()
+        };
+        self.sagas.schedule(name, Some(moved));
+        Ok(None)
+    }
+}

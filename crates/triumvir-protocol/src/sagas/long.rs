@@ -1,0 +1,67 @@
+//! Steps that take long: a call sends heartbeats, and any step can ask for a later attempt.
+
+use std::sync::Arc;
+
+use super::{Declared, Policy, Refusal, Saga, StepKind};
+use crate::Rules;
+
+impl Saga {
+    /// The attempt that is out gets its whole time again.
+    pub(crate) fn beat(
+        &mut self,
+        rules: Rules,
+        progress: Option<Arc<str>>,
+        now: u64,
+    ) -> Result<(), Refusal> {
+        let is_call = self.is_at(StepKind::Call);
+        let attempt = self
+            .attempt
+            .as_mut()
+            .filter(|one| is_call && one.by.is_some());
+        let attempt = attempt.ok_or(Refusal::NoCall)?;
+        let first = attempt.until.saturating_sub(attempt.began);
+        let time = *attempt.beat.get_or_insert(first);
+        attempt.until = attempt.until.max(now.saturating_add(time));
+        self.called = Some(now);
+        self.note_progress(rules, progress);
+        Ok(())
+    }
+
+    fn note_progress(&mut self, rules: Rules, progress: Option<Arc<str>>) {
+        if progress.is_some() && !rules.progress_lost() {
+            self.progress = progress;
+        }
+    }
+
+    /// The attempt has asked for another one at `wake`.
+    pub(super) fn postpone(
+        &mut self,
+        rules: Rules,
+        policy: Policy,
+        progress: Option<Arc<str>>,
+        wake: u64,
+    ) {
+        self.note_progress(rules, progress);
+        (self.failures, self.error, self.postponed) = (0, None, true);
+        if self.is_at(StepKind::Call) {
+            self.called = Some(wake).filter(|_| !rules.later_is_nothing());
+        }
+        let since_first = wake.saturating_sub(self.began.unwrap_or(wake));
+        let is_spent = policy.deadline.is_some_and(|most| since_first > most);
+        if is_spent && !self.back && self.given_up.is_none() {
+            let step = self.current().map_or("", |step| &step.name);
+            self.given_up =
+                Some(format!("{step} was given up: it was not ready by its deadline").into());
+        } else {
+            self.wake = Some(wake);
+        }
+    }
+
+    /// Why the call that is out should stop, if it is to be given up for a cancel or the time limit.
+    #[doc(hidden)]
+    pub fn cancelled(&self, rules: Rules, declared: &Declared, now: u64) -> Option<&str> {
+        let is_late = self.time_limit().is_some_and(|limit| limit <= now);
+        let cause = self.cause.as_deref().or(is_late.then_some(Self::TOO_LATE));
+        cause.filter(|_| self.may_give_up(rules, declared))
+    }
+}

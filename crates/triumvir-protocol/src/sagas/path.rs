@@ -1,0 +1,211 @@
+//! The path that a saga takes through its plan: which step follows, what there is to compensate, and where a loop ends.
+
+use std::sync::Arc;
+
+use super::{DATA_MAX, Move, MoveKind, NO_VALUE, Refusal, Saga, SagaName, StepKind};
+use crate::Rules;
+
+/// How many visits a saga may have that could still be undone.
+pub const PATH_MAX: usize = 1000;
+/// How many steps it may repeat in a row without a rest.
+pub const RUN_MAX: u32 = 10_000;
+/// A visit that lasts so long is a rest.
+const REST: u64 = 1000;
+
+const TOO_LONG: &str = "it has done 1,000 steps without passing a pivot: mark one, or use children";
+const RESTLESS: &str = "it has repeated 10,000 steps in a row without a pause of a second or a signal: its loop may have no end";
+
+/// What a step says about the rest of its saga.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Then {
+    /// Without it, the next step of the list follows.
+    pub goto: Option<Goto>,
+    /// The time of the step that follows.
+    pub wake: Option<Wake>,
+    /// The sagas that it starts as its children, with their inputs.
+    pub children: Vec<(SagaName, Arc<str>)>,
+}
+
+/// A step's choice.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub enum Goto {
+    /// The step with this name follows.
+    Step(Arc<str>),
+    /// The saga is done.
+    End,
+}
+
+/// When a wait runs out, or another step begins.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum Wake {
+    /// At this time.
+    At(u64),
+    /// So long after the step before it is done.
+    After(u64),
+}
+
+impl Saga {
+    /// The steps that have happened, or may have, oldest first. The first `at` are not undone.
+    pub(super) fn visits(&self) -> impl DoubleEndedIterator<Item = &Move> {
+        let all = self.moves.iter();
+        all.filter(|one| matches!(one.kind, MoveKind::Done | MoveKind::GivenUp))
+    }
+
+    /// The visit that is compensated next.
+    pub(super) fn undoing(&self) -> Option<&Move> {
+        let last = self.at.checked_sub(1).filter(|_| self.back)?;
+        self.visits().nth(last)
+    }
+
+    /// Where the current step is in the plan.
+    pub(super) fn position(&self) -> Option<usize> {
+        match self.next {
+            None => self.at.checked_sub(usize::from(self.back)),
+            Some(_) if self.back => Some(self.undoing()?.step),
+            next => next,
+        }
+    }
+
+    /// How many visits of the current step came before the one that is done or undone next.
+    #[doc(hidden)]
+    pub fn current_repeats(&self) -> u32 {
+        match self.back {
+            true => self.undoing().map_or(0, |one| one.repeats),
+            false => self.repeats,
+        }
+    }
+
+    /// When it came to the current step.
+    pub(super) fn entered(&self) -> u64 {
+        self.moves.last().map_or(self.started, |last| last.at)
+    }
+
+    /// Whether it has done its last step.
+    #[doc(hidden)]
+    pub fn is_through(&self) -> bool {
+        !self.back && self.plan.is_some() && self.position() == Some(self.steps().len())
+    }
+
+    pub(super) fn is_past_marked_pivot(&self) -> bool {
+        let is_pivot = |one: &Move| self.steps().get(one.step).is_some_and(|step| step.pivot);
+        !self.back && self.visits().any(is_pivot)
+    }
+
+    /// Whether its current step has code, and must not begin yet.
+    pub(super) fn sleeps(&self) -> bool {
+        self.wake.is_some() && !self.is_at(StepKind::Wait) && !self.is_at(StepKind::Elsewhere)
+    }
+
+    /// The latest result of each step that was done, by name. A compensation gets those of the time after its visit.
+    pub fn results(&self) -> impl Iterator<Item = (&str, &str)> {
+        let mut latest: Vec<Option<&Move>> = vec![None; self.steps().len()];
+        for (number, one) in self.visits().enumerate() {
+            if let Some(slot) = latest.get_mut(one.step)
+                && (number < self.at || slot.is_none())
+            {
+                *slot = Some(one);
+            }
+        }
+        self.steps().iter().zip(latest).filter_map(|(step, one)| {
+            let done = one.filter(|one| one.kind == MoveKind::Done)?;
+            Some((&*step.name, done.result.as_deref().unwrap_or(NO_VALUE)))
+        })
+    }
+
+    /// Whether the current step can have this result. After a pivot, it takes the place of the step's earlier ones.
+    pub(crate) fn has_room_for_result(&self, value: &str) -> bool {
+        let drops = self.is_past_marked_pivot() || self.current().is_some_and(|step| step.pivot);
+        let earlier = self
+            .visits()
+            .filter(|one| drops && Some(one.step) == self.position());
+        let freed: usize = earlier
+            .filter_map(|one| one.result.as_deref())
+            .map(str::len)
+            .sum();
+        value == NO_VALUE || self.data_bytes() + value.len() <= DATA_MAX + freed
+    }
+
+    fn target(&self, goto: &Goto) -> Option<usize> {
+        match goto {
+            Goto::End => Some(self.steps().len()),
+            Goto::Step(name) => self.steps().iter().position(|step| step.name == *name),
+        }
+    }
+
+    /// Refuses a name that the plan lacks.
+    pub(crate) fn check_goto<'a>(
+        &self,
+        rules: Rules,
+        goto: Option<&'a Goto>,
+    ) -> Result<(), (Refusal, &'a str)> {
+        match goto.filter(|goto| self.target(goto).is_none() && !rules.unknown_step_ignored()) {
+            Some(Goto::Step(name)) => Err((Refusal::NoSuchStep, name)),
+            _ => Ok(()),
+        }
+    }
+
+    /// What counts in place of the `then` of the attempt that is out. A compensation chooses nothing. A local step that is
+    /// closed for a cancel reports what its marker holds, and a wrong choice there must not stop the cancel.
+    pub(crate) fn substitute(&self, then: &Then) -> Option<Then> {
+        let closes = self.given_up.is_some() && self.cause.is_some() && *then != Then::default();
+        match self.current()? {
+            _ if self.back => Some(Then::default()),
+            step if closes && !step.pivot => Some(Then {
+                goto: Some(Goto::Step(step.name.clone())),
+                ..Then::default()
+            }),
+            _ => None,
+        }
+    }
+
+    /// The current step is done, and the saga comes to the one that follows.
+    pub(super) fn go_on(&mut self, rules: Rules, then: &Then, now: u64) {
+        let (Some(done), repeats) = (self.position(), self.repeats) else {
+            return;
+        };
+        let chosen = then.goto.as_ref().and_then(|goto| self.target(goto));
+        self.next = chosen.or(self.next.map(|_| done + 1));
+        self.at += 1;
+        self.adopt(done, repeats, &then.children);
+        if repeats > 0 && (self.is_past_marked_pivot() || rules.path_dropped_early()) {
+            self.moves
+                .retain(|one| one.step != done || one.repeats == repeats);
+            self.at = self.visits().count();
+        }
+        let before = self.visits().rfind(|one| Some(one.step) == self.position());
+        let before = before.filter(|_| !rules.visit_unnumbered());
+        self.repeats = before.map_or(0, |one| one.repeats.saturating_add(1));
+        let Some(step) = self.current().cloned() else {
+            return;
+        };
+        if self.repeats > 0 && step.is_plain_wait() && !rules.old_signal_counts() {
+            self.signals.retain(|(wait, _)| *wait != step.name);
+        }
+        let wake = then.wake.filter(|_| !rules.timer_ignored());
+        self.wake = wake.map(|wake| match wake {
+            Wake::At(at) => at,
+            Wake::After(time) => now.saturating_add(time),
+        });
+    }
+
+    /// Counts the current visit, which ends now.
+    pub(super) fn count_run(&mut self, now: u64) {
+        let has_rested = self.repeats == 0 || now.saturating_sub(self.entered()) >= REST;
+        self.run = if has_rested { 0 } else { self.run + 1 };
+    }
+
+    /// Why its loop must not go on.
+    pub(super) fn overrun(&self, rules: Rules) -> Option<&'static str> {
+        if self.back || self.next.is_none() || self.is_through() || rules.endless_loop() {
+            return None;
+        }
+        let is_long = self.at >= PATH_MAX && !self.is_past_marked_pivot();
+        let restless = (self.run >= RUN_MAX).then_some(RESTLESS);
+        is_long.then_some(TOO_LONG).or(restless)
+    }
+
+    /// Whether it is stuck only because of its loop.
+    pub(super) fn is_halted(&self) -> bool {
+        matches!(self.stuck.as_deref(), Some(TOO_LONG | RESTLESS))
+    }
+}

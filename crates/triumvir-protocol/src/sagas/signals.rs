@@ -1,0 +1,135 @@
+//! The signals of one saga. A plain wait keeps the first with its name, and the others queue.
+
+use std::sync::Arc;
+
+use super::{Binding, Plan, Refusal, STEPS_MAX, Saga, Step};
+use crate::{Rules, TxnId};
+
+/// How many signals a saga holds in its queue, and how many ids it remembers.
+pub const QUEUED_MAX: usize = 256;
+const QUEUED_BYTES_MAX: usize = 64 << 10;
+
+/// A signal that has an id.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Signal {
+    /// What waits know it by.
+    pub name: Arc<str>,
+    /// Its content.
+    pub value: Arc<str>,
+    /// The same if it is sent again.
+    pub id: u64,
+    /// It arrives when this transaction commits.
+    pub txn: Option<Binding>,
+}
+
+impl Saga {
+    /// Stores the signal of a plain wait.
+    pub(crate) fn on_signal(
+        &mut self,
+        rules: Rules,
+        wait: Arc<str>,
+        value: Arc<str>,
+    ) -> Result<(), Refusal> {
+        let position = match &self.plan {
+            Some(plan) => Some(plan.wait(&wait).ok_or(Refusal::NoSuchWait)?),
+            None => None,
+        };
+        if let Some((_, first)) = self.signals.iter_mut().find(|(name, _)| *name == wait) {
+            if rules.last_signal_wins() {
+                *first = value;
+            }
+            return Ok(());
+        }
+        let is_current = position.is_some() && position == self.position();
+        let is_over = !is_current && self.visits().any(|one| Some(one.step) == position);
+        if self.back || is_over || self.is_through() {
+            return Err(Refusal::WaitOver);
+        }
+        if self.plan.is_none() && self.signals.len() >= STEPS_MAX {
+            return Err(Refusal::NoSuchWait);
+        }
+        if !self.has_room_for(&value) {
+            return Err(Refusal::TooLarge);
+        }
+        if is_current || !rules.early_signal_lost() {
+            self.signals.push((wait, value));
+        }
+        Ok(())
+    }
+
+    /// Takes a signal for a wait of either sort. Without a plan it is stored as both.
+    pub(crate) fn receive(&mut self, rules: Rules, mut signal: Signal) -> Result<(), Refusal> {
+        signal.txn.take_if(|_| rules.signal_before_commit());
+        let is_pending = |one: &Signal| (one.id, one.txn) == (signal.id, signal.txn);
+        if (self.seen.contains(&signal.id) || self.inbox.iter().any(is_pending))
+            && !rules.signal_twice()
+        {
+            return Ok(());
+        }
+        let queues = self.plan.as_ref().map(|plan| plan.queues(&signal.name));
+        let is_held = queues != Some(false) || signal.txn.is_some();
+        let is_full = self.inbox.len() >= QUEUED_MAX
+            || self.inbox_bytes() + signal.value.len() > QUEUED_BYTES_MAX;
+        if is_held && is_full {
+            return Err(Refusal::QueueFull);
+        }
+        let (name, value) = (signal.name.clone(), signal.value.clone());
+        match (queues, signal.txn) {
+            (Some(true), _) if self.back || self.is_through() => return Err(Refusal::WaitOver),
+            (Some(true), _) => {}
+            (_, Some(_)) => self.clone().on_signal(rules, name, value)?,
+            (_, None) => self.on_signal(rules, name, value)?,
+        }
+        if signal.txn.is_none() {
+            self.seen
+                .drain(..self.seen.len().saturating_sub(QUEUED_MAX - 1));
+            self.seen.push(signal.id);
+        }
+        if rules.signal_unqueued() {
+            self.inbox.retain(|one| one.name != signal.name);
+        }
+        self.inbox.extend(is_held.then_some(signal));
+        Ok(())
+    }
+
+    /// The transaction of some signals has ended. One that no wait can take any more stays in sight.
+    pub(crate) fn end_signals(&mut self, rules: Rules, txn: TxnId, has_committed: bool) {
+        let is_own = |one: &mut Signal| one.txn.is_some_and(|bound| bound.txn == txn);
+        let own: Vec<_> = self.inbox.extract_if(.., is_own).collect();
+        for signal in own.into_iter().filter(|_| has_committed) {
+            let signal = Signal {
+                txn: None,
+                ..signal
+            };
+            if self.receive(rules, signal.clone()).is_err() {
+                self.inbox.push(signal);
+            }
+        }
+    }
+
+    /// The plan says of which sort the signals are that came before it.
+    pub(super) fn sort_signals(&mut self, plan: &Plan) {
+        self.signals.retain(|(name, _)| !plan.queues(name));
+        self.inbox
+            .retain(|one| one.txn.is_some() || plan.queues(&one.name));
+    }
+
+    /// The result that a signal gives to `wait`, if one has come.
+    pub(super) fn take_signal(&mut self, wait: &Step) -> Option<Arc<str>> {
+        if wait.is_plain_wait() {
+            return self.signal(&wait.name).cloned();
+        }
+        let is_it = |one: &Signal| one.txn.is_none() && wait.signals.contains(&one.name);
+        let Signal { name, value, .. } = self.inbox.remove(self.inbox.iter().position(is_it)?);
+        Some(format!(r#"{{"signal":"{name}","value":{value}}}"#).into())
+    }
+
+    pub(super) fn inbox_bytes(&self) -> usize {
+        self.inbox.iter().map(|one| one.value.len()).sum()
+    }
+
+    /// The transactions for which some of its signals wait.
+    pub(crate) fn senders(&self) -> impl Iterator<Item = Binding> {
+        self.inbox.iter().filter_map(|one| one.txn)
+    }
+}

@@ -1,0 +1,106 @@
+//! Sets, removes and lists the schedules of sagas.
+
+use std::future::Future;
+use std::sync::Arc;
+
+use tonic::{Response, Status};
+use triumvir_protocol::sagas::{SagaRecord, Schedule};
+use triumvir_wire::versions::FLOW_LEVEL;
+use triumvir_wire::{Code, Failure, sagas, v1};
+
+use super::TransactionsService;
+use super::forward::{Call, Leader};
+use super::sagas::{action, forward, is_operator};
+use crate::state::sagas::{Change, SagaCall, permit};
+use crate::time::cron::Times;
+
+type Listed = Result<v1::SagaSchedulesResponse, Failure>;
+
+impl TransactionsService {
+    pub(crate) async fn set_schedule(&self, call: Call, request: v1::SagaSchedule) -> Listed {
+        let malformed = |why: String| Failure::new(Code::Malformed, &*sagas::plain(&why));
+        let zone = Some(&*request.zone)
+            .filter(|zone| !zone.is_empty())
+            .unwrap_or("UTC");
+        let times = Times::new(request.cron.trim(), zone).map_err(malformed)?;
+        let next = times.after(self.shared.clock.millis());
+        let schedule = Schedule {
+            cron: request.cron.trim().into(),
+            zone: zone.into(),
+            input: sagas::value("input", &request.input)?,
+            next: Some(next.ok_or_else(|| malformed("`cron` has no time that will come".into()))?),
+        };
+        let (kind, change) = changed(&call, &request.name, Some(schedule))?;
+        self.ask_schedules(
+            call,
+            kind,
+            Some(change),
+            forward!(schedule, request.clone()),
+        )
+        .await
+    }
+
+    pub(crate) async fn remove_schedule(
+        &self,
+        call: Call,
+        request: v1::UnscheduleRequest,
+    ) -> Listed {
+        let (kind, change) = changed(&call, &request.name, None)?;
+        self.ask_schedules(
+            call,
+            kind,
+            Some(change),
+            forward!(unschedule, request.clone()),
+        )
+        .await
+    }
+
+    pub(crate) async fn list_schedules(
+        &self,
+        call: Call,
+        request: v1::SagaSchedulesRequest,
+    ) -> Listed {
+        let kind = match request.kind.as_str() {
+            "" => "".into(),
+            kind => sagas::word("a saga's kind", kind)?,
+        };
+        self.ask_schedules(call, kind, None, forward!(schedules, request.clone()))
+            .await
+    }
+
+    async fn ask_schedules<R>(
+        &self,
+        call: Call,
+        kind: Arc<str>,
+        change: Option<Change>,
+        remote: impl Fn(Leader) -> R,
+    ) -> Listed
+    where
+        R: Future<Output = Result<v1::SagaSchedulesResponse, Status>>,
+    {
+        permit(&call.origin, "saga", &kind)?;
+        self.await_level(FLOW_LEVEL, "schedules").await?;
+        let local =
+            || self.ask_sagas(|reply| SagaCall::Schedules(kind.clone(), change.clone(), reply));
+        call.at_leader(&self.shared, local, remote).await
+    }
+}
+
+/// The kind of the schedule `name`, and the change that gives it this content.
+fn changed(call: &Call, name: &str, new: Option<Schedule>) -> Result<(Arc<str>, Change), Failure> {
+    let name = sagas::schedule_name(name)?;
+    let text = match &new {
+        Some(new) => format!("schedule {name} at {} in {}", new.cron, new.zone),
+        None => format!("remove the schedule {name}"),
+    };
+    let audit = is_operator(call).then(|| action(call, text));
+    let record = SagaRecord::Schedule(name.clone(), new);
+    Ok((
+        name.kind().into(),
+        Change {
+            name,
+            record,
+            audit,
+        },
+    ))
+}

@@ -1,0 +1,106 @@
+//! The two calls that signal a saga.
+
+use tonic::Response;
+use triumvir_protocol::sagas::{Binding, SagaRecord, Signal};
+use triumvir_wire::versions::FLOW_LEVEL;
+use triumvir_wire::{Failure, ids, sagas, v1};
+
+use super::TransactionsService;
+use super::commit::check_not_ahead;
+use super::forward::{Call, Leader};
+use super::sagas::{Described, action, forward, is_operator, permitted};
+use crate::state::sagas::Change;
+
+impl TransactionsService {
+    pub(crate) async fn signal_saga(
+        &self,
+        call: Call,
+        mut request: v1::SignalSagaRequest,
+    ) -> Described {
+        draw_id(&mut request.id);
+        let v1::SignalSagaRequest {
+            name,
+            signal,
+            value,
+            id,
+        } = request.clone();
+        let sent = v1::SendSignalRequest {
+            name,
+            signal,
+            value,
+            id,
+            ..Default::default()
+        };
+        let mut change = self.check_signal(&call, &sent)?;
+        self.await_saga_level().await?;
+        if self.shared.view.borrow().feature_level < FLOW_LEVEL
+            && let SagaRecord::Send { name, signal, .. } = change.record.clone()
+        {
+            let (wait, value) = (signal.name, signal.value);
+            change.record = SagaRecord::Signal { name, wait, value };
+        }
+        self.change(call, change, forward!(signal, request.clone()))
+            .await
+    }
+
+    pub(crate) async fn send_signal(
+        &self,
+        call: Call,
+        mut request: v1::SendSignalRequest,
+    ) -> Described {
+        draw_id(&mut request.id);
+        let change = self.check_signal(&call, &request)?;
+        self.await_level(
+            FLOW_LEVEL,
+            "signals in transactions, and those that start their saga,",
+        )
+        .await?;
+        self.change(call, change, forward!(send, request.clone()))
+            .await
+    }
+
+    fn check_signal(
+        &self,
+        call: &Call,
+        request: &v1::SendSignalRequest,
+    ) -> Result<Change, Failure> {
+        let name = permitted(call, &request.name)?;
+        let wait = sagas::word("a signal's name", &request.signal)?;
+        let txn = ids::client_txn("txn", &request.txn)?;
+        if let Some(txn) = txn {
+            check_not_ahead(txn, &self.shared.config, &self.shared.clock)?;
+        }
+        let audit =
+            is_operator(call).then(|| action(call, format!("signal {wait} to saga {name}")));
+        let start = request
+            .start
+            .as_deref()
+            .map(|input| sagas::value("input", input));
+        let signal = Signal {
+            id: sagas::signal_id(&wait, &request.id)?,
+            name: wait,
+            value: sagas::value("value", &request.value)?,
+            txn: txn.map(|txn| Binding {
+                txn,
+                committed: false,
+            }),
+        };
+        let record = SagaRecord::Send {
+            name: name.clone(),
+            signal,
+            start: start.transpose()?,
+        };
+        Ok(Change {
+            name,
+            record,
+            audit,
+        })
+    }
+}
+
+/// A replica may send a request to the leader more than once.
+fn draw_id(id: &mut String) {
+    if id.is_empty() {
+        *id = rand::random::<u128>().to_string();
+    }
+}

@@ -1,0 +1,86 @@
+//! The waiting sagas on disk: joins the rows of the replicated log to the table of sagas.
+
+use bytes::Bytes;
+use triumvir_protocol::TxnId;
+use triumvir_protocol::sagas::{self, Parking, Saga, SagaName};
+use triumvir_replication::{Change, Row, Shelf};
+use triumvir_wire::stored::shelf as rows;
+
+type Read<T> = Result<T, Box<dyn std::error::Error>>;
+
+#[derive(Clone, Debug)]
+pub(crate) struct SagaShelf(pub(crate) Shelf);
+
+impl SagaShelf {
+    fn value(&self, key: &[u8]) -> Read<Option<Bytes>> {
+        let first = self.0.page(key, 1)?.pop();
+        Ok(first
+            .filter(|(found, _)| found == key)
+            .map(|(_, value)| value))
+    }
+
+    fn read(&self, name: &SagaName) -> Read<Option<Saga>> {
+        let value = self.value(&rows::saga_key(name))?;
+        Ok(value.as_deref().map(rows::decode_saga).transpose()?)
+    }
+
+    /// The changes after which the shelf has `parking`. In this order, no crash leaves a row in an index that its saga's row
+    /// does not explain, and that the next changes would therefore miss.
+    pub(crate) fn changes(&self, parking: &Parking) -> Read<Vec<Change>> {
+        let [mut stale, mut own, mut indexed]: [Vec<Change>; 3] = Default::default();
+        for (name, new) in parking {
+            let first = indexed.len();
+            let index = new.iter().flat_map(|new| rows::index_rows(name, new));
+            indexed.extend(index.map(|(key, value)| (key.into(), Some(value))));
+            if let Some(old) = self.read(name)? {
+                let keys = rows::index_rows(name, &old).map(|(key, _)| Bytes::from(key));
+                let gone = keys.filter(|key| indexed[first..].iter().all(|(new, _)| new != key));
+                stale.extend(gone.map(|key| (key, None)));
+            }
+            own.push((
+                rows::saga_key(name).into(),
+                new.as_deref().map(rows::encode_saga),
+            ));
+        }
+        // Neighbours share their pages.
+        stale.sort_unstable();
+        indexed.sort_unstable();
+        Ok(stale.into_iter().chain(own).chain(indexed).collect())
+    }
+
+    fn page(&self, first: &[u8], count: usize) -> impl Iterator<Item = Row> + use<> {
+        certain(self.0.page(first, count)).into_iter()
+    }
+}
+
+/// Without the row, this replica would apply a record differently from the others.
+fn certain<T>(read: Result<T, impl std::fmt::Display>) -> T {
+    read.unwrap_or_else(|error| {
+        panic!("cannot read the waiting sagas from the data directory: {error}")
+    })
+}
+
+impl sagas::Shelf for SagaShelf {
+    fn saga(&self, name: &SagaName) -> Option<Saga> {
+        certain(self.read(name))
+    }
+
+    fn sagas_after(&self, after: &SagaName, count: usize) -> Vec<(SagaName, Saga)> {
+        let page = self.page(&[rows::saga_key(after), vec![0]].concat(), count);
+        let sagas = page.map_while(|(key, value)| {
+            Some((rows::named(&key)?, certain(rows::decode_saga(&value))))
+        });
+        sagas.collect()
+    }
+
+    fn timers_from(&self, (at, name): &(u64, SagaName), count: usize) -> Vec<(u64, SagaName)> {
+        let page = self.page(&rows::timer_key(*at, name), count);
+        page.map_while(|(key, _)| rows::timer(&key)).collect()
+    }
+
+    fn saga_of(&self, txn: TxnId) -> Option<SagaName> {
+        certain(self.value(&rows::txn_key(txn)))
+            .as_deref()
+            .map(rows::name)
+    }
+}
