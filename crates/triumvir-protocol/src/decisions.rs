@@ -246,6 +246,7 @@ impl Decisions {
                     accepted,
                 },
             );
+            self.queue_signals(txn);
         }
         Effect::Transaction(txn)
     }

@@ -288,6 +288,8 @@ rules! {
     signal_twice,
     /// S26: a signal does not wait for its transaction.
     signal_before_commit,
+    /// S26: a wait takes a later signal while the commit of an earlier one is under way.
+    signal_overtakes,
     /// S26: a plain wait that is visited again takes its old signal.
     old_signal_counts,
     /// S27: children start before their step has committed.

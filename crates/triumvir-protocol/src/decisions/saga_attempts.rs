@@ -297,18 +297,7 @@ impl Decisions {
                     .for_each(|binding| binding.committed = true);
             });
         }
-        for name in self
-            .sagas
-            .signalled()
-            .get(&txn)
-            .cloned()
-            .unwrap_or_default()
-        {
-            self.change_saga(&name, |saga| {
-                let senders = saga.inbox.iter_mut().filter_map(|one| one.txn.as_mut());
-                senders.for_each(|sender| sender.committed |= sender.txn == txn);
-            });
-        }
+        self.queue_signals(txn);
         self.move_sagas(txn);
     }
 

@@ -88,13 +88,33 @@ impl Decisions {
         }
     }
 
-    /// The signals of `txn` arrive, or never will.
-    pub(super) fn end_signals(&mut self, txn: TxnId, has_committed: bool) {
-        let (rules, names) = (self.rules, self.sagas.signalled().get(&txn).cloned());
-        for name in names.unwrap_or_default() {
+    /// `txn` has a record that commits it, unless a fence aborts it.
+    pub(super) fn queue_signals(&mut self, txn: TxnId) {
+        for name in self
+            .sagas
+            .signalled()
+            .get(&txn)
+            .cloned()
+            .unwrap_or_default()
+        {
+            self.change_saga(&name, |saga| saga.queue_signals(txn));
+        }
+    }
+
+    /// The signals of `txn` never arrive. Or they arrive, if it has ended with a commit.
+    pub(super) fn end_signals(&mut self, txn: TxnId, may_arrive: bool) {
+        let (rules, has_ended) = (self.rules, !self.open.contains_key(&txn));
+        for name in self
+            .sagas
+            .signalled()
+            .get(&txn)
+            .cloned()
+            .unwrap_or_default()
+        {
             self.change_saga(&name, |saga| {
-                if !has_committed || saga.senders().any(|one| one.txn == txn && one.committed) {
-                    saga.end_signals(rules, txn, has_committed);
+                let is_queued = saga.senders().any(|one| one.txn == txn && one.committed);
+                if !may_arrive || has_ended && is_queued {
+                    saga.end_signals(rules, txn, may_arrive);
                 }
             });
         }

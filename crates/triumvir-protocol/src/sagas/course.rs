@@ -91,6 +91,9 @@ impl Saga {
 
     /// Returns whether `wait`, the current step, is over.
     fn end_wait(&mut self, rules: Rules, wait: Step, now: u64) -> bool {
+        if self.awaits_sender() && !rules.signal_overtakes() {
+            return false;
+        }
         let has_run_out = self.wait_until().is_some_and(|until| until <= now);
         let signal = self.take_signal(&wait);
         let is_signalled = signal.is_some();

@@ -7,12 +7,14 @@ use crate::Rules;
 
 /// How many visits a saga may have that could still be undone.
 pub const PATH_MAX: usize = 1000;
+/// How many bytes the results of its repeated visits may have meanwhile.
+const PATH_BYTES_MAX: usize = 1 << 20;
 /// How many steps it may repeat in a row without a rest.
 pub const RUN_MAX: u32 = 10_000;
 /// A visit that lasts so long is a rest.
 const REST: u64 = 1000;
 
-const TOO_LONG: &str = "it has done 1,000 steps without passing a pivot: mark one, or use children";
+const TOO_LONG: &str = "it has done 1,000 steps, or has 1 MiB of results, and has not passed a pivot: mark one, or use children";
 const RESTLESS: &str = "it has repeated 10,000 steps in a row without a pause of a second or a signal: its loop may have no end";
 
 /// What a step says about the rest of its saga.
@@ -112,17 +114,25 @@ impl Saga {
         })
     }
 
-    /// Whether the current step can have this result. After a pivot, it takes the place of the step's earlier ones.
+    /// Whether the current step can have this result, in place of its earlier one.
     pub(crate) fn has_room_for_result(&self, value: &str) -> bool {
-        let drops = self.is_past_marked_pivot() || self.current().is_some_and(|step| step.pivot);
+        let is_own =
+            |(name, _): &(&str, &str)| self.current().is_some_and(|step| *step.name == **name);
         let earlier = self
-            .visits()
-            .filter(|one| drops && Some(one.step) == self.position());
-        let freed: usize = earlier
+            .results()
+            .find(is_own)
+            .filter(|(_, value)| *value != NO_VALUE);
+        let freed = earlier.map_or(0, |(_, value)| value.len());
+        value == NO_VALUE || self.data_bytes() + value.len() <= DATA_MAX + freed
+    }
+
+    /// The bytes of the results of the visits that were repeats.
+    pub(super) fn repeated_bytes(&self) -> usize {
+        let repeats = self.moves.iter().filter(|one| one.repeats > 0);
+        repeats
             .filter_map(|one| one.result.as_deref())
             .map(str::len)
-            .sum();
-        value == NO_VALUE || self.data_bytes() + value.len() <= DATA_MAX + freed
+            .sum()
     }
 
     fn target(&self, goto: &Goto) -> Option<usize> {
@@ -199,7 +209,8 @@ impl Saga {
         if self.back || self.next.is_none() || self.is_through() || rules.endless_loop() {
             return None;
         }
-        let is_long = self.at >= PATH_MAX && !self.is_past_marked_pivot();
+        let is_long = (self.at >= PATH_MAX || self.repeated_bytes() > PATH_BYTES_MAX)
+            && !self.is_past_marked_pivot();
         let restless = (self.run >= RUN_MAX).then_some(RESTLESS);
         is_long.then_some(TOO_LONG).or(restless)
     }

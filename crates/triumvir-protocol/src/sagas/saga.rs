@@ -287,7 +287,9 @@ impl Saga {
             return None;
         }
         let (call, wake) = (self.key_expires(), self.wake.filter(|_| self.sleeps()));
-        let wait = self.wait_until().filter(|_| !self.has_recalled_late_ones());
+        let wait = self
+            .wait_until()
+            .filter(|_| !self.has_recalled_late_ones() && !self.awaits_sender());
         [self.retry_at, call, self.time_limit(), wait, wake]
             .into_iter()
             .flatten()
@@ -338,13 +340,12 @@ impl Saga {
         found.map(|(_, value)| value)
     }
 
-    /// The bytes of its input, its results, and the signals of its plain waits.
+    /// The bytes of its input, the latest result of each step, and the signals of its plain waits.
     pub fn data_bytes(&self) -> usize {
-        let results = self.moves.iter().filter_map(|one| {
-            let step = self.steps().get(one.step)?;
-            let is_signal = self.signal(&step.name).is_some();
-            one.result.as_deref().filter(|_| !is_signal)
-        });
+        let results = self
+            .results()
+            .filter(|(step, _)| self.signal(step).is_none());
+        let results = results.map(|(_, value)| value);
         let signals = self.signals.iter().map(|(_, value)| &**value);
         let pending = self
             .attempt
@@ -357,7 +358,11 @@ impl Saga {
     /// The same, and the bytes that have limits of their own.
     pub(super) fn held_bytes(&self) -> usize {
         let progress = self.progress.as_deref().map_or(0, str::len);
-        self.data_bytes() + self.inbox_bytes() + self.children_bytes() + progress
+        self.data_bytes()
+            + self.repeated_bytes()
+            + self.inbox_bytes()
+            + self.children_bytes()
+            + progress
     }
 
     /// The name of the worker that has the attempt.

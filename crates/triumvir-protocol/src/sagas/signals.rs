@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Binding, Plan, Refusal, STEPS_MAX, Saga, Step};
+use super::{Binding, Plan, Refusal, STEPS_MAX, Saga, Step, StepKind};
 use crate::{Rules, TxnId};
 
 /// How many signals a saga holds in its queue, and how many ids it remembers.
@@ -18,7 +18,7 @@ pub struct Signal {
     pub value: Arc<str>,
     /// The same if it is sent again.
     pub id: u64,
-    /// It arrives when this transaction commits.
+    /// It arrives when this transaction commits. `committed` is set as soon as a client may be told so.
     pub txn: Option<Binding>,
 }
 
@@ -61,8 +61,10 @@ impl Saga {
     pub(crate) fn receive(&mut self, rules: Rules, mut signal: Signal) -> Result<(), Refusal> {
         signal.txn.take_if(|_| rules.signal_before_commit());
         let is_pending = |one: &Signal| (one.id, one.txn) == (signal.id, signal.txn);
-        if (self.seen.contains(&signal.id) || self.inbox.iter().any(is_pending))
-            && !rules.signal_twice()
+        let is_known = self.seen.contains(&signal.id) && !rules.signal_twice();
+        // A repeat in a transaction is kept, because that may have nothing else to commit.
+        if is_known && signal.txn.is_none()
+            || signal.txn.is_some() && self.inbox.iter().any(is_pending)
         {
             return Ok(());
         }
@@ -75,6 +77,7 @@ impl Saga {
         }
         let (name, value) = (signal.name.clone(), signal.value.clone());
         match (queues, signal.txn) {
+            _ if is_known => {}
             (Some(true), _) if self.back || self.is_through() => return Err(Refusal::WaitOver),
             (Some(true), _) => {}
             (_, Some(_)) => self.clone().on_signal(rules, name, value)?,
@@ -92,19 +95,50 @@ impl Saga {
         Ok(())
     }
 
+    /// The client of `txn` may now be told that it has committed, so no later signal may overtake those of `txn`.
+    pub(crate) fn queue_signals(&mut self, txn: TxnId) {
+        let committed = false;
+        let is_own = |one: &mut Signal| one.txn == Some(Binding { txn, committed });
+        for mut signal in self.inbox.extract_if(.., is_own).collect::<Vec<_>>() {
+            signal.txn = Some(Binding {
+                txn,
+                committed: true,
+            });
+            self.inbox.push(signal);
+        }
+    }
+
     /// The transaction of some signals has ended. One that no wait can take any more stays in sight.
     pub(crate) fn end_signals(&mut self, rules: Rules, txn: TxnId, has_committed: bool) {
-        let is_own = |one: &mut Signal| one.txn.is_some_and(|bound| bound.txn == txn);
-        let own: Vec<_> = self.inbox.extract_if(.., is_own).collect();
-        for signal in own.into_iter().filter(|_| has_committed) {
-            let signal = Signal {
-                txn: None,
-                ..signal
-            };
-            if self.receive(rules, signal.clone()).is_err() {
+        let is_own = |one: &Signal| one.txn.is_some_and(|bound| bound.txn == txn);
+        while let Some(at) = self.inbox.iter().position(is_own) {
+            let (mut signal, later) = (self.inbox.remove(at), self.inbox.split_off(at));
+            signal.txn = None;
+            if has_committed && self.receive(rules, signal.clone()).is_err() {
                 self.inbox.push(signal);
             }
+            self.inbox.extend(later);
         }
+    }
+
+    /// The place of the first signal for `wait` that has arrived, or whose commit has begun.
+    fn first_signal(&self, wait: &Step) -> Option<usize> {
+        let is_for =
+            |name| wait.signals.contains(name) || wait.is_plain_wait() && wait.name == *name;
+        let counts = |one: &Signal| {
+            one.txn
+                .map_or(!wait.is_plain_wait(), |bound| bound.committed)
+        };
+        self.inbox
+            .iter()
+            .position(|one| is_for(&one.name) && counts(one))
+    }
+
+    /// Whether the next signal for the current wait is about to arrive. The wait then neither takes another nor runs out.
+    pub(super) fn awaits_sender(&self) -> bool {
+        let wait = self.current().filter(|step| step.kind == StepKind::Wait);
+        let first = wait.and_then(|wait| self.first_signal(wait));
+        first.is_some_and(|at| self.inbox[at].txn.is_some())
     }
 
     /// The plan says of which sort the signals are that came before it.

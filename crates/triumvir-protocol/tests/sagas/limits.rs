@@ -57,6 +57,28 @@ fn a_loop_that_is_too_long_is_stuck_and_can_be_cancelled() {
     assert_eq!(log.saga().state(), SagaState::Undone);
 }
 
+/// A worker sees only the latest results, and a local step has committed when the cluster hears of it.
+#[test]
+fn the_results_of_earlier_visits_refuse_no_step() {
+    let (mut log, large) = (with_worker(&two(StepKind::Local)), "1".repeat(DATA_MAX - 1));
+    while log.claim().is_some() {
+        let (txn, value, then) = (log.txn, large.as_str().into(), go_to("a", None));
+        log.apply(SagaRecord::Result {
+            txn,
+            digest: None,
+            value,
+            then,
+        });
+    }
+    let saga = log.saga();
+    assert_eq!(
+        (saga.state(), saga.at, saga.failures),
+        (SagaState::Stuck, 66, 0)
+    );
+    log.apply(SagaRecord::Cancel(name(0)));
+    assert_eq!(log.saga().state(), SagaState::Undone);
+}
+
 #[test]
 fn a_subscription_does_not_grow_and_is_charged_on_time() {
     let charge = Step {

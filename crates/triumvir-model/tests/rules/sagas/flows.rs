@@ -60,6 +60,7 @@ mutants! {
     s26_signal_unqueued: signal_unqueued, queues(), SIGNALS;
     s26_signal_twice: signal_twice, queues(), SIGNALS;
     s26_signal_before_commit: signal_before_commit, queues(), SIGNALS;
+    s26_signal_overtakes: signal_overtakes, queues(), SIGNALS;
     s26_old_signal_counts: old_signal_counts, plain_waits(), SIGNALS;
     s27_child_before_commit: child_before_commit, children(None), PATH;
     s27_join_early: join_early, children(None), JOIN;

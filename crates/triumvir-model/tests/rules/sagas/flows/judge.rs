@@ -200,11 +200,11 @@ impl State {
             .moves
             .iter()
             .filter(|one| saga.steps()[one.step].kind == StepKind::Wait);
-        let queued = saga
-            .inbox
-            .iter()
-            .filter(|one| one.txn.is_none())
-            .map(|one| &*one.value);
+        let counts = |one: &&Signal| {
+            one.txn
+                .is_none_or(|bound| bound.committed && !saga.seen.contains(&one.id))
+        };
+        let queued = saga.inbox.iter().filter(counts).map(|one| &*one.value);
         let all = waits.filter_map(|one| one.result.as_deref()).chain(queued);
         let ids: Vec<u64> = all
             .filter_map(|json| json.matches(char::is_numeric).next()?.parse().ok())
@@ -240,7 +240,8 @@ pub(super) fn always() -> Vec<Property<Run>> {
             state.sagas().all(|one| state.has_all_visits(one))
         }),
         always(SIGNALS, |_, state| {
-            state.saga(0).is_none_or(|saga| state.has_all_signals(saga))
+            state.wrong != Some(SIGNALS)
+                && state.saga(0).is_none_or(|saga| state.has_all_signals(saga))
         }),
         always(NEEDLESS, |_, state| {
             let has_lost_child = state.lives[1..].iter().any(|life| life.has_pivoted);

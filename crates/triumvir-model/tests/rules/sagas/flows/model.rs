@@ -37,6 +37,7 @@ pub(super) enum Event {
     Works { saga: usize, choice: usize },
     Commits { saga: usize },
     TimePasses,
+    SenderIsAnswered,
     SenderCommits,
     HistoryEnds,
     // Disturbances.
@@ -134,6 +135,16 @@ impl State {
         })
     }
 
+    fn is_answered(&self) -> bool {
+        self.log.open().contains_key(&SENDER)
+    }
+
+    fn pre_commit(&mut self, txn: TxnId) {
+        let terms = Terms::from_parts(Mode::ThreePhase, DIGEST, [STORE]).expect("one store");
+        let voters = [STORE].into();
+        self.log.apply(1, Record::PreCommit { txn, terms, voters });
+    }
+
     fn arrives(&mut self, id: u64) {
         if !self.sent.contains(&id) {
             self.sent.push(id);
@@ -170,7 +181,13 @@ impl Run {
             }
         }
         events.extend(state.first_timer().map(|_| TimePasses));
-        events.extend(state.sending.map(|_| SenderCommits));
+        events.extend(state.sending.map(|_| {
+            if state.is_answered() {
+                SenderCommits
+            } else {
+                SenderIsAnswered
+            }
+        }));
         events.extend(state.open_history().map(|_| HistoryEnds));
         events
     }
@@ -210,15 +227,7 @@ impl Run {
         } else if is_call {
             state.note_end(&self.plans[saga], saga, (&task, value), &then);
         } else {
-            let terms = Terms::from_parts(Mode::ThreePhase, DIGEST, [STORE]).ok()?;
-            state.log.apply(
-                1,
-                Record::PreCommit {
-                    txn,
-                    terms,
-                    voters: [STORE].into(),
-                },
-            );
+            state.pre_commit(txn);
         }
         Some(())
     }
@@ -328,25 +337,38 @@ impl Run {
                 state.record(SagaRecord::Skip(name(0), state.skip.clone()?))?;
             }
             SkipIsRetried => state.record(SagaRecord::Skip(name(0), state.skip.clone()?))?,
+            _ => self.at_sender(state, event)?,
+        }
+        Some(())
+    }
+
+    fn at_sender(&self, state: &mut State, event: Event) -> Option<()> {
+        match event {
+            // Such a repeat may take the place of the first.
+            Event::Signal { id, .. } if state.is_answered() && state.sending == Some(id) => {
+                return None;
+            }
             Event::Signal { name, id } => {
                 state.signal(name, id, None)?;
                 state.arrives(id);
             }
             SignalInTransaction { name, id } if state.sending.is_none() => {
                 state.signal(name, id, Some(SENDER))?;
-                state.sending = Some(id).filter(|id| !state.sent.contains(id));
+                state.check(
+                    judge::SIGNALS,
+                    state.log.sagas().is_bound(SENDER) || self.rules.signal_before_commit,
+                );
+                state.sending = Some(id);
+            }
+            SenderIsAnswered => {
+                state.pre_commit(SENDER);
+                state.arrives(state.sending?);
             }
             SenderCommits => {
-                let (id, value, then) = (state.sending.take()?, NO_VALUE.into(), Then::default());
-                state.record(SagaRecord::Result {
-                    txn: SENDER,
-                    digest: None,
-                    value,
-                    then,
-                });
-                state.arrives(id);
+                state.sending.take()?;
+                state.end(SENDER, Decision::Commit);
             }
-            SenderAborts => {
+            SenderAborts if !state.is_answered() => {
                 state.sending.take()?;
                 state.record(SagaRecord::Release(
                     SENDER,

@@ -9,7 +9,7 @@ use super::model::{ARCHIVE, Event, Run, name};
 
 macro_rules! any_of {
     ($($event:ident)|*) => {
-        |event| matches!(event, $(Event::$event { .. })|*)
+        |event: &Event| matches!(event, $(Event::$event { .. })|*)
     };
 }
 
