@@ -372,7 +372,6 @@ def test_wrong_declarations_are_refused_at_once(triumvir_fake):
         "two steps": lambda: order.call(plain),
         "compensation already": lambda: declared.undo(plain),
         "at most 0:05:00": lambda: order.step(name="slow", timeout=DAY)(plain),
-        "needs `within`": lambda: order.wait("sleep", otherwise=None),
         "timedelta": lambda: order.wait("sleep", within="2d"),
         "kind": lambda: client.saga("a/b"),
         "key": lambda: order.start(".."),

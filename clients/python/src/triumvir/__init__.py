@@ -14,19 +14,21 @@
 
 from .aio import AsyncTransaction, AsyncTriumvir
 from .client import Transaction, Triumvir
-from .errors import AlreadyDone, Conflict, Error, NotPrepared, Refused, Terminated, Unavailable, Unknown
+from .errors import AlreadyDone, Conflict, Error, Interrupted, NotPrepared, Refused, Terminated, Unavailable, Unknown
 from .outbox import AsyncOutbox, Outbox
 from .receiving import message_id
 from .registered.block import Block
 from .registered.driver import Driver
 from .registered.sources import guarded
 from .sagas.aio import AsyncSaga, AsyncSagaHandle, AsyncStep
-from .sagas.attempt import Call
-from .sagas.base import FailedAttempt, SagaDescription
+from .sagas.arguments import AsyncCall, Call
+from .sagas.description import Child, FailedAttempt, QueuedSignal, SagaDescription, Schedule
+from .sagas.later import Later
 from .sagas.threads import Saga, SagaHandle, Step
 
 __all__ = [
     "AlreadyDone",
+    "AsyncCall",
     "AsyncOutbox",
     "AsyncSaga",
     "AsyncSagaHandle",
@@ -35,16 +37,21 @@ __all__ = [
     "AsyncTriumvir",
     "Block",
     "Call",
+    "Child",
     "Conflict",
     "Driver",
     "Error",
     "FailedAttempt",
+    "Interrupted",
+    "Later",
     "NotPrepared",
     "Outbox",
+    "QueuedSignal",
     "Refused",
     "Saga",
     "SagaDescription",
     "SagaHandle",
+    "Schedule",
     "Step",
     "Terminated",
     "Transaction",

@@ -16,6 +16,7 @@ from .exchange import Outcome
 from .receiving import Once
 from .registered.block import REGISTERED, Block
 from .sagas.data import Duration
+from .sagas.plan import Plan
 from .steps import Steps, clean_up, run_async
 from .transaction import Branches, Isolation
 from .visit import Lock, Terms, Visit, named
@@ -169,14 +170,24 @@ class AsyncTriumvir(Client):
             yield transaction
         await run_async(self._call_hooks(transaction))
 
-    def saga(self, kind: str, within: Duration | None = None, *, version: int | None = None) -> AsyncSaga:
+    def saga(
+        self,
+        kind: str,
+        within: Duration | None = None,
+        *,
+        version: int | None = None,
+        history: str | None = None,
+        at_once: int | None = None,
+        per_second: int | None = None,
+    ) -> AsyncSaga:
         """A kind of sagas. Each is undone unless it has passed its pivot `within` this time after its start.
 
-        New sagas get the steps of the highest `version` that a worker has declared.
+        New sagas get the steps of the highest `version` that a worker has declared. Each saga that ends starts one of
+        the kind `history`. `at_once` and `per_second` limit the attempts of all workers together.
         """
         from .sagas.aio import AsyncSaga
 
-        return AsyncSaga(self, kind, within, version)
+        return AsyncSaga(self, Plan(kind, within, version, history, at_once, per_second, is_async=True))
 
     def join(self, txn: str) -> AsyncTransaction:
         """The transaction of another service, so that this one can work `at` its own database.

@@ -28,6 +28,8 @@ from .visit import Terms
 log = logging.getLogger("triumvir")
 
 PHASES: dict[str, Phase] = {"aborted": "aborted", "committed": "committed", "expired": "unknown"}
+# Only a request with `step` commits without parts.
+NO_RESULT = '{"result":null}'
 
 
 class Client:
@@ -125,6 +127,7 @@ class Client:
         state.seal()
         try:
             yield from self._start_sagas(transaction)
+            yield from self._send_signals(transaction)
             yield from held.prepare_all(state)
         except BaseException as error:
             state.phase = "aborted"
@@ -150,8 +153,18 @@ class Client:
             except Unknown as error:
                 raise Unavailable(f"nothing is committed: the start of {name} had no answer") from error
             if saga["transaction"] == transaction.id and not (transaction.parts or state.held):
-                # Only a request with `step` commits without parts.
-                state.result = state.result or "null"
+                state.report = state.report or NO_RESULT
+
+    def _send_signals(self, transaction: Branches) -> Steps[None]:
+        state = transaction._state
+        for signal in state.signals:
+            state.may_be_bound = True
+            try:
+                yield from self._sagas.signal(signal, transaction.id)
+            except Unknown as error:
+                raise Unavailable(f"nothing is committed: the signal for {signal.saga} had no answer") from error
+            if not (transaction.parts or state.held):
+                state.report = state.report or NO_RESULT
 
     def _give_up(self, transaction: Branches, error: BaseException) -> Steps[None]:
         """Lets the databases roll back what they have prepared. Without this they do it after 30 seconds."""
@@ -200,7 +213,7 @@ class Client:
         own, step = state.prepared, release(state, error) if state.step_millis else None
         # If this word is lost, the work is done again.
         patience = self._cluster.patience if step and "stuck" in step else ABORT_PATIENCE
-        traceback = trace(error) if step and state.has_lease and "refused" not in step else None
+        traceback = trace(error) if step and state.has_lease and not step.keys() & {"refused", "later"} else None
         named = sorted({*own, *transaction.prepared()})
         try:
             return (yield from self._cluster.abort(transaction.id, named, patience, step, traceback))
@@ -216,7 +229,7 @@ def raise_if_taken_for_dead(state: State, error: BaseException) -> None:
     if not (isinstance(error, Refused) and error.answer.get("cause") and not error.participant):
         return
     state.is_late = state.is_prompt
-    if type(error) is Refused and (state.is_prompt or state.once or state.starts):
+    if type(error) is Refused and (state.is_prompt or state.once or state.starts or state.signals):
         if state.once:
             count_abort(state.once[1])
         raise Conflict(str(error), error.answer) from None

@@ -15,6 +15,7 @@ from .exchange import Outcome
 from .receiving import Once
 from .registered.block import REGISTERED, Block
 from .sagas.data import Duration
+from .sagas.plan import Plan
 from .steps import Steps, run
 from .transaction import Branches, Isolation
 from .visit import Lock, Terms, Visit, named
@@ -168,14 +169,24 @@ class Triumvir(Client):
             yield transaction
         run(self._call_hooks(transaction))
 
-    def saga(self, kind: str, within: Duration | None = None, *, version: int | None = None) -> Saga:
+    def saga(
+        self,
+        kind: str,
+        within: Duration | None = None,
+        *,
+        version: int | None = None,
+        history: str | None = None,
+        at_once: int | None = None,
+        per_second: int | None = None,
+    ) -> Saga:
         """A kind of sagas. Each is undone unless it has passed its pivot `within` this time after its start.
 
-        New sagas get the steps of the highest `version` that a worker has declared.
+        New sagas get the steps of the highest `version` that a worker has declared. Each saga that ends starts one of
+        the kind `history`. `at_once` and `per_second` limit the attempts of all workers together.
         """
         from .sagas.threads import Saga
 
-        return Saga(self, kind, within, version)
+        return Saga(self, Plan(kind, within, version, history, at_once, per_second, is_async=False))
 
     def join(self, txn: str) -> Transaction:
         """The transaction of another service, so that this one can work `at` its own database.

@@ -28,6 +28,10 @@ class Terminated(Error):
     """An operator has ended the saga where it was. It is neither done nor undone."""
 
 
+class Interrupted(Error):
+    """A heartbeat has learnt that the attempt was taken back, or that its saga is to be undone. Let it end the call."""
+
+
 class Unavailable(Error):
     """No replica answers, or a participant is away. Nothing is committed."""
 

@@ -15,6 +15,7 @@ from .connections import Connections
 from .errors import Conflict, Error, Refused, Unavailable, Unknown
 from .ids import Clock, checked_id
 from .replicas import Replicas
+from .sagas.data import ENCODER
 from .sending import AWAY, Exchange, Reply, Sending, explain, maybe_applied
 from .steps import Steps, Wait
 from .values import document
@@ -117,12 +118,12 @@ class Cluster:
 
     def commit(self, work: Branches) -> Steps[None]:
         """Commits all parts, or none."""
-        result = work._state.result
-        if not (work.parts or result):
+        report = work._state.report
+        if not (work.parts or report):
             return
         parts = ",".join(document(name, part) for name, part in work.parts.items())
         claim = f',"next":{work._state.next_claim}' if work._state.next_claim else ""
-        step = f',"step":{{"result":{result}{claim}}}' if result else ""
+        step = f',"step":{report[:-1]}{claim}}}' if report else ""
         body = f'{{"parts":[{parts}],"first_attempt":{json.dumps(work.first_attempt)}{step}}}'
         exchange = Exchange("commit", work.id, body, self.patience, holds_locks=bool(work.prepared()))
         status, answer = yield from self.send(exchange)
@@ -148,12 +149,13 @@ class Cluster:
         txn: str,
         participants: Sequence[str],
         patience: float,
-        step: Mapping[str, str] | None = None,
+        step: Mapping[str, Any] | None = None,
         traceback: str | None = None,
     ) -> Steps[Outcome]:
         """Aborts a transaction unless it is committed. Returns which of the two it is."""
         report = {name: value for name, value in (("step", step), ("traceback", traceback)) if value}
-        body = json.dumps({"participants": list(participants), **report})
+        # A progress must keep the size with which it was checked.
+        body = (ENCODER.encode if step and "later" in step else json.dumps)({"participants": [*participants], **report})
         status, answer = yield from self.send(Exchange("abort", checked_id(txn), body, patience))
         if status not in OUTCOMES:
             if maybe_applied(answer):

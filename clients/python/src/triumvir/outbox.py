@@ -10,7 +10,7 @@ from typing import Any
 from .errors import Malformed
 from .ids import NAME
 from .messages import ALLOWED, NEEDED, wrong_message
-from .sagas.data import ENCODER, Key, saga_name, word, written
+from .sagas.data import ENCODER, KEEP, Key, saga_name, signal_id, word, written
 from .sending import trace_context
 from .steps import Steps, run, run_async
 from .values import encoded, write
@@ -54,9 +54,16 @@ class BaseOutbox:
     def _start(self, kind: str, key: Key, input: object) -> Steps[None]:
         return self._for_saga(kind, key, "start", f'"input":{written("the input", input)}')
 
-    def _signal(self, kind: str, key: Key, name: str, value: object) -> Steps[None]:
+    def _signal(
+        self, kind: str, key: Key, name: str, value: object, id: Key | None, input: object = KEEP
+    ) -> Steps[None]:
         wait = word("a signal's name", name)
-        return self._for_saga(kind, key, "signal", f'"name":"{wait}","value":{written("the signal", value)}')
+        fields = f'"name":"{wait}","value":{written("the signal", value)}'
+        if id is not None:
+            fields += f',"id":{json.dumps(signal_id(id))}'
+        if input is not KEEP:
+            fields += f',"start":{{"input":{written("the input", input)}}}'
+        return self._for_saga(kind, key, "signal", fields)
 
     def _for_saga(self, kind: str, key: Key, verb: str, fields: str) -> Steps[None]:
         kind, _, text = saga_name(word("a saga's kind", kind), key).partition("/")
@@ -82,9 +89,15 @@ class Outbox(BaseOutbox):
         """Starts a saga of this kind."""
         run(self._start(kind, key, input))
 
-    def signal(self, kind: str, key: Key, name: str, value: object = None) -> None:
-        """Gives the wait `name` of a saga its result."""
-        run(self._signal(kind, key, name, value))
+    def signal(self, kind: str, key: Key, name: str, value: object = None, *, id: Key | None = None) -> None:
+        """Signals a saga. That ignores a signal whose `id` it has had."""
+        run(self._signal(kind, key, name, value, id))
+
+    def signal_or_start(
+        self, kind: str, key: Key, name: str, value: object = None, *, input: object = None, id: Key | None = None
+    ) -> None:
+        """Starts a saga unless it exists, whatever its input is, and signals it."""
+        run(self._signal(kind, key, name, value, id, input))
 
 
 class AsyncOutbox(BaseOutbox):
@@ -98,9 +111,15 @@ class AsyncOutbox(BaseOutbox):
         """Starts a saga of this kind."""
         await run_async(self._start(kind, key, input))
 
-    async def signal(self, kind: str, key: Key, name: str, value: object = None) -> None:
-        """Gives the wait `name` of a saga its result."""
-        await run_async(self._signal(kind, key, name, value))
+    async def signal(self, kind: str, key: Key, name: str, value: object = None, *, id: Key | None = None) -> None:
+        """Signals a saga. That ignores a signal whose `id` it has had."""
+        await run_async(self._signal(kind, key, name, value, id))
+
+    async def signal_or_start(
+        self, kind: str, key: Key, name: str, value: object = None, *, input: object = None, id: Key | None = None
+    ) -> None:
+        """Starts a saga unless it exists, whatever its input is, and signals it."""
+        await run_async(self._signal(kind, key, name, value, id, input))
 
 
 def message_text(at: str, message: Message, traceparent: str | None) -> str:

@@ -21,12 +21,12 @@ from .errors import Error, Refused, Unavailable, Unknown
 from .replicas import Replicas
 from .steps import Pause, Steps, Wait
 
-Call = Literal["begin", "commit", "abort", "claim", "renew", "describe", "change"]
-"""The last four are about sagas."""
+Call = Literal["begin", "commit", "abort", "claim", "renew", "heartbeat", "describe", "change", "schedule", "schedules"]
+"""All but the first three are about sagas."""
 Reply = tuple[int, dict[str, Any]]
 
 # The calls that change something, so that an unanswered one leaves doubt.
-CHANGING = ("commit", "abort", "change")
+CHANGING = ("commit", "abort", "change", "schedule")
 # The statuses with which an answer states the outcome.
 DECIDED = (200, 202, 409)
 # A field that tells the answer of a replica from that of a gateway. Each error has `retry`.
@@ -38,6 +38,9 @@ SIGNS: dict[Call, str] = {
     "renew": "lost",
     "describe": "state",
     "change": "state",
+    "heartbeat": "lost",
+    "schedule": "schedules",
+    "schedules": "schedules",
 }
 # With these statuses below 500, a gateway says that it has given up waiting or is busy.
 GATEWAY_FAILURES = (408, 429, 499)
@@ -179,7 +182,7 @@ class Sending:
             self.exchange.in_doubt |= bool(self.open)
             raise self.given_up(reason)
         # The first one tells that something is wrong. The others come several times a second.
-        is_repeated = self.failures or self.exchange.call == "renew"
+        is_repeated = self.failures or self.exchange.call in ("renew", "heartbeat")
         log.log(logging.INFO if is_repeated else logging.WARNING, "asking another replica: %s", reason)
         self.failures += 1
         self.failures_in_round += 1
@@ -195,6 +198,8 @@ class Sending:
         text = f"none of the replicas {', '.join(self.replicas.all())} could answer in time: {reason}"
         if exchange.call == "change" and exchange.in_doubt:
             return Unknown(f"the saga may be started or changed, and the call can be retried: {text}")
+        if exchange.call == "schedule" and exchange.in_doubt:
+            return Unknown(f"the schedule may be changed, and the call can be retried: {text}")
         if exchange.call == "abort" or (exchange.call == "commit" and exchange.in_doubt):
             return Unknown(text, id=exchange.txn)
         return Unavailable(text + self.replicas.advice())

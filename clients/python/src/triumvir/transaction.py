@@ -19,6 +19,7 @@ from .values import document
 if TYPE_CHECKING:
     from .exchange import Cluster
     from .registered.held import Held
+    from .sagas.data import Signal
 
 log = logging.getLogger("triumvir")
 
@@ -82,6 +83,8 @@ class State:
     """Whether the cluster must be told if it fails."""
     starts: list[tuple[str, str]] = field(default_factory=list)
     """The names and inputs of the sagas that it starts. They are sent before the commit request."""
+    signals: list[Signal] = field(default_factory=list)
+    """The signals that arrive with its commit. They are sent after the starts."""
     may_be_bound: bool = False
     """Whether a saga may wait for its outcome."""
     step_millis: int = 0
@@ -91,15 +94,20 @@ class State:
     """If it is the work of a local step: its only database."""
     has_lease: bool = False
     """Whether the cluster has granted the attempt a lease, and so knows `next`, `fatal` and `traceback`."""
+    has_visit: bool = False
+    """Whether the attempt has a visit, so that the cluster knows choices, `later` and heartbeats."""
+    cancelled: str | None = None
+    """Why its saga is to be undone, if a heartbeat has learnt that."""
     failures: int = 0
     """How many attempts at the step have failed before."""
     has_wrong_result: bool = False
+    """Whether the function has returned or chosen what can never commit."""
     next_claim: str | None = None
     """The JSON of a claim for the saga's next step, which goes with the commit request."""
     next: dict[str, Any] | None = None
     """The attempt that the answer has had."""
-    result: str | None = None
-    """The JSON for `step` in the commit request."""
+    report: str | None = None
+    """The JSON of the object `step` in the commit request, without `next`. It has at least one field."""
     leak: str | None = None
     """Why work may have been committed outside of it."""
     lasting: str | None = None

@@ -107,7 +107,8 @@ class Terms:
         elsewhere = {
             name: held.count for name, held in [*state.held.items()] if name != self.participant and held.count
         }
-        return {**self.transaction.parts}, len(state.prepared), len(state.hooks), len(state.starts), elsewhere
+        counts = [len(added) for added in (state.prepared, state.hooks, state.starts, state.signals)]
+        return {**self.transaction.parts}, counts, elsewhere
 
 
 class Visit(Terms):

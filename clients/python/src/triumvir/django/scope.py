@@ -46,6 +46,7 @@ class Savepoint:
     parts: dict[str, dict[str, Any]]
     hooks: int
     starts: int
+    signals: int
     is_ours: bool = False
 
 
@@ -108,8 +109,9 @@ class Scope:
         for connection, branch in self._branches:
             if has_failed(connection.connection):
                 branch.refuse(FAILED)
-        # Inside another transaction, the rest of that may take long. So may the start of a saga.
-        is_prompt &= state.may_be_prompt and not state.starts and "a nested transaction" not in state.running
+        # Inside another transaction, the rest of that may take long. So may the start of a saga, or a signal.
+        is_prompt &= state.may_be_prompt and "a nested transaction" not in state.running
+        is_prompt &= not (state.starts or state.signals)
         if state.failure or (state.once and not is_prompt):
             return
         for connection, branch in self._branches if is_prompt else ():
@@ -169,9 +171,9 @@ class Scope:
     def savepoint(self, connection: Any) -> Any:
         sid = usual(connection, "savepoint")()
         others = [savepoint_of(one) for one in self._connections if one is not connection and not one.needs_rollback]
-        transaction = self.transaction
+        state = self.transaction._state
         self._savepoints[connection.alias, sid] = Savepoint(
-            others, {**transaction.parts}, len(transaction._state.hooks), len(transaction._state.starts)
+            others, {**self.transaction.parts}, len(state.hooks), len(state.starts), len(state.signals)
         )
         return sid
 
@@ -270,6 +272,7 @@ class Scope:
         transaction.parts.update(point.parts)
         del transaction._state.hooks[point.hooks :]
         del transaction._state.starts[point.starts :]
+        del transaction._state.signals[point.signals :]
 
     def _execute(self, execute: Callable[..., Any], *args: Any) -> Any:
         connection = args[-1]["connection"]

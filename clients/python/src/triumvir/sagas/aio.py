@@ -9,17 +9,19 @@ import threading
 import traceback
 from collections.abc import AsyncIterator, Awaitable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
-from typing import Any
+from typing import Any, overload
 
 from ..aio import AsyncTransaction, AsyncTriumvir, awaited
 from ..context import inside
 from ..registered.block import Block
 from ..steps import run_async
 from . import local
-from .attempt import Attempt, Call, Context
-from .base import BaseHandle, BaseSaga, End, SagaDescription
+from .arguments import AsyncCall, Context
+from .attempt import Attempt
+from .base import BaseHandle, BaseSaga, End
 from .claims import LEASE
 from .data import Duration, Key
+from .description import SagaDescription, Schedule
 from .keeper import Slot
 from .plan import Decorator, LocalDecorator, Plan
 from .worker import Worker, termination
@@ -30,7 +32,7 @@ class AsyncStep(AsyncTransaction, Context):
 
     def __init__(self, client: AsyncTriumvir, attempt: Attempt) -> None:
         AsyncTransaction.__init__(self, client, attempt.work)
-        Context.__init__(self, attempt.claim)
+        Context.__init__(self, attempt)
 
 
 class AsyncSagaHandle(BaseHandle[AsyncTriumvir]):
@@ -42,8 +44,20 @@ class AsyncSagaHandle(BaseHandle[AsyncTriumvir]):
     async def wait(self, timeout: Duration | None = None) -> End:
         return await self._client._run(self._wait(timeout))
 
-    async def signal(self, name: str, value: object = None) -> SagaDescription:
-        return await self._client._run(self._signal(name, value))
+    @overload
+    async def signal(
+        self, name: str, value: object = None, *, id: Key | None = None, transaction: None = None
+    ) -> SagaDescription: ...
+
+    @overload
+    async def signal(
+        self, name: str, value: object = None, *, id: Key | None = None, transaction: AsyncTransaction
+    ) -> None: ...
+
+    async def signal(
+        self, name: str, value: object = None, *, id: Key | None = None, transaction: AsyncTransaction | None = None
+    ) -> SagaDescription | None:
+        return await self._client._run(self._signal(name, value, id, transaction))
 
     async def cancel(self) -> SagaDescription:
         return await self._client._run(self._cancel())
@@ -52,10 +66,10 @@ class AsyncSagaHandle(BaseHandle[AsyncTriumvir]):
 class AsyncSaga(BaseSaga[AsyncTriumvir]):
     """A kind of sagas. Its methods are those of `Saga`. A function that outlasts its attempt is cancelled."""
 
-    def __init__(self, client: AsyncTriumvir, kind: str, within: Duration | None, version: int | None) -> None:
-        super().__init__(client, Plan(kind, within, version, is_async=True))
+    def __init__(self, client: AsyncTriumvir, plan: Plan) -> None:
+        super().__init__(client, plan)
         self.step: Decorator[AsyncStep, Awaitable[Any]] = Decorator(self._plan, "step")
-        self.call: Decorator[Call, Awaitable[Any]] = Decorator(self._plan, "call")
+        self.call: Decorator[AsyncCall, Awaitable[Any]] = Decorator(self._plan, "call")
         self.local: LocalDecorator[AsyncStep, Awaitable[Any]] = LocalDecorator(self._plan)
 
     async def start(
@@ -63,6 +77,29 @@ class AsyncSaga(BaseSaga[AsyncTriumvir]):
     ) -> AsyncSagaHandle:
         await self._client._run(self._start(key, input, transaction, can_wait=True))
         return self.handle(key)
+
+    async def signal_or_start(
+        self,
+        key: Key,
+        name: str,
+        value: object = None,
+        *,
+        input: object = None,
+        id: Key | None = None,
+        transaction: AsyncTransaction | None = None,
+    ) -> AsyncSagaHandle:
+        saga = self.handle(key)
+        await self._client._run(saga._signal(name, value, id, transaction, input))
+        return saga
+
+    async def schedule(self, name: str, cron: str, *, zone: str = "UTC", input: object = None) -> Schedule:
+        return await self._client._run(self._schedule(name, cron, zone, input))
+
+    async def unschedule(self, name: str) -> None:
+        await self._client._run(self._unschedule(name))
+
+    async def schedules(self) -> list[Schedule]:
+        return await self._client._run(self._schedules())
 
     def handle(self, key: Key) -> AsyncSagaHandle:
         return AsyncSagaHandle(self, key)
@@ -143,7 +180,7 @@ class AsyncSaga(BaseSaga[AsyncTriumvir]):
                     if attempt.database is not None:
                         await run_async(local.perform(worker.databases[attempt.database], attempt, work_locally))
                     else:
-                        given = Call(attempt.claim) if attempt.is_call else AsyncStep(client, attempt)
+                        given = AsyncCall(client._sagas, attempt) if attempt.is_call else AsyncStep(client, attempt)
                         attempt.returned(await awaited(attempt.call(given)))
                     worker.ask_for_next(slot, attempt)
             finally:

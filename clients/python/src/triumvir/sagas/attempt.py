@@ -1,71 +1,44 @@
-"""One attempt at a step: what its function gets, and what becomes of its result."""
+"""One attempt at a step, and what becomes of its function's result."""
 
 from __future__ import annotations
 
+import json
 import logging
 import time
 from typing import Any
 
-from ..errors import Malformed, NotPrepared, Refused, Unavailable
+from ..errors import Interrupted, Malformed, NotPrepared, Refused, Unavailable
 from ..ids import checked_id
 from ..transaction import Branches, State
-from .data import DATA_MAX, ENCODER, written
+from .choice import Choice, too_old
+from .data import DATA_MAX, ENCODER, EPOCH, MILLISECOND, written
 from .plan import Plan
-from .release import refusal
+from .release import asked_later, refusal
 from .requests import Document
 
 log = logging.getLogger("triumvir")
 
-MISSING: Any = object()
+# With this, a marker begins that has the commit's whole object `step`, and not only the result.
+CHOSEN = ">"
 # So many runs of one step of one saga may hang in a worker.
 HANGING_MAX = 3
-
-
-class Context:
-    """What a function knows about its saga."""
-
-    def __init__(self, claim: Document) -> None:
-        self.saga: str = claim["saga"]
-        """The saga's name, `KIND/KEY`."""
-        self.saga_key = self.saga.partition("/")[2]
-        """The key that `start` was given, as text."""
-        self.input: Any = claim["input"]
-        self.key: str = claim["key"]
-        """The idempotency key: the same for all attempts at this step, and another for its compensation."""
-        self.failures: int = claim["failures"]
-        """How many attempts at this step have failed before."""
-        self.step_key: str | None = claim.get("step_key")
-        """In a compensation, the `key` that its step had."""
-        self.given_up = bool(claim.get("given_up"))
-        """In a compensation, whether its call was given up. That may or may not have had its effect."""
-        self._step: str = claim["step"]
-        self._results: Document = claim["results"]
-
-    def result_of(self, step: str, default: Any = MISSING) -> Any:
-        """What an earlier step has returned, or the signal of a wait. A saga that is older than the step has none."""
-        if (result := self._results.get(step, default)) is MISSING:
-            if self.given_up and step == self._step:
-                raise LookupError(
-                    f"{self.saga} has no result of {step!r}, because that call was given up: undo whatever was done "
-                    "under `step_key`"
-                )
-            raise LookupError(f"{self.saga} has no result of {step!r}, only of {list(self._results)}")
-        return result
-
-
-class Call(Context):
-    """An attempt at a call of an ordinary API. Send it `key`. A call has no parts."""
 
 
 class Attempt:
     def __init__(self, plan: Plan, claim: Document, state: State) -> None:
         self.claim, self._function = claim, plan.functions[claim["step"], claim["undo"]]
+        self.kind = plan.kind
         self.is_call = plan.steps[claim["step"]]["kind"] == "call"
         self.database = plan.databases.get(claim["step"])
         """That of a local step."""
         self.state = state
         state.may_be_bound, state.step_millis, state.is_call = True, int(claim["timeout_millis"]), self.is_call
         state.has_lease, state.failures = bool(claim.get("lease_millis")), claim["failures"]
+        state.has_visit = bool(claim.get("visit"))
+        self.began = EPOCH + MILLISECOND * claim.get("now_millis", time.time() * 1000)
+        self.choice = Choice(plan, state, self.began, is_undo=claim["undo"])
+        self.marker = "null"
+        """What the function has returned and chosen, as a marker holds it."""
         # An earlier attempt may have failed because its PREPARE was slow.
         state.may_be_prompt = not claim["failures"]
         txn = checked_id(claim["id"])
@@ -107,14 +80,29 @@ class Attempt:
             text = written("the result", None if self.claim["undo"] else result)
             if self.database is not None and text != "null":
                 self._check_room(text)
+            chosen = self.choice.fields()
         except (TypeError, Malformed):
             self.state.has_wrong_result = True
             raise
-        self.state.result = text
+        self.state.report = f'{{"result":{text}{chosen}}}'
+        self.marker = CHOSEN + self.state.report if chosen else text
+
+    def found(self, marker: str) -> None:
+        """Another attempt has committed this local step. Its text becomes part of the request as it is."""
+        if not marker.startswith(CHOSEN):
+            json.loads(marker)
+            self.state.report = f'{{"result":{marker}}}'
+        elif not self.state.has_visit:
+            raise too_old("the choice in the marker of this step")
+        elif isinstance(fields := json.loads(report := marker.removeprefix(CHOSEN)), dict) and fields:
+            self.state.report = report.strip()
+        else:
+            raise ValueError(f"the marker of this step is damaged: {marker!r:.80}")
 
     def _check_room(self, result: str) -> None:
         """The cluster would refuse the result of a local step only after its commit."""
-        earlier = (one for one in (self.claim["input"], *self.claim["results"].values()) if one is not None)
+        others = (value for step, value in self.claim["results"].items() if step != self.claim["step"])
+        earlier = (one for one in (self.claim["input"], *others) if one is not None)
         size = sum(len(text.encode(errors="replace")) for text in (result, *map(ENCODER.encode, earlier)))
         if size > DATA_MAX:
             raise Malformed(
@@ -130,7 +118,9 @@ class Attempt:
             log.warning("%s is aborted: %s", what, self.overdue)
         elif refusal(error) and not self.state.conflict:
             log.info("%s is refused: %s", what, error)
-        elif isinstance(error, (Refused, Unavailable)):
+        elif asked_later(self.state, error):
+            log.debug("%s is put off: %r", what, error)
+        elif isinstance(error, (Interrupted, Refused, Unavailable)):
             log.warning("%s is aborted: %s", what, error)
         else:
             log.warning("%s has failed", what, exc_info=error)

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import math
 import time
-from dataclasses import dataclass, field, fields
+from collections.abc import Sequence
 from typing import Any, Generic, Literal, TypeVar
 
 from ..base import Client
 from ..errors import Terminated, Unavailable
 from ..steps import Steps
 from ..transaction import Branches
-from .data import Duration, Key, saga_name, seconds, word, written
+from .data import KEEP, Duration, Key, Signal, saga_name, seconds, signal_id, word, written
+from .description import SagaDescription, Schedule, described, scheduled
 from .plan import REFUSE, Plan
-from .requests import Document
 
 C = TypeVar("C", bound=Client)
 End = Literal["done", "undone"]
@@ -22,73 +22,40 @@ End = Literal["done", "undone"]
 END_WAIT = 4.0
 
 
-@dataclass(frozen=True)
-class FailedAttempt:
-    """An attempt at a step, or at its compensation, that has failed. The times are the cluster's."""
-
-    step: str = ""
-    undo: bool = False
-    number: int = 0
-    worker: str | None = None
-    transaction: str | None = None
-    began_millis: int | None = None
-    ended_millis: int = 0
-    error: str = ""
-    traceback: str | None = None
-
-
-@dataclass(frozen=True)
-class SagaDescription:
-    """Where a saga is. Of one that ended long ago, only `name` and `state` are known."""
-
-    name: str
-    state: Literal["starting", "running", "waiting", "undoing", "stuck", "done", "undone", "terminated"]
-    step: str | None = None
-    undo: bool = False
-    """Whether it goes backwards."""
-    cause: str | None = None
-    """Why it is undone, or will be."""
-    stuck: str | None = None
-    """Why it needs an operator."""
-    failures: int = 0
-    error: str | None = None
-    """Why the last attempt at the current step has failed."""
-    input: Any = None
-    results: dict[str, Any] = field(default_factory=dict)
-    signals: dict[str, Any] = field(default_factory=dict)
-    version: int | None = None
-    """That of its plan."""
-    worker: str | None = None
-    """Who runs the current attempt."""
-    failed: list[FailedAttempt] = field(default_factory=list)
-
-
-def known(kind: type, answer: Document) -> Document:
-    return {one.name: answer[one.name] for one in fields(kind) if one.name in answer}
-
-
-def described(answer: Document) -> SagaDescription:
-    failed = [FailedAttempt(**known(FailedAttempt, one)) for one in answer.get("failed") or ()]
-    return SagaDescription(**known(SagaDescription, {**answer, "failed": failed}))
-
-
 class BaseSaga(Generic[C]):
     def __init__(self, client: C, plan: Plan) -> None:
         self._client, self._plan = client, plan
 
     def wait(
+        self,
+        name: str,
+        *,
+        signals: Sequence[str] | None = None,
+        within: Duration | None = None,
+        otherwise: object = REFUSE,
+        pivot: bool = False,
+    ) -> None:
+        """Appends a wait for the signal `name`. If its time runs out, it is refused, or has the result `otherwise`.
+
+        With `signals`, it takes the oldest of those, which queue. Its result is then `{"signal": …, "value": …}`.
+        """
+        self._plan.add_wait(name, within, otherwise, pivot, signals=signals)
+
+    def join(
         self, name: str, *, within: Duration | None = None, otherwise: object = REFUSE, pivot: bool = False
     ) -> None:
-        """Appends a wait for the signal `name`. After `within` it is refused, or has the result `otherwise`."""
-        self._plan.add_wait(name, within, otherwise, pivot)
+        """Appends a wait for the children that no earlier join has waited for. Its result is the list of theirs.
+
+        If a child is undone or late, the join is refused, unless `otherwise` stands for that child's result.
+        """
+        self._plan.add_wait(name, within, otherwise, pivot, is_join=True)
 
     def elsewhere(self, name: str) -> None:
         """Appends a step that another service declares and runs. The saga needs a `version`."""
         self._plan.add_elsewhere(name)
 
     def _start(self, key: Key, input: object, transaction: Branches | None, *, can_wait: bool) -> Steps[None]:
-        if not (transaction is None or isinstance(transaction, Branches)):
-            raise TypeError(f"{transaction!r:.80} is no transaction")
+        check_transaction(transaction)
         kind = self._plan.kind
         if transaction := transaction or (yield from self._client._outer(can_wait=can_wait)):
             with transaction._state.watch(f"the start of {kind}"):
@@ -97,6 +64,34 @@ class BaseSaga(Generic[C]):
                 transaction._state.starts.append((saga_name(kind, key), written("the input", input)))
         else:
             yield from self._client._sagas.start(saga_name(kind, key), written("the input", input), None)
+
+    def _schedule(self, name: str, cron: str, zone: str, input: object) -> Steps[Schedule]:
+        if not (isinstance(cron, str) and isinstance(zone, str)):
+            raise TypeError(
+                f"a cron expression and a zone are text, such as '30 2 * * *' and 'UTC': {cron!r}, {zone!r}"
+            )
+        own = self._schedule_name(name)
+        answer = yield from self._client._sagas.schedule(own, cron, zone, written("the input", input))
+        # Somebody may have removed it before the answer was made.
+        return next((one for one in scheduled(answer) if one.name == own), Schedule(own, cron, zone, input))
+
+    def _unschedule(self, name: str) -> Steps[None]:
+        yield from self._client._sagas.unschedule(self._schedule_name(name))
+
+    def _schedules(self) -> Steps[list[Schedule]]:
+        return scheduled((yield from self._client._sagas.schedules(self._plan.kind)))
+
+    def _schedule_name(self, name: str) -> str:
+        return saga_name(self._plan.kind, word("a schedule's name", name))
+
+
+def kind_of(saga: BaseSaga[Any] | str) -> str:
+    return saga._plan.kind if isinstance(saga, BaseSaga) else saga
+
+
+def check_transaction(transaction: object) -> None:
+    if not (transaction is None or isinstance(transaction, Branches)):
+        raise TypeError(f"{transaction!r:.80} is no transaction")
 
 
 class BaseHandle(Generic[C]):
@@ -111,9 +106,23 @@ class BaseHandle(Generic[C]):
     def _describe(self) -> Steps[SagaDescription]:
         return described((yield from self._requests.describe(self.name, 0, self._client._cluster.patience)))
 
-    def _signal(self, name: str, value: object) -> Steps[SagaDescription]:
-        wait = word("a signal's name", name)
-        return described((yield from self._requests.signal(self.name, wait, written("the signal", value))))
+    def _signal(
+        self, name: str, value: object, id: Key | None, transaction: Branches | None, input: object = KEEP
+    ) -> Steps[SagaDescription | None]:
+        """With an `input`, it starts the saga unless that exists."""
+
+        def checked() -> Signal:
+            start = None if input is KEEP else written("the input", input)
+            return Signal(self.name, word("a signal's name", name), written("the signal", value), signal_id(id), start)
+
+        check_transaction(transaction)
+        if transaction is None:
+            return described((yield from self._requests.signal(checked(), None)))
+        with transaction._state.watch(f"the signal for {self.name}"):
+            transaction._check_own("signal")
+            transaction._check_not_local("the signal")
+            transaction._state.signals.append(checked())
+        return None
 
     def _cancel(self) -> Steps[SagaDescription]:
         return described((yield from self._requests.cancel(self.name)))

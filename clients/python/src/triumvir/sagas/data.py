@@ -8,7 +8,7 @@ import math
 import re
 import uuid
 from decimal import Decimal
-from typing import Union
+from typing import Any, NamedTuple, Union
 
 from ..errors import Malformed
 
@@ -20,6 +20,21 @@ WORD = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}")
 CONTROL = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 KEY_MAX = 200
 DATA_MAX = 16 * 1024
+TIME_MAX = datetime.timedelta(days=36500)
+EPOCH = datetime.datetime(1970, 1, 1, tzinfo=datetime.timezone.utc)
+MILLISECOND = datetime.timedelta(milliseconds=1)
+# The default of a value that need not be given, because `None` is a value.
+KEEP: Any = object()
+
+
+class Signal(NamedTuple):
+    saga: str
+    name: str
+    value: str
+    """As JSON."""
+    id: str
+    start: str | None = None
+    """If it starts the saga unless that exists: the input as JSON."""
 
 
 def word(what: str, text: object) -> str:
@@ -40,6 +55,18 @@ def saga_name(kind: str, key: Key) -> str:
     return f"{kind}/{text}"
 
 
+def signal_id(given: Key | None) -> str:
+    """A random one, unless the application has its own."""
+    if given is None:
+        return uuid.uuid4().hex
+    if isinstance(given, bool) or not isinstance(given, (str, int, uuid.UUID)):
+        raise TypeError(f"a signal's id is text, an integer or a UUID: {given!r:.80}")
+    text = "".join(given) if isinstance(given, str) else str(given)
+    if CONTROL.search(text) or not 1 <= len(text.encode()) <= KEY_MAX:
+        raise Malformed(f"a signal's id has 1 to {KEY_MAX} bytes without control characters: {text!r:.80}")
+    return text
+
+
 def seconds(time: Duration) -> float:
     if isinstance(time, datetime.timedelta):
         return time.total_seconds()
@@ -54,6 +81,18 @@ def millis(what: str, time: Duration | None, most: datetime.timedelta) -> int | 
     if not 0 < seconds(time) <= most.total_seconds():
         raise Malformed(f"{what} must be above 0, and at most {most}: {time}")
     return max(1, round(seconds(time) * 1000))
+
+
+def delay(what: str, time: Duration) -> int:
+    """In milliseconds. It may be 0."""
+    if not 0 <= seconds(time) <= TIME_MAX.total_seconds():
+        raise Malformed(f"{what} must be from 0 to 100 years: {time}")
+    return round(seconds(time) * 1000)
+
+
+def millis_of(time: datetime.datetime) -> int:
+    """Since the Unix epoch. It is rounded up, so that no timer fires early."""
+    return -((EPOCH - time) // MILLISECOND)
 
 
 def count(what: str, number: int | None, most: int) -> int | None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import logging
 import sys
 from collections.abc import Callable
@@ -55,9 +54,7 @@ def perform(database: Database, attempt: Attempt, work: Callable[[Block], Any]) 
                     raise
     if marker.is_refused:
         raise Refused(marker.value)
-    # It becomes part of the request as it is.
-    json.loads(marker.value)
-    attempt.state.result = marker.value
+    attempt.found(marker.value)
 
 
 def transact(database: Database, attempt: Attempt, work: Callable[[Block], Any]) -> Steps[None]:
@@ -71,7 +68,7 @@ def transact(database: Database, attempt: Attempt, work: Callable[[Block], Any])
         if not (state.failure or state.running):
             yield from flush_all(state)
         state.seal()
-        yield from database.commit(state.held[database.name], attempt, Marker(False, attempt.state.result or "null"))
+        yield from database.commit(state.held[database.name], attempt, Marker(False, attempt.marker))
     except BaseException:
         if state.phase != "committed":
             state.phase = "aborted"

@@ -73,7 +73,7 @@ TAKEN = "another attempt has written the marker of this step"
 class Marker(NamedTuple):
     is_refused: bool
     value: str
-    """The result as JSON, or the reason of the refusal."""
+    """The result as JSON, the result with a choice, or the reason of the refusal."""
 
 
 @dataclass

@@ -5,13 +5,13 @@ from __future__ import annotations
 import functools
 import inspect
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar, overload
 
 from ..decorating import check_function
 from ..errors import Malformed
-from .data import Duration, count, millis, word, written
+from .data import TIME_MAX, Duration, count, millis, word, written
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -22,11 +22,13 @@ R = TypeVar("R")
 STEPS_MAX = 32
 OTHERWISE_MAX = 256
 TIMEOUT_MAX = timedelta(minutes=5)
-WITHIN_MAX = timedelta(days=36500)
 PAUSE_MAX = timedelta(days=1)
 ATTEMPTS_MAX = 1_000_000
 VERSION_MAX = 2**32 - 1
-POLICY = {"attempts", "deadline_millis", "pause_millis", "pause_max_millis"}
+SIGNALS_MAX = 32
+LIMIT_MAX = 100_000
+# The fields that the replicas of 634e3262 know in a claim, and in each of its steps.
+OLDER_FIELDS = {"steps", "within_millis", "name", "kind", "undo", "pivot", "retired", "timeout_millis", "otherwise"}
 # The default of `otherwise`, because `None` is a value.
 REFUSE: Any = object()
 
@@ -50,10 +52,24 @@ class Options(TypedDict, total=False):
     """After the first failure. It doubles with each further one. By default 0.1 seconds."""
     pause_max: Duration | None
     """By default 5 minutes."""
+    at_once: int | None
+    """How many attempts at it and at its compensation may be out, over all workers."""
+    per_second: int | None
+    """How many of them may begin within any second."""
 
 
 class Plan:
-    def __init__(self, kind: str, within: Duration | None, version: int | None, *, is_async: bool) -> None:
+    def __init__(
+        self,
+        kind: str,
+        within: Duration | None,
+        version: int | None,
+        history: str | None,
+        at_once: int | None,
+        per_second: int | None,
+        *,
+        is_async: bool,
+    ) -> None:
         self.kind, self.is_async = word("a saga's kind", kind), is_async
         self.steps: dict[str, dict[str, Any]] = {}
         """By name, as in a claim."""
@@ -61,8 +77,13 @@ class Plan:
         """By the step's name, and whether it is the compensation."""
         self.databases: dict[str, str] = {}
         """Those of the local steps, by the step's name."""
-        self._within = millis("a saga's `within`", within, WITHIN_MAX)
-        self._version = count("a saga's `version`", version, VERSION_MAX)
+        self._fields = without_unset(
+            within_millis=millis("a saga's `within`", within, TIME_MAX),
+            version=count("a saga's `version`", version, VERSION_MAX),
+            history=None if history is None else word("the kind of a saga's `history`", history),
+            at_once=count("a saga's `at_once`", at_once, LIMIT_MAX),
+            per_second=count("a saga's `per_second`", per_second, LIMIT_MAX),
+        )
         self._is_sealed = False
 
     def add_work(self, kind: str, function: Callable[..., Any], options: Options, database: str | None = None) -> str:
@@ -83,9 +104,11 @@ class Plan:
             retired=bool(options.get("retired")),
             timeout_millis=millis(f"{name}: `timeout`", options.get("timeout"), TIMEOUT_MAX),
             attempts=count(f"{name}: `attempts`", options.get("attempts"), ATTEMPTS_MAX),
-            deadline_millis=millis(f"{name}: `deadline`", options.get("deadline"), WITHIN_MAX),
+            deadline_millis=millis(f"{name}: `deadline`", options.get("deadline"), TIME_MAX),
             pause_millis=pause,
             pause_max_millis=pause_max,
+            at_once=count(f"{name}: `at_once`", options.get("at_once"), LIMIT_MAX),
+            per_second=count(f"{name}: `per_second`", options.get("per_second"), LIMIT_MAX),
         )
         self._add(name, kind, fields)
         self.functions[name, False] = function
@@ -100,16 +123,32 @@ class Plan:
             raise Malformed(f"{name} has a compensation already")
         self.steps[name]["undo"], self.functions[name, True] = True, function
 
-    def add_wait(self, name: str, within: Duration | None, otherwise: object, pivot: bool) -> None:
-        fields = without_unset(within_millis=millis(f"{name}: `within`", within, WITHIN_MAX), pivot=bool(pivot))
+    def add_wait(
+        self,
+        name: str,
+        within: Duration | None,
+        otherwise: object,
+        pivot: bool,
+        *,
+        signals: Sequence[str] | None = None,
+        is_join: bool = False,
+    ) -> None:
+        fields = without_unset(
+            within_millis=millis(f"{name}: `within`", within, TIME_MAX),
+            pivot=bool(pivot),
+            signals=None if signals is None else checked_signals(name, signals),
+            children=is_join,
+        )
+        steps = [*self.steps.values(), {"name": name, "kind": "wait", **fields}]
+        queued = {signal for step in steps for signal in step.get("signals", ())}
+        if both := [step["name"] for step in steps if is_plain_wait(step) and step["name"] in queued]:
+            raise Malformed(f"{both[0]} is the name of a plain wait, and cannot also be among the `signals` of a wait")
         if otherwise is not REFUSE:
-            if within is None:
-                raise Malformed(f"{name}: `otherwise` needs `within`")
             fields["otherwise"] = json.loads(written(f"{name}: `otherwise`", otherwise, OTHERWISE_MAX))
         self._add(name, "wait", fields)
 
     def add_elsewhere(self, name: str) -> None:
-        if not self._version:
+        if "version" not in self._fields:
             raise Malformed(f"{name}: a step elsewhere needs a version, as in `saga({self.kind!r}, version=1)`")
         self._add(name, "elsewhere", {})
 
@@ -118,11 +157,14 @@ class Plan:
         if not self.steps:
             raise Malformed(f"the saga {self.kind} has no steps: import the module that declares them")
         self._is_sealed = True
-        return without_unset(steps=list(self.steps.values()), within_millis=self._within, version=self._version)
+        return {"steps": list(self.steps.values()), **self._fields}
 
     def suits_older_replicas(self) -> bool:
         """Those of 634e3262."""
-        return not (self._version or self.databases or any(POLICY & step.keys() for step in self.steps.values()))
+        steps = self.steps.values()
+        if self.databases or any("otherwise" in step and "within_millis" not in step for step in steps):
+            return False
+        return all(fields.keys() <= OLDER_FIELDS for fields in (self._fields, *steps))
 
     def _add(self, name: str, kind: str, fields: dict[str, Any]) -> None:
         self._check_open()
@@ -146,6 +188,19 @@ class Plan:
         forms = (function, inspect.unwrap(function), type(function).__call__)
         if self.is_async and not any(map(inspect.iscoroutinefunction, forms)):
             raise TypeError(f"{name} is no `async def`: use Triumvir, not AsyncTriumvir")
+
+
+def checked_signals(wait: str, signals: Sequence[str]) -> list[str]:
+    if isinstance(signals, str):
+        raise TypeError(f"{wait}: `signals` is a list of names, such as [{signals!r:.80}]")
+    names = [word("a signal's name", name) for name in signals]
+    if not 1 <= len(names) <= SIGNALS_MAX or len({*names}) < len(names):
+        raise Malformed(f"{wait}: `signals` has 1 to {SIGNALS_MAX} different names: {names!r:.200}")
+    return names
+
+
+def is_plain_wait(step: dict[str, Any]) -> bool:
+    return step.get("kind") == "wait" and not (step.get("signals") or step.get("children"))
 
 
 def without_unset(**fields: Any) -> dict[str, Any]:

@@ -3,29 +3,52 @@
 from __future__ import annotations
 
 import traceback
+from typing import Any
 
 from ..attempts import causes, mysql_number, sqlstate
 from ..errors import AlreadyDone, Conflict, Malformed, Refused
 from ..transaction import State
 from .data import CONTROL
+from .later import Later
 
 REASON_MAX = 1000
 # The cluster keeps so many bytes from each end of a traceback.
 TRACE_END = 2048
 # A unique violation may be a race with another transaction. It is taken for a mistake after so many failures.
 RACES_MAX = 2
+TOO_OLD = "{} needs feature level 9, and the cluster is below it: upgrade all its replicas"
 
 
-def release(state: State, error: BaseException) -> dict[str, str]:
+def release(state: State, error: BaseException) -> dict[str, Any]:
     """The field `step` of the abort request."""
     if state.leak or (isinstance(error, Refused) and error._is_ours and error.word == "not-prepared"):
         how, why = "stuck", f"work may be committed outside the transaction: {state.leak or error}"
     elif not state.conflict and (refused := refusal(error)):
         how, why = "refused", str(refused)
+    elif fields := asked_later(state, error):
+        return {"later": fields}
+    elif later(error):
+        how, why = "error", TOO_OLD.format("`Later`")
     else:
         how = "fatal" if state.has_lease and is_fatal(state, error) else "error"
         why = "".join(traceback.format_exception_only(type(error), error))
     return {how: reason(why)}
+
+
+def asked_later(state: State, error: BaseException) -> dict[str, Any] | None:
+    """The field `later`, if the attempt ends without a failure."""
+    if state.cancelled is not None:
+        return {"after_millis": 0}
+    return asked._fields if state.has_visit and (asked := later(error)) else None
+
+
+def later(error: BaseException) -> Later | None:
+    """Also in a `TaskGroup`."""
+    if isinstance(error, Later):
+        return error
+    group = getattr(error, "exceptions", None)
+    found = [later(one) for one in group] if isinstance(group, tuple) else []
+    return found[0] if found and all(found) else None
 
 
 def reason(text: str) -> str:

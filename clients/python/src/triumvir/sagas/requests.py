@@ -3,15 +3,25 @@
 from __future__ import annotations
 
 import json
+import re
 from typing import Any
 from urllib.parse import quote
 
 from ..errors import Refused
 from ..exchange import Cluster
-from ..sending import RENEW_TIMEOUT, Exchange, explain
+from ..sending import RENEW_TIMEOUT, Call, Exchange, explain
 from ..steps import Steps
+from .data import Signal
+from .release import TOO_OLD
 
 Document = dict[str, Any]
+
+# For so many seconds a heartbeat is repeated, while its function waits.
+HEARTBEAT_PATIENCE = 1.0
+# What the replicas of earlier releases say about the paths and fields of feature level 9.
+UNKNOWN_TO_OLDER = re.compile(
+    r"/v1/\S+ does not exist|unknown field `(history|at_once|per_second|signals|children)`|`otherwise` needs `within`"
+)
 
 
 class Requests:
@@ -21,8 +31,15 @@ class Requests:
     def start(self, name: str, input: str, txn: str | None) -> Steps[Document]:
         return self._change("PUT", path(name), f'{{"input":{input},"transaction":{json.dumps(txn)}}}')
 
-    def signal(self, name: str, wait: str, value: str) -> Steps[Document]:
-        return self._change("POST", f"{path(name)}/signals/{wait}", value)
+    def signal(self, signal: Signal, txn: str | None) -> Steps[Document]:
+        where = f"{path(signal.saga)}/signals"
+        if signal.start is None and txn is None:
+            # Older clusters have only this form.
+            return self._change("POST", f"{where}/{signal.name}?id={quote(signal.id, safe='')}", signal.value)
+        fields = f'"name":"{signal.name}","value":{signal.value},"id":{json.dumps(signal.id)}'
+        start = "" if signal.start is None else f',"start":{{"input":{signal.start}}}'
+        bound = "" if txn is None else f',"transaction":"{txn}"'
+        return self._change("POST", where, f"{{{fields}{start}{bound}}}")
 
     def cancel(self, name: str) -> Steps[Document]:
         return self._change("POST", f"{path(name)}/cancel", "{}")
@@ -39,13 +56,30 @@ class Requests:
         body = json.dumps({"attempts": attempts})
         return self._ask(Exchange("renew", "", body, RENEW_TIMEOUT, path=f"/v1/claims/{kind}/renew"))
 
-    def _change(self, method: str, path: str, body: str) -> Steps[Document]:
-        return self._ask(Exchange("change", "", body, self._cluster.patience, method=method, path=path))
+    def heartbeat(self, kind: str, attempt: str, progress: str | None) -> Steps[Document]:
+        given = "" if progress is None else f',"progress":{progress}'
+        body = f'{{"attempt":"{attempt}"{given}}}'
+        return self._ask(Exchange("heartbeat", "", body, HEARTBEAT_PATIENCE, path=f"/v1/claims/{kind}/heartbeat"))
+
+    def schedule(self, name: str, cron: str, zone: str, input: str) -> Steps[Document]:
+        body = f'{{"cron":{json.dumps(cron)},"zone":{json.dumps(zone)},"input":{input}}}'
+        return self._change("PUT", f"/v1/schedules/{name}", body, "schedule")
+
+    def unschedule(self, name: str) -> Steps[Document]:
+        return self._change("DELETE", f"/v1/schedules/{name}", "", "schedule")
+
+    def schedules(self, kind: str) -> Steps[Document]:
+        where = f"/v1/schedules/{kind}"
+        return self._ask(Exchange("schedules", "", "", self._cluster.patience, method="GET", path=where))
+
+    def _change(self, method: str, path: str, body: str, call: Call = "change") -> Steps[Document]:
+        return self._ask(Exchange(call, "", body, self._cluster.patience, method=method, path=path))
 
     def _ask(self, exchange: Exchange) -> Steps[Document]:
         status, answer = yield from self._cluster.send(exchange)
         if status != 200:
-            raise Refused(explain(answer), answer)
+            is_older = UNKNOWN_TO_OLDER.search(answer.get("detail") or "")
+            raise Refused(f"{TOO_OLD.format('this request')}: " * bool(is_older) + explain(answer), answer)
         return answer
 
 

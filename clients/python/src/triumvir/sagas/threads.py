@@ -9,7 +9,7 @@ import traceback
 from collections.abc import Iterator
 from concurrent.futures import Future
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
-from typing import Any
+from typing import Any, overload
 
 from .. import background
 from ..client import Transaction, Triumvir
@@ -18,10 +18,12 @@ from ..registered.block import Block
 from ..registered.overdue import take_away
 from ..steps import Steps, run
 from . import local
-from .attempt import Attempt, Call, Context
-from .base import BaseHandle, BaseSaga, End, SagaDescription
+from .arguments import Call, Context
+from .attempt import Attempt
+from .base import BaseHandle, BaseSaga, End
 from .claims import LEASE
 from .data import Duration, Key
+from .description import SagaDescription, Schedule
 from .keeper import Slot
 from .plan import Decorator, LocalDecorator, Plan
 from .worker import Worker, termination
@@ -32,11 +34,11 @@ class Step(Transaction, Context):
 
     def __init__(self, client: Triumvir, attempt: Attempt) -> None:
         Transaction.__init__(self, client, attempt.work)
-        Context.__init__(self, attempt.claim)
+        Context.__init__(self, attempt)
 
 
 class SagaHandle(BaseHandle[Triumvir]):
-    """One saga. Every call is idempotent, so it can be retried after `Unknown`."""
+    """One saga. Every call is idempotent, so it can be retried after `Unknown`. A signal needs an `id` for that."""
 
     def describe(self) -> SagaDescription:
         """Where it is now."""
@@ -49,9 +51,22 @@ class SagaHandle(BaseHandle[Triumvir]):
         """
         return self._client._run(self._wait(timeout))
 
-    def signal(self, name: str, value: object = None) -> SagaDescription:
-        """Gives the wait `name` its result, even before the saga reaches it. The first signal wins."""
-        return self._client._run(self._signal(name, value))
+    @overload
+    def signal(
+        self, name: str, value: object = None, *, id: Key | None = None, transaction: None = None
+    ) -> SagaDescription: ...
+
+    @overload
+    def signal(self, name: str, value: object = None, *, id: Key | None = None, transaction: Transaction) -> None: ...
+
+    def signal(
+        self, name: str, value: object = None, *, id: Key | None = None, transaction: Transaction | None = None
+    ) -> SagaDescription | None:
+        """Sends a signal, even before the saga reaches its wait. The saga ignores one whose `id` it has had.
+
+        It is sent at once, also inside a transaction. With `transaction`, it arrives if and only if that commits.
+        """
+        return self._client._run(self._signal(name, value, id, transaction))
 
     def cancel(self) -> SagaDescription:
         """Undoes it, unless the running attempt takes it past its pivot. After the pivot, raises `Refused`."""
@@ -59,10 +74,10 @@ class SagaHandle(BaseHandle[Triumvir]):
 
 
 class Saga(BaseSaga[Triumvir]):
-    """A kind of sagas. Its steps run in the order in which they are declared. Only workers need them."""
+    """A kind of sagas. Its steps run in their order, unless one chooses the next. Only workers need them."""
 
-    def __init__(self, client: Triumvir, kind: str, within: Duration | None, version: int | None) -> None:
-        super().__init__(client, Plan(kind, within, version, is_async=False))
+    def __init__(self, client: Triumvir, plan: Plan) -> None:
+        super().__init__(client, plan)
         self.step: Decorator[Step, Any] = Decorator(self._plan, "step")
         """Decorates a transaction, which commits exactly once."""
         self.call: Decorator[Call, Any] = Decorator(self._plan, "call")
@@ -77,6 +92,33 @@ class Saga(BaseSaga[Triumvir]):
         """
         self._client._run(self._start(key, input, transaction, can_wait=False))
         return self.handle(key)
+
+    def signal_or_start(
+        self,
+        key: Key,
+        name: str,
+        value: object = None,
+        *,
+        input: object = None,
+        id: Key | None = None,
+        transaction: Transaction | None = None,
+    ) -> SagaHandle:
+        """Starts a saga unless it exists, whatever its input is, and signals it. See `SagaHandle.signal`."""
+        saga = self.handle(key)
+        self._client._run(saga._signal(name, value, id, transaction, input))
+        return saga
+
+    def schedule(self, name: str, cron: str, *, zone: str = "UTC", input: object = None) -> Schedule:
+        """Lets the cluster start one saga for each time of `cron`. To declare the same again changes nothing."""
+        return self._client._run(self._schedule(name, cron, zone, input))
+
+    def unschedule(self, name: str) -> None:
+        """Removes a schedule, if it exists. The sagas that it has started go on."""
+        self._client._run(self._unschedule(name))
+
+    def schedules(self) -> list[Schedule]:
+        """Those of this kind."""
+        return self._client._run(self._schedules())
 
     def handle(self, key: Key) -> SagaHandle:
         """The saga with this key. It sends no request."""
@@ -155,7 +197,7 @@ class Saga(BaseSaga[Triumvir]):
                     run(local.perform(worker.databases[attempt.database], attempt, work_locally))
                 else:
                     with watching_django(attempt):
-                        given = Call(attempt.claim) if attempt.is_call else Step(client, attempt)
+                        given = Call(client._sagas, attempt) if attempt.is_call else Step(client, attempt)
                         attempt.returned(finished(attempt.call(given)))
                 worker.ask_for_next(slot, attempt)
         finally:

@@ -4,101 +4,111 @@ from __future__ import annotations
 
 import json
 import math
-import uuid
 from collections.abc import Mapping
-from typing import NoReturn
+from typing import Any
 
-from ..errors import Refused
-from ..sagas.data import DATA_MAX, ENCODER
-from ..sagas.plan import STEPS_MAX
+from ..sagas.choice import CHILDREN_MAX
+from ..sagas.data import DATA_MAX, ENCODER, Signal
+from ..sagas.plan import STEPS_MAX, is_plain_wait
 from ..sagas.requests import Document
+from .family import DEPTH_MAX, Child, Family, Waited
+from .inbox import Inbox
+from .path import Path, Visit
 from .plans import Plans
+from .refusals import NO_ROOM, TOO_LARGE, refuse
+from .tries import Tries
 
-TIMEOUT = 10_000
-BACKOFF, BACKOFF_MAX = 100, 300_000
-CALL_RETRIED_FOR = 12 * 3_600_000
-# So many pauses of a step that can be given up pass at once.
-SKIPPED_MAX = 1000
 FAILED_MAX = 10
-UNKNOWN, CONFLICT, TOO_LARGE = "TV0063", "TV0064", "TV0011"
-NO_ROOM = f"input, results and signals have {DATA_MAX} bytes together at most"
-
-
-def refuse(name: str, why: str, code: str = CONFLICT) -> NoReturn:
-    raise Refused(f"{name}: {why} ({code})", {"code": code, "detail": why, "retry": "no"})
+TOO_LATE = "the time limit has passed"
 
 
 class Course:
-    def __init__(self, name: str, input: str, plans: Plans, now: float) -> None:
-        self.name, self.input, self._plans = name, input, plans
+    """`settle` must follow each change, also one of its parent or of a child."""
+
+    def __init__(self, name: str, input: str, plans: Plans, now: float, parent: Course | None = None) -> None:
+        self.name, self.input, self.plans, self.started = name, input, plans, now
+        self.ended: float | None = None
+        self.cause: str | None = None
+        self.is_recalled = self.is_history = False
         self.txn: str | None = None
         """The attempt that is out."""
+        self._parent = parent
+        self._depth: int = parent._depth + 1 if parent else 0
         self._steps: list[Document] = []
-        self._results: dict[str, str] = {}
-        self._signals: dict[str, str] = {}
-        self._at, self._back, self.has_ended = 0, False, False
-        self._cause: str | None = None
+        self._path, self._inbox, self._family, self._tries = Path(), Inbox(), Family(), Tries(now)
+        # On the way forward, the place of the current step in the plan.
+        self._at, self._back = 0, False
         self._stuck: str | None = None
         self._version: int | None = None
-        self._keys: dict[str, str] = {}
-        self._given_up: str | None = None
         self._attempt: Document = {}
         self._failed: list[Document] = []
-        self._started, self._limit, self._taken_back = now, math.inf, math.inf
-        self._enter(now)
+        self._limit = math.inf
 
-    def _enter(self, now: float) -> None:
-        """Another step is the current one."""
-        self._error: str | None = None
-        self._entered, self._retry_at, self._failures = now, now, 0
-        self._key, self._key_expires = str(uuid.uuid4()), math.inf
-        # When the first attempt began, less the pauses that were skipped.
-        self._first: float | None = None
-        self._close: str | None = None
-        self._is_fatal = False
+    def state(self) -> str:
+        if self.ended is not None:
+            return "undone" if self._back else "done"
+        if self._stuck or self._back:
+            return "stuck" if self._stuck else "undoing"
+        kind = self._current().get("kind")
+        sleeps = self._tries.wake is not None and kind != "elsewhere"
+        return "waiting" if kind == "wait" or sleeps or self.is_through() else "running"
 
     def describe(self) -> Document:
-        step = self._current()
-        if self.has_ended:
-            state = "undone" if self._back else "done"
-        elif self._stuck or self._back:
-            state = "stuck" if self._stuck else "undoing"
-        else:
-            state = "waiting" if step.get("kind") == "wait" else "running"
         return {
             "name": self.name,
-            "state": state,
-            "step": step.get("name"),
+            "state": self.state(),
+            "step": self._current().get("name"),
+            "visit": self._number(),
             "undo": self._back,
-            "cause": self._cause,
+            "cause": self.cause,
             "stuck": self._stuck,
-            "failures": self._failures,
-            "error": self._error,
+            "failures": self._tries.failures,
+            "error": self._tries.error,
+            "progress": json.loads(self._tries.progress),
             "input": json.loads(self.input),
-            "results": {name: json.loads(value) for name, value in self._results.items()},
-            "signals": {name: json.loads(value) for name, value in self._signals.items()},
+            "results": {name: json.loads(value) for name, value in self._path.results().items()},
+            "signals": {name: json.loads(value) for name, value in self._inbox.plain.items()},
+            "queued": [{"name": one.name, "value": json.loads(one.value)} for one in self._inbox.queue],
+            "parent": self._parent and self._parent.name,
+            "finished": self.is_through() and self.ended is None,
+            "children": [child.describe() for child in self._family.children],
             "version": self._version,
             "worker": self._attempt.get("worker") if self.txn else None,
             "failed": self._failed[-FAILED_MAX:],
         }
 
-    def follow(self, now: float) -> None:
-        """A worker has declared a plan, or the test has stood in for a step elsewhere."""
-        if not (self._steps or self.has_ended) and (plan := self._plans.winner()):
+    def history(self, now: float) -> str:
+        """The input of the saga that its end starts."""
+        saga = self.describe()
+        fields = {name: saga[name] for name in ("name", "state", "cause", "parent", "input", "results")}
+        times = {"started_millis": round(self.started), "ended_millis": round(now)}
+        return ENCODER.encode({**fields, **times, "timeline": self._path.timeline()})
+
+    def result(self) -> str:
+        """That of its last step."""
+        return self._path.visits[-1].result or "null"
+
+    def is_through(self) -> bool:
+        return not self._back and 0 < self._at == len(self._steps)
+
+    def follow(self) -> None:
+        """A worker has declared a plan."""
+        if not self._steps and (plan := self.plans.winner()):
             self._steps, self._version = plan["steps"], plan["version"]
-            self._limit = self._started + (plan["within_millis"] or math.inf)
-            self._signals = {name: value for name, value in self._signals.items() if name in self._waits()}
+            self._limit = self.started + (plan["within_millis"] or math.inf)
+            self._inbox.sort(*self._signal_names())
         for at, step in enumerate(self._steps):
-            code = self._plans.code(step)
+            code = self.plans.code(step)
             if step["kind"] == "elsewhere":
                 self._steps[at] = code
             elif step["kind"] != "wait":
                 self._steps[at] = {**code, "pivot": step.get("pivot"), "undo": step.get("undo") or code.get("undo")}
-        self._settle(now)
 
     def claim(self, plan: Document, txn: str, now: float) -> Document | None:
         step = self._current()
-        if self.txn or self._stuck or now < self._retry_at or step.get("kind") in (None, "wait", "elsewhere"):
+        if self.txn or self._stuck or not self._tries.is_due(now) or step.get("kind") in (None, "wait", "elsewhere"):
+            return None
+        if self._back and self._family.owed(self._path.last()):
             return None
         for code in plan["steps"]:
             if (code["name"], code["kind"]) == (step["name"], step["kind"]) and (code.get("undo") or not self._back):
@@ -106,163 +116,288 @@ class Course:
         return None
 
     def _hand_out(self, code: Document, plan: Document, txn: str, now: float) -> Document:
-        timeout, name = code.get("timeout_millis", TIMEOUT) << min(self._failures, 3), code["name"]
-        self.txn, self._taken_back = txn, now + timeout
-        self._first = now if self._first is None else self._first
-        self._attempt = {"step": name, "undo": self._back, "worker": plan["worker"], "began_millis": round(now)}
-        attempt = {**self.describe(), "id": txn, "saga": self.name, "key": self._key, "timeout_millis": timeout}
-        attempt["lease_millis"] = plan["lease_millis"]
-        if self._back:
-            attempt.update(step_key=self._keys.get(name), given_up=name == self._given_up)
-        else:
-            self._keys[name] = self._key
-        if code["kind"] == "call":
-            self._key_expires = min(self._key_expires, now + CALL_RETRIED_FOR)
-        elif code["kind"] == "local":
+        tries, self.txn = self._tries, txn
+        tries.begin(code, now)
+        self._attempt = {"step": code["name"], "undo": self._back, "worker": plan["worker"], "began_millis": round(now)}
+        attempt = {**self.describe(), "id": txn, "saga": self.name, "key": tries.key, "timeout_millis": tries.timeout}
+        attempt.update(lease_millis=plan["lease_millis"], now_millis=round(now))
+        if self._back and (visit := self._path.last()):
+            attempt.update(step_key=visit.key, given_up=visit.result is None)
+        if code["kind"] == "local":
             undoes = not (self._back or self._is_past_pivot())
-            attempt["local"] = {"refusal_undoes": undoes, "close": self._close or (self._cause if undoes else None)}
+            attempt["local"] = {"refusal_undoes": undoes, "close": tries.given_up or (self.cause if undoes else None)}
         return attempt
 
-    def has_room_for(self, value: str) -> bool:
-        values = [self.input, value, *{**self._results, **self._signals}.values()]
-        return value == "null" or sum(len(one.encode()) for one in values if one != "null") <= DATA_MAX
+    def beat(self, progress: str | None, now: float) -> Document:
+        self._tries.beat(progress, now)
+        cause = self.cause or (TOO_LATE if self._time_limit() <= now else None)
+        return {
+            "lost": False,
+            "timeout_millis": self._tries.timeout,
+            "cancelled": cause if self._may_give_up() else None,
+        }
 
-    def commit(self, result: str, now: float) -> None:
+    def has_room_for(self, value: str, *, is_result: bool = False) -> bool:
+        """After a pivot, a result takes the place of its step's earlier ones."""
+        step, plain = self._current(), self._inbox.plain
+        dropped = step.get("name") if is_result and (self._path.has_pivot or step.get("pivot")) else None
+        results = [one.result for one in self._path.visits if one.step not in plain and one.step != dropped]
+        values = [self.input, value, *results, *plain.values()]
+        return value == "null" or sum(len(one.encode()) for one in values if one and one != "null") <= DATA_MAX
+
+    def objection(self, report: Document) -> str | None:
+        """Why the choice of the attempt that is out cannot commit."""
+        if "goto" in report and report["goto"] not in (step["name"] for step in self._steps):
+            return f"its plan has no step of this name: {report['goto']}"
+        count = len(report.get("children", ()))
+        if count and (self._depth >= DEPTH_MAX or len(self._kept_children()) + count > CHILDREN_MAX):
+            return f"a saga has at most {CHILDREN_MAX:,} children, and {DEPTH_MAX} ancestors"
+        return None
+
+    def commit(self, report: Document, children: list[Course], now: float) -> None:
         self.txn = None
-        self._finish(result, now)
-        self._settle(now)
+        self._finish(ENCODER.encode(report["result"]), now, report)
+        if children:
+            self._family.children = [*self._kept_children(), *(Child(one, self._path.visits[-1]) for one in children)]
 
-    def release(self, how: Mapping[str, str], now: float, traceback: str | None = None) -> None:
-        txn, self.txn = self.txn, None
+    def release(self, how: Mapping[str, Any], now: float, traceback: str | None = None) -> None:
+        txn, self.txn, tries = self.txn, None, self._tries
         if "refused" in how:
             self._refused(how["refused"], now)
+        elif "later" in how:
+            tries.postpone(self._current(), how["later"], now, is_undo=self._back)
         else:
-            self._stuck, self._is_fatal = how.get("stuck") or how.get("fatal"), "fatal" in how
-            self._error, self._failures = self._stuck or how["error"], self._failures + 1
-            failed = {"number": self._failures, "transaction": txn, "ended_millis": round(now), "error": self._error}
-            self._failed.append({**self._attempt, **failed, "traceback": traceback})
+            self._stuck, tries.is_fatal = how.get("stuck") or how.get("fatal"), "fatal" in how
+            tries.error, tries.failures = self._stuck or how["error"], tries.failures + 1
+            failed = {"number": tries.failures, "transaction": txn, "ended_millis": round(now), "error": tries.error}
+            self._failed = [*self._failed[-FAILED_MAX:], {**self._attempt, **failed, "traceback": traceback}]
             if not self._stuck:
-                self._retry(now)
-        self._settle(now)
+                tries.retry(self._current(), now, is_undo=self._back)
 
-    def _retry(self, now: float) -> None:
-        step = self._current()
-        first: float = now if self._first is None else self._first
-        pause: int = step.get("pause_millis", BACKOFF)
-        pause = min(step.get("pause_max_millis", max(pause, BACKOFF_MAX)), pause << min(self._failures - 1, 40))
-        attempts, deadline = step.get("attempts", math.inf), step.get("deadline_millis", math.inf)
-        self._retry_at = now + pause
-        if self._back or self._close or attempts == deadline == math.inf:
+    def check_signal(self, signal: Signal) -> None:
+        plain, queued = self._signal_names()
+        name, inbox = signal.name, self._inbox
+        if signal.id in inbox.ids:
             return
-        if self._failures >= attempts or now + pause > first + deadline:
-            self._give_up(f"{step['name']} was given up after {self._failures} attempts: {self._error}", now)
-        elif self._failures <= SKIPPED_MAX:
-            self._retry_at, self._first = now, first - pause
-
-    def _give_up(self, why: str, now: float) -> None:
-        step = self._current()
-        is_last = self._at == len(self._steps) - 1
-        if step["kind"] == "local":
-            self._close, self._retry_at = why, now
-        elif step["kind"] != "call" or self._is_past_pivot():
-            self._refused(why, now)
-        elif step.get("pivot") or (is_last and not step.get("undo")):
-            self._stuck = why
-        else:
-            self._given_up, self._at = step["name"], self._at + 1
-            self._cause, self._back = self._cause or why, True
-            self._enter(now)
-
-    def signal(self, wait: str, value: str, now: float) -> None:
-        if wait in self._signals:
+        if (name in queued or not self._steps) and inbox.is_full_for(signal):
+            refuse(self.name, "its queue of signals is full")
+        if name in inbox.plain:
             return
-        if (self._steps and wait not in self._waits()) or len(self._signals) >= STEPS_MAX:
+        if name not in plain | queued if self._steps else len(inbox.plain) >= STEPS_MAX:
             refuse(self.name, "it has no wait of this name")
-        if self._back or wait in self._results:
+        is_past = name in plain and self._path.count(name) and name != self._current().get("name")
+        if self._back or self.is_through() or is_past:
             refuse(self.name, "the wait is over")
-        if not self.has_room_for(value):
+        if name not in queued and not self.has_room_for(signal.value):
             refuse(self.name, NO_ROOM, TOO_LARGE)
-        self._signals[wait] = value
-        self._settle(now)
 
-    def cancel(self, now: float) -> None:
+    def receive(self, signal: Signal) -> None:
+        """It has passed `check_signal`. If that was before a commit, no wait may be left to take it."""
+        plain, _ = self._signal_names()
+        if signal.id in self._inbox.ids:
+            return
+        self._inbox.ids.append(signal.id)
+        if signal.name in plain or not self._steps:
+            self._inbox.plain.setdefault(signal.name, signal.value)
+        if signal.name not in plain:
+            self._inbox.queue.append(signal)
+
+    def cancel(self) -> None:
         if self._is_past_pivot():
             refuse(self.name, "it has passed its pivot")
-        self._cause = self._cause or "cancelled"
-        if self._is_fatal and not self._back:
-            self._stuck, self._is_fatal = None, False
-            self._give_up(self._cause, now)
-        self._settle(now)
+        self.cause = self.cause or "cancelled"
 
-    def pass_time(self, now: float) -> None:
-        """Lets each timer fire at its own time."""
-        while (due := self._timer()) <= now:
-            if self.txn:
-                self.release({"error": "the worker did not answer in time"}, due)
-            self._settle(due)
+    def recall(self) -> None:
+        """Its parent wants it undone."""
+        if self._parent and self.ended is None and not self.is_recalled:
+            self.is_recalled, self.cause = True, self.cause or f"its parent {self._parent.name} has undone it"
 
-    def _timer(self) -> float:
-        if self.has_ended or self._stuck:
+    def timer(self, now: float) -> float:
+        """When it changes by itself next, or when its step falls due."""
+        if self.ended is not None or self._stuck:
             return math.inf
-        return self._taken_back if self.txn else min(self._time_limit(), self._wait_ends(), self._key_expires)
+        if self.txn:
+            return self._tries.taken_back
+        tries = self._tries
+        times = (self._time_limit(), self._wait_ends(), tries.wake, tries.retry_at, tries.key_expires)
+        return min((time for time in times if time is not None and time > now), default=math.inf)
 
-    def _time_limit(self) -> float:
-        return math.inf if self._cause or self._is_past_pivot() else self._limit
+    def settle(self, now: float) -> bool:
+        """Does all that needs no worker. Returns whether its parent or a child must look again."""
+        before = self._summary()
+        while self.ended is None and not self.txn and self._advance(now):
+            pass
+        return self._summary() != before
 
-    def _wait_ends(self) -> float:
-        return self._entered + (self._current().get("within_millis") or math.inf)
+    def _summary(self) -> object:
+        return self.state(), self._tries, sum(child.course.is_recalled for child in self._family.children)
 
-    def _waits(self) -> list[str]:
-        return [step["name"] for step in self._steps if step["kind"] in ("wait", "elsewhere")]
+    def _advance(self, now: float) -> bool:
+        """Makes one change, and returns whether another may follow."""
+        if self._stuck and not self._resumes_for_a_cancel():
+            return False
+        if self._turn(now):
+            return True
+        if self._stuck or (self._back and self._awaits_children()):
+            return False
+        if not (step := self._current()):
+            if self._back or self._is_final():
+                self.ended = now
+            return False
+        if self._back and not step.get("undo"):
+            self._path.undone += 1
+            return True
+        if self._tries.key_expires <= now:
+            self._stuck = "the call has had no answer for 12 hours, and its key may expire"
+        elif not self._back:
+            self._stuck = self._path.overrun()
+        if self._stuck:
+            return False
+        if step["kind"] != "wait":
+            self._tries.pass_time(now)
+        if not (waited := self._waited(step, now)):
+            return False
+        how, text = waited
+        if how == "stuck":
+            self._stuck, self._tries.is_fatal = text, True
+        else:
+            (self._finish if how == "result" else self._refused)(text, now)
+        return True
 
-    def _current(self) -> Document:
-        at = self._at - self._back
-        return self._steps[at] if 0 <= at < len(self._steps) else {}
+    def _resumes_for_a_cancel(self) -> bool:
+        if not self.cause or self._back or self._is_past_pivot():
+            return False
+        if self._tries.is_fatal and not self._tries.given_up and self._may_give_up():
+            self._tries.give_up(self.cause)
+        elif self._stuck != self._path.overrun():
+            return False
+        self._stuck = None
+        return True
 
-    def _is_past_pivot(self) -> bool:
-        is_through = 0 < self._at == len(self._steps)
-        return not self._back and (is_through or any(step.get("pivot") for step in self._steps[: self._at]))
+    def _turn(self, now: float) -> bool:
+        """Turns back if there is a cause, and the current step allows it. Returns whether it has."""
+        if self._is_past_pivot():
+            self.cause = None
+        elif self._time_limit() <= now:
+            self.cause = TOO_LATE
+        tries, step = self._tries, self._current()
+        kind, cause = step.get("kind"), None if self._back else self.cause
+        is_in_doubt = tries.has_begun and kind in ("call", "local")
+        if cause and is_in_doubt and tries.is_postponed and not tries.given_up and self._may_give_up():
+            tries.give_up(cause)
+        if not tries.given_up:
+            if cause and not is_in_doubt:
+                self._back, self._tries = True, Tries(now)
+        elif kind == "local":
+            # The next attempt only closes the step.
+            pass
+        elif kind != "call" or self._is_past_pivot():
+            self._refused(tries.given_up, now)
+        elif self._may_give_up():
+            self._end_visit(None, "given-up", now)
+            self.cause, self._back = self.cause or tries.given_up, True
+        else:
+            self._stuck = tries.given_up
+        return self._tries is not tries
 
-    def _settle(self, now: float) -> None:
-        """Does all that needs no worker."""
-        while not (self.has_ended or self.txn or self._stuck):
-            if self._is_past_pivot():
-                self._cause = None
-            elif self._time_limit() <= now:
-                self._cause = "the time limit has passed"
-            step = self._current()
-            is_in_doubt = self._first is not None and step.get("kind") in ("call", "local")
-            if self._cause and not self._back and not is_in_doubt:
-                self._back = True
-                self._enter(now)
-            elif not step:
-                self.has_ended = self._back or bool(self._steps)
-                return
-            elif self._back and not step.get("undo"):
-                self._at -= 1
-            elif self._key_expires <= now:
-                self._stuck = "the call has had no answer for 12 hours, and its key may expire"
-            elif step["kind"] == "elsewhere" and step["name"] in self._plans.stubs:
-                is_refused, text = self._plans.stubs[step["name"]]
-                (self._refused if is_refused else self._finish)(text, now)
-            elif step["name"] in self._signals:
-                self._finish(self._signals[step["name"]], now)
-            elif self._wait_ends() > now:
-                return
-            elif "otherwise" in step:
-                self._finish(ENCODER.encode(step["otherwise"]), now)
-            else:
-                self._refused(f"no signal {step['name']} came in time", now)
+    def _awaits_children(self) -> bool:
+        """Those of the visit that is compensated next are undone first."""
+        owed = self._family.owed(self._path.last())
+        for child in owed:
+            child.course.recall()
+        if owed and all(child.state() == "done" for child in owed):
+            self._stuck = f"its child {owed[-1].course.name} cannot be undone: it has passed its pivot"
+        return bool(owed)
 
-    def _finish(self, result: str, now: float) -> None:
-        if not self._back:
-            self._results[self._current()["name"]] = result
-        self._at += -1 if self._back else 1
-        self._enter(now)
+    def _waited(self, step: Document, now: float) -> Waited | None:
+        """How a step without code ends, if it does."""
+        has_run_out = self._wait_ends() <= now
+        if step["kind"] == "elsewhere" and step["name"] in self.plans.stubs:
+            is_refused, text = self.plans.stubs[step["name"]]
+            return "refused" if is_refused else "result", text
+        if step.get("children"):
+            return self._family.join(step, has_run_out)
+        if step["kind"] in ("wait", "elsewhere") and (result := self._inbox.take(step)):
+            # A visit that has taken a signal counts as a rest, however short it was.
+            self._tries.entered = -math.inf
+            return "result", result
+        if not has_run_out:
+            return None
+        if "otherwise" in step:
+            return "result", ENCODER.encode(step["otherwise"])
+        return "refused", f"no signal {step['name']} came in time"
+
+    def _finish(self, result: str, now: float, report: Document | None = None) -> None:
+        if self._back:
+            self._note("undone", now)
+            self._path.undone += 1
+            return
+        self._end_visit(result, "done", now)
+        names, report = [step["name"] for step in self._steps], report or {}
+        following = names.index(report["goto"]) if "goto" in report else self._at + 1
+        self._at = len(names) if report.get("end") else following
+        if step := self._current():
+            self._tries.wake = now + report["after_millis"] if "after_millis" in report else report.get("at_millis")
+            if self._path.count(step["name"]):
+                self._inbox.plain.pop(step["name"], None)
+
+    def _end_visit(self, result: str | None, kind: str, now: float) -> None:
+        step, number, tries = self._current(), self._number() or 1, self._tries
+        visit = Visit(step["name"], number, tries.key, result)
+        self._path.add(visit, is_pivot=bool(step.get("pivot")), lasted=now - tries.entered)
+        self._path.note(visit.step, number, kind, now)
+        self._tries = Tries(now)
 
     def _refused(self, why: str, now: float) -> None:
         if self._back or self._is_past_pivot():
             self._stuck = f"{'the compensation was refused' if self._back else 'refused after the pivot'}: {why}"
         else:
-            self._cause, self._back = self._cause or why, True
-            self._enter(now)
+            self._note("refused", now)
+            self.cause, self._back = self.cause or why, True
+
+    def _note(self, kind: str, now: float) -> None:
+        self._path.note(self._current()["name"], self._number() or 1, kind, now)
+        self._tries = Tries(now)
+
+    def _current(self) -> Document:
+        if not self._back:
+            return self._steps[self._at] if self._at < len(self._steps) else {}
+        visit = self._path.last()
+        return next(step for step in self._steps if step["name"] == visit.step) if visit else {}
+
+    def _number(self) -> int | None:
+        """That of the visit that is done or undone next."""
+        if self._back:
+            return visit.number if (visit := self._path.last()) else None
+        return self._path.count(step["name"]) + 1 if (step := self._current()) else None
+
+    def _signal_names(self) -> tuple[set[str], set[str]]:
+        """Those for plain waits, and those that queue."""
+        plain = {step["name"] for step in self._steps if is_plain_wait(step) or step["kind"] == "elsewhere"}
+        return plain, {name for step in self._steps for name in step.get("signals", ())}
+
+    def _kept_children(self) -> list[Child]:
+        has_join = any(step.get("children") or step["kind"] == "elsewhere" for step in self._steps)
+        return self._family.kept(has_pivot=self._path.has_pivot, has_join=has_join)
+
+    def _time_limit(self) -> float:
+        return math.inf if self.cause or self._is_past_pivot() else self._limit
+
+    def _wait_ends(self) -> float:
+        step, tries = self._current(), self._tries
+        if step.get("kind") != "wait":
+            return math.inf
+        return tries.entered + (step.get("within_millis") or math.inf) if tries.wake is None else tries.wake
+
+    def _is_past_pivot(self) -> bool:
+        return self._path.has_pivot or (self.is_through() and not self.is_recalled)
+
+    def _is_final(self) -> bool:
+        """Whether nothing will undo it any more, not even its parent."""
+        return self._path.has_pivot or (self._is_past_pivot() and (not self._parent or self._parent._is_final()))
+
+    def _may_give_up(self) -> bool:
+        """Whether it can be undone without an answer of the current step."""
+        step, is_last = self._current(), self._at == len(self._steps) - 1
+        may_be_final = step.get("kind") == "call" and (step.get("pivot") or (is_last and not step.get("undo")))
+        return not (self._back or self._is_past_pivot() or may_be_final)

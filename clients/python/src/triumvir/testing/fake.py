@@ -33,12 +33,12 @@ from ..exchange import Cluster, Outcome
 from ..ids import checked_id, new_id
 from ..messages import ALLOWED, NEEDED, wrong_message
 from ..outbox import AsyncOutbox, BaseOutbox, Outbox
-from ..sagas.aio import AsyncSaga
+from ..sagas.aio import AsyncSaga, AsyncSagaHandle
 from ..sagas.data import Duration, seconds, written
 from ..sagas.markers import Marker
 from ..sagas.release import reason, release, trace
 from ..sagas.requests import Requests
-from ..sagas.threads import Saga
+from ..sagas.threads import Saga, SagaHandle
 from ..steps import Steps, run, run_async
 from ..transaction import Branches
 from ..values import document
@@ -97,14 +97,14 @@ class Fake:
         self._failures.append((step, at, error))
 
     @overload
-    def work(self, saga: Saga) -> None: ...
+    def work(self, saga: Saga, *others: Saga) -> None: ...
 
     @overload
-    def work(self, saga: AsyncSaga) -> Awaitable[None]: ...
+    def work(self, saga: AsyncSaga, *others: AsyncSaga) -> Awaitable[None]: ...
 
-    def work(self, saga: Saga | AsyncSaga) -> Awaitable[None] | None:
-        """Runs the steps of this kind in the caller's thread, until none is due. With asyncio, await it."""
-        return saga._work_off()
+    def work(self, saga: Saga | AsyncSaga, *others: Saga | AsyncSaga) -> Awaitable[None] | None:
+        """Runs the steps of these kinds in the caller's thread, until none is due. With asyncio, await it."""
+        return self._work_for(0, (saga, *others))
 
     @overload
     def relay(self, outbox: Outbox) -> list[Row]: ...
@@ -127,9 +127,33 @@ class Fake:
         text = reason(str(result)) if isinstance(result, Refused) else written("the result", result)
         self._sagas.stand_in(saga._plan.kind, step, isinstance(result, Refused), text)
 
-    def advance(self, time: Duration) -> None:
-        """Lets time pass for the waits, retries and time limits of sagas. It stands still until a worker runs."""
-        self._sagas.advance(seconds(time))
+    @overload
+    def advance(self, time: Duration, *sagas: Saga) -> None: ...
+
+    @overload
+    def advance(self, time: Duration, saga: AsyncSaga, /, *others: AsyncSaga) -> Awaitable[None]: ...
+
+    def advance(self, time: Duration, *sagas: Any) -> Awaitable[None] | None:
+        """Lets time pass for the timers, waits, retries and time limits of sagas. It stands still until a worker runs.
+
+        The steps of `sagas` run in the caller's thread, each at the time at which it falls due. With asyncio, await it.
+        """
+        if seconds(time) < 0:
+            raise ValueError("the time cannot go back")
+        if sagas:
+            return self._work_for(round(seconds(time) * 1000), sagas)
+        self._sagas.advance(round(seconds(time) * 1000))
+        return None
+
+    @overload
+    def fire(self, saga: Saga, schedule: str) -> SagaHandle: ...
+
+    @overload
+    def fire(self, saga: AsyncSaga, schedule: str) -> AsyncSagaHandle: ...
+
+    def fire(self, saga: Saga | AsyncSaga, schedule: str) -> SagaHandle | AsyncSagaHandle:
+        """Starts the saga of a schedule for the present time. The fake reads no cron expression."""
+        return saga.handle(self._sagas.fire(saga._schedule_name(schedule)).partition("/")[2])
 
     def __enter__(self) -> Fake:
         with ExitStack() as patches:
@@ -145,6 +169,7 @@ class Fake:
             calls = {name: getattr(self._sagas, name) for name in vars(Requests) if not name.startswith("_")}
             patches.enter_context(mock.patch.multiple(Requests, **calls))
             patches.enter_context(mock.patch.object(BaseOutbox, "_insert", self._relay.beside(BaseOutbox._insert)))
+            patches.enter_context(mock.patch("triumvir.sagas.heartbeats.EVERY", 0))
             database = functools.partial(FakeDatabase, self._markers, self._reach_prepare)
             patches.enter_context(mock.patch("triumvir.sagas.local.Database", database))
             patches.enter_context(mock.patch.object(Triumvir, "_branch", self._branch))
@@ -163,6 +188,24 @@ class Fake:
         for txn in list(self._held):
             with suppress(Exception):
                 run(self._abort(txn, (), 0))
+
+    def _work_for(self, millis: float, sagas: Sequence[Saga | AsyncSaga]) -> Awaitable[None] | None:
+        if len({isinstance(saga, AsyncSaga) for saga in sagas}) > 1:
+            raise TypeError("the sagas of one call are all for threads or for asyncio")
+
+        def work(left: float) -> Steps[None]:
+            while True:
+                before = self._sagas.moves
+                for saga in sagas:
+                    yield saga._work_off()
+                # One kind may have given work to another.
+                if len(sagas) > 1 and self._sagas.moves != before:
+                    continue
+                if not left:
+                    return
+                left = self._sagas.advance(left, until_timer=True)
+
+        return run_async(work(millis)) if isinstance(sagas[0], AsyncSaga) else run(work(millis))
 
     def _reach(self, step: Step, participant: str | None = None, txn: str = "") -> None:
         """Fails if a test has asked for it."""
@@ -262,7 +305,7 @@ class Fake:
         txn: str,
         participants: Sequence[str],
         patience: float,
-        step: Mapping[str, str] | None = None,
+        step: Mapping[str, Any] | None = None,
         traceback: str | None = None,
     ) -> Steps[Outcome]:
         txn = checked_id(txn)

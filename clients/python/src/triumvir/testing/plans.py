@@ -13,18 +13,20 @@ class Plans:
 
     def offer(self, claim: Document) -> None:
         """The fake's workers come one after the other. So a plan without a version replaces the earlier ones."""
-        offer = {name: claim.get(name) for name in ("version", "within_millis", "steps")}
+        offer = {name: claim.get(name) for name in ("version", "within_millis", "history", "steps")}
         self._offers = [*(one for one in self._offers if one["version"] and one != offer), offer]
 
     def winner(self) -> Document | None:
-        version = max((one["version"] or 0 for one in self._offers), default=0)
-        rivals = [one for one in self._offers if (one["version"] or 0) == version]
+        rivals = self._latest()
         for plan in reversed(rivals):
             if all(contains(plan, other) for other in rivals):
                 steps = [dict(self.code(step)) for step in plan["steps"] if not step.get("retired")]
                 limit = min((one["within_millis"] for one in rivals if one["within_millis"]), default=None)
                 return {"version": plan["version"], "within_millis": limit, "steps": steps} if steps else None
         return None
+
+    def history(self) -> str | None:
+        return next((one["history"] for one in reversed(self._latest()) if one["history"]), None)
 
     def code(self, step: Document) -> Document:
         """What the latest worker that runs this step says about it."""
@@ -36,6 +38,10 @@ class Plans:
             ):
                 return dict(one)
         return step
+
+    def _latest(self) -> list[Document]:
+        version = max((one["version"] or 0 for one in self._offers), default=0)
+        return [one for one in self._offers if (one["version"] or 0) == version]
 
 
 def contains(plan: Document, other: Document) -> bool:

@@ -8,7 +8,7 @@ from typing import Any
 from unittest.mock import NonCallableMock
 
 from ..outbox import BaseOutbox, execute
-from ..sagas.data import ENCODER
+from ..sagas.data import ENCODER, Signal, signal_id
 from ..steps import Steps
 from .sagas import Sagas
 
@@ -49,6 +49,7 @@ class Relay:
         if start := part.get("start"):
             yield from self._sagas.start(f"{kind}/{start['key']}", ENCODER.encode(start.get("input")), None)
         elif signal := part.get("signal"):
-            value = ENCODER.encode(signal.get("value"))
-            yield from self._sagas.signal(f"{kind}/{signal['key']}", signal["name"], value)
+            value, id = ENCODER.encode(signal.get("value")), signal_id(signal.get("id"))
+            input = None if signal.get("start") is None else ENCODER.encode(signal["start"].get("input"))
+            yield from self._sagas.signal(Signal(f"{kind}/{signal['key']}", signal["name"], value, id, input), None)
         return at, part

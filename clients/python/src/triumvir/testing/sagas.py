@@ -1,22 +1,28 @@
-"""The fake's sagas: it answers the methods of `Requests`, and ties sagas to their transactions."""
+"""The fake's sagas: it answers the methods of `Requests`, moves the time, and ties sagas to their transactions."""
 
 from __future__ import annotations
 
 import json
+import math
 import threading
 import time
+import uuid
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from typing import Any
 
 from ..errors import Conflict
 from ..ids import new_id
 from ..sagas.base import END_WAIT
+from ..sagas.data import ENCODER, Signal
 from ..sagas.requests import Document
 from ..steps import Pause, Steps
 from ..transaction import Branches
-from .course import NO_ROOM, TOO_LARGE, UNKNOWN, Course, refuse
+from .course import Course
 from .plans import Plans
+from .refusals import NO_ROOM, TOO_LARGE, UNKNOWN, refuse
+from .schedules import Schedules
 
 POLL = 0.005
 NO_WORKER = "no worker runs: call `fake.work(saga)` first, or wait inside `with saga.working()`"
@@ -24,52 +30,70 @@ NO_WORKER = "no worker runs: call `fake.work(saga)` first, or wait inside `with 
 
 class Sagas:
     def __init__(self) -> None:
+        self.moves = 0
+        """It grows whenever a saga moves, or an attempt is handed out."""
         self._all: dict[str, Course] = {}
+        self._open: list[Course] = []
         self._plans: defaultdict[str, Plans] = defaultdict(Plans)
+        self._schedules = Schedules()
         # By name, with the transaction that must commit first.
         self._starting: dict[str, tuple[str, Course]] = {}
-        # The attempts that can no longer be taken back.
-        self._committing: set[str] = set()
+        self._signals: dict[str, list[tuple[Course, Signal]]] = {}
+        # The attempts that can no longer be taken back, with their children.
+        self._committing: dict[str, list[Course]] = {}
         self._lock = threading.Lock()
-        self._advanced = 0.0
+        # The time without that which has passed since `_running_since`, and the time up to which the sagas have moved.
+        self._base = self._settled = float(round(time.time() * 1000))
         # When a worker first waited in the background. Until then, the time stands still.
         self._running_since: float | None = None
 
-    def advance(self, seconds: float) -> None:
-        if seconds < 0:
-            raise ValueError("the time cannot go back")
-        self._advanced += round(seconds * 1000)
+    def advance(self, millis: float, *, until_timer: bool = False) -> float:
+        """Returns how much of the time is left."""
+        with self._now() as now:
+            passed = min(millis, max(0, self._timer(now) - now)) if until_timer else millis
+            self._base += passed
+        return millis - passed
 
     def stand_in(self, kind: str, step: str, is_refused: bool, text: str) -> None:
-        with self._now() as now:
+        with self._now():
             self._plans[kind].stubs[step] = is_refused, text
-            for course in self._of(kind):
-                course.follow(now)
+
+    def fire(self, schedule: str) -> str:
+        """Returns the name of the saga."""
+        with self._now() as now:
+            name, input = self._schedules.saga_at(schedule, now)
+            if name not in self._all:
+                self._add(self._new(name, input, now))
+            return name
 
     def start(self, name: str, input: str, txn: str | None) -> Steps[Document]:
         yield from ()
         with self._now() as now:
-            starter, course = self._starting.get(name) or (None, self._all.get(name))
-            if starter not in (None, txn):
-                raise Conflict(f"{name}: another transaction starts it")
-            if course and canonical(course.input) != canonical(input):
+            course = self._find_or_start(name, input, txn, now)
+            if canonical(course.input) != canonical(input):
                 refuse(name, "it was started with another input")
-            if not course:
-                starter, course = txn, Course(name, input, self._plans[name.partition("/")[0]], now)
-                if txn:
-                    self._starting[name] = txn, course
-                else:
-                    self._all[name] = course
-            return {**course.describe(), "transaction": starter}
+            return {**course.describe(), "transaction": txn if name in self._starting else None}
 
-    def signal(self, name: str, wait: str, value: str) -> Steps[Document]:
+    def signal(self, signal: Signal, txn: str | None) -> Steps[Document]:
+        yield from ()
+        name = signal.saga
         with self._now() as now:
-            self._find(name).signal(wait, value, now)
-        return self.describe(name, 0, 0)
+            starter, course = self._starting.get(name, (None, None))
+            if signal.start is not None:
+                course = self._find_or_start(name, signal.start, txn, now)
+            elif not course or starter != txn:
+                course = self._find(name)
+            course.check_signal(signal)
+            if txn:
+                self._signals.setdefault(txn, []).append((course, signal))
+            else:
+                course.receive(signal)
+            self._settle(now)
+            return course.describe()
 
     def cancel(self, name: str) -> Steps[Document]:
-        with self._now() as now:
-            self._find(name).cancel(now)
+        with self._now():
+            self._find(name).cancel()
         return self.describe(name, 0, 0)
 
     def describe(self, name: str, wait: float, patience: float) -> Steps[Document]:
@@ -92,9 +116,11 @@ class Sagas:
                 self._running_since = time.monotonic()
             self._plans[kind].offer(offer)
             for course in self._of(kind):
-                course.follow(now)
+                course.follow()
+            self._settle(now)
             for course in self._of(kind):
                 if attempt := course.claim(offer, txn, now):
+                    self.moves += 1
                     return attempt
         if wait:
             yield Pause(POLL)
@@ -105,53 +131,131 @@ class Sagas:
         with self._now():
             return {"lost": [txn for txn in attempts if not self._attempted(txn)]}
 
+    def heartbeat(self, kind: str, attempt: str, progress: str | None) -> Steps[Document]:
+        yield from ()
+        with self._now() as now:
+            return course.beat(progress, now) if (course := self._attempted(attempt)) else {"lost": True}
+
+    def schedule(self, name: str, cron: str, zone: str, input: str) -> Steps[Document]:
+        with self._lock:
+            self._schedules.put(name, cron, zone, input)
+        return self.schedules(name.partition("/")[0])
+
+    def unschedule(self, name: str) -> Steps[Document]:
+        with self._lock:
+            self._schedules.remove(name)
+        return self.schedules(name.partition("/")[0])
+
+    def schedules(self, kind: str) -> Steps[Document]:
+        yield from ()
+        with self._lock:
+            return self._schedules.of(kind)
+
     def admit(self, transaction: Branches) -> None:
         """Refuses an attempt that must not commit."""
         if not transaction._state.step_millis:
             return
+        report = report_of(transaction)
         with self._now() as now:
             if not (course := self._attempted(transaction.id)):
                 refuse(transaction.id, "the attempt was taken back")
-            if not course.has_room_for(transaction._state.result or "null"):
+            if not course.has_room_for(ENCODER.encode(report["result"]), is_result=True):
                 course.release({"fatal": NO_ROOM}, now)
                 refuse(course.name, NO_ROOM, TOO_LARGE)
-            self._committing.add(transaction.id)
+            inputs = {one["name"]: ENCODER.encode(one["input"]) for one in report.get("children", ())}
+            taken = [name for name in inputs if name in self._all or name in self._starting]
+            if why := f"its child {taken[0]} exists already" if taken else course.objection(report):
+                course.release({"fatal": why}, now)
+                refuse(course.name, why)
+            children = [self._new(name, input, now, course) for name, input in inputs.items()]
+            self._starting.update({child.name: (transaction.id, child) for child in children})
+            self._committing[transaction.id] = children
 
     def committed(self, transaction: Branches) -> None:
         with self._now() as now:
-            self._all.update(self._take_starts(transaction.id))
+            for started in self._take_starts(transaction.id):
+                self._add(started)
+            for receiver, signal in self._signals.pop(transaction.id, ()):
+                receiver.receive(signal)
+            children = self._committing.pop(transaction.id, [])
             if course := self._attempted(transaction.id):
-                course.commit(transaction._state.result or "null", now)
+                course.commit(report_of(transaction), children, now)
 
-    def aborted(self, txn: str, how: Mapping[str, str] | None, traceback: str | None) -> None:
+    def aborted(self, txn: str, how: Mapping[str, Any] | None, traceback: str | None) -> None:
         with self._now() as now:
             self._take_starts(txn)
+            self._signals.pop(txn, None)
+            self._committing.pop(txn, None)
             if course := self._attempted(txn):
                 course.release(how or {"error": "the transaction was aborted"}, now, traceback)
 
     @contextmanager
     def _now(self) -> Iterator[float]:
+        """Before the block, each timer fires at its own time. After it, the sagas do all that needs no worker."""
         with self._lock:
             since = self._running_since
-            now = self._advanced + (0 if since is None else (time.monotonic() - since) * 1000)
-            for course in self._all.values():
-                if course.txn not in self._committing:
-                    course.pass_time(now)
-            yield now
+            now = self._base + (0 if since is None else math.floor((time.monotonic() - since) * 1000))
+            while (due := self._timer(self._settled)) <= now:
+                for course in self._open:
+                    if course.txn and course.txn not in self._committing and course.timer(due) <= due:
+                        course.release({"error": "the worker did not answer in time"}, due)
+                self._settle(due)
+            try:
+                yield now
+            finally:
+                self._settle(now)
+
+    def _timer(self, now: float) -> float:
+        return min((one.timer(now) for one in self._open if one.txn not in self._committing), default=math.inf)
+
+    def _settle(self, now: float) -> None:
+        self._settled = now
+        while sum(course.settle(now) for course in self._open):
+            self.moves += 1
+            ended = [course for course in self._open if course.ended is not None]
+            self._open = [course for course in self._open if course.ended is None]
+            for course in ended:
+                if (kind := course.plans.history()) and not course.is_history:
+                    key = f"{course.name.partition('/')[0]}-{uuid.uuid4().hex}"
+                    self._add(history := self._new(f"{kind}/{key}", course.history(now), now))
+                    history.is_history = True
+
+    def _new(self, name: str, input: str, now: float, parent: Course | None = None) -> Course:
+        return Course(name, input, self._plans[name.partition("/")[0]], now, parent)
+
+    def _add(self, course: Course) -> None:
+        self._all[course.name] = course
+        self._open.append(course)
+
+    def _find_or_start(self, name: str, input: str, txn: str | None, now: float) -> Course:
+        starter, course = self._starting.get(name) or (None, self._all.get(name))
+        if starter not in (None, txn):
+            raise Conflict(f"{name}: another transaction starts it")
+        if not course:
+            course = self._new(name, input, now)
+            if txn:
+                self._starting[name] = txn, course
+            else:
+                self._add(course)
+        return course
 
     def _of(self, kind: str) -> list[Course]:
         """Those that have not ended."""
-        return [one for name, one in self._all.items() if name.startswith(f"{kind}/") and not one.has_ended]
+        return [course for course in self._open if course.name.startswith(f"{kind}/")]
 
     def _find(self, name: str) -> Course:
         return self._all.get(name) or refuse(name, "unknown saga", UNKNOWN)
 
     def _attempted(self, txn: str) -> Course | None:
-        return next((course for course in self._all.values() if course.txn == txn), None)
+        return next((course for course in self._open if course.txn == txn), None)
 
-    def _take_starts(self, txn: str) -> dict[str, Course]:
+    def _take_starts(self, txn: str) -> list[Course]:
         names = [name for name, (starter, _) in self._starting.items() if starter == txn]
-        return {name: self._starting.pop(name)[1] for name in names}
+        return [self._starting.pop(name)[1] for name in names]
+
+
+def report_of(transaction: Branches) -> Document:
+    return {"result": None, **json.loads(transaction._state.report or "{}")}
 
 
 def canonical(value: str) -> str:

@@ -1,0 +1,63 @@
+"""The heartbeats of one attempt at a call."""
+
+from __future__ import annotations
+
+import logging
+import math
+import time
+from typing import TYPE_CHECKING
+
+from ..errors import Interrupted, Unavailable
+from ..steps import Steps
+from .choice import too_old
+from .data import KEEP, written
+from .requests import Requests
+
+if TYPE_CHECKING:
+    from .attempt import Attempt
+
+log = logging.getLogger("triumvir")
+
+# A heartbeat is dropped if it follows the last one within so many seconds, and within this share of the timeout.
+EVERY = 1.0
+SHARE = 0.25
+
+
+class Heartbeats:
+    def __init__(self, requests: Requests, attempt: Attempt) -> None:
+        self._requests, self._attempt = requests, attempt
+        self._sent, self._timeout = -math.inf, attempt.state.step_millis / 1000
+
+    def beat(self, progress: object) -> Steps[None]:
+        if not self._attempt.state.has_visit:
+            raise too_old("`heartbeat`")
+        text = None if progress is KEEP else written("the progress", progress)
+        self._check()
+        if time.monotonic() - self._sent >= min(EVERY, SHARE * self._timeout):
+            yield from self._send(text)
+            self._check()
+
+    def _send(self, progress: str | None) -> Steps[None]:
+        attempt, self._sent = self._attempt, time.monotonic()
+        try:
+            answer = yield from self._requests.heartbeat(attempt.kind, attempt.transaction.id, progress)
+        except Unavailable as error:
+            log.warning("%s: a heartbeat has not reached the cluster: %s", attempt, error)
+            return
+        finally:
+            # While the cluster is slow, the function must still get its time.
+            self._sent = time.monotonic()
+        if answer["lost"]:
+            attempt.is_lost = True
+            return
+        self._timeout, attempt.state.cancelled = answer["timeout_millis"] / 1000, answer.get("cancelled")
+        attempt.deadline = time.monotonic() + self._timeout
+
+    def _check(self) -> None:
+        attempt = self._attempt
+        if attempt.overdue or attempt.is_lost:
+            raise Interrupted(attempt.overdue or "the cluster has taken the attempt back")
+        if attempt.state.cancelled is not None:
+            raise Interrupted(f"the saga is to be undone: {attempt.state.cancelled}")
+        if not attempt.is_working():
+            raise Interrupted("the attempt has ended")

@@ -1,0 +1,15 @@
+"""How the fake refuses a request about a saga."""
+
+from __future__ import annotations
+
+from typing import NoReturn
+
+from ..errors import Refused
+from ..sagas.data import DATA_MAX
+
+TOO_LARGE, MALFORMED, UNKNOWN, CONFLICT = "TV0011", "TV0012", "TV0063", "TV0064"
+NO_ROOM = f"input, results and signals have {DATA_MAX} bytes together at most"
+
+
+def refuse(name: str, why: str, code: str = CONFLICT) -> NoReturn:
+    raise Refused(f"{name}: {why} ({code})", {"code": code, "detail": why, "retry": "no"})
