@@ -16,22 +16,34 @@ const SAGAS: [&str; 3] = [
     "tests/test_saga_faults.py",
     "tests/test_saga_workers.py",
 ];
+const SAGA_PATHS: [&str; 4] = [
+    "tests/test_saga_paths.py",
+    "tests/test_saga_fake.py",
+    "tests/test_saga_examples.py",
+    "../../docs/examples/sagas/python",
+];
 /// The variable with the number of random programs for each driver, and its value for a long run.
 const MANY_PROGRAMS: (&str, &str) = ("TRIUMVIR_PROGRAMS", "400");
 
 /// Proves: what the package promises beside the contract.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_package_for_python_passes_its_tests() -> anyhow::Result<()> {
-    let [sagas, faults, workers] = SAGAS;
-    let others = [CONTRACT, CARELESS, CELERY_WORKER, sagas, faults, workers];
-    let others = others.map(|file| ["--ignore", file]);
-    with_postgres(pytest(others.as_flattened())?).await
+    let others = [CONTRACT, CARELESS, CELERY_WORKER].into_iter();
+    let others = others.chain(SAGAS).chain(SAGA_PATHS);
+    let ignored: Vec<_> = others.flat_map(|file| ["--ignore", file]).collect();
+    with_postgres(pytest(&ignored)?).await
 }
 
 /// Proves: each step of a saga commits once, also if its worker is killed or paused, and the fake behaves like a cluster.
 #[tokio::test(flavor = "multi_thread")]
 async fn sagas_run_in_python() -> anyhow::Result<()> {
     with_postgres(pytest(&SAGAS)?).await
+}
+
+/// Proves: sagas branch, loop, wait and start children, with a cluster and with the fake, and the examples run.
+#[tokio::test(flavor = "multi_thread")]
+async fn sagas_take_their_paths_in_python() -> anyhow::Result<()> {
+    with_postgres(pytest(&SAGA_PATHS)?).await
 }
 
 /// Proves: docs/use/contract.md holds with each driver for PostgreSQL.

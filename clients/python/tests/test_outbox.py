@@ -240,9 +240,13 @@ if not IS_MYSQL:  # There, the tests' user cannot create a database.
             order.wait("paid")
             outbox.start("order", key, large)
             outbox.signal("order", key, "paid", 2**70)
+            for number in 1, 2:
+                outbox.signal_or_start("order", "new", "paid", number, input=number, id="ä")
             assert outboxes.undelivered(database) == []
             with order.working(1):
                 assert order.handle(key).wait(LONG) == "done"
+                assert (new := order.handle("new")).wait(LONG) == "done"
+            assert (new.describe().input, new.describe().results) == (1, {"paid": 1})
             found = order.handle(key).describe()
         assert (found.input, found.results) == (large, {"paid": 2**70})
 

@@ -4,10 +4,11 @@ use crate::process::{self, root};
 use crate::tools;
 
 /// What is checked beside the package.
-const OTHERS: [&str; 9] = [
+const OTHERS: [&str; 10] = [
     "../../docs/examples/python/client",
     "../../docs/examples/python/django_tests",
     "../../docs/examples/python/fastapi",
+    "../../docs/examples/sagas/python",
     "../../benches/java",
     "../../benches/python",
     "../../tests/clients/careless",
