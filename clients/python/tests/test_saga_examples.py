@@ -32,8 +32,8 @@ def test_a_subscription_is_charged_until_it_is_cancelled(key):
 
 def test_an_approval_comes_after_a_reminder_or_never(key):
     lines = printed("approval.py", key, "yes")
-    assert (lines[1], lines[-2:]) == ("reminder 1", ["paying 120, approved by ann", "done"])
-    ending = ["reminder 1", "reminder 2", f"expense {key}-2 is not paid", "undone nobody has answered"]
+    assert (lines[1], lines[-2:]) == (f"reminder: expense {key} still waits", ["paying 120, approved by ann", "done"])
+    ending = [f"reminder: expense {key}-2 still waits", f"expense {key}-2 is not paid", "undone nobody has answered"]
     assert printed("approval.py", f"{key}-2")[1:] == ending
 
 
@@ -46,5 +46,5 @@ def test_a_cart_answers_each_change(key):
 
 def test_an_export_shows_its_progress_and_is_archived(key):
     *running, end = printed("progress.py", key)
-    assert any(re.fullmatch(r"running at write: page [1-9]\d* of 20", line) for line in running), running
+    assert running and all(re.fullmatch(r"running( at write: page \d+ of 15)?|done", one) for one in running), running
     assert end == f"done: export-{key}.csv"

@@ -166,6 +166,7 @@ async def test_a_signal_in_a_transaction_arrives_only_with_its_commit(flow):
         with pytest.raises(error):
             await stack.transact(work)
     await stack.transact(alone)
+    await flow.until(saga, lambda found: len(found.queued) > 1)
     sender.step("a", lambda step: saga.signal("add", "step", transaction=step))
     async with sender.working(), flow.working():
         await sender.reaches(await sender.start(), "done")
@@ -189,7 +190,7 @@ async def test_a_savepoint_of_django_takes_a_signal_back(flow):
         with suppress(OSError), atomic():
             saga.signal("add", "dropped", transaction=current())
             raise OSError
-    assert saga.describe().queued == [QueuedSignal("add", "kept")]
+    assert (await flow.until(saga, lambda found: found.queued)).queued == [QueuedSignal("add", "kept")]
 
 
 def family(flow, **join):

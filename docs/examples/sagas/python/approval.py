@@ -1,15 +1,12 @@
-"""An expense waits for its approval, and is dropped after two reminders: python approval.py NUMBER [yes|no]
+"""An expense waits for its approval, and is dropped some time after a reminder: python approval.py NUMBER [yes|no]
 
-The program's manager answers after the first reminder, or never.
+The program's manager answers after the reminder, or never. Its times are seconds, where yours would be days.
 """
 
 import sys
 import threading
 
 from triumvir import Call, Refused, Triumvir
-
-REMIND_AFTER = 1.0  # Seconds. A real one would be timedelta(days=2).
-REMINDERS = 2
 
 expense = Triumvir().saga("expense")
 was_reminded = threading.Event()
@@ -25,7 +22,7 @@ def tell_no(call: Call) -> None:
     print(f"expense {call.saga_key} is not paid")
 
 
-expense.wait("answer", signals=["approve", "reject"], within=REMIND_AFTER, otherwise=None)
+expense.wait("answer", signals=["approve", "reject"], within=0.5, otherwise=None)
 
 
 @expense.call
@@ -35,11 +32,12 @@ def remind(call: Call) -> None:
         raise Refused(f"rejected by {answer['value']}")
     if answer:
         return
-    if call.visit > REMINDERS:
+    if call.visit > 1:
         raise Refused("nobody has answered")
-    print(f"reminder {call.visit}")
+    print(f"reminder: expense {call.saga_key} still waits")
     was_reminded.set()
     call.go_to("answer")
+    call.wake_after(call.input["grace"])  # This takes the place of the wait's `within`.
 
 
 @expense.call
@@ -49,7 +47,7 @@ def pay(call: Call) -> None:
 
 if __name__ == "__main__":
     with expense.working():
-        saga = expense.start(sys.argv[1], {"amount": 120})
+        saga = expense.start(sys.argv[1], {"amount": 120, "grace": 60 if sys.argv[2:] else 0.5})
         if sys.argv[2:]:
             was_reminded.wait()
             saga.signal("approve" if sys.argv[2] == "yes" else "reject", "ann")

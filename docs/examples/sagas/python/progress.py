@@ -53,7 +53,7 @@ def running(key: str) -> str:
 if __name__ == "__main__":
     with psycopg.connect(dbname="orders") as orders:
         orders.execute("create table if not exists saga_history (name text, state text, saga jsonb)")
-    export.start(key := sys.argv[1], {"pages": 20})
+    export.start(key := sys.argv[1], {"pages": 15})
     with export.working(), archive.working():
         while not (end := archived(key)):
             print(running(key))
