@@ -179,6 +179,13 @@ async def test_a_signal_in_a_transaction_arrives_only_with_its_commit(flow):
     assert not servers.rows(number, number)["orders"]
 
 
+@threads
+async def test_a_transaction_that_only_repeats_a_signal_commits(flow):
+    saga = flow.saga.signal_or_start(1, "add", "first", id=1)
+    flow.stack.client.transact(lambda transaction: saga.signal("add", "second", id=1, transaction=transaction))
+    assert saga.describe().queued == [QueuedSignal("add", "first")]
+
+
 @using("django")
 async def test_a_savepoint_of_django_takes_a_signal_back(flow):
     flow.saga.wait("gate")
