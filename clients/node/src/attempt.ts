@@ -81,9 +81,10 @@ async function commit(state: State, signal?: AbortSignal): Promise<void> {
   const branches = state.holdings.entered();
   let prepared: Promise<void> | undefined;
   let isRequested = false;
+  const hasSagas = state.starts.length + state.signals.length > 0;
   try {
     // The cluster waits only briefly for the request that follows a PREPARE.
-    if (state.starts.length) await startSagas(state, signal);
+    if (hasSagas) await tellSagas(state, signal);
     if (branches.length) await abortable((prepared = prepareAll(state, branches, state.isPrompt)), signal);
     isRequested = true;
     await state.cluster.commit(state, signal);
@@ -99,23 +100,29 @@ async function commit(state: State, signal?: AbortSignal): Promise<void> {
     if (!(error instanceof Refused) || !error.answer?.cause || error.participant) throw error;
     // No participant has refused. The PREPAREs were slow, or another delivery or start took this one for dead.
     state.wasTooSlow = isRequested && state.isPrompt && branches.length > 0;
-    if (error instanceof Conflict || !(state.wasTooSlow || state.once || state.starts.length)) throw error;
+    if (error instanceof Conflict || !(state.wasTooSlow || state.once || hasSagas)) throw error;
     if (state.once) countAbort(state.once.key);
     throw new Conflict(error.message, { answer: error.answer });
   }
 }
 
-async function startSagas(state: State, signal?: AbortSignal): Promise<void> {
+/** Sends the starts and the signals that depend on the commit. */
+async function tellSagas(state: State, signal?: AbortSignal): Promise<void> {
+  const { cluster, id } = state;
+  const unanswered = (what: string) => (error: unknown) => {
+    throw error instanceof Unknown ? new Unavailable(`nothing is committed: ${what} had no answer`) : error;
+  };
   state.mayBeBound = true;
+  let isAwaited = state.signals.length > 0;
   for (const { name, input } of state.starts) {
-    const saga = await state.cluster.start(name, input, state.id, signal).catch((error) => {
-      throw error instanceof Unknown
-        ? new Unavailable(`nothing is committed: the start of ${name} had no answer`)
-        : error;
-    });
-    // Only a request with `step` commits without parts.
-    if (saga.transaction === state.id && !state.parts.size && !state.holdings.all.size) state.result ??= "null";
+    const saga = await cluster.start(name, input, id, signal).catch(unanswered(`the start of ${name}`));
+    isAwaited ||= saga.transaction === id;
   }
+  for (const one of state.signals) {
+    await cluster.signal(one, id, signal).catch(unanswered(`a signal for ${one.saga}`));
+  }
+  // Only a request with `step` commits without parts.
+  if (isAwaited && !state.parts.size && !state.holdings.all.size) state.result ??= "null";
 }
 
 /** The commit was interrupted. The caller gets `reason` only if nothing is committed. */

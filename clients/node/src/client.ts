@@ -8,7 +8,7 @@ import type { Databases } from "./drivers/handles";
 import { shown } from "./errors";
 import type { Registry } from "./holdings";
 import { awaited, isFinal, isTransient } from "./retries";
-import type { SagaOptions } from "./sagas/plan";
+import { LIMITS, type SagaOptions } from "./sagas/plan";
 import { Saga } from "./sagas/saga";
 import { shareClasses, shared } from "./shared";
 import { State } from "./state";
@@ -127,8 +127,8 @@ export class Triumvir<D = Databases> {
 
   /** Declares a kind of sagas. */
   saga<Input = unknown>(kind: string, options: SagaOptions = {}): Saga<Input, D> {
-    checkOptions(options, "version", "within");
-    return new Saga(this, kind, options.within, options.version);
+    checkOptions(options, "version", "within", "history", ...LIMITS);
+    return new Saga(this, kind, options);
   }
 
   /** Closes the connections to the cluster. Idle ones do not keep the process alive. */

@@ -18,12 +18,23 @@ export {
   Unknown,
 } from "./errors";
 export { messageId } from "./messages";
-export { type Outbox, outbox } from "./outbox";
+export { type Outbox, outbox, type OutboxSignalOptions } from "./outbox";
 export type { Once } from "./receiving";
-export type { Call, Step } from "./sagas/context";
-export type { FailedAttempt, SagaDescription, SagaHandle } from "./sagas/handle";
-export type { LocalOptions, SagaOptions, StepOptions, WaitOptions } from "./sagas/plan";
+export type { Call, CallAttempt, Choices, Heartbeat, Kind, Position, Step, StepAttempt } from "./sagas/context";
+export type {
+  ChildSaga,
+  FailedAttempt,
+  QueuedSignal,
+  SagaDescription,
+  SagaEvent,
+  SagaHandle,
+  SagaHistory,
+} from "./sagas/handle";
+export { Later } from "./sagas/later";
+export type { JoinOptions, Limits, LocalOptions, SagaOptions, StepOptions, WaitOptions } from "./sagas/plan";
 export type { Saga } from "./sagas/saga";
+export type { Schedule, ScheduleOptions } from "./sagas/schedules";
+export type { SignalOptions, SignalOrStartOptions } from "./sagas/signals";
 export type { Stored, TypedCall, TypedDescription, TypedHandle, TypedSaga, TypedStep } from "./sagas/typed";
 export type { WorkOptions } from "./sagas/worker";
 export type { AtOptions, Isolation, Transaction } from "./transaction";

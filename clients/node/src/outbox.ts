@@ -1,11 +1,13 @@
 // Writes rows of the table `triumvir_outbox`. What no cluster would deliver is refused here, where the mistake is made.
 
+import { checkOptions } from "./checks";
 import { substitute } from "./client";
 import { traceContext } from "./cluster/trace";
 import { insertRow } from "./drivers/outbox";
 import { Malformed, shown } from "./errors";
 import { faultOf } from "./parts";
 import { keyOf, type SagaKey, sagaName, word, written } from "./sagas/data";
+import { signalFields } from "./sagas/signals";
 import { document, type Message, writtenPart } from "./values";
 
 const MESSAGES_MAX = 1000;
@@ -15,6 +17,14 @@ const PUBLISH = new Set(["publish"]);
 const UNSUPPORTED =
   "`outbox` needs a connection of pg or mysql2, or a transaction of Prisma, TypeORM, Sequelize, Drizzle, Kysely, Knex " +
   "or postgres.js, and no promise";
+
+/** The options of a signal in the outbox. */
+export interface OutboxSignalOptions {
+  /** The saga ignores a signal whose id it has had among its last 256. It has 1 to 200 bytes. */
+  id?: string;
+  /** First starts the saga with this `input`, unless it exists. */
+  start?: Partial<Record<"input", unknown>>;
+}
 
 /**
  * The outbox, as one transaction writes it. Each call inserts one row, which the cluster delivers if that transaction
@@ -28,8 +38,8 @@ export interface Outbox {
   publish(participant: string, ...messages: Message[]): Promise<void>;
   /** Starts a saga, as `Saga.start` does. */
   start(kind: string, key: SagaKey, input?: unknown): Promise<void>;
-  /** Gives a saga's wait `name` its result, as `SagaHandle.signal` does. */
-  signal(kind: string, key: SagaKey, name: string, value?: unknown): Promise<void>;
+  /** Sends a signal to a saga, as `SagaHandle.signal` does. */
+  signal(kind: string, key: SagaKey, name: string, value?: unknown, options?: OutboxSignalOptions): Promise<void>;
 }
 
 /**
@@ -53,8 +63,11 @@ export function outbox(transaction: object): Outbox {
   return {
     publish: async (participant, ...messages) => write(participant, published(participant, messages)),
     start: async (kind, key, input) => toSaga(kind, key, "start", { input: written("the input", input) }),
-    signal: async (kind, key, name, value) =>
-      toSaga(kind, key, "signal", { name: `"${word("a signal's name", name)}"`, value: written("the signal", value) }),
+    async signal(kind, key, name, value, options = {}) {
+      checkOptions(options, "id", "start");
+      if (options.start !== undefined) checkOptions(options.start, "input");
+      await toSaga(kind, key, "signal", signalFields(name, value, options.id, options.start));
+    },
   };
 }
 

@@ -4,6 +4,7 @@ import { AlreadyDone, NotPrepared, shown } from "./errors";
 import { Holdings } from "./holdings";
 import type { Key } from "./receiving";
 import type { Next } from "./sagas/claims";
+import type { Signal } from "./sagas/signals";
 import type { Written } from "./values";
 import { ignore } from "./waiting";
 
@@ -20,6 +21,8 @@ interface OfStep {
   /** Only a cluster that grants leases knows `next`, `fatal` and `traceback`. */
   isLeased: boolean;
   failures: number;
+  /** Only a cluster that counts visits knows `later`. */
+  visit?: number | null;
   /** The claim that goes with the commit, unless the worker wants no more. */
   next(): Next | undefined;
 }
@@ -48,7 +51,9 @@ export class State {
   readonly hooks: (() => unknown)[] = [];
   /** The sagas that it starts. They are sent before the commit request. */
   readonly starts: { name: string; input: string }[] = [];
-  /** How many parts, hooks and starts were added. A savepoint cannot take them back. */
+  /** The signals that arrive with it. They are sent after the starts. */
+  readonly signals: Signal[] = [];
+  /** How many parts, hooks, starts, signals and children were added. A savepoint cannot take them back. */
   additions = 0;
   /** The objects of ORMs that it has saved, and the attempts before it. */
   saves = new Map<object, Save>();
@@ -59,12 +64,14 @@ export class State {
   mayBeBound = false;
   /** If it is an attempt at a step of a saga. */
   step?: OfStep;
-  /** The JSON for `step` in the commit request. */
+  /** For `step` in the commit request: the JSON of the result, or `>` and the whole object. */
   result?: string;
   /** Why work may have been committed outside of it. */
   leak?: string;
   /** Whether a signal or a step's timeout has stopped it. Then nobody waits for running statements. */
   isCancelled = false;
+  /** Whether a heartbeat has found that its saga is to be undone. */
+  isRecalled = false;
   /** A conflict in a database, after which the work is retried whatever error it ends with. */
   conflict?: string;
   private failure?: { what: string; cause: unknown };
@@ -121,6 +128,12 @@ export class State {
   cancel(reason: unknown): void {
     this.isCancelled = true;
     this.stop(reason);
+  }
+
+  /** Only asks the function of a call to stop, because its compensation must not run beside it. */
+  recall(reason: unknown): void {
+    this.isRecalled = true;
+    (this.controller ??= new AbortController()).abort(reason);
   }
 
   /** Waits for `promise`, but not beyond `stop`. */

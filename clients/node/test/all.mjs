@@ -26,4 +26,5 @@ if (!isMysql) await import("./patient.mjs");
 if (!isMysql) await import("./relay.mjs");
 
 // These use no database.
+if (!isMysql) await import("./paths.mjs");
 if (!isMysql) await Promise.all(["client", "transport", "answers", "fake-sagas"].map((name) => import(`./${name}.mjs`)));

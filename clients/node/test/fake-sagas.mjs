@@ -3,12 +3,13 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
-import { Conflict, Refused, Triumvir } from "triumvir";
+import { Conflict, Later, outbox, Refused, Triumvir } from "triumvir";
 import { Fake } from "triumvir/testing";
 
 const ignore = () => {};
 const fail = () => Promise.reject(new Error("a bug"));
 const HOUR = 3_600_000;
+const DAY = 24 * HOUR;
 
 function setUp(test) {
   const [fake, stop, workers, stock, lines] = [Fake.start(), new AbortController(), [], {}, []];
@@ -102,10 +103,71 @@ describe("the fake's sagas", { timeout: 90_000 }, () => {
     );
     const saga = await limited.start(1);
     await reaching(saga, "nap");
-    fake.advance(2 * HOUR);
+    await fake.advance(2 * HOUR);
     assert.deepEqual((await saga.describe()).results, { nap: 1 });
-    fake.advance(HOUR);
+    await fake.advance(HOUR);
     assert.deepEqual([await saga.wait(), (await saga.describe()).cause], ["undone", "the time limit has passed"]);
+  });
+
+  test("run a year of subscriptions, and each step at its own time", async (test) => {
+    const { fake, client, working } = setUp(test);
+    const [start, events] = [fake.now, []];
+    const note = (call, what) => events.push(`${Math.round((call.now - start) / DAY)} ${what}`);
+    const invoice = working(
+      client.saga("invoice").call("collect", (call) => {
+        if (!call.progress) throw new Later(2 * DAY, { progress: true });
+        note(call, "paid");
+      }),
+    );
+    async function charge(step) {
+      await setTimeout(1);
+      note(step, "charged");
+      step.startChild(invoice, step.visit);
+      step.wakeAfter(30 * DAY);
+    }
+    const subscription = working(
+      client
+        .saga("subscription")
+        .step("charge", charge, { pivot: true })
+        .wait("month", { signals: ["cancel"], otherwise: null })
+        .call("renew", (call) => void (call.resultOf("month") || call.goTo("charge"))),
+    );
+    const saga = await subscription.start(1);
+    await Promise.all([fake.advance(300 * DAY), fake.advance(65 * DAY)]);
+    const months = Array.from({ length: 13 }, (_, month) => [`${30 * month} charged`, `${30 * month + 2} paid`]);
+    assert.deepEqual([events, Math.round((fake.now - start) / DAY)], [months.flat(), 365]);
+    await saga.signal("cancel");
+    assert.equal(await saga.wait(), "done");
+  });
+
+  test("have the cluster's limits on loops, queues and children", async (test) => {
+    const { client, working } = setUp(test);
+    const endless = working(client.saga("endless").call("again", (call) => call.goTo("again")));
+    await assert.rejects((await endless.start(1)).wait(), /1000 visits/);
+    assert.equal((await endless.handle(1).cancel()).state, "undone");
+    const full = await client.saga("full").start(1);
+    for (let i = 0; i < 256; i++) await full.signal("add", i);
+    await assert.rejects(full.signal("add"), /256 signals/);
+    const deep = client.saga("deep");
+    working(deep.step("split", (step) => step.startChild(deep, Number(step.sagaKey) + 1)).join("all"));
+    await deep.start(0);
+    const isStuck = async () => (await deep.handle(8).describe().catch(ignore))?.stuck;
+    while (!(await isStuck())) await setTimeout(1, null, { signal: test.signal });
+    assert.match(await isStuck(), /8 levels/);
+  });
+
+  test("start sagas by a schedule's name, and by a signal in the outbox", async (test) => {
+    const { fake, client } = setUp(test);
+    const report = client.saga("report");
+    await report.schedule("nightly", "30 2 * * *", { zone: "Europe/Berlin", input: "pdf" });
+    const key = fake.fire("report", "nightly", new Date("2027-01-04T01:30:00Z"));
+    assert.deepEqual([key, fake.started.get(`report/${key}`)], ["nightly@2027-01-04T02:30:00+01:00", "pdf"]);
+    assert.throws(() => fake.fire("report", "weekly"), /no schedule report\/weekly/);
+    for (const input of [1, 2]) await outbox({}).signal("cart", 7, "add", "book", { id: "event-1", start: { input } });
+    const signal = { key: "7", name: "add", value: "book", id: "event-1", start: { input: 1 } };
+    assert.deepEqual(fake.relayed[0], { at: "saga.cart", signal });
+    const { input, queued } = await client.saga("cart").handle(7).describe();
+    assert.deepEqual([input, queued], [1, [{ name: "add", value: "book" }]]);
   });
 
   test("have steps elsewhere, which a worker or the test runs", async (test) => {

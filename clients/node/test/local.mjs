@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
 import mysql from "mysql2/promise";
 import pg from "pg";
-import { guarded, Refused } from "triumvir";
+import { guarded, Later, Refused } from "triumvir";
 import { LIBRARIES } from "./libraries.mjs";
 import * as shop from "./shop.mjs";
 
@@ -104,6 +104,31 @@ describe("local steps", () => {
   });
 
   describe("at the same time", { concurrency: true }, () => {
+    test("a choice is stored in the marker, and the marker's choice counts", async (test) => {
+      async function choose(step, db) {
+        if (step.sagaKey === "rival") await plant("other", Date.now(), [step.key], '>{"result":"theirs","goto":"left"}');
+        else await db.query(insert(step.input));
+        if (step.sagaKey === "own" && !step.progress) throw new Later(1, { progress: true });
+        step.goTo("right");
+        step.wakeAfter(1);
+        return "ours";
+      }
+      const saga = local
+        .saga("chosen")
+        .local("choose", "own", choose, ONCE)
+        .call("left", (call) => call.end())
+        .call("right", ignore);
+      working(test, saga);
+      const n = nextNumber();
+      for (const key of ["own", "rival"]) assert.equal(await ending(saga.start(key, n)), "done");
+      assert.deepEqual((await saga.handle("own").describe()).results, { choose: "ours", right: null });
+      assert.deepEqual((await saga.handle("rival").describe()).results, { choose: "theirs", left: null });
+      assert.deepEqual(await query("orders", "select value from triumvir_step where kind = 'chosen'"), [
+        { value: '>{"result":"ours","goto":"right","after_millis":1}' },
+      ]);
+      await assertRows(n, [n], []);
+    });
+
     test("careless functions commit nothing", async (test) => {
       const mistakes = {
         commit: [(_, db) => db.query("commit"), /COMMIT inside/],

@@ -73,6 +73,7 @@ test("the relay delivers each committed row once", async (test) => {
       await publish(db, text);
       await outbox(db).start("order", KEY, text);
       await outbox(db).signal("order", KEY, "paid", text);
+      await outbox(db).signal("order", "new", "paid", text, { id: KEY, start: { input: 7 } });
       await db.query(end);
     } finally {
       db.release();
@@ -93,8 +94,10 @@ test("the relay delivers each committed row once", async (test) => {
   const { input, results, failed } = await order.handle(KEY).describe();
   assert.deepEqual([input, results.paid], [TEXT, TEXT]);
   assert.match(failed[0].error, /not yet/);
+  assert.equal(await ending(order.handle("new")), "done");
+  assert.equal((await order.handle("new").describe()).input, 7);
 
   await publish(orders, "last");
   await until(async () => (await messages(nats)).includes("last"));
-  assert.deepEqual(await messages(nats), [TEXT, "shipped", "last"]);
+  assert.deepEqual(await messages(nats), [TEXT, "shipped", "shipped", "last"]);
 });

@@ -1,7 +1,8 @@
 // Is only compiled: a typed saga checks its names and results, and programs for 634e3262 compile as before.
 
 import type * as pg from "pg";
-import { type Call, type Saga, type SagaDescription, type SagaHandle, type Step, Triumvir } from "triumvir";
+import type { Call, CallAttempt, Saga, SagaDescription, SagaHandle, SagaHistory, Step } from "triumvir";
+import { Triumvir } from "triumvir";
 
 type Same<A, B> = (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false;
 /** Compiles only with `true`, and only if the value has exactly this type. */
@@ -77,6 +78,65 @@ export async function checked(): Promise<void> {
   const { results, state } = await saga.describe();
   is<number | undefined>()(results?.charge?.cents, true);
   if (state !== "terminated") await order.work({ worker: "shop-7", lease: 5000 });
+}
+
+export async function paths(): Promise<void> {
+  const parcel = client
+    .saga("parcel")
+    .typed<{ weight: number }>()
+    .call("send", (call) => call.heartbeat(call.input.weight));
+  const archive = client.saga<SagaHistory>("archive").call("store", (call: CallAttempt<SagaHistory>) => call.end());
+  type Given = { add: string; checkout: null; update: string[]; split: unknown; sent: number[]; wrong: number };
+  const cart = client
+    .saga("cart", { history: archive, atOnce: 2 })
+    .typed<Order, Given>()
+    .wait("change", { signals: ["add", "checkout"], otherwise: null })
+    .step(
+      "update",
+      async (step) => {
+        const [change, items] = [step.resultOf("change"), step.resultOf("update", [])];
+        is<[number, Date]>()([step.visit, step.now] as [typeof step.visit, typeof step.now], true);
+        step.goTo(change?.signal === "add" ? "change" : "split");
+        // @ts-expect-error: no step has this name.
+        step.goTo("chnage");
+        // @ts-expect-error: in its first visit, it has no result.
+        step.resultOf("update");
+        // @ts-expect-error: only a call sends heartbeats.
+        await step.heartbeat();
+        return change?.signal === "add" ? [...items, change.value] : items;
+      },
+      // @ts-expect-error: a compensation cannot choose.
+      { perSecond: 1, undo: (step) => step.end() },
+    )
+    .local("split", "stock", (step) => {
+      step.startChild(parcel, 1, { weight: 2 });
+      step.startChild("other", 1);
+      // @ts-expect-error: the child's input has another type.
+      step.startChild(parcel, 1, { weight: "2" });
+      // @ts-expect-error: the child's input is missing.
+      step.startChild(parcel, 1);
+    })
+    .join("sent", { otherwise: null })
+    .join("untold")
+    .call("close", (call) => {
+      is<(number | null)[]>()(call.resultOf("sent"), true);
+      is<unknown[]>()(call.resultOf("untold"), true);
+      call.goTo("close");
+    });
+  // @ts-expect-error: the result is not the one that was promised.
+  cart.call("wrong", () => "1");
+  const saga = await cart.signalOrStart(1, "add", "book", { input: { item: "" }, id: "1" });
+  // @ts-expect-error: the input is missing.
+  await cart.signalOrStart(1, "add", "book");
+  // @ts-expect-error: the signal has another type.
+  await saga.signal("add", 1);
+  // @ts-expect-error: this wait takes other signals.
+  await saga.signal("change");
+  is<void>()(await client.transact((transaction) => saga.signal("checkout", null, { transaction })), true);
+  is<string>()((await saga.signal("add", "book", { id: "2" })).name, true);
+  await cart.schedule("daily", "0 0 * * *", { input: { item: "" } });
+  // @ts-expect-error: the input is missing.
+  await cart.schedule("daily", "0 0 * * *", { zone: "UTC" });
 }
 
 /** No type tells these steps from misspelt ones, which is why the checks need `typed`. */

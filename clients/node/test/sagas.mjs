@@ -68,7 +68,7 @@ withPool("sagas", (stack) => {
     assert.throws(() => triumvir.saga("a/b"), Malformed);
     assert.throws(() => saga.step("a", ignore), /two steps/);
     assert.throws(() => saga.step("b", ignore, { compensate: ignore }), /the options are/);
-    assert.throws(() => saga.wait("c", { otherwise: 1 }), /needs `within`/);
+    assert.throws(() => saga.wait("c", { within: 0 }), /above 0/);
     await assert.rejects(saga.start(".."), Malformed);
     await assert.rejects(saga.start(1, "x".repeat(20_000)), /store it elsewhere/);
     const denied = await behindGateway(test, () => [403, { retry: "no", title: "not permitted" }]);

@@ -6,8 +6,9 @@ import type { Identity } from "../branches/identity";
 import { checkedId, checkFunction } from "../checks";
 import type { Options } from "../client";
 import { type Answer, Conflict, Refused, shown, Unavailable, Unknown } from "../errors";
-import { sagaPath } from "../sagas/data";
+import { needsLevel, sagaPath, stepOf } from "../sagas/data";
 import type { Release } from "../sagas/release";
+import type { Signal } from "../sagas/signals";
 import type { State } from "../state";
 import { document } from "../values";
 import { Clock } from "./clock";
@@ -22,6 +23,12 @@ const BEGIN_PATIENCE = 10_000;
 export const ABORT_PATIENCE = 3000;
 // What the status of the answer to an abort says.
 const OUTCOMES: Partial<Record<number, Outcome>> = { 200: "aborted", 409: "committed", 410: "expired" };
+// How replicas that do not know feature level 9 refuse its requests and plans.
+const BELOW_LEVEL_9 = [
+  /(\/signals|\/v1\/schedules\/\S+) does not exist/,
+  /unknown field `(history|at_once|per_second|signals|children)`/,
+  /`otherwise` needs `within`/,
+];
 
 /** What the fake does in place of the table of `once`, of PREPARE, and of a mock's outbox. */
 export interface StandIn {
@@ -140,7 +147,7 @@ export class Cluster {
     if (!state.parts.size && !result) return;
     const parts = [...state.parts].map(([name, part]) => document({ at: JSON.stringify(name), ...part }));
     const next = state.step?.next();
-    const step = result ? `,"step":{"result":${result}${next ? `,"next":${next.claim}` : ""}}` : "";
+    const step = result ? `,"step":${stepOf(result).slice(0, -1)}${next ? `,"next":${next.claim}` : ""}}` : "";
     const exchange: Exchange = {
       call: "commit",
       method: "POST",
@@ -186,11 +193,18 @@ export class Cluster {
     return this.ask({ call: "change", method: "PUT", path: sagaPath(name), body, signal });
   }
 
+  /** Sends a signal, which arrives if and only if the transaction `id` commits. */
+  signal({ saga, fields }: Signal, id: string | null, signal?: AbortSignal): Promise<Answer> {
+    const body = document({ ...fields, ...(id && { transaction: `"${id}"` }) });
+    return this.ask({ call: "change", method: "POST", path: `${sagaPath(saga)}/signals`, body, signal });
+  }
+
   /** Sends a request that succeeds only with the status 200. */
   async ask(exchange: Exchange): Promise<Answer> {
     const { status, answer } = await send(this, exchange);
-    if (status !== 200) throw new Refused(explain(answer), { answer });
-    return answer;
+    if (status === 200) return answer;
+    const isTooNew = BELOW_LEVEL_9.some((pattern) => pattern.test(String(answer.detail)));
+    throw new Refused(isTooNew ? `${needsLevel("this request")} (${answer.detail})` : explain(answer), { answer });
   }
 
   private log(level: "warn" | "error", message: string): void {

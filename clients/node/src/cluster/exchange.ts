@@ -26,11 +26,15 @@ const SIGNS = {
   abort: "outcome",
   claim: "leader",
   renew: "lost",
+  heartbeat: "lost",
+  schedule: "schedules",
   describe: "state",
   change: "state",
 };
 // The calls that change something, so that a lost answer leaves doubt.
 const CHANGES = ["commit", "abort", "change"];
+// The calls that come several times a second, and whose callers warn by themselves.
+const FREQUENT = ["renew", "heartbeat"];
 const ELECTION_MAX = 10_000;
 // The statuses with which their answers state the outcome.
 const DECIDED = [200, 202, 409];
@@ -113,7 +117,7 @@ export async function send(cluster: Cluster, exchange: Exchange): Promise<Final>
       throw givenUp(cluster, exchange, reason);
     }
     // The first one tells that something is wrong. The others come several times a second.
-    if (!isExpected && call !== "renew" && !warnings++) cluster.warn(`asking another replica: ${reason}`);
+    if (!isExpected && !FREQUENT.includes(call) && !warnings++) cluster.warn(`asking another replica: ${reason}`);
     // After a round, it pauses. During an election the pauses are short, because the application's rows are locked.
     isDue = ++failures % replicas.all.length !== 0;
     if (!isDue) due = performance.now() + backoffs[elapsed < ELECTION_MAX ? 0 : 1].millis();
@@ -137,13 +141,15 @@ function read(reply: Reply, call: Exchange["call"]): Final | (Silence & { isWron
   return { reason: `status ${status} without a document of Triumvir`, wasSent: true, isWrong };
 }
 
-function givenUp(cluster: Cluster, { call, id, inDoubt }: Exchange, reason: string): Error {
+function givenUp(cluster: Cluster, { call, method, id, inDoubt }: Exchange, reason: string): Error {
   const { replicas } = cluster;
-  if (call === "claim" || call === "renew") return new Unavailable(reason + replicas.advice());
+  if (call === "claim" || FREQUENT.includes(call)) return new Unavailable(reason + replicas.advice());
   cluster.clock = undefined;
   const text = `none of the replicas ${replicas.all.join(", ")} could answer in time: ${reason}`;
   if (call === "change" && inDoubt)
     return new Unknown(`the saga may be started or changed, so retry the call: ${text}`);
+  if (call === "schedule" && inDoubt && method !== "GET")
+    return new Unknown(`the schedule may be changed, so retry the call: ${text}`);
   if (call === "abort" || (call === "commit" && inDoubt)) return new Unknown(text, id);
   return new Unavailable(text + replicas.advice());
 }

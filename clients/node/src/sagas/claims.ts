@@ -33,6 +33,11 @@ export interface Claim {
   lease_millis?: number | null;
   step_key?: string | null;
   given_up?: boolean;
+  /** A cluster below feature level 9 sends none of these four. */
+  visit?: number | null;
+  now_millis?: number | null;
+  progress?: unknown;
+  parent?: string | null;
   local?: { at_millis: number; refusal_undoes: boolean; close?: string | null; expired_before_millis: number } | null;
 }
 

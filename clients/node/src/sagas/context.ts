@@ -3,10 +3,12 @@
 import type { Databases } from "../drivers/handles";
 import { shown } from "../errors";
 import type { Transaction } from "../transaction";
+import type { Choice } from "./choice";
 import type { Claim } from "./claims";
-import { keyOf } from "./data";
+import { keyOf, type SagaKey } from "./data";
+import type { Heartbeats } from "./heartbeats";
 
-/** An attempt at a call of an ordinary API. Send `key` to that API as the idempotency key. */
+/** What every attempt has. `CallAttempt` adds the rest, so that a mock of this type needs no more. */
 export interface Call<Input = unknown> {
   /** The saga's name, `KIND/KEY`. */
   readonly saga: string;
@@ -14,7 +16,7 @@ export interface Call<Input = unknown> {
   readonly sagaKey: string;
   /** The input that `start` was given. */
   readonly input: Input;
-  /** The idempotency key: the same for all attempts at this step, and another for its compensation. */
+  /** The idempotency key: the same for all attempts at this visit of the step, and another for its compensation. */
   readonly key: string;
   /** In a compensation: the `key` that its step had. */
   readonly stepKey?: string;
@@ -25,16 +27,66 @@ export interface Call<Input = unknown> {
   /** Aborts when the attempt's time has passed, or the cluster has taken it back. */
   readonly signal: AbortSignal;
   /**
-   * Returns what an earlier step has returned, or the signal of a wait. A saga that is older than that step has no such
+   * Returns what the latest visit of a step has returned, or the signal of a wait. A step that has not run has no
    * result, nor has a call that was given up: then it returns `otherwise`, or throws a `RangeError` if you pass none.
    */
   resultOf<R = unknown>(step: string, ...otherwise: [R?]): R;
 }
 
-/** An attempt at a step: a transaction whose commit also moves the saga. */
+/** A transaction whose commit also moves the saga. `StepAttempt` adds the rest. */
 export type Step<Input = unknown, D = Databases> = Transaction<D> & Call<Input>;
 
-export function contextOf(claim: Claim): Omit<Call, "signal"> {
+/** Where an attempt is on its saga's path. */
+export interface Position {
+  /** How many times the saga has come to this step, from 1. A compensation has the number of its visit. */
+  readonly visit: number;
+  /** The cluster's time at the beginning of the attempt. The fake can move it. */
+  readonly now: Date;
+  /** The name of the saga that has started this one as its child. */
+  readonly parent?: string;
+  /** What a heartbeat or `Later` of this visit has stored last, or else `undefined`. */
+  readonly progress: unknown;
+}
+
+/** A kind of sagas: its name, or what `Triumvir.saga` returns. */
+export type Kind = string | Readonly<Record<"kind", string>>;
+
+type InputOf<K> = K extends Record<"start", (key: SagaKey, ...rest: infer Rest) => unknown> ? Rest[0] : unknown;
+type InputFor<K> = undefined extends InputOf<K> ? [input?: InputOf<K>] : [input: InputOf<K>];
+
+/**
+ * How a step says what follows it. The choice commits with the step. After a mistake in it, such as an unknown name, the
+ * saga is stuck. A compensation cannot choose.
+ */
+export interface Choices<Name extends string = string> {
+  /** Makes this step of the plan the next one. The last call of `goTo` or `end` wins. */
+  goTo(step: Name): void;
+  /** Makes the current step the last one. It cannot also set a timer. */
+  end(): void;
+  /** The next step begins so many milliseconds after the commit. If it is a wait, it runs out then. */
+  wakeAfter(millis: number): void;
+  /** As `wakeAfter`, but at a time. One in the past is due at once. The last call of either wins. */
+  wakeAt(time: Date | number): void;
+  /** Starts a child saga if and only if this step is done. No saga may have its name yet. */
+  startChild<K extends Kind>(kind: K, key: SagaKey, ...input: InputFor<K>): void;
+}
+
+/** How a call runs for longer than its `timeout`. */
+export interface Heartbeat {
+  /**
+   * Gives the attempt its whole `timeout` again, and stores `progress`. Heartbeats that come too often are dropped. It
+   * rejects, and `signal` aborts, if the attempt was taken back or the saga is to be undone. Let that end your function.
+   */
+  heartbeat(progress?: unknown): Promise<void>;
+}
+
+/** An attempt at a call of an ordinary API. Send `key` to that API as the idempotency key. */
+export type CallAttempt<Input = unknown> = Call<Input> & Position & Choices & Heartbeat;
+
+/** An attempt at a step or a local step. */
+export type StepAttempt<Input = unknown, D = Databases> = Step<Input, D> & Position & Choices;
+
+export function contextOf(claim: Claim, choice: Choice, heartbeats: Heartbeats): Omit<CallAttempt, "signal"> {
   const { saga, input, key, failures, results } = claim;
   const givenUp = Boolean(claim.given_up);
   function resultOf<R>(step: string, ...otherwise: [R?]): R {
@@ -47,5 +99,24 @@ export function contextOf(claim: Claim): Omit<Call, "signal"> {
         : `${saga} has no result of ${shown(step)}, only of [${Object.keys(results).join(", ")}]`,
     );
   }
-  return { saga, sagaKey: keyOf(saga), input, key, stepKey: claim.step_key ?? undefined, givenUp, failures, resultOf };
+  return {
+    saga,
+    sagaKey: keyOf(saga),
+    input,
+    key,
+    stepKey: claim.step_key ?? undefined,
+    givenUp,
+    failures,
+    resultOf,
+    visit: claim.visit || 1,
+    now: new Date(claim.now_millis || Date.now()),
+    parent: claim.parent ?? undefined,
+    progress: claim.progress ?? undefined,
+    goTo: (step) => choice.goTo(step),
+    end: () => choice.end(),
+    wakeAfter: (millis) => choice.wakeAfter(millis),
+    wakeAt: (time) => choice.wakeAt(time),
+    startChild: (kind, child, ...given) => choice.startChild(kind, child, given[0]),
+    heartbeat: (progress) => heartbeats.beat(progress),
+  };
 }

@@ -1,6 +1,6 @@
 // The names, times and values of sagas. What the cluster would refuse is refused here, where the mistake is made.
 
-import { Malformed, shown } from "../errors";
+import { Malformed, shown, TriumvirError } from "../errors";
 import { json } from "../values";
 
 /** Tells the sagas of one kind apart. */
@@ -9,10 +9,17 @@ export type SagaKey = string | number | bigint;
 export const CONTROL = /[\p{Cc}\p{Cs}]/u;
 const KEY_MAX = 200;
 export const DATA_MAX = 16 * 1024;
+export const DAY = 86_400_000;
+export const TIME_MAX = 36_500 * DAY;
 
 export function word(what: string, text: unknown): string {
   if (typeof text === "string" && /^\w[\w.-]{0,63}$/.test(text)) return text;
   throw new Malformed(`${what} has 1 to 64 of A-Z a-z 0-9 _ . -, and does not begin with . or -: ${shown(text)}`);
+}
+
+/** The name of a kind, which is given as that name or as its `Saga`. */
+export function kindOf(what: string, kind: unknown): string {
+  return word(what, Object(kind).kind ?? kind);
 }
 
 export function sagaName(kind: string, key: SagaKey): string {
@@ -42,9 +49,28 @@ export function millis(what: string, time: number | undefined, most: number): nu
   throw new Malformed(`${what} is a number of milliseconds above 0, and at most ${most}: ${shown(time)}`);
 }
 
+export function delay(what: string, time: number): number {
+  if (typeof time === "number" && time >= 0 && time <= TIME_MAX) return Math.ceil(time);
+  throw new Malformed(`${what} is a number of milliseconds, from 0 to 100 years: ${shown(time)}`);
+}
+
+/** An older replica could drop the fields that it does not know. */
+export function checkLevel(what: string, { visit }: { visit?: number | null }): void {
+  if (!visit) throw new TriumvirError(needsLevel(what));
+}
+
+export function needsLevel(what: string): string {
+  return `${what} needs feature level 9, and the cluster is below it: upgrade all replicas`;
+}
+
 export function count(what: string, number: number | undefined, most: number): number | undefined {
   if (number === undefined || (Number.isInteger(number) && number >= 1 && number <= most)) return number;
   throw new Malformed(`${what} is an integer from 1 to ${most}: ${shown(number)}`);
+}
+
+/** The JSON of a commit's object `step`. `value` is a result, or `>` and that object, as in a marker. */
+export function stepOf(value: string): string {
+  return value.startsWith(">") ? value.slice(1).trim() : `{"result":${value}}`;
 }
 
 /** The JSON of an input, a result or a signal. A `bigint` and a `Date` become text. */

@@ -4,6 +4,7 @@ import type { Exchange } from "../cluster/exchange";
 import { Terminated } from "../errors";
 import type { Abortable } from "../waiting";
 import { sagaPath, word, written } from "./data";
+import { drawnId, signalFields, signalIn, type SignalOptions } from "./signals";
 
 // How long one request waits for a saga's end. With the replica's own 10 seconds, it is below the timeout of a request.
 const END_WAIT = 4000;
@@ -28,6 +29,60 @@ export interface FailedAttempt {
   error: string;
   /** The stacks of the error and its causes. */
   traceback: string | null;
+}
+
+/** A signal that no wait has taken yet. */
+export interface QueuedSignal {
+  /** Its name. */
+  name: string;
+  /** Its value. */
+  value: unknown;
+}
+
+/** A child, as its parent knows it. */
+export interface ChildSaga {
+  /** Its name, `KIND/KEY`. */
+  name: string;
+  /** The step that has started it. */
+  step: string;
+  /** The visit of that step. */
+  visit: number;
+  /** A `finished` child has run all its steps, but its parent may still undo it. */
+  state: "running" | "finished" | "done" | "undone" | "terminated";
+}
+
+/** One event on a saga's path. */
+export interface SagaEvent {
+  /** The name of its step. */
+  step: string | null;
+  /** The visit of that step. */
+  visit: number;
+  /** What has happened, such as `done`. */
+  kind: string;
+  /** When it has happened, in milliseconds since 1970. */
+  at_millis: number;
+}
+
+/** The input of a saga whose kind is the `history` of another. */
+export interface SagaHistory {
+  /** The name of the saga that has ended. */
+  name: string;
+  /** How it has ended. */
+  state: "done" | "undone" | "terminated";
+  /** Why it was undone or terminated. */
+  cause: string | null;
+  /** The name of its parent. */
+  parent: string | null;
+  /** When it started, in milliseconds since 1970. */
+  started_millis: number;
+  /** When it ended, in milliseconds since 1970. */
+  ended_millis: number;
+  /** Its input. */
+  input: unknown;
+  /** The latest result of each step. */
+  results: Record<string, unknown>;
+  /** Its last 100 events. */
+  timeline: SagaEvent[];
 }
 
 /** Where a saga is. Of one that ended long ago, only `name` and `state` are known. */
@@ -63,9 +118,23 @@ export interface SagaDescription {
   results?: Record<string, unknown>;
   /** The values of the signals, by the names of their waits. */
   signals?: Record<string, unknown>;
+  /** How many times the saga has come to the current step. */
+  visit?: number | null;
+  /** What a heartbeat or `Later` of this visit has stored last. */
+  progress?: unknown;
+  /** The name of the saga that has started this one as its child. */
+  parent?: string | null;
+  /** Whether it is a child that has run all its steps, and waits until its parent can no longer undo it. */
+  finished?: boolean;
+  /** The signals in its queue, the oldest first. */
+  queued?: QueuedSignal[];
+  /** Its children, in the order of their start. */
+  children?: ChildSaga[];
+  /** Its latest events. */
+  timeline?: SagaEvent[];
 }
 
-/** One saga. All calls are idempotent: after `Unknown` or an aborted `signal`, retry the call. */
+/** One saga. After `Unknown` or an aborted `signal`, retry the call. A signal that queues then needs its own `id`. */
 export class SagaHandle {
   constructor(
     private readonly client: Triumvir,
@@ -94,15 +163,31 @@ export class SagaHandle {
     }
   }
 
-  /** Gives the wait `name` its result, even before the saga has reached it. The first signal wins. */
-  async signal(name: string, value?: unknown, options: Abortable = {}): Promise<SagaDescription> {
-    const path = `/signals/${word("a signal's name", name)}`;
-    return this.ask({ call: "change", method: "POST", path, body: written("the signal", value) }, options);
+  /**
+   * Sends a signal at once, even before the saga has reached its wait. For a plain wait, the first signal wins. Those for
+   * a wait with `signals` queue, so pass the same `id` if you retry the call.
+   */
+  signal(name: string, value?: unknown, options?: Omit<SignalOptions, "transaction">): Promise<SagaDescription>;
+  /** With the option `transaction`, the signal arrives if and only if that commits. */
+  signal(name: string, value: unknown, options: SignalOptions): Promise<void>;
+  signal(name: string, value?: unknown, options: SignalOptions = {}): Promise<SagaDescription | void> {
+    if (!options?.transaction) return this.signalNow(name, value, options);
+    return signalIn(this.client, options.transaction, () => {
+      checkOptions(options, "signal", "id", "transaction");
+      return { saga: this.name, fields: signalFields(name, value, drawnId(options.id)) };
+    });
   }
 
   /** Undoes the saga, unless it has passed its pivot. */
   cancel(options: Abortable = {}): Promise<SagaDescription> {
     return this.ask({ call: "change", method: "POST", path: "/cancel", body: "{}" }, options);
+  }
+
+  private async signalNow(name: string, value: unknown, options: SignalOptions): Promise<SagaDescription> {
+    checkOptions(options, "signal", "id", "transaction");
+    const path = `/signals/${word("a signal's name", name)}?id=${encodeURIComponent(drawnId(options.id))}`;
+    const body = written("the signal", value);
+    return this.ask({ call: "change", method: "POST", path, body }, { signal: options.signal });
   }
 
   private async ask(exchange: Exchange, options: Abortable): Promise<SagaDescription> {

@@ -13,7 +13,7 @@ import { isDeliberate, reason, Undecided } from "./release";
 import { Side, until } from "./side";
 import type { Sweeper } from "./sweeper";
 
-/** Resolves with the JSON of the result. */
+/** Resolves with the value of the marker. */
 type Work = (transaction: Transaction) => Promise<string>;
 
 export class LocalAttempt {

@@ -4,7 +4,7 @@ import type { Branch } from "../branches/branch";
 import type { Source } from "../drivers/sources";
 import { serverCode, shown } from "../errors";
 import type { Claim } from "./claims";
-import { word } from "./data";
+import { checkLevel, DAY, word } from "./data";
 import { Undecided } from "./release";
 import { isPostgres, type Side } from "./side";
 
@@ -24,13 +24,12 @@ const MYSQL_SCHEMA =
   "SELECT HEX(table_schema) FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = 'triumvir_step'";
 const DURABLE =
   "(current_setting('synchronous_commit') <> 'off' OR set_config('synchronous_commit', 'on', true) = 'on')";
-const DAY = 86_400_000;
 const BATCH = 500;
 const [DENIED, NO_TABLE, NO_ID] = [/^(42501|1044|1142)$/, /^(42P01|1146)$/, /^(23502|1048)$/];
 
 export interface Marker {
   isRefusal: boolean;
-  /** The result as JSON, or the reason. */
+  /** The result as JSON, or `>` and the commit's object `step`, or the reason. */
   value: string;
 }
 
@@ -107,8 +106,7 @@ export class Markers {
     if (found === undefined) return undefined;
     if (!/^[rd][\da-f]*$/i.test(found)) throw new TypeError(`the driver has returned ${shown(found)} in place of text`);
     const marker = { isRefusal: found[0] === "r", value: unhex(found.slice(1)) };
-    // The result becomes part of a request as it is.
-    if (!marker.isRefusal) JSON.parse(marker.value);
+    if (!marker.isRefusal) this.check(marker.value);
     return marker;
   }
 
@@ -124,6 +122,14 @@ export class Markers {
         : [`DELETE FROM ${batch}`, "SELECT ROW_COUNT()"],
     );
     return Number(count) >= BATCH;
+  }
+
+  /** The value becomes part of a request as it is. */
+  private check(value: string): void {
+    JSON.parse(value.replace(/^>/, ""));
+    if (!value.startsWith(">")) return;
+    if (!/^>\s*\{\s*"/.test(value)) throw new TypeError(`the marker holds no choice: ${shown(value)}`);
+    checkLevel("the choice in the marker", this.claim);
   }
 
   private async lookForTable(): Promise<string | undefined> {

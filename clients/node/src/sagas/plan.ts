@@ -1,30 +1,41 @@
 // The steps that a worker declares, and their options.
 
 import { checkFunction, checkOptions } from "../checks";
-import { Malformed } from "../errors";
+import { Malformed, shown } from "../errors";
 import type { Isolation } from "../transaction";
-import type { Step } from "./context";
-import { count, millis, word, written } from "./data";
+import type { CallAttempt, Kind, StepAttempt } from "./context";
+import { count, DAY, kindOf, millis, TIME_MAX, word, written } from "./data";
 
 const STEPS_MAX = 32;
 const OTHERWISE_MAX = 256;
 const ATTEMPTS_MAX = 1_000_000;
 const VERSION_MAX = 2 ** 32 - 1;
 const TIMEOUT_MAX = 5 * 60_000;
-const DAY = 86_400_000;
-const WITHIN_MAX = 36_500 * DAY;
+const LIMIT_MAX = 100_000;
+const SIGNALS_MAX = 32;
 const OPTIONS = ["undo", "pivot", "retired", "timeout", "attempts", "deadline", "pause", "pauseMax"];
+export const LIMITS = ["atOnce", "perSecond"];
+
+/** Limits on the attempts of a kind, or of a step with its compensation. They count over all workers. */
+export interface Limits {
+  /** At most so many attempts are out at once. From 1 to 100,000. */
+  atOnce?: number;
+  /** At most so many attempts begin within any second. From 1 to 100,000. */
+  perSecond?: number;
+}
 
 /** The options of a kind of sagas. */
-export interface SagaOptions {
+export interface SagaOptions extends Limits {
   /** The version of the list of steps, from 1. New sagas get the list with the highest one. */
   version?: number;
   /** A saga is undone unless it passes its pivot within so many milliseconds. */
   within?: number;
+  /** The end of each saga starts one of this kind, whose input is a `SagaHistory`. */
+  history?: Kind;
 }
 
 /** The options of a step or a call. */
-export interface StepOptions<A> {
+export interface StepOptions<A> extends Limits {
   /**
    * The compensation. It is a transaction for a step and a call for a call. It runs only if this step was done, or is a
    * call that was given up.
@@ -58,9 +69,21 @@ export interface LocalOptions<A, Handle> extends Omit<StepOptions<A>, "undo"> {
 export interface WaitOptions {
   /** After so many milliseconds without a signal, the wait is refused, or has the result `otherwise`. */
   within?: number;
-  /** The result if no signal comes in time: at most 256 bytes of JSON. It needs `within`. */
+  /** The result if no signal comes in time: at most 256 bytes of JSON. */
   otherwise?: unknown;
   /** Once this wait is done, the saga is never undone. */
+  pivot?: boolean;
+  /** The names of 1 to 32 signals that queue. Each visit takes the oldest, and has the result `{ signal, value }`. */
+  signals?: readonly string[];
+}
+
+/** The options of a join. */
+export interface JoinOptions {
+  /** After so many milliseconds, the join is refused, or the children that have not finished are undone. */
+  within?: number;
+  /** The result of a child that is undone: at most 256 bytes of JSON. Without it, the join is then refused. */
+  otherwise?: unknown;
+  /** Once this join is done, the saga is never undone. */
   pivot?: boolean;
 }
 
@@ -78,23 +101,44 @@ export interface Declared {
   pause_max_millis?: number;
   within_millis?: number;
   otherwise?: unknown;
+  signals?: string[];
+  children?: boolean;
+  at_once?: number;
+  per_second?: number;
 }
 
 /** The fields of a claim that declare the plan. */
 export interface Declaration {
   version?: number;
   within_millis?: number;
+  history?: string;
+  at_once?: number;
+  per_second?: number;
   steps: Declared[];
 }
 
-export interface Code extends Pick<LocalOptions<Step, unknown>, "undo" | "isolation"> {
+export interface Code extends Pick<LocalOptions<StepAttempt & CallAttempt, unknown>, "undo" | "isolation"> {
   kind: "step" | "call" | "local";
-  run(step: Step, handle: unknown): unknown;
+  run(step: StepAttempt & CallAttempt, handle: unknown): unknown;
   /** The database of a local step. */
   database?: string;
 }
 
 const flag = (value: unknown) => (value ? true : undefined);
+const isPlainWait = ({ kind, signals, children }: Declared) => kind === "wait" && !signals && !children;
+
+function limits(owner: string, { atOnce, perSecond }: Limits): Pick<Declared, "at_once" | "per_second"> {
+  return {
+    at_once: count(`${owner} \`atOnce\``, atOnce, LIMIT_MAX),
+    per_second: count(`${owner} \`perSecond\``, perSecond, LIMIT_MAX),
+  };
+}
+
+function checkedSignals(wait: string, signals: readonly string[]): string[] {
+  const names = Array.isArray(signals) ? signals.map((name) => word("a signal's name", name)) : [];
+  if (names.length && names.length <= SIGNALS_MAX && new Set(names).size === names.length) return names;
+  throw new Malformed(`${wait}: \`signals\` is an array of 1 to ${SIGNALS_MAX} different names: ${shown(signals)}`);
+}
 
 export class Plan {
   readonly declaration: Declaration;
@@ -104,13 +148,15 @@ export class Plan {
   constructor(options: SagaOptions) {
     this.declaration = {
       version: count("a saga's `version`", options.version, VERSION_MAX),
-      within_millis: millis("a saga's `within`", options.within, WITHIN_MAX),
+      within_millis: millis("a saga's `within`", options.within, TIME_MAX),
+      history: options.history === undefined ? undefined : kindOf("a saga's `history`", options.history),
+      ...limits("a saga's", options),
       steps: [],
     };
   }
 
   addWork(name: string, code: Code, options: LocalOptions<never, never>): void {
-    checkOptions(options, ...OPTIONS, ...(code.kind === "local" ? ["isolation"] : []));
+    checkOptions(options, ...OPTIONS, ...LIMITS, ...(code.kind === "local" ? ["isolation"] : []));
     const { undo, isolation } = options;
     checkFunction(code.run);
     if (undo !== undefined) checkFunction(undo);
@@ -122,22 +168,23 @@ export class Plan {
       retired: flag(options.retired),
       timeout_millis: millis(`${name}: \`timeout\``, options.timeout, TIMEOUT_MAX),
       attempts: count(`${name}: \`attempts\``, options.attempts, ATTEMPTS_MAX),
-      deadline_millis: millis(`${name}: \`deadline\``, options.deadline, WITHIN_MAX),
+      deadline_millis: millis(`${name}: \`deadline\``, options.deadline, TIME_MAX),
       pause_millis: millis(`${name}: \`pause\``, options.pause, DAY),
       pause_max_millis: millis(`${name}: \`pauseMax\``, options.pauseMax, DAY),
+      ...limits(`${name}:`, options),
     });
     this.code.set(name, { ...code, undo, isolation } as Code);
   }
 
   addWait(name: string, options: WaitOptions): void {
+    checkOptions(options, "within", "otherwise", "pivot", "signals");
+    const { signals } = options;
+    this.addWaiting(name, options, signals === undefined ? {} : { signals: checkedSignals(name, signals) });
+  }
+
+  addJoin(name: string, options: JoinOptions): void {
     checkOptions(options, "within", "otherwise", "pivot");
-    const within = millis(`${name}: \`within\``, options.within, WITHIN_MAX);
-    let { otherwise } = options;
-    if (otherwise !== undefined) {
-      if (!within) throw new Malformed(`${name}: \`otherwise\` needs \`within\``);
-      otherwise = JSON.parse(written(`${name}: \`otherwise\``, otherwise, OTHERWISE_MAX));
-    }
-    this.add({ name, kind: "wait", pivot: flag(options.pivot), within_millis: within, otherwise });
+    this.addWaiting(name, options, { children: true });
   }
 
   addElsewhere(name: string): void {
@@ -145,6 +192,18 @@ export class Plan {
       throw new Malformed(`${word("a step's name", name)} runs elsewhere, so the saga needs the option \`version\``);
     }
     this.add({ name, kind: "elsewhere" });
+  }
+
+  private addWaiting(name: string, options: JoinOptions, fields: Partial<Declared>): void {
+    const within = millis(`${name}: \`within\``, options.within, TIME_MAX);
+    let { otherwise } = options;
+    if (otherwise !== undefined) otherwise = JSON.parse(written(`${name}: \`otherwise\``, otherwise, OTHERWISE_MAX));
+    const pivot = flag(options.pivot);
+    const wait: Declared = { name, kind: "wait", pivot, within_millis: within, otherwise, ...fields };
+    const all = [...this.declaration.steps, wait];
+    const both = all.filter(isPlainWait).find((plain) => all.some(({ signals }) => signals?.includes(plain.name)));
+    if (both) throw new Malformed(`${both.name} is the name of a plain wait, so it cannot be a signal that queues`);
+    this.add(wait);
   }
 
   private add(step: Declared): void {

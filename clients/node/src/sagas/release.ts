@@ -3,7 +3,8 @@
 import { AlreadyDone, causes, Conflict, Malformed, Refused, serverCode, shown, TriumvirError } from "../errors";
 import type { State } from "../state";
 import type { Claim } from "./claims";
-import { CONTROL, DATA_MAX, written } from "./data";
+import { CONTROL, DATA_MAX, needsLevel, written } from "./data";
+import { Later } from "./later";
 
 const REASON_MAX = 1000;
 // The cluster keeps only the beginning and the end of a traceback.
@@ -12,24 +13,36 @@ const UNIQUE_VIOLATION = /^(23505|1062|1586)$/;
 // The row of an attempt that is being aborted can be in the way of the next one.
 const UNIQUE_FAILURES = 2;
 
-/** The function has returned what the cluster cannot store. */
-class BadResult extends TriumvirError {}
+/** The function has returned or chosen what the cluster would refuse. */
+export class Incurable extends TriumvirError {}
 
 /** A local step's marker could not be written or read. Whatever the cause, only another attempt can decide. */
 export class Undecided extends TriumvirError {}
 
 /** The fields of the abort request. */
 export interface Release {
-  step?: { stuck?: string; refused?: string; fatal?: string; error?: string };
+  step?: {
+    stuck?: string;
+    refused?: string;
+    fatal?: string;
+    error?: string;
+    later?: { after_millis: number; progress?: unknown };
+  };
   traceback?: string;
 }
 
-export function release({ leak, step }: State, error: unknown): Release {
+export function release({ leak, step, isRecalled }: State, error: unknown): Release {
   if (!step) return {};
   const trace = step.isLeased ? traceback(error) : undefined;
   if (leak || (error instanceof Refused && error.word === "not-prepared")) {
     const stuck = reason(`work may be committed outside the transaction: ${leak ?? shown(error)}`);
     return { step: { stuck }, traceback: trace };
+  }
+  // Even after a refusal, the call may have done a part of its work, which its compensation must undo.
+  if (isRecalled) return { step: { later: { after_millis: 0 } } };
+  if (error instanceof Later) {
+    if (!step.visit) return { step: { error: needsLevel("`Later`") }, traceback: trace };
+    return { step: { later: { after_millis: error.after, progress: error.progress } } };
   }
   if (isDeliberate(error)) return { step: { refused: reason(error.message) } };
   const field = step.isLeased && isFatal(error, step.failures) ? "fatal" : "error";
@@ -60,23 +73,23 @@ export function traceback(error: unknown): string {
   );
 }
 
-/** The JSON of what a function has returned. It shares its room with the input and the earlier results. */
-export function resultIn({ undo, input, results }: Claim, result: unknown): string {
+/** The JSON of what a function has returned. It shares its room with the input and the other steps' results. */
+export function resultIn({ step, undo, input, results }: Claim, result: unknown): string {
   if (undo || result == null) return "null";
   let room = DATA_MAX;
-  for (const value of [input, ...Object.values(results)]) {
+  for (const value of [input, ...Object.values({ ...results, [step]: null })]) {
     if (value != null) room -= Buffer.byteLength(JSON.stringify(value));
   }
   try {
     return written("the step's result", result, room);
   } catch (error) {
-    throw new BadResult(error instanceof Error ? error.message : shown(error));
+    throw new Incurable(error instanceof Error ? error.message : shown(error));
   }
 }
 
 /** Whether a retry cannot help. */
 function isFatal(error: unknown, failures: number): boolean {
   if (error instanceof Undecided) return false;
-  if (error instanceof BadResult || causes(error).some((one) => one instanceof AlreadyDone)) return true;
+  if (causes(error).some((one) => one instanceof Incurable || one instanceof AlreadyDone)) return true;
   return failures >= UNIQUE_FAILURES && UNIQUE_VIOLATION.test(serverCode(error) ?? "");
 }

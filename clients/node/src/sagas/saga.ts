@@ -8,10 +8,13 @@ import { Malformed } from "../errors";
 import type { State } from "../state";
 import type { Transaction } from "../transaction";
 import type { Abortable } from "../waiting";
-import type { Call, Step } from "./context";
+import type { CallAttempt, StepAttempt } from "./context";
 import { type SagaKey, sagaName, word, written } from "./data";
 import { SagaHandle } from "./handle";
-import { type Code, type LocalOptions, Plan, type StepOptions, type WaitOptions } from "./plan";
+import type { Code, JoinOptions, LocalOptions, SagaOptions, StepOptions, WaitOptions } from "./plan";
+import { Plan } from "./plan";
+import { type Schedule, type ScheduleOptions, Schedules } from "./schedules";
+import { drawnId, signalFields, signalIn, type SignalOrStartOptions } from "./signals";
 import type { TypedSaga } from "./typed";
 import { Worker, type WorkOptions } from "./worker";
 
@@ -26,23 +29,27 @@ export class Saga<Input = unknown, D = Databases> {
     private readonly client: Triumvir,
     /** The name of the kind, such as `order`. */
     readonly kind: string,
-    within?: number,
-    version?: number,
+    options: SagaOptions = {},
   ) {
     word("a saga's kind", kind);
-    this.plan = new Plan({ within, version });
+    this.plan = new Plan(options);
   }
 
   /**
    * Returns this saga with a type that checks the names and results of the steps that you chain to it. `Given` has the
-   * types of the signals, and of the results of steps elsewhere, by their names.
+   * types that cannot be inferred, by name: those of signals, and of the results of joins, of steps elsewhere, and of
+   * steps that `goTo` or `resultOf` names before they are declared.
    */
   typed<I = Input, Given = object>(): TypedSaga<I, Given, D> {
     return this as unknown as TypedSaga<I, Given, D>;
   }
 
   /** Appends a transaction that commits exactly once. Later steps get what `run` returns. */
-  step(name: string, run: (step: Step<Input, D>) => unknown, options: StepOptions<Step<Input, D>> = {}): this {
+  step(
+    name: string,
+    run: (step: StepAttempt<Input, D>) => unknown,
+    options: StepOptions<StepAttempt<Input, D>> = {},
+  ): this {
     this.plan.addWork(name, { kind: "step", run } as Code, options);
     return this;
   }
@@ -54,8 +61,8 @@ export class Saga<Input = unknown, D = Databases> {
   local<N extends keyof D & string>(
     name: string,
     database: N,
-    run: (step: Step<Input, D>, handle: HandleOf<D[N]>) => unknown,
-    options: LocalOptions<Step<Input, D>, HandleOf<D[N]>> = {},
+    run: (step: StepAttempt<Input, D>, handle: HandleOf<D[N]>) => unknown,
+    options: LocalOptions<StepAttempt<Input, D>, HandleOf<D[N]>> = {},
   ): this {
     checkName(database);
     checkIsolation(options?.isolation);
@@ -64,14 +71,20 @@ export class Saga<Input = unknown, D = Databases> {
   }
 
   /** Appends a request to an ordinary API. It runs at least once, always with the same `key`. */
-  call(name: string, run: (call: Call<Input>) => unknown, options: StepOptions<Call<Input>> = {}): this {
+  call(name: string, run: (call: CallAttempt<Input>) => unknown, options: StepOptions<CallAttempt<Input>> = {}): this {
     this.plan.addWork(name, { kind: "call", run } as Code, options);
     return this;
   }
 
-  /** Appends a wait for the signal `name`. */
+  /** Appends a wait for the signal `name`, or for the first of its `signals`. */
   wait(name: string, options: WaitOptions = {}): this {
     this.plan.addWait(name, options);
+    return this;
+  }
+
+  /** Appends a wait for all children that no earlier join has waited for. Its result is the array of their results. */
+  join(name: string, options: JoinOptions = {}): this {
+    this.plan.addJoin(name, options);
     return this;
   }
 
@@ -106,6 +119,47 @@ export class Saga<Input = unknown, D = Databases> {
       return this.handle(key);
     };
     return this.client.withOuter(options?.transaction ?? undefined, startIn);
+  }
+
+  /**
+   * Starts the saga unless it exists, whatever its input is, and sends it a signal. Both happen at once, unless you pass
+   * the option `transaction`.
+   */
+  signalOrStart(
+    key: SagaKey,
+    name: string,
+    value?: unknown,
+    options: SignalOrStartOptions<Input> = {},
+  ): Promise<SagaHandle> {
+    const checked = () => {
+      checkOptions(options, "signal", "id", "transaction", "input");
+      return { saga: sagaName(this.kind, key), fields: signalFields(name, value, drawnId(options.id), options) };
+    };
+    const transaction = options?.transaction;
+    const send = async () => {
+      if (transaction) await signalIn(this.client, transaction, checked);
+      else await this.client.cluster.signal(checked(), null, options.signal);
+      return this.handle(key);
+    };
+    return transaction?.state?.reported(send()) ?? send();
+  }
+
+  /**
+   * Lets the cluster start one saga for each time of `cron`, which has five fields, or six with the second first. To
+   * declare the same schedule again changes nothing.
+   */
+  schedule(name: string, cron: string, options: ScheduleOptions<Input> = {}): Promise<Schedule> {
+    return new Schedules(this.client.cluster, this.kind).put(name, cron, options);
+  }
+
+  /** Removes a schedule, if it exists. The sagas that it has started go on. */
+  unschedule(name: string, options: Abortable = {}): Promise<void> {
+    return new Schedules(this.client.cluster, this.kind).delete(name, options);
+  }
+
+  /** Returns the schedules of this kind. */
+  schedules(options: Abortable = {}): Promise<Schedule[]> {
+    return new Schedules(this.client.cluster, this.kind).list(options);
   }
 
   /** Returns the handle of an existing saga. It sends no request. */

@@ -3,10 +3,12 @@
 import type { HandleOf } from "../drivers/handles";
 import type { Transaction } from "../transaction";
 import type { Abortable } from "../waiting";
-import type { Call } from "./context";
+import type { Call, Choices, Heartbeat, Position } from "./context";
 import type { SagaKey } from "./data";
 import type { SagaDescription } from "./handle";
-import type { LocalOptions, StepOptions, WaitOptions } from "./plan";
+import type { JoinOptions, LocalOptions, StepOptions } from "./plan";
+import type { Schedule, ScheduleOptions } from "./schedules";
+import type { SignalOptions, SignalOrStartOptions } from "./signals";
 import type { WorkOptions } from "./worker";
 
 /** What a value is after the cluster has stored it as JSON: a `bigint` and a `Date` are text, and nothing is `null`. */
@@ -28,17 +30,30 @@ type In<Given, Name> = Name extends keyof Given ? Given[Name] : unknown;
 /** A value that may be left out only if its type allows that. */
 type Value<T, Options> = undefined extends T ? [value?: T, options?: Options] : [value: T, options?: Options];
 type Undoing = Required<Pick<Call, "stepKey" | "givenUp">>;
+type Choosing<Results, Given, Name> = Choices<(keyof Results | keyof Given | Name) & string>;
+/** What a step must return if `Given` has its name. */
+type Promised<Given, Name> = In<Given, Name> | PromiseLike<In<Given, Name>>;
+type Waiting<O> = Omit<JoinOptions, "otherwise"> & Partial<Record<"otherwise", O>>;
+type Values<Given, Signal extends string> = { [Name in Signal]: In<Given, Name> };
+type Taken<Given, Signal> = Signal extends string ? { signal: Signal; value: In<Given, Signal> } : never;
+type ElementOf<List> = List extends readonly (infer Element)[] ? Element : unknown;
+/** Options whose `input` may be left out only if its type allows that. */
+type WithInput<Input, Options> = undefined extends Input
+  ? [options?: Options]
+  : [options: Options & Record<"input", Input>];
 
-/** A `Call` that knows the names and results of the steps before it. */
-export interface TypedCall<Input, Results> extends Omit<Call<Stored<Input>>, "resultOf"> {
+/** An attempt that knows the names and results of the steps before it, and of those in `Given`. */
+export interface TypedCall<Input, Results, Given = None> extends Omit<Call<Stored<Input>>, "resultOf">, Position {
   /** Returns what an earlier step has returned, or the signal of a wait. Throws a `RangeError` if there is none. */
   resultOf<Name extends keyof Results & string>(step: Name): Results[Name];
-  /** Returns `otherwise` if the saga is older than that step, or if it is a call that was given up. */
+  /** Returns `otherwise` if that step has not run, or if it is a call that was given up. */
   resultOf<Name extends keyof Results & string, O>(step: Name, otherwise: O): Results[Name] | O;
+  /** In a loop: the latest result of this step or a later one, whose type `Given` has. */
+  resultOf<Name extends keyof Given & string, O>(step: Name, otherwise: O): Stored<Given[Name]> | O;
 }
 
-/** A `Step` that knows the names and results of the steps before it. */
-export type TypedStep<Input, Results, D> = Transaction<D> & TypedCall<Input, Results>;
+/** A `TypedCall` that is also a transaction. */
+export type TypedStep<Input, Results, D, Given = None> = Transaction<D> & TypedCall<Input, Results, Given>;
 
 /**
  * A `Saga` whose names and results TypeScript checks, which `Saga.typed` returns. Each method returns a type that knows
@@ -48,29 +63,42 @@ export interface TypedSaga<Input, Given, D, Results = None, Signals = None> {
   /** The name of the kind, such as `order`. */
   readonly kind: string;
   /** As `Saga.step`. */
-  step<Name extends string, R>(
+  step<Name extends string, R extends Promised<Given, Name>>(
     name: Name,
-    run: (step: TypedStep<Input, Results, D>) => R,
-    options?: StepOptions<TypedStep<Input, With<Results, Name, R>, D> & Undoing>,
+    run: (step: TypedStep<Input, Results, D, Given> & Choosing<Results, Given, Name>) => R,
+    options?: StepOptions<TypedStep<Input, With<Results, Name, R>, D, Given> & Undoing>,
   ): TypedSaga<Input, Given, D, With<Results, Name, R>, Signals>;
   /** As `Saga.local`. */
-  local<Name extends string, At extends keyof D & string, R>(
+  local<Name extends string, At extends keyof D & string, R extends Promised<Given, Name>>(
     name: Name,
     database: At,
-    run: (step: TypedStep<Input, Results, Pick<D, At>>, handle: HandleOf<D[At]>) => R,
-    options?: LocalOptions<TypedStep<Input, With<Results, Name, R>, Pick<D, At>> & Undoing, HandleOf<D[At]>>,
+    run: (
+      step: TypedStep<Input, Results, Pick<D, At>, Given> & Choosing<Results, Given, Name>,
+      handle: HandleOf<D[At]>,
+    ) => R,
+    options?: LocalOptions<TypedStep<Input, With<Results, Name, R>, Pick<D, At>, Given> & Undoing, HandleOf<D[At]>>,
   ): TypedSaga<Input, Given, D, With<Results, Name, R>, Signals>;
   /** As `Saga.call`. */
-  call<Name extends string, R>(
+  call<Name extends string, R extends Promised<Given, Name>>(
     name: Name,
-    run: (call: TypedCall<Input, Results>) => R,
-    options?: StepOptions<TypedCall<Input, With<Results, Name, R>> & Undoing>,
+    run: (call: TypedCall<Input, Results, Given> & Choosing<Results, Given, Name> & Heartbeat) => R,
+    options?: StepOptions<TypedCall<Input, With<Results, Name, R>, Given> & Undoing & Heartbeat>,
   ): TypedSaga<Input, Given, D, With<Results, Name, R>, Signals>;
   /** As `Saga.wait`. Its result has the type that `Given` has for this name, or that of `otherwise`. */
   wait<Name extends string, O = never>(
     name: Name,
-    options?: Omit<WaitOptions, "otherwise"> & Partial<Record<"otherwise", O>>,
+    options?: Waiting<O> & Partial<Record<"signals", undefined>>,
   ): TypedSaga<Input, Given, D, With<Results, Name, In<Given, Name> | O>, Signals & Record<Name, In<Given, Name>>>;
+  /** With `signals`, its result is `{ signal, value }`, and `Given` has the type of each signal's value. */
+  wait<Name extends string, Signal extends string, O = never>(
+    name: Name,
+    options: Waiting<O> & Record<"signals", readonly Signal[]>,
+  ): TypedSaga<Input, Given, D, With<Results, Name, Taken<Given, Signal> | O>, Signals & Values<Given, Signal>>;
+  /** As `Saga.join`. `Given` has the type of its result, which is an array. `otherwise` can be among its elements. */
+  join<Name extends string, O = never>(
+    name: Name,
+    options?: Waiting<O>,
+  ): TypedSaga<Input, Given, D, With<Results, Name, (ElementOf<In<Given, Name>> | O)[]>, Signals>;
   /** As `Saga.elsewhere`. Its result has the type that `Given` has for this name. */
   elsewhere<Name extends string>(name: Name): TypedSaga<Input, Given, D, With<Results, Name, In<Given, Name>>, Signals>;
   /** As `Saga.start`. */
@@ -78,6 +106,19 @@ export interface TypedSaga<Input, Given, D, Results = None, Signals = None> {
     key: SagaKey,
     ...input: Value<Input, Abortable & Partial<Record<"transaction", Transaction>>>
   ): Promise<TypedHandle<Input, Results, Signals>>;
+  /** As `Saga.signalOrStart`. */
+  signalOrStart<Name extends keyof Signals & string>(
+    key: SagaKey,
+    name: Name,
+    value: Signals[Name],
+    ...options: WithInput<Input, SignalOrStartOptions<Input>>
+  ): Promise<TypedHandle<Input, Results, Signals>>;
+  /** As `Saga.schedule`. */
+  schedule(name: string, cron: string, ...options: WithInput<Input, ScheduleOptions<Input>>): Promise<Schedule>;
+  /** As `Saga.unschedule`. */
+  unschedule(name: string, options?: Abortable): Promise<void>;
+  /** As `Saga.schedules`. */
+  schedules(options?: Abortable): Promise<Schedule[]>;
   /** As `Saga.handle`. */
   handle(key: SagaKey): TypedHandle<Input, Results, Signals>;
   /** As `Saga.work`. */
@@ -105,8 +146,10 @@ export interface TypedHandle<Input, Results, Signals> {
   /** As `SagaHandle.signal`. */
   signal<Name extends keyof Signals & string>(
     name: Name,
-    ...value: Value<Signals[Name], Abortable>
+    ...value: Value<Signals[Name], Omit<SignalOptions, "transaction">>
   ): Promise<TypedDescription<Input, Results>>;
+  /** With the option `transaction`, the signal arrives if and only if that commits. */
+  signal<Name extends keyof Signals & string>(name: Name, value: Signals[Name], options: SignalOptions): Promise<void>;
   /** As `SagaHandle.cancel`. */
   cancel(options?: Abortable): Promise<TypedDescription<Input, Results>>;
 }

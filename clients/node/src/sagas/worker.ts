@@ -10,8 +10,12 @@ import { State } from "../state";
 import type { Transaction } from "../transaction";
 import { Backoff, ignore, Seldom } from "../waiting";
 import { Abandoned } from "./abandoned";
+import { Choice } from "./choice";
 import { type Claim, Claimant, Claims } from "./claims";
 import { contextOf } from "./context";
+import { needsLevel } from "./data";
+import { type Deadline, Heartbeats } from "./heartbeats";
+import { Later } from "./later";
 import { Leases } from "./leases";
 import { LocalAttempt } from "./local";
 import type { Plan } from "./plan";
@@ -34,12 +38,12 @@ export interface WorkOptions {
 }
 
 /** An attempt that the worker has got. Its time and its lease run from then on. */
-interface Job {
+interface Job extends Deadline {
   claim: Claim;
   state: State;
   /** Aborts when its time has passed, or it is lost. */
   expiry: AbortSignal;
-  timer: NodeJS.Timeout;
+  timer?: NodeJS.Timeout;
 }
 
 export class Worker {
@@ -118,7 +122,8 @@ export class Worker {
     const { kind, database } = this.plan.code.get(claim.step) ?? {};
     const [millis, isLeased] = [Number(claim.timeout_millis), Boolean(claim.lease_millis)];
     const next = () => (isLeased && !this.isStopped && !this.abandoned.isFull ? claimant.next() : undefined);
-    state.step = { millis, isCall: kind === "call", database, isLeased, failures: claim.failures, next };
+    const { failures, visit } = claim;
+    state.step = { millis, isCall: kind === "call", database, isLeased, failures, visit, next };
     state.mayBeBound = true;
     const expiry = new AbortController();
     const expire = (why: string) => {
@@ -126,9 +131,19 @@ export class Worker {
       state.cancel(reason);
       expiry.abort(reason);
     };
-    if (isLeased)
-      this.leases.add(state.id, () => state.phase === "open" && expire("the cluster has taken the attempt back"));
-    return { claim, state, expiry: expiry.signal, timer: setTimeout(expire, millis, "the attempt's time has passed") };
+    const job: Job = {
+      claim,
+      state,
+      expiry: expiry.signal,
+      extend(time) {
+        clearTimeout(job.timer);
+        job.timer = setTimeout(expire, time, "the attempt's time has passed");
+      },
+      lose: () => state.phase === "open" && expire("the cluster has taken the attempt back"),
+    };
+    job.extend(millis);
+    if (isLeased) this.leases.add(state.id, job.lose);
+    return job;
   }
 
   private forget({ state, timer }: Job): void {
@@ -136,7 +151,8 @@ export class Worker {
     this.leases.delete(state.id);
   }
 
-  private async perform({ claim, state, expiry }: Job): Promise<void> {
+  private async perform(job: Job): Promise<void> {
+    const { claim, state, expiry } = job;
     const what = `${claim.saga}: ${claim.undo ? "the compensation of " : ""}${claim.step}`;
     const code = this.plan.code.get(claim.step);
     const run = claim.undo ? code?.undo : code?.run;
@@ -145,15 +161,16 @@ export class Worker {
     state.isPrompt = !this.slow.has(claim.key) && !claim.failures;
     state.holdings.reserved = this.reserved.get(run) ?? [];
     state.holdings.isRetried = true;
+    const choice = new Choice(state, claim, this.plan.declaration.steps);
     let running: Promise<unknown> | undefined;
     const call = async (...args: unknown[]) => {
       running = finished(() => Reflect.apply(run, undefined, args), undefined);
-      return resultIn(claim, await running.finally(() => (running = undefined)));
+      return choice.close(resultIn(claim, await running.finally(() => (running = undefined))));
     };
     const work = (transaction: Transaction): Promise<string> => {
       expiry.throwIfAborted();
       this.abandoned.checkRoom(claim.key);
-      const step = Object.assign(transaction, contextOf(claim));
+      const step = Object.assign(transaction, contextOf(claim, choice, new Heartbeats(state, claim, job)));
       return database ? transaction.at(database, (handle) => call(step, handle), { isolation }) : call(step);
     };
     try {
@@ -166,7 +183,11 @@ export class Worker {
       if (reserved !== state.holdings.reserved) this.reserved.set(run, reserved);
       if (this.slow.size >= SLOW_MAX) this.slow.clear();
       if (state.wasTooSlow) this.slow.add(claim.key);
-      if (!isDeliberate(error)) this.log.warn(`${what} is ${state.phase}: ${traceback(error)}`);
+      if (error instanceof Later) {
+        if (!claim.visit) this.log.warn(`${what} is ${state.phase}: ${needsLevel("`Later`")}`);
+      } else if (!isDeliberate(error) && !state.isRecalled) {
+        this.log.warn(`${what} is ${state.phase}: ${traceback(error)}`);
+      }
     }
     if (running) this.abandoned.add(claim.key, what, running);
   }

@@ -1,135 +1,245 @@
-// How one saga of the fake moves, by the rules of docs/use/sagas.md.
+// How one saga of the fake moves, by the rules of docs/use/sagas.md and docs/use/saga-paths.md.
 
-import { randomUUID } from "node:crypto";
 import { newId } from "../cluster/clock";
-import { type Answer, Refused } from "../errors";
+import type { Answer } from "../errors";
 import type { Claim } from "../sagas/claims";
-import type { FailedAttempt } from "../sagas/handle";
+import { DATA_MAX } from "../sagas/data";
+import type { ChildSaga, FailedAttempt, SagaDescription, SagaHistory } from "../sagas/handle";
 import type { Declaration, Declared } from "../sagas/plan";
 import type { Release } from "../sagas/release";
+import { Family, type Waited } from "./family";
+import { type Addressee, Mailbox } from "./mailbox";
+import { Path, type Visit } from "./path";
 import type { Plans } from "./plans";
+import { bytesOf, refuse } from "./refusal";
+import { Tries } from "./tries";
 
-// Without pauses, a step that always fails would keep a test busy for ever.
-const FAILURES_MAX = 20;
-const [TIMEOUT, PAUSE, PAUSE_MAX] = [10_000, 100, 300_000];
+const TOO_LATE = "the time limit has passed";
 
-export function refuse(message: string, answer: Answer = {}): never {
-  throw new Refused(message, { answer });
+/** What a saga needs of the fake around it. */
+export interface World {
+  readonly now: number;
+  has(name: string): boolean;
+  add(name: string, input: unknown, parent: Course): Course;
 }
 
-export class Course {
+/** The object `step` of a commit. */
+export interface Done {
+  result?: unknown;
+  goto?: string;
+  end?: boolean;
+  after_millis?: number;
+  at_millis?: number;
+  children?: { name: string; input: unknown }[];
+}
+
+export class Course implements Addressee {
   /** The attempt that is out. `step` is as its worker has declared it. */
   attempt?: { id: string; worker: string; began: number; step: Declared };
   stuck?: string;
-  /** The milliseconds that have passed only for this saga: its pauses, and those of `Fake.advance`. */
-  skipped = 0;
+  cause?: string;
+  hasEnded = false;
+  readonly mailbox = new Mailbox();
+  readonly started: number;
+  private readonly depth: number;
+  private readonly path = new Path();
+  private readonly family: Family;
+  private readonly failed: FailedAttempt[] = [];
   private plan?: Declaration;
-  private at = 0;
+  /** The visit that is done next. There is none after the last step. */
+  private ahead?: Visit;
+  private tries: Tries;
   private isUndoing = false;
-  private isPastPivot = false;
-  private cause?: string;
+  /** Whether its parent wants it undone. */
+  private isRecalled = false;
   /** Whether a cancel gives up the step at which it is stuck. */
   private isFatal = false;
-  /** The call that was given up. */
-  private givenUp?: string;
-  private failures = 0;
-  private error?: string;
-  private readonly started = Date.now();
-  /** When the current step became due, and when its first attempt began. */
-  private entered = this.started;
-  private began?: number;
-  private readonly results = new Map<string, unknown>();
-  private readonly signals = new Map<string, unknown>();
-  private readonly keys = new Map<string, string>();
-  private readonly failed: FailedAttempt[] = [];
+  /** The pauses that the fake has skipped. They count towards the time limit. */
+  private skipped = 0;
 
   constructor(
     readonly name: string,
     private readonly input: unknown,
     readonly plans: Plans,
-  ) {}
-
-  get hasEnded(): boolean {
-    return this.isUndoing ? this.at < 0 : this.at === this.plan?.steps.length;
+    private readonly world: World,
+    private readonly parent?: Course,
+  ) {
+    this.started = world.now;
+    this.tries = new Tries(this.started);
+    this.depth = parent ? parent.depth + 1 : 0;
+    this.family = new Family(this.depth);
   }
 
-  private get now(): number {
-    return Date.now() + this.skipped;
+  get steps(): Declared[] | undefined {
+    return this.plan?.steps.map((step) => this.plans.step(step.name) ?? step);
+  }
+
+  /** Its state, as its parent sees it. */
+  get standing(): ChildSaga["state"] {
+    if (this.hasEnded) return this.isUndoing ? "undone" : "done";
+    return this.isThrough && !this.isRecalled ? "finished" : "running";
+  }
+
+  /** The result of its last step. */
+  get result(): unknown {
+    return this.path.last?.result ?? null;
+  }
+
+  private get visit(): Visit | undefined {
+    return this.isUndoing ? this.path.last : this.ahead;
   }
 
   private get step(): Declared | undefined {
-    const planned = this.plan?.steps[this.at];
-    return planned && (this.plans.step(planned.name) ?? planned);
+    const name = this.visit?.step;
+    if (!name) return undefined;
+    return this.plans.step(name) ?? this.plan?.steps.find((step) => step.name === name);
   }
 
-  /** Does all that needs no worker. */
-  settle(): void {
-    while (!this.attempt && !this.hasEnded && this.advance());
+  private get isThrough(): boolean {
+    return Boolean(this.plan && !this.ahead && !this.isUndoing);
   }
 
-  /** Hands out an attempt, if one is due and the worker has its code. */
-  claim({ steps, worker, lease_millis }: Declaration & { worker: string; lease_millis: number }): Claim | undefined {
-    const step = steps.find(({ name }) => name === this.step?.name);
-    const undo = this.isUndoing;
-    if (this.attempt || this.stuck || !step || /wait|elsewhere/.test(step.kind) || (undo && !step.undo))
-      return undefined;
-    this.attempt = { id: newId(Date.now()), worker, began: this.now, step };
-    this.began ??= this.now;
+  private get isPastPivot(): boolean {
+    return this.path.isPastPivot || (this.isThrough && !this.isRecalled);
+  }
+
+  /** Whether nothing will undo it any more, not even its parent. */
+  private get isFinal(): boolean {
+    return this.path.isPastPivot || (this.isThrough && !this.isRecalled && (this.parent?.isFinal ?? true));
+  }
+
+  private get limit(): number {
+    const counts = !this.cause && !this.isPastPivot;
+    return counts ? this.started + (this.plan?.within_millis ?? Infinity) - this.skipped : Infinity;
+  }
+
+  /** When the current wait runs out, or the current step begins. */
+  private get until(): number {
+    const { step, tries } = this;
+    return tries.wake ?? (step?.kind === "wait" ? tries.entered + (step.within_millis ?? Infinity) : -Infinity);
+  }
+
+  /** Whether the saga can be undone without an answer of the current step. */
+  private get mayGiveUp(): boolean {
+    const { step } = this;
+    const isLast = step?.name === this.plan?.steps.at(-1)?.name;
+    return !this.isUndoing && !this.isPastPivot && !(step?.kind === "call" && (step.pivot || (isLast && !step.undo)));
+  }
+
+  /** Does all that needs no worker, and returns whether it has changed anything. */
+  settle(): boolean {
+    let hasMoved = false;
+    while (!this.attempt && !this.hasEnded && this.advance()) hasMoved = true;
+    return hasMoved;
+  }
+
+  /** The next time at which it changes without a worker or a signal. */
+  timerAfter(now: number): number {
+    return Math.min(...[this.limit, this.until].filter((time) => time > now));
+  }
+
+  /** The step that is due, if a worker with this plan has its code. */
+  dueIn({ steps }: Declaration): Declared | undefined {
+    const { visit, isUndoing } = this;
+    const step = steps.find(({ name }) => name === visit?.step);
+    if (!visit || !step || this.attempt || this.stuck || /wait|elsewhere/.test(step.kind)) return undefined;
+    if (isUndoing && !(step.undo && this.family.recall(visit) === true)) return undefined;
+    return this.until <= this.world.now ? step : undefined;
+  }
+
+  claim(plan: Declaration & { worker: string; lease_millis: number }): Claim | undefined {
+    const { visit, tries, isUndoing: undo, input } = this;
+    const [step, now] = [this.dueIn(plan), this.world.now];
+    if (!visit || !step) return undefined;
+    this.attempt = { id: newId(Date.now()), worker: plan.worker, began: now, step };
+    tries.began ??= now;
+    tries.isPostponed = false;
     return {
-      ...structuredClone({ input: this.input, results: Object.fromEntries(this.results) }),
+      ...structuredClone({ input, results: this.path.results(), progress: tries.progress }),
       id: this.attempt.id,
       saga: this.name,
       step: step.name,
       undo,
-      key: this.keyOf(step, undo),
-      step_key: undo ? this.keyOf(step, false) : undefined,
-      given_up: this.givenUp === step.name,
-      failures: this.failures,
-      timeout_millis: (step.timeout_millis ?? TIMEOUT) * 2 ** Math.min(this.failures, 3),
-      lease_millis,
+      key: undo ? visit.undoKey : visit.key,
+      step_key: undo ? visit.key : undefined,
+      given_up: visit.isGivenUp,
+      failures: tries.failures,
+      timeout_millis: tries.timeout(step),
+      lease_millis: plan.lease_millis,
+      visit: visit.number,
+      now_millis: now,
+      parent: this.parent?.name,
     };
   }
 
-  /** The current step or compensation is done. */
-  finish(result: unknown, step = this.attempt?.step): void {
-    if (!step) return;
-    if (!this.isUndoing) {
-      this.results.set(step.name, result);
-      this.isPastPivot ||= Boolean(step.pivot) || this.at + 1 === this.plan?.steps.length;
-      if (this.isPastPivot) this.cause = undefined;
+  /** Why the cluster would refuse the commit of the attempt that is out. */
+  objection({ result, goto, children = [] }: Done): string | undefined {
+    const { path, steps = [], attempt } = this;
+    if (goto && !steps.some(({ name }) => name === goto)) return `the plan of ${this.name} has no step ${goto}`;
+    const replaced = path.isPastPivot || attempt?.step.pivot ? attempt?.step.name : undefined;
+    if (result != null && bytesOf(this.input) + path.bytes(replaced) + bytesOf(result) > DATA_MAX) {
+      return `the input and the results of all visits before a pivot have more than ${DATA_MAX} bytes`;
     }
-    this.enter(this.at + (this.isUndoing ? -1 : 1));
+    const taken = children.find(({ name }) => this.world.has(name));
+    if (taken) return `its child ${taken.name} exists already`;
+    const hasJoin = steps.some((step) => step.children || step.kind === "elsewhere");
+    return children.length ? this.family.objection(children.length, path.isPastPivot, hasJoin) : undefined;
+  }
+
+  /** The current step or compensation is done. `isRested` says that a signal has ended it. */
+  finish(done: Done, step = this.attempt?.step, isRested = false): void {
+    const { visit, path, world, plan } = this;
+    if (!step || !visit || !plan) return;
+    const { now } = world;
+    if (this.isUndoing) {
+      path.note(visit, "undone", now);
+      path.pass();
+      return this.enter();
+    }
+    visit.result = done.result ?? null;
+    path.isPastPivot ||= Boolean(step.pivot);
+    path.add(visit, isRested ? Infinity : now - this.tries.entered, now);
+    for (const { name, input } of done.children ?? []) this.family.adopt(world.add(name, input, this), visit);
+    const following = plan.steps[plan.steps.findIndex(({ name }) => name === step.name) + 1];
+    const next = done.end ? undefined : (done.goto ?? following?.name);
+    this.ahead = next ? path.newVisit(next) : undefined;
+    if (next && path.latest(next)) this.mailbox.plain.delete(next);
+    this.enter(done.after_millis === undefined ? done.at_millis : now + done.after_millis);
   }
 
   /** The attempt has ended without a commit. */
   release({ step: how = {}, traceback }: Release): void {
     if (!this.attempt) return;
+    const { tries, isUndoing: undo } = this;
     const { id, worker, began, step } = this.attempt;
+    const [policy, now] = [undo ? {} : step, this.world.now];
     this.attempt = undefined;
     if (how.refused) return this.refuse(how.refused);
-    const error = (this.error = how.stuck ?? how.fatal ?? how.error ?? "the attempt was aborted");
-    const times = { began_millis: began, ended_millis: this.now };
-    const which = { step: step.name, undo: this.isUndoing, number: ++this.failures, worker, transaction: id };
-    this.failed.push({ ...which, ...times, error, traceback: traceback ?? null });
-    if (how.stuck || how.fatal) return void ([this.stuck, this.isFatal] = [error, !how.stuck]);
-    const first = step.pause_millis ?? PAUSE;
-    const pause = Math.min(first * 2 ** (this.failures - 1), step.pause_max_millis ?? Math.max(first, PAUSE_MAX));
-    const { attempts, deadline_millis: deadline }: Partial<Declared> = this.isUndoing ? {} : step;
-    if (this.failures >= (attempts ?? Infinity) || this.now + pause - (this.began ?? began) > (deadline ?? Infinity)) {
-      this.giveUp(step, `${step.name} was given up: ${error}`);
-    } else if (!attempts && !deadline && this.failures >= FAILURES_MAX) {
-      this.stuck = `${step.name} has failed ${FAILURES_MAX} times, and a cluster would retry it for ever: ${error}`;
-    } else this.skipped += pause;
+    if (how.later) {
+      const wake = now + how.later.after_millis;
+      tries.postpone(wake, how.later.progress);
+      if (tries.isSpent(policy, wake)) this.giveUp(`${step.name} was given up: it was not ready by its deadline`);
+      return;
+    }
+    const error = how.stuck ?? how.fatal ?? how.error ?? "the attempt was aborted";
+    const pause = tries.fail(step, error);
+    const which = { step: step.name, undo, number: tries.failures, worker, transaction: id };
+    this.failed.push({ ...which, began_millis: began, ended_millis: now, error, traceback: traceback ?? null });
+    if (how.stuck || how.fatal) [this.stuck, this.isFatal] = [error, !how.stuck];
+    else if (tries.isSpent(policy, now)) this.giveUp(`${step.name} was given up: ${error}`);
+    else [this.stuck, this.skipped] = [tries.futility(step.name, policy), this.skipped + pause];
   }
 
-  signal(name: string, value: unknown): void {
-    const at = this.plan?.steps.findIndex((step) => step.name === name) ?? Infinity;
-    if (this.plan && (at < 0 || !/wait|elsewhere/.test((this.plans.step(name) ?? this.plan.steps[at]).kind))) {
-      refuse(`${this.name} has no wait ${name}`);
-    }
-    if (this.signals.has(name)) return;
-    if (this.isUndoing || at < this.at) refuse(`${this.name} no longer waits for ${name}`);
-    this.signals.set(name, value);
+  heartbeat(progress: unknown): Answer {
+    if (progress !== undefined) this.tries.progress = progress;
+    const cause = this.cause ?? (this.limit <= this.world.now ? TOO_LATE : undefined);
+    const timeout_millis = this.attempt && this.tries.timeout(this.attempt.step);
+    return { lost: false, timeout_millis, cancelled: (this.mayGiveUp && cause) || null };
+  }
+
+  isOver(signal: string, queues: boolean): boolean {
+    const isPast = !queues && this.ahead?.step !== signal && Boolean(this.path.latest(signal));
+    return this.isUndoing || this.isThrough || isPast;
   }
 
   cancel(): void {
@@ -137,85 +247,132 @@ export class Course {
     this.cause ??= "cancelled";
   }
 
-  describe(): Record<string, unknown> {
-    const { name, input, failures, failed, step, isUndoing: undo } = this;
-    const open = !this.plan ? "starting" : undo ? "undoing" : step?.kind === "wait" ? "waiting" : "running";
-    const state = this.hasEnded ? (undo ? "undone" : "done") : this.stuck ? "stuck" : open;
-    const [results, signals] = [this.results, this.signals].map((all) => Object.fromEntries(all));
-    const { cause = null, stuck = null, error = null } = this;
-    const where = {
-      state,
-      step: step?.name ?? null,
-      version: this.plan?.version ?? null,
-      worker: this.attempt?.worker ?? null,
-    };
-    return structuredClone({ name, ...where, undo, cause, stuck, failures, error, failed, input, results, signals });
+  /** Its parent wants it undone. */
+  recall(): void {
+    if (this.hasEnded || this.path.isPastPivot) return;
+    this.isRecalled = true;
+    this.cause ??= `its parent ${this.parent?.name} has undone it`;
   }
 
-  /** Makes one change, and returns whether another may follow. */
+  describe(): SagaDescription {
+    const { name, input, failed, step, isUndoing: undo, hasEnded, path, mailbox } = this;
+    const { cause = null, stuck = null } = this;
+    const { failures, error = null, progress = null } = this.tries;
+    const isWaiting = this.isThrough || step?.kind === "wait" || this.until > this.world.now;
+    const open = undo ? "undoing" : !this.plan ? "starting" : isWaiting ? "waiting" : "running";
+    return structuredClone({
+      ...{ name, input, undo, cause, stuck, failures, error, progress, failed },
+      state: hasEnded ? (undo ? "undone" : "done") : stuck ? "stuck" : open,
+      step: step?.name ?? null,
+      visit: this.visit?.number ?? null,
+      version: this.plan?.version ?? null,
+      worker: this.attempt?.worker ?? null,
+      parent: this.parent?.name ?? null,
+      finished: this.standing === "finished",
+      results: path.results(),
+      signals: Object.fromEntries(mailbox.plain),
+      queued: mailbox.queued,
+      children: this.family.describe(),
+      timeline: path.timeline,
+    });
+  }
+
+  /** At its end: the kind that gets its history, and the input for that. */
+  history(): { kind?: string; input: SagaHistory } {
+    const { name, input, cause = null, path } = this;
+    const times = { started_millis: this.started, ended_millis: this.world.now };
+    const [state, parent] = [this.isUndoing ? "undone" : "done", this.parent?.name ?? null] as const;
+    const rest = { input, results: path.results(), timeline: path.timeline };
+    const kind = this.plans.history() ?? this.plan?.history;
+    return { kind, input: { name, state, cause, parent, ...times, ...rest } };
+  }
+
+  /** Makes one change, and returns whether it has. */
   private advance(): boolean {
-    this.plan ??= this.plans.winner();
-    const { step, now } = this;
-    const limit = this.started + (this.plan?.within_millis ?? Infinity);
-    const ends = this.entered + (step?.within_millis ?? Infinity);
-    // A wait that has run out before the time limit comes first, also if both have passed at once.
-    const isOver = step?.kind === "wait" && ends <= now && ends < limit;
-    if (!this.isPastPivot && !isOver && limit <= now) this.cause ??= "the time limit has passed";
+    if (!this.plan && !this.isUndoing && this.takePlan()) return true;
+    if (this.isPastPivot) this.cause = undefined;
+    else if (this.limit <= this.world.now) this.cause = TOO_LATE;
+    const { step, cause, tries } = this;
     if (this.stuck) {
-      if (!step || !this.isFatal || !this.cause || this.isUndoing) return false;
-      [this.stuck, this.isFatal] = [undefined, false];
-      this.giveUp(step, this.cause);
-    } else if (this.isUndoing) {
-      if (step?.undo) return false;
-      this.enter(this.at - 1);
-    } else if (this.cause && !(step?.kind === "call" && this.failures)) this.turn(this.at - 1);
-    else if (step?.kind === "elsewhere") return this.runElsewhere(step);
-    else if (step?.kind !== "wait") return false;
-    else if (this.signals.has(step.name)) this.finish(this.signals.get(step.name), step);
-    else if (!isOver) return false;
-    else if (step.otherwise === undefined) this.refuse(`no signal ${step.name} came in time`);
-    else {
-      this.finish(step.otherwise, step);
-      this.entered = ends;
-    }
+      const isHalted = this.stuck === this.path.overrun;
+      if (!cause || !(isHalted || (this.isFatal && this.mayGiveUp))) return false;
+      this.stuck = undefined;
+      if (isHalted) this.turn();
+      else this.giveUp(cause);
+    } else if (this.isUndoing) return this.goBack();
+    else if (cause && !(step?.kind === "call" && tries.began !== undefined)) this.turn();
+    else if (cause && tries.isPostponed && this.mayGiveUp) this.giveUp(cause);
+    else if (!step) return (this.hasEnded = this.isFinal);
+    else return this.goOn(step);
     return true;
   }
 
-  private runElsewhere(step: Declared): boolean {
-    const given = this.plans.elsewhere.get(step.name);
-    if (given && "refusal" in given) this.refuse(given.refusal.message);
-    else if (given) this.finish(given.result, step);
-    return Boolean(given);
+  private takePlan(): boolean {
+    this.plan = this.plans.winner();
+    if (!this.plan) return false;
+    this.ahead = this.plan.steps[0] && this.path.newVisit(this.plan.steps[0].name);
+    this.mailbox.sort(this.steps ?? []);
+    return true;
+  }
+
+  private goOn(step: Declared): boolean {
+    const { overrun } = this.path;
+    if (overrun) return Boolean((this.stuck = overrun));
+    const hasRunOut = this.until <= this.world.now;
+    const signalled = step.kind === "wait" && !step.children ? this.mailbox.take(step) : undefined;
+    const waited = signalled ?? this.waited(step, hasRunOut);
+    if (!waited) return false;
+    if ("result" in waited) this.finish(waited, step, Boolean(signalled));
+    else if ("refused" in waited) this.refuse(waited.refused);
+    else [this.stuck, this.isFatal] = [waited.stuck, true];
+    return true;
+  }
+
+  /** How a step ends that needs neither a worker of the test nor a signal. */
+  private waited(step: Declared, hasRunOut: boolean): Waited | undefined {
+    if (step.kind === "elsewhere") return hasRunOut ? this.plans.elsewhere.get(step.name) : undefined;
+    if (step.children) return this.family.join(step, hasRunOut);
+    if (step.kind !== "wait" || !hasRunOut) return undefined;
+    const { name, otherwise } = step;
+    return otherwise === undefined ? { refused: `no signal ${name} came in time` } : { result: otherwise };
+  }
+
+  private goBack(): boolean {
+    const { visit, step } = this;
+    if (!visit) return (this.hasEnded = true);
+    const recalled = this.family.recall(visit);
+    if (typeof recalled === "string") this.stuck = recalled;
+    else if (!recalled || step?.undo) return false;
+    else this.path.pass();
+    return true;
   }
 
   private refuse(why: string): void {
     if (this.isUndoing) this.stuck = `the compensation was refused: ${why}`;
     else if (this.isPastPivot) this.stuck = `refused after the pivot: ${why}`;
-    else this.turn(this.at - 1, why);
+    else {
+      if (this.ahead) this.path.note(this.ahead, "refused", this.world.now);
+      this.turn(why);
+    }
   }
 
   /** A call may have had its effect, so its own compensation runs first. */
-  private giveUp({ name, kind, pivot, undo }: Declared, why: string): void {
-    const isLast = this.at + 1 === this.plan?.steps.length;
-    if (this.isPastPivot || (kind === "call" && (pivot || (isLast && !undo)))) return void (this.stuck = why);
-    if (kind === "call") this.givenUp = name;
-    this.turn(kind === "call" ? this.at : this.at - 1, why);
+  private giveUp(why: string): void {
+    if (!this.mayGiveUp) return void (this.stuck = why);
+    if (this.step?.kind !== "call" || !this.ahead) return this.refuse(why);
+    this.path.add({ ...this.ahead, isGivenUp: true }, 0, this.world.now);
+    this.turn(why);
   }
 
-  private turn(at: number, cause?: string): void {
+  private turn(cause?: string): void {
     this.cause ??= cause;
     this.isUndoing = true;
-    this.enter(at);
+    this.enter();
   }
 
-  private enter(at: number): void {
-    [this.at, this.failures, this.entered] = [at, 0, this.now];
-    this.attempt = this.error = this.began = undefined;
-  }
-
-  private keyOf({ name }: Declared, undo: boolean): string {
-    const key = this.keys.get(`${undo} ${name}`) ?? randomUUID();
-    this.keys.set(`${undo} ${name}`, key);
-    return key;
+  private enter(wake?: number): void {
+    this.tries = new Tries(this.world.now, wake);
+    this.attempt = undefined;
+    this.isFatal = false;
   }
 }

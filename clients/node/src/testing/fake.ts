@@ -6,12 +6,14 @@ import { newId } from "../cluster/clock";
 import { Cluster, type StandIn } from "../cluster/cluster";
 import type { Exchange, Outcome } from "../cluster/exchange";
 import { around } from "../context";
-import { AlreadyDone, type Answer, Conflict, shown, Unknown } from "../errors";
+import { AlreadyDone, type Answer, Conflict, Refused, shown, Unknown } from "../errors";
 import { faultOf } from "../parts";
+import { stepOf } from "../sagas/data";
 import type { Release } from "../sagas/release";
+import type { Signal } from "../sagas/signals";
 import type { State } from "../state";
 import { Transaction } from "../transaction";
-import { refuse } from "./course";
+import { refuse } from "./refusal";
 import { deliver, drain, type OutboxRow } from "./relay";
 import { FakeSagas } from "./sagas";
 
@@ -31,6 +33,7 @@ export type Moment = (typeof MOMENTS)[number];
  *
  * The workers of this process run sagas as with a cluster, but without pauses between attempts. A step without `attempts`
  * or `deadline` makes its saga stuck after 20 failures, and `wait` rejects for a stuck saga, so that no test hangs.
+ * It ignores `atOnce` and `perSecond`.
  */
 export class Fake {
   /** The committed transactions. */
@@ -69,10 +72,26 @@ export class Fake {
     this.cluster.sagas.elsewhere(kind, step, result);
   }
 
-  /** Lets so many milliseconds pass for the waits and time limits of the sagas that have started. */
-  advance(millis: number): void {
+  /** The time that sagas see. It is the real time, plus what `advance` has added. */
+  get now(): Date {
+    return new Date(this.cluster.sagas.now);
+  }
+
+  /**
+   * Lets so many milliseconds pass for sagas. The clock stops at each timer, until the running workers have done all
+   * that is due. It also waits for attempts that are out, so do not await it in a step.
+   */
+  advance(millis: number): Promise<void> {
     if (!Number.isFinite(millis) || millis < 0) throw new TypeError(`${shown(millis)} is no number of milliseconds`);
-    this.cluster.sagas.advance(millis);
+    return this.cluster.sagas.advance(Math.ceil(millis));
+  }
+
+  /**
+   * Starts the saga of a schedule for the time `at`, which is `now` by default, and returns its key. The fake reads no
+   * cron expression, so nothing else starts one.
+   */
+  fire(kind: string, schedule: string, at: Date | number = this.now): string {
+    return this.cluster.sagas.fire(kind, schedule, Number(at));
   }
 
   /**
@@ -92,7 +111,7 @@ export class Fake {
 
 class FakeCluster extends Cluster implements StandIn {
   override readonly standIn = this;
-  readonly sagas = new FakeSagas();
+  readonly sagas: FakeSagas;
   readonly failures: { moment: Moment; error: Error; at?: string }[] = [];
   /** By transaction, the blocks that wait for its end. */
   readonly held = new Map<string, { visit: Visit; branch?: Branch }[]>();
@@ -101,6 +120,7 @@ class FakeCluster extends Cluster implements StandIn {
 
   constructor(private readonly fake: Fake) {
     super({});
+    this.sagas = new FakeSagas(fake.started);
   }
 
   claim({ once, state, participant }: Visit): void {
@@ -144,9 +164,12 @@ class FakeCluster extends Cluster implements StandIn {
     if (this.outcomes.get(id) === "committed") return;
     const transaction = new Transaction(state);
     const held = this.held.get(id) ?? [];
+    const done = JSON.parse(stepOf(state.result ?? "null"));
     try {
       this.checkOpen(id);
       this.checkParts(transaction);
+      this.checkSignals(state);
+      this.sagas.check(id, done);
       this.reach("commit", id);
       for (const { branch } of held) await branch?.commit();
     } catch (error) {
@@ -156,9 +179,10 @@ class FakeCluster extends Cluster implements StandIn {
     this.held.delete(id);
     this.outcomes.set(id, "committed");
     for (const { visit } of held) if (visit.once) this.fake.received.set(visit.once.join(" "), id);
-    for (const { name, input } of state.starts) this.startSaga(name, input);
+    for (const { name, input } of state.starts) this.sagas.start(name, JSON.parse(input));
+    for (const signal of state.signals) this.arrive(signal);
     if (!state.step?.isCall) this.fake.committed.push(transaction);
-    if (state.step) this.sagas.commit(id, JSON.parse(state.result ?? "null"));
+    if (state.step) this.sagas.commit(id, done);
     // The others get the outcome from `transact`.
     for (const { visit, branch } of held)
       if (visit.state.isForeign || !visit.isRegistered) await branch?.conclude(true);
@@ -177,17 +201,35 @@ class FakeCluster extends Cluster implements StandIn {
     if (started.has(name) && !isDeepStrictEqual(started.get(name), JSON.parse(input))) {
       refuse(`${name} was started with another input`);
     }
-    if (!id) this.startSaga(name, input);
+    if (!id) this.sagas.start(name, JSON.parse(input));
     return { transaction: id };
+  }
+
+  /** The commit checks and delivers the signals of a transaction. */
+  override async signal(signal: Signal, id: string | null): Promise<Answer> {
+    if (!id) this.sagas.signal(signal);
+    return {};
   }
 
   override ask(exchange: Exchange): Promise<Answer> {
     return this.sagas.ask(exchange);
   }
 
-  private startSaga(name: string, input: string): void {
-    if (!this.fake.started.has(name)) this.sagas.start(name, JSON.parse(input));
-    this.fake.started.set(name, JSON.parse(input));
+  private checkSignals({ starts, signals }: State): void {
+    const starting = starts.map(({ name }) => name);
+    for (const signal of signals) {
+      this.sagas.checkSignal(signal, starting);
+      starting.push(signal.saga);
+    }
+  }
+
+  /** The transaction has committed, even if no wait can take its signal any more. */
+  private arrive(signal: Signal): void {
+    try {
+      this.sagas.signal(signal);
+    } catch (error) {
+      if (!(error instanceof Refused)) throw error;
+    }
   }
 
   private async rollBack(id: string): Promise<void> {

@@ -1,18 +1,32 @@
 // What the workers of one kind have declared to the fake, by the rules of docs/use/saga-plans.md.
 
-import type { Refused } from "../errors";
 import type { Declaration, Declared } from "../sagas/plan";
+import type { Waited } from "./family";
 
 export class Plans {
   /** By name, what the test says that steps elsewhere do. */
-  readonly elsewhere = new Map<string, { result: unknown } | { refusal: Refused }>();
+  readonly elsewhere = new Map<string, Waited>();
   /** By their JSON, the newest last. A worker that has no signal never stops. */
   private readonly all = new Map<string, { plan: Declaration; workers: Set<AbortSignal | undefined> }>();
 
-  declare({ version, within_millis, steps }: Declaration, worker?: AbortSignal): void {
-    const plan = { version, within_millis, steps };
+  /** Returns whether the worker is new. */
+  declare({ version, within_millis, history, steps }: Declaration, worker?: AbortSignal): boolean {
+    const plan = { version, within_millis, history, steps };
     const key = JSON.stringify(plan);
-    this.all.set(key, { plan, workers: (this.all.get(key)?.workers ?? new Set()).add(worker) });
+    const workers = this.all.get(key)?.workers ?? new Set();
+    if (workers.has(worker)) return false;
+    this.all.set(key, { plan, workers: workers.add(worker) });
+    return true;
+  }
+
+  /** The plans of the workers that have not stopped. */
+  running(): Declaration[] {
+    return [...this.all.values()].filter(({ workers }) => runs(workers)).map(({ plan }) => plan);
+  }
+
+  /** The kind that gets the history, by the newest plan that names one. */
+  history(): string | undefined {
+    return this.counting().findLast(({ history }) => history)?.history;
   }
 
   /** The plan for new sagas, if one wins. */
@@ -35,10 +49,12 @@ export class Plans {
   }
 
   private counting(): Declaration[] {
-    return [...this.all.values()]
-      .filter(({ plan, workers }) => plan.version || [...workers].some((signal) => !signal?.aborted))
-      .map(({ plan }) => plan);
+    return [...this.all.values()].filter(({ plan, workers }) => plan.version || runs(workers)).map(({ plan }) => plan);
   }
+}
+
+function runs(workers: Set<AbortSignal | undefined>): boolean {
+  return [...workers].some((signal) => !signal?.aborted);
 }
 
 /** Whether `plan` has all steps of `other`, in the same order. */

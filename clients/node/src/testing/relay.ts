@@ -3,8 +3,8 @@
 import { newId } from "../cluster/clock";
 import type { Cluster } from "../cluster/cluster";
 import { shown } from "../errors";
-import { sagaPath } from "../sagas/data";
 import { Side } from "../sagas/side";
+import { signalFields } from "../sagas/signals";
 import { State } from "../state";
 import { type Message, parsed } from "../values";
 
@@ -26,8 +26,8 @@ export async function deliver(cluster: Cluster, at: string, part: string): Promi
   const kind = /^saga\.(.+)/.exec(at)?.[1];
   if (kind && start) await cluster.start(`${kind}/${start.key}`, JSON.stringify(start.input ?? null), null);
   else if (kind && signal) {
-    const path = `${sagaPath(`${kind}/${signal.key}`)}/signals/${signal.name}`;
-    await cluster.ask({ call: "change", method: "POST", path, body: JSON.stringify(signal.value ?? null) });
+    const { key, name, value, id, start } = signal as { name: string; id?: string; start?: object } & typeof signal;
+    await cluster.signal({ saga: `${kind}/${key}`, fields: signalFields(name, value, id ?? undefined, start) }, null);
   } else if (kind || !publish?.length) {
     throw new TypeError(`${at}: a broker needs \`publish\`, and a saga \`start\` or \`signal\`: ${shown(part)}`);
   }

@@ -1,82 +1,187 @@
 // Answers the requests of workers and handles in place of a cluster.
 
+import { randomUUID } from "node:crypto";
 import { setImmediate } from "node:timers/promises";
 import type { Exchange } from "../cluster/exchange";
 import { type Answer, Refused } from "../errors";
-import { word, written } from "../sagas/data";
+import { keyOf, word, written } from "../sagas/data";
 import type { Release } from "../sagas/release";
+import type { Signal } from "../sagas/signals";
+import { document } from "../values";
 import { onAbort } from "../waiting";
-import { Course, refuse } from "./course";
+import { Course, type Done, type World } from "./course";
+import type { Letter } from "./mailbox";
 import { Plans } from "./plans";
+import { refuse } from "./refusal";
+import { Timetable } from "./timetable";
 
-// Every so many milliseconds, a request that waits looks whether a wait or a time limit has run out.
+// Every so many milliseconds, a request that waits looks whether a timer has run out.
 const POLL = 20;
 const UNRELATED = "new sagas wait, because no worker's plan has all steps of the others";
 
-export class FakeSagas {
+export class FakeSagas implements World {
   private readonly all = new Map<string, Course>();
+  private readonly open = new Set<Course>();
+  /** The sagas that the end of another has started. */
+  private readonly histories = new WeakSet<Course>();
   private readonly kinds = new Map<string, Plans>();
+  private readonly timetable = new Timetable();
   private readonly waiting = new Set<() => void>();
+  /** By how many milliseconds the clock is ahead of the real one, and by how many it is to be. */
+  private offset = 0;
+  private goal = 0;
+  /** When the sagas were last settled, unless something has changed since. */
+  private settled?: number;
 
-  start(name: string, input: unknown): void {
-    this.all.set(name, new Course(name, input, this.plansOf(name.split("/")[0])));
-    this.wake();
+  constructor(private readonly started: Map<string, unknown>) {}
+
+  get now(): number {
+    return Date.now() + this.offset;
   }
 
-  commit(id: string, result: unknown): void {
-    this.attempted(id)?.finish(result);
-    this.wake();
+  has(name: string): boolean {
+    return this.all.has(name);
+  }
+
+  add(name: string, input: unknown, parent?: Course): Course {
+    const saga = new Course(name, structuredClone(input), this.plansOf(name.split("/")[0]), this, parent);
+    this.all.set(name, saga);
+    this.open.add(saga);
+    this.started.set(name, structuredClone(input));
+    return saga;
+  }
+
+  /** Does nothing if the saga exists. */
+  start(name: string, input: unknown): void {
+    if (!this.has(name)) this.add(name, input);
+    this.changed();
+  }
+
+  /** Makes the saga stuck, and refuses, if the attempt `id` cannot commit like this. */
+  check(id: string, done: Done): void {
+    const saga = this.attempted(id);
+    const fatal = saga?.objection(done);
+    if (!fatal) return;
+    this.abort(id, { step: { fatal } });
+    refuse(fatal);
+  }
+
+  commit(id: string, done: Done): void {
+    this.attempted(id)?.finish(done);
+    this.changed();
   }
 
   abort(id: string, release: Release): void {
     this.attempted(id)?.release(release);
-    this.wake();
+    this.changed();
+  }
+
+  /** Refuses a signal of a transaction that could not arrive now. The transaction starts the sagas in `starting`. */
+  checkSignal(signal: Signal, starting: readonly string[]): void {
+    if (!this.has(signal.saga) && (signal.fields.start || starting.includes(signal.saga))) return;
+    const saga = this.find(signal.saga);
+    saga.mailbox.check(JSON.parse(document(signal.fields)), saga);
+  }
+
+  signal({ saga: name, fields }: Signal): void {
+    const letter: Letter & { start?: { input?: unknown } } = JSON.parse(document(fields));
+    if (letter.start && !this.has(name)) this.add(name, letter.start.input ?? null);
+    const saga = this.find(name);
+    saga.mailbox.put(letter, saga);
+    this.changed();
   }
 
   elsewhere(kind: string, step: string, result: unknown): void {
     const given =
-      result instanceof Refused ? { refusal: result } : { result: JSON.parse(written("the result", result)) };
+      result instanceof Refused ? { refused: result.message } : { result: JSON.parse(written("the result", result)) };
     this.plansOf(word("a saga's kind", kind)).elsewhere.set(word("a step's name", step), given);
-    this.wake();
+    this.changed();
   }
 
-  advance(millis: number): void {
-    for (const saga of this.all.values()) {
-      saga.settle();
-      saga.skipped += millis;
+  fire(kind: string, schedule: string, at: number): string {
+    const { name, input } = this.timetable.due(`${kind}/${schedule}`, at);
+    this.start(name, input);
+    return keyOf(name);
+  }
+
+  /** Moves the clock from one timer to the next, whenever the workers have nothing left to do. */
+  async advance(millis: number): Promise<void> {
+    const goal = (this.goal += millis);
+    for (;;) {
+      // What follows a commit, such as the delivery of a mock's outbox, comes first.
+      await setImmediate();
+      const { now } = this;
+      this.settle();
+      if ([...this.open].some((saga) => saga.attempt || saga.plans.running().some((plan) => saga.dueIn(plan)))) {
+        await this.change();
+        continue;
+      }
+      if (this.offset >= goal) return;
+      const next = [...this.open].reduce((first, saga) => Math.min(first, saga.timerAfter(now)), Infinity);
+      this.offset = Math.max(this.offset, Math.min(goal, next - Date.now()));
+      this.changed();
     }
-    this.wake();
   }
 
-  async ask({ call, path, body, wait, signal }: Exchange): Promise<Answer> {
-    const [kind, key, deed, name] = path.split("?")[0].split("/").slice(3).map(decodeURIComponent);
+  async ask(exchange: Exchange): Promise<Answer> {
+    const { call, body, wait, signal } = exchange;
+    const [path, query] = exchange.path.split("?");
+    const [kind, key, deed, name] = path.split("/").slice(3).map(decodeURIComponent);
     if (call === "renew") return { lost: [] };
     if (call === "claim") return this.claim(this.plansOf(kind), JSON.parse(body), signal);
     signal?.throwIfAborted();
-    const saga = this.all.get(`${kind}/${key}`) ?? refuse(`there is no saga ${kind}/${key}`);
-    saga.settle();
-    if (deed === "signals") saga.signal(name, JSON.parse(body));
+    if (call === "schedule") return this.timetable.ask(exchange, kind, key);
+    if (call === "heartbeat") {
+      const { attempt, progress } = JSON.parse(body);
+      return this.attempted(attempt)?.heartbeat(progress) ?? { lost: true };
+    }
+    const saga = this.find(`${kind}/${key}`);
+    const id = new URLSearchParams(query).get("id") ?? undefined;
+    if (deed === "signals") saga.mailbox.put({ name, value: JSON.parse(body), id }, saga);
     if (deed === "cancel") saga.cancel();
-    saga.settle();
-    if (deed) this.wake();
+    if (deed) this.changed();
     if (wait && saga.stuck) throw new Error(`${saga.name} is stuck, and the fake has no operator: ${saga.stuck}`);
     if (wait && !saga.hasEnded) await this.change(signal);
-    return saga.describe();
+    return saga.describe() as unknown as Answer;
   }
 
   private async claim(plans: Plans, claim: Parameters<Course["claim"]>[0], stop?: AbortSignal): Promise<Answer> {
-    plans.declare(claim, stop);
+    if (plans.declare(claim, stop)) this.settled = undefined;
     // Workers that start together all count, and retries let timers run.
     await setImmediate();
-    for (const saga of stop?.aborted ? [] : this.all.values()) {
-      if (saga.plans !== plans) continue;
-      saga.settle();
-      const attempt = saga.claim(claim);
+    this.settle();
+    for (const saga of stop?.aborted ? [] : this.open) {
+      const attempt = saga.plans === plans && saga.claim(claim);
       if (attempt) return { ...attempt };
     }
     const notice = plans.winner() || stop?.aborted ? undefined : UNRELATED;
     await this.change(stop);
     return { notice };
+  }
+
+  private find(name: string): Course {
+    this.settle();
+    return this.all.get(name) ?? refuse(`there is no saga ${name}`);
+  }
+
+  /** A parent and its children move each other, so it goes on until a round in which none has changed. */
+  private settle(): void {
+    if (this.settled === this.now) return;
+    this.settled = this.now;
+    // A parent that has only recalled a child has not changed, so one more round follows.
+    for (let quiet = 0; quiet < 2; quiet++) {
+      for (const saga of this.open) {
+        if (saga.settle()) quiet = -1;
+        if (saga.hasEnded) this.close(saga);
+      }
+    }
+  }
+
+  private close(saga: Course): void {
+    this.open.delete(saga);
+    const { kind, input } = saga.history();
+    if (!kind || this.histories.has(saga)) return;
+    this.histories.add(this.add(`${kind}/${saga.name.split("/")[0]}-${randomUUID().replaceAll("-", "")}`, input));
   }
 
   private plansOf(kind: string): Plans {
@@ -86,7 +191,7 @@ export class FakeSagas {
   }
 
   private attempted(id: string): Course | undefined {
-    return [...this.all.values()].find(({ attempt }) => attempt?.id === id);
+    return [...this.open].find(({ attempt }) => attempt?.id === id);
   }
 
   private async change(signal?: AbortSignal): Promise<void> {
@@ -100,7 +205,9 @@ export class FakeSagas {
     forget();
   }
 
-  private wake(): void {
+  private changed(): void {
+    this.settled = undefined;
+    this.settle();
     for (const wake of this.waiting) wake();
   }
 }

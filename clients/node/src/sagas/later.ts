@@ -1,0 +1,22 @@
+import { checkOptions } from "../checks";
+import { TriumvirError } from "../errors";
+import { shareClasses } from "../shared";
+import { delay, written } from "./data";
+
+/** A step throws this to end its attempt without a failure. Its work is rolled back, and it is asked again later. */
+export class Later extends TriumvirError {
+  override name = "Later";
+  /** After so many milliseconds, the same visit gets its next attempt. */
+  readonly after: number;
+  /** What that attempt reads as `progress`: at most 16 KiB of JSON. Without one, the earlier progress stays. */
+  readonly progress?: unknown;
+
+  constructor(after: number, options: Pick<Later, "progress"> = {}) {
+    super(`the step asks for another attempt in ${after} milliseconds`);
+    checkOptions(options, "progress");
+    this.after = delay("the time of `Later`", after);
+    if (options.progress !== undefined) this.progress = JSON.parse(written("the progress", options.progress));
+  }
+}
+
+shareClasses({ Later });

@@ -1,0 +1,62 @@
+// Checks signals, and sends them at once or with a transaction.
+
+import { randomUUID } from "node:crypto";
+import type { Triumvir } from "../client";
+import { Malformed, shown } from "../errors";
+import type { State } from "../state";
+import type { Transaction } from "../transaction";
+import { isText } from "../values";
+import type { Abortable } from "../waiting";
+import { word, written } from "./data";
+
+const ID_MAX = 200;
+
+/** The options of a signal. */
+export interface SignalOptions extends Abortable {
+  /** The saga ignores a signal whose id it has had among its last 256. It has 1 to 200 bytes. Default: a random one. */
+  id?: string;
+  /** The signal arrives if and only if this transaction or step commits. Without this option, it is sent at once. */
+  transaction?: Transaction;
+}
+
+/** The options of `signalOrStart`. */
+export interface SignalOrStartOptions<Input = unknown> extends SignalOptions {
+  /** The input of the saga, if it has to be started. */
+  input?: Input;
+}
+
+/** A checked signal, with the JSON of each field of its request. */
+export interface Signal {
+  saga: string;
+  fields: Record<string, string>;
+}
+
+export function checkedSignalId(id: unknown): string {
+  if (isText(id) && id && Buffer.byteLength(id) <= ID_MAX) return id;
+  throw new Malformed(`a signal's id is text of 1 to ${ID_MAX} bytes: ${shown(id)}`);
+}
+
+export const drawnId = (id: unknown): string => (id === undefined ? randomUUID() : checkedSignalId(id));
+
+/** The fields that a request and a row of the outbox share. */
+export function signalFields(name: string, value: unknown, id?: string, start?: { input?: unknown }): Signal["fields"] {
+  return {
+    name: `"${word("a signal's name", name)}"`,
+    value: written("the signal", value),
+    ...(id !== undefined && { id: JSON.stringify(checkedSignalId(id)) }),
+    ...(start && { start: `{"input":${written("the input", start.input)}}` }),
+  };
+}
+
+/** Adds a signal to a transaction, which sends it before its commit request. */
+export function signalIn(client: Triumvir, transaction: Transaction, checked: () => Signal): Promise<void> {
+  return client.withOuter(transaction, async (outer) => {
+    const state = outer as State;
+    state.require("a signal", () => {
+      state.checkOwn("signal");
+      state.checkNotLocal("send a signal");
+      state.signals.push(checked());
+      state.additions++;
+    });
+  });
+}

@@ -1,0 +1,72 @@
+// The signals of one saga of the fake. A plain wait keeps the first with its name, and the others queue.
+
+import type { QueuedSignal } from "../sagas/handle";
+import type { Declared } from "../sagas/plan";
+import { bytesOf, refuse } from "./refusal";
+
+const [QUEUED_MAX, BYTES_MAX] = [256, 64 * 1024];
+
+export interface Letter extends QueuedSignal {
+  id?: string;
+}
+
+/** What the mailbox must know of its saga. */
+export interface Addressee {
+  name: string;
+  /** Nothing, until the saga has a plan. */
+  steps?: readonly Declared[];
+  /** Whether no wait takes this signal any more. */
+  isOver(signal: string, queues: boolean): boolean;
+}
+
+const lists = (steps: readonly Declared[], name: string) => steps.some(({ signals }) => signals?.includes(name));
+const isPlain = ({ kind, signals, children }: Declared) => /wait|elsewhere/.test(kind) && !signals && !children;
+
+export class Mailbox {
+  readonly plain = new Map<string, unknown>();
+  queued: QueuedSignal[] = [];
+  private readonly ids: string[] = [];
+
+  /** Refuses a signal that the saga cannot take, and returns whether it is new. */
+  check({ name, value, id }: Letter, saga: Addressee): boolean {
+    if (id && this.ids.includes(id)) return false;
+    const { steps } = saga;
+    const queues = !steps || lists(steps, name);
+    if (!queues && !steps.some((step) => step.name === name && isPlain(step))) {
+      refuse(`${saga.name} has no wait ${name}`);
+    }
+    if (!queues && this.plain.has(name)) return false;
+    if (saga.isOver(name, queues)) refuse(`${saga.name} no longer waits for ${name}`);
+    const bytes = this.queued.reduce((sum, one) => sum + bytesOf(one.value), bytesOf(value));
+    if (queues && (this.queued.length >= QUEUED_MAX || bytes > BYTES_MAX)) {
+      refuse(`${saga.name} queues at most ${QUEUED_MAX} signals, with ${BYTES_MAX} bytes`);
+    }
+    return true;
+  }
+
+  /** Without a plan, it is stored as both sorts. */
+  put(letter: Letter, saga: Addressee): void {
+    const { name, value, id } = letter;
+    const isNew = this.check(letter, saga);
+    if (id && !this.ids.includes(id) && this.ids.push(id) > QUEUED_MAX) this.ids.shift();
+    if (!isNew) return;
+    const queues = saga.steps && lists(saga.steps, name);
+    if (queues !== false) this.queued.push({ name, value });
+    if (queues !== true && !this.plain.has(name)) this.plain.set(name, value);
+  }
+
+  /** The plan says of which sort the signals are that came before it. */
+  sort(steps: readonly Declared[]): void {
+    this.queued = this.queued.filter(({ name }) => lists(steps, name));
+    for (const { name } of this.queued) this.plain.delete(name);
+  }
+
+  /** The result that a signal gives to `wait`, if one has come. */
+  take({ name, signals }: Declared): { result: unknown } | undefined {
+    if (!signals) return this.plain.has(name) ? { result: this.plain.get(name) } : undefined;
+    const place = this.queued.findIndex((one) => signals.includes(one.name));
+    if (place < 0) return undefined;
+    const [taken] = this.queued.splice(place, 1);
+    return { result: { signal: taken.name, value: taken.value } };
+  }
+}

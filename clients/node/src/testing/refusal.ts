@@ -1,0 +1,11 @@
+import { type Answer, Refused } from "../errors";
+
+/** Refuses a request as a cluster does. */
+export function refuse(message: string, answer: Answer = {}): never {
+  throw new Refused(message, { answer });
+}
+
+/** The bytes with which a value counts towards the cluster's limits. */
+export function bytesOf(value: unknown): number {
+  return value == null ? 0 : Buffer.byteLength(JSON.stringify(value));
+}

@@ -1,0 +1,411 @@
+// Branches, timers, queues, children, heartbeats, schedules and history. The cluster and the fake run the same tests.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { after, before, describe, test } from "node:test";
+import { setTimeout } from "node:timers/promises";
+import { Later, Malformed, Refused } from "triumvir";
+import { Fake } from "triumvir/testing";
+import * as shop from "./shop.mjs";
+
+const { described, ending, gate, ignore, OutOfStock, raise, until, workersStopped, working } = shop;
+const client = shop.client({ databases: {} });
+const HOUR = 3_600_000;
+const refuse = () => raise(new Refused("no"));
+const stuck = async (saga) => (await described(await saga, ({ state }) => state === "stuck")).stuck;
+const results = async (saga) => (assert.equal(await ending(saga), "done"), (await (await saga).describe()).results);
+let fake;
+
+/** However busy the machine is, no attempt runs out of time. */
+function kind(name, options) {
+  const saga = client.saga(`paths-${name}`, options);
+  for (const method of ["step", "call"]) {
+    const add = saga[method].bind(saga);
+    saga[method] = (step, run, given) => add(step, run, { timeout: 300_000, pause: 1, ...given });
+  }
+  return saga;
+}
+
+describe("paths in a cluster", { concurrency: true }, () => {
+  after(workersStopped);
+  declare();
+
+  test("a limit holds over all workers", async (test) => {
+    const [out, began] = [new Set(), []];
+    let most = 0;
+    async function slow(call) {
+      most = Math.max(most, out.add(call.key).size);
+      await setTimeout(30);
+      out.delete(call.key);
+    }
+    const note = (call) => void began.push(call.now.getTime());
+    const sagas = [1, 2].map(() => kind("limit").call("slow", slow, { atOnce: 1 }).call("rare", note, { perSecond: 2 }));
+    for (const saga of sagas) working(test, saga);
+    await Promise.all([1, 2, 3, 4].map((key) => ending(sagas[0].start(key))));
+    began.sort();
+    assert.equal(most, 1);
+    assert(began[2] - began[0] >= 950 && began[3] - began[1] >= 950, String(began));
+  });
+
+  test("a schedule must have a cron expression and a zone", async () => {
+    await assert.rejects(kind("wrong").schedule("a", "every day"), Refused);
+    await assert.rejects(kind("wrong").schedule("a", "0 0 * * *", { zone: "Europe/Nowhere" }), Refused);
+  });
+});
+
+describe("paths in the fake", { concurrency: true }, () => {
+  before(() => void (fake = Fake.start()));
+  after(() => workersStopped().then(() => fake.stop()));
+  declare();
+});
+
+function declare() {
+  test("a loop is undone in reverse, and each visit has its own result and key", async (test) => {
+    const [keys, undone] = [[], []];
+    function book(call) {
+      keys[call.visit - 1] = call.key;
+      call.end();
+      call.goTo(call.visit < 3 ? "book" : "refuse");
+      return call.resultOf("book", 0) + call.visit;
+    }
+    const undo = (call) => void undone.push([call.visit, call.resultOf("book"), call.stepKey]);
+    const saga = kind("loop").call("book", book, { undo }).call("skipped", ignore, { undo }).step("refuse", refuse);
+    working(test, saga);
+    assert.equal(await ending(saga.start(1)), "undone");
+    assert.equal(new Set(keys).size, 3);
+    assert.deepEqual(undone, [
+      [3, 6, keys[2]],
+      [2, 3, keys[1]],
+      [1, 1, keys[0]],
+    ]);
+  });
+
+  test("a failed attempt has chosen nothing, and a loop may replace a large result", async (test) => {
+    const first = (step) => (step.failures ? 1 : raise(step.goTo("never")));
+    const second = (step) => (step.visit < 2 ? step.goTo("second") : step.end(), "x".repeat(10_000));
+    const saga = kind("end").step("first", first).step("second", second, { pivot: true }).step("never", refuse);
+    working(test, saga);
+    assert.deepEqual(Object.keys(await results(saga.start(1))), ["first", "second"]);
+  });
+
+  test("a timer delays a step, ends a wait, and does not delay a cancel", async (test) => {
+    const saga = kind("timer")
+      .call("set", (call) => (call.wakeAt(0), call.wakeAfter(call.input), call.now.getTime()))
+      .call("woken", (call) => (call.wakeAt(new Date(-1)), call.now - call.resultOf("set")))
+      .wait("nap", { within: HOUR, otherwise: "over" });
+    working(test, saga);
+    const { woken, nap } = await results(saga.start("short", 300));
+    assert.deepEqual([woken >= 300, nap], [true, "over"]);
+    const long = await saga.start("long", HOUR);
+    assert.equal((await described(long, ({ step }) => step === "woken")).state, "waiting");
+    await long.cancel();
+    assert.equal(await ending(long), "undone");
+  });
+
+  test("signals queue, start their saga, and count once for each id", async (test) => {
+    function update(step) {
+      const { signal, value } = step.resultOf("change");
+      if (signal === "add") step.goTo("change");
+      return [...step.resultOf("update", [step.input]), value];
+    }
+    const cart = kind("cart").wait("change", { signals: ["add", "checkout"] });
+    const saga = await cart.step("update", update).signalOrStart(1, "add", "a", { input: "first" });
+    await cart.signalOrStart(1, "add", "b", { input: "second", id: "é &/1" });
+    await saga.signal("add", "again", { id: "é &/1" });
+    for (const name of ["add", "add", "checkout", "add"]) await saga.signal(name, name);
+    working(test, cart);
+    assert.deepEqual((await results(saga)).update, ["first", "a", "b", "add", "add", "checkout"]);
+    assert.deepEqual((await saga.describe()).queued, [{ name: "add", value: "add" }]);
+    await assert.rejects(saga.signal("add"), Refused);
+    await saga.signal("add", "again", { id: "é &/1" });
+  });
+
+  test("a plain wait that is visited again waits for a new signal", async (test) => {
+    const saga = kind("again")
+      .wait("approved")
+      .call("check", (call) => void (call.resultOf("approved") || call.goTo("approved")));
+    working(test, saga);
+    const handle = await saga.start(1);
+    await handle.signal("approved", false);
+    await described(handle, ({ step, visit }) => step === "approved" && visit === 2);
+    await handle.signal("approved", true);
+    assert.equal((await results(handle)).approved, true);
+  });
+
+  test("a signal in a transaction or a step arrives only with its commit", async (test) => {
+    const note = (call) => {
+      if (call.visit < 4) call.goTo("next");
+      return [...call.resultOf("note", []), call.resultOf("next").value];
+    };
+    const saga = kind("bound").wait("next", { signals: ["say"] }).call("note", note);
+    const rolledBack = (work) => assert.rejects(client.transact((t) => work(t).then(() => raise())), OutOfStock);
+    await rolledBack((transaction) => saga.signalOrStart(1, "say", "lost", { transaction }));
+    await assert.rejects(saga.handle(1).describe(), Refused);
+    const handle = await client.transact((transaction) => saga.signalOrStart(1, "say", "started", { transaction }));
+    await rolledBack((transaction) => handle.signal("say", "lost", { transaction }));
+    // The cluster gets the first of these two, and then refuses the second.
+    const two = async (transaction) => {
+      await handle.signal("say", "lost", { transaction });
+      await saga.handle("none").signal("say", "lost", { transaction });
+    };
+    await assert.rejects(client.transact(two), Refused);
+    await rolledBack(() => handle.signal("say", "at once"));
+    await client.transact((transaction) => handle.signal("say", "committed", { transaction }));
+    const send = (step) => handle.signal("say", `step ${step.failures}`, { transaction: step });
+    const sender = kind("sender").step("send", (step) => send(step).then(() => step.failures || raise()));
+    for (const one of [saga, sender]) working(test, one);
+    await sender.start(1);
+    assert.deepEqual((await results(handle)).note, ["started", "at once", "committed", "step 1"]);
+    await client.transact(async (transaction) => {
+      await (await saga.start(2, null, { transaction })).signal("say", "both", { transaction });
+    });
+    await described(saga.handle(2), ({ results }) => results.note?.[0] === "both");
+  });
+
+  test("children are joined, and undone before the step that has started them", async (test) => {
+    const undone = [];
+    const undo = (call) => void undone.push(call.saga);
+    const child = kind("child").call("pack", (call) => (call.input ? [call.input, call.parent] : refuse()), { undo });
+    const split = (step) => step.input.forEach((input, i) => step.startChild(child, `${step.sagaKey}-${i}`, input));
+    const parent = kind("parent").step("split", split, { undo }).join("packed").wait("go");
+    for (const one of [child, parent]) working(test, one);
+    const [done, cancelled] = [await parent.start("done", [1, 2]), await parent.start("cancelled", [1, 2])];
+    await done.signal("go");
+    assert.deepEqual((await results(done)).packed, [
+      [1, done.name],
+      [2, done.name],
+    ]);
+    assert.equal(await ending(child.handle("done-1")), "done");
+
+    const { children } = await described(cancelled, ({ step }) => step === "go");
+    const names = [0, 1].map((i) => `paths-child/cancelled-${i}`);
+    assert.deepEqual(
+      children,
+      names.map((name) => ({ name, step: "split", visit: 1, state: "finished" })),
+    );
+    const { state, finished } = await child.handle("cancelled-0").describe();
+    assert.deepEqual([state, finished], ["waiting", true]);
+    await assert.rejects(child.handle("cancelled-0").cancel(), Refused);
+    await cancelled.cancel();
+    assert.equal(await ending(cancelled), "undone");
+    assert.deepEqual([undone.pop(), undone.sort()], [cancelled.name, names]);
+    assert.equal(await ending(parent.start("refused", [1, 0])), "undone");
+    assert.equal(await ending(child.handle("refused-0")), "undone");
+    await child.start("taken-0", 1);
+    assert.match(await stuck(parent.start("taken", [1])), /paths-child\/taken-0/);
+  });
+
+  test("a join with `otherwise` has that for the children that are undone or late", async (test) => {
+    const child = kind("bidder").wait("bid");
+    const parent = kind("auction")
+      .step("ask", (step) => ["early", "out", "late"].forEach((key) => step.startChild("paths-bidder", key)))
+      .wait("close")
+      .step("hurry", (step) => step.wakeAfter(0))
+      .join("bids", { otherwise: "none" });
+    for (const one of [child, parent]) working(test, one);
+    const saga = await parent.start(1);
+    await described(saga, ({ step }) => step === "close");
+    await described(child.handle("early"), ({ step }) => step === "bid");
+    await Promise.all([child.handle("early").signal("bid", 7), child.handle("out").cancel()]);
+    await described(saga, ({ children }) => children[0].state === "finished");
+    await saga.signal("close");
+    assert.deepEqual((await results(saga)).bids, [7, "none", "none"]);
+    assert.equal(await ending(child.handle("late")), "undone");
+  });
+
+  test("a child that has passed its pivot makes an undone parent stuck", async (test) => {
+    const child = kind("firm").call("send", ignore, { pivot: true });
+    const parent = kind("regret").step("split", (step) => step.startChild(child, 1));
+    for (const one of [child, parent.join("sent").step("refuse", refuse)]) working(test, one);
+    assert.match(await stuck(parent.start(1)), /paths-firm\/1/);
+  });
+
+  test("heartbeats carry a call beyond its timeout, and the next attempt gets their progress", async (test) => {
+    const timeout = 2000;
+    async function encode(call) {
+      if (call.progress?.part) return call.progress;
+      // On a busy machine, an attempt can fail. The next one then has more time, and outlasts that.
+      const end = performance.now() + 1.2 * timeout * 2 ** Math.min(call.failures, 3);
+      for (; performance.now() < end; await setTimeout(100)) await call.heartbeat("working");
+      await setTimeout(1010);
+      await call.heartbeat({ part: 7 });
+      raise();
+    }
+    const saga = kind("heartbeat").call("encode", encode, { timeout });
+    working(test, saga);
+    assert.deepEqual((await results(saga.start(1))).encode, { part: 7 });
+  });
+
+  test("a heartbeat tells a call of a cancel, and the call is compensated after its end", async (test) => {
+    const [began, events] = [gate(), []];
+    async function encode(call) {
+      began.open();
+      // Nothing awaits these.
+      const timer = setInterval(() => call.heartbeat(), 20);
+      await once(call.signal, "abort").finally(() => clearInterval(timer));
+      events.push(await call.heartbeat().catch(String));
+      refuse();
+    }
+    const saga = kind("recalled").call("encode", encode, { undo: (call) => void events.push(call.givenUp) });
+    working(test, saga);
+    const handle = await saga.start(1);
+    await began.then(() => handle.cancel());
+    assert.equal(await ending(handle), "undone");
+    assert.match(events.join(), /^TriumvirError: paths-recalled\/1 is to be undone: .*,true$/);
+  });
+
+  test("`Later` is no failure, keeps its progress, and ends at a cancel or a deadline", async (test) => {
+    const [seen, undone] = [[], []];
+    function poll(call) {
+      if (call.input) throw new Later(call.input, { progress: "asked" });
+      seen.push([call.visit, call.failures, call.progress]);
+      if (seen.length < 3) throw new Later(50, seen.length === 1 ? { progress: { job: 7 } } : {});
+    }
+    const undo = (call) => void undone.push(call.givenUp);
+    const saga = kind("later").call("poll", poll, { attempts: 1, deadline: 2 * HOUR, undo });
+    working(test, saga);
+    assert.equal(await ending(saga.start("done")), "done");
+    assert.deepEqual(seen, [[1, 0, undefined], ...Array(2).fill([1, 0, { job: 7 }])]);
+    const cancelled = await saga.start("cancelled", HOUR);
+    assert.equal((await described(cancelled, ({ state }) => state === "waiting")).progress, "asked");
+    await cancelled.cancel();
+    assert.deepEqual([await ending(cancelled), await ending(saga.start("late", 3 * HOUR))], ["undone", "undone"]);
+    assert.deepEqual(undone, [true, true]);
+  });
+
+  test("a mistake in a choice makes the saga stuck, even if the function catches it", async (test) => {
+    const many = (count, input) => (step) => Array.from({ length: count }, (_, i) => step.startChild("a", i, input));
+    const mistakes = {
+      unknown: [(step) => step.goTo("shipp"), /no step is named 'shipp', only \[choose, ship\]/],
+      caught: [(step) => assert.throws(() => step.goTo()), /no step is named undefined/],
+      ended: [(step) => (step.wakeAfter(1), step.end()), /cannot set a timer/],
+      negative: [(step) => step.wakeAfter(-1), /from 0 to 100 years/],
+      invalid: [(step) => step.wakeAt(new Date("soon")), /Invalid Date/],
+      key: [(step) => step.startChild("a", ".."), /a saga's key has/],
+      twins: [(step) => [1, "1"].map((key) => step.startChild("a", key)), /two children are named a\/1/],
+      many: [many(1001), /at most 1000 children/],
+      large: [many(100, "x".repeat(16_000)), /1048576 bytes/],
+      undo: [ignore, /a compensation cannot choose/],
+    };
+    const choose = (step) => void mistakes[step.sagaKey][0](step);
+    const saga = kind("mistakes").step("choose", choose, { undo: (step) => step.end() });
+    working(test, saga.step("ship", refuse));
+    for (const [key, [, pattern]] of Object.entries(mistakes)) assert.match(await stuck(saga.start(key)), pattern);
+    const beating = kind("beating").step("beat", (step) => step.heartbeat(), { attempts: 1 });
+    working(test, beating);
+    assert.equal(await ending(beating.start(1)), "undone");
+    assert.match((await beating.handle(1).describe()).failed[0].error, /only a call sends heartbeats/);
+  });
+
+  test("a schedule starts a saga for each time", async (test) => {
+    const inputs = new Map();
+    const saga = kind("report").call("send", (call) => void inputs.set(call.sagaKey, call.input));
+    working(test, saga);
+    const given = { zone: "Asia/Kolkata", input: { format: "pdf" } };
+    const { next_millis, ...schedule } = await saga.schedule("often", "* * * * * *", given);
+    assert.deepEqual(schedule, { name: "paths-report/often", cron: "* * * * * *", ...given });
+    assert.equal(next_millis === null, Boolean(fake));
+    await saga.schedule("often", "* * * * * *", given);
+    assert.deepEqual((await saga.schedules()).map(({ name }) => name), [schedule.name]);
+    for (const at of fake ? [0, 1000] : []) fake.fire(saga.kind, "often", at);
+    await until(() => inputs.size >= 2);
+    for (let times = 0; times < 2; times++) await saga.unschedule("often");
+    assert.deepEqual(await saga.schedules(), []);
+    for (const [key, input] of inputs) {
+      assert.match(key, /^often@\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\+05:30$/);
+      assert.deepEqual(input, given.input);
+    }
+  });
+
+  test("the end of a saga starts one of its history", async (test) => {
+    const stored = {};
+    const archive = kind("archive").call("store", (call) => void (stored[call.input.state] = call.input));
+    const saga = kind("kept", { history: archive })
+      .call("first", () => 1)
+      .call("last", (call) => call.input || refuse());
+    for (const one of [archive, saga]) working(test, one);
+    for (const input of [true, false]) await saga.start(String(input), input);
+    await until(() => stored.done && stored.undone);
+    const { started_millis, ended_millis, timeline, ...rest } = stored.done;
+    const same = { name: "paths-kept/true", state: "done", cause: null, parent: null };
+    assert.deepEqual(rest, { ...same, input: true, results: { first: 1, last: true } });
+    assert(started_millis <= ended_millis);
+    const done = timeline.filter(({ kind }) => kind === "done").map(({ step, visit }) => step + visit);
+    assert.deepEqual(done, ["first1", "last1"]);
+    assert.match(stored.undone.cause, /no/);
+  });
+}
+
+test("mistakes in waits, limits, signals and schedules are refused where they are made", async () => {
+  const saga = kind("declared").wait("plain").wait("queue", { signals: ["add"] });
+  for (const signals of [[], "add", ["a", "a"], ["a b"], ["plain"]]) {
+    assert.throws(() => saga.wait("other", { signals }), Malformed);
+  }
+  assert.throws(() => saga.wait("add"), /name of a plain wait/);
+  assert.throws(() => saga.join("all", { signals: ["a"] }), /the options are/);
+  for (const options of [{ atOnce: 0 }, { perSecond: 100_001 }, { history: "a/b" }]) {
+    assert.throws(() => client.saga("a", options), Malformed);
+  }
+  assert.throws(() => saga.call("a", ignore, { perSecond: 0.5 }), Malformed);
+  for (const time of [-1, NaN, "1", undefined]) assert.throws(() => new Later(time), Malformed);
+  assert.throws(() => new Later(1, { progress: "x".repeat(17_000) }), Malformed);
+  for (const id of ["", 7, "é".repeat(101)]) await assert.rejects(saga.handle(1).signal("add", 1, { id }), Malformed);
+  await assert.rejects(saga.signalOrStart(1, "add", 1, { start: {} }), /the options are/);
+  await assert.rejects(saga.handle(1).signal("add", 1, { transaction: {} }), /none of `transact`/);
+  await assert.rejects(saga.schedule("a b", "* * * * *"), Malformed);
+  await assert.rejects(saga.schedule("a", { cron: "* * * * *" }), Malformed);
+});
+
+describe("paths behind a gateway", { concurrency: true }, () => {
+  after(workersStopped);
+
+  test("an attempt of an older cluster can use none of this", async (test) => {
+    const own = await shop.behindGateway(test, async (_, forward) => {
+      const [status, answer] = await forward();
+      return [status, answer.saga ? { ...answer, visit: undefined } : { ...answer, next: undefined }];
+    });
+    const uses = {
+      goTo: (call) => call.goTo("use"),
+      child: (call) => call.startChild("a", 1),
+      later: () => raise(new Later(1)),
+      heartbeat: (call) => call.heartbeat(),
+    };
+    const saga = own.saga("paths-old").call("use", (call) => uses[call.sagaKey](call), { pause: HOUR });
+    const stop = working(test, saga);
+    for (const key of Object.keys(uses)) {
+      const handle = await kind("old").start(key);
+      assert.match((await described(handle, ({ error }) => error)).error, /needs feature level 9/);
+    }
+    await stop();
+  });
+
+  test("the refusals of older replicas name the feature level", async (test) => {
+    const own = await shop.behindGateway(test, (_last, _forward, { url }) => {
+      const detail = url.includes("/claims/") ? "unknown field `at_once`, expected `steps`" : `${url} does not exist`;
+      return [400, { retry: "no", code: "TV0012", detail }];
+    });
+    const saga = own.saga("a", { atOnce: 1 }).call("a", ignore);
+    for (const use of [() => saga.work(), () => saga.schedules(), () => saga.signalOrStart(1, "a")]) {
+      await assert.rejects(use, /needs feature level 9/);
+    }
+  });
+
+  test("heartbeats are thinned out, may fail, and reject when the attempt is lost", async (test) => {
+    const [sent, error] = [[], gate()];
+    const own = await shop.behindGateway(test, (last, forward, _, body) => {
+      if (last !== "heartbeat") return forward();
+      sent.push(JSON.parse(body).progress);
+      return sent.at(-1) === "first" ? [502, "down"] : [200, { lost: true }];
+    });
+    async function beat(call) {
+      await Promise.all([call.heartbeat("first"), call.heartbeat("dropped")]);
+      await until(() => call.heartbeat("next").catch((reason) => (error.open(reason), true)));
+    }
+    const saga = own.saga("paths-lost").call("beat", beat, { timeout: 300_000, pause: HOUR });
+    const stop = working(test, saga);
+    await kind("lost").start(1);
+    assert.match((await error).message, /taken the attempt back/);
+    assert.deepEqual([...new Set(sent)], ["first", "next"]);
+    await stop();
+  });
+});
