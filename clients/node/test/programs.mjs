@@ -3,9 +3,9 @@
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { readFile } from "node:fs/promises";
-import { test } from "node:test";
+import { before, describe, test } from "node:test";
 import { promisify } from "node:util";
-import { cluster, isMysql, query } from "./shop.mjs";
+import { cluster, ending, isMysql, query, triumvir, until } from "./shop.mjs";
 
 const read = (path) => readFile(new URL(`../../../docs/${path}`, import.meta.url), "utf8");
 
@@ -23,5 +23,52 @@ if (!isMysql) {
     await run(await read("examples/node/client/with_knex.mjs"), "9", "book");
     assert.equal((await query("orders", "select from placed_orders")).length, 3);
     assert.deepEqual(await query("stock", "select in_stock from items"), [{ in_stock: 7 }]);
+  });
+
+  describe("the examples of sagas", { concurrency: true }, declare);
+}
+
+function declare() {
+  const source = (name) => read(`examples/sagas/node/${name}.mjs`);
+  const output = async (name, ...args) => (await run(await source(name), ...args)).stdout;
+
+  before(async () => {
+    await query("orders", "create table if not exists placed_orders (number int primary key, item text)");
+    await query("stock", "create table if not exists items (name text, in_stock int)");
+    await query("stock", "insert into items values ('lamp', 5)");
+  });
+
+  test("a checkout places its order, or puts its item back", async () => {
+    const [paid, declined] = await Promise.all([
+      output("checkout", "101", "lamp", "paid"),
+      output("checkout", "102", "lamp", "declined"),
+    ]);
+    assert.match(paid, /checkout 101 is done/);
+    assert.match(declined, /checkout 102 is undone/);
+    assert.match(paid + declined, /voiding the session/);
+    assert.deepEqual(await query("orders", "select number from placed_orders where item = 'lamp'"), [{ number: 101 }]);
+    assert.deepEqual(await query("stock", "select in_stock from items where name = 'lamp'"), [{ in_stock: 4 }]);
+  });
+
+  test("a payment waits for its webhook only if it needs one", async () => {
+    const ends = (await output("webhook")).match(/payment.*/g);
+    assert.deepEqual(ends, ["payment/1 is done", "payment/2 is done", "payment/3 is undone"]);
+  });
+
+  test("a reminder comes at the date to which it was moved", async () => {
+    const [, due, sent] = /due at (.*), sent at (.*)\n(.*\n)*the reminder is done/.exec(await output("reminder"));
+    assert(due <= sent, `${due} ${sent}`);
+  });
+
+  test("a report is sent by its schedule", async (test) => {
+    const running = run(await source("report"), "* * * * * *");
+    test.after(() => (running.child.kill(), triumvir.saga("report").unschedule("morning")));
+    let text = "";
+    running.child.stdout.on("data", (more) => (text += more));
+    const line = /(morning@\S+\+0[12]:00) to sales@example.com: \d+ orders/;
+    await Promise.race([running, until(() => line.test(text))]);
+    running.child.kill("SIGINT");
+    await running;
+    assert.equal(await ending(triumvir.saga("report").handle(line.exec(text)[1])), "done");
   });
 }
