@@ -128,7 +128,7 @@ export class Triumvir<D = Databases> {
   /** Declares a kind of sagas. */
   saga<Input = unknown>(kind: string, options: SagaOptions = {}): Saga<Input, D> {
     checkOptions(options, "version", "within", "history", ...LIMITS);
-    return new Saga(this, kind, options);
+    return new Saga(this, kind, options.within, options);
   }
 
   /** Closes the connections to the cluster. Idle ones do not keep the process alive. */

@@ -54,10 +54,10 @@ export interface ChildSaga {
 /** One event on a saga's path. */
 export interface SagaEvent {
   /** The name of its step. */
-  step: string | null;
+  step: string;
   /** The visit of that step. */
   visit: number;
-  /** What has happened, such as `done`. */
+  /** What has happened: `done`, `refused`, `given-up` or `undone`. */
   kind: string;
   /** When it has happened, in milliseconds since 1970. */
   at_millis: number;

@@ -81,7 +81,7 @@ export function resultIn({ step, undo, input, results }: Claim, result: unknown)
     if (value != null) room -= Buffer.byteLength(JSON.stringify(value));
   }
   try {
-    return written("the step's result", result, room);
+    return written("the step's result", result, Math.max(room, 0));
   } catch (error) {
     throw new Incurable(error instanceof Error ? error.message : shown(error));
   }

@@ -29,10 +29,11 @@ export class Saga<Input = unknown, D = Databases> {
     private readonly client: Triumvir,
     /** The name of the kind, such as `order`. */
     readonly kind: string,
-    options: SagaOptions = {},
+    within?: number,
+    options: Omit<SagaOptions, "within"> = {},
   ) {
     word("a saga's kind", kind);
-    this.plan = new Plan(options);
+    this.plan = new Plan({ ...options, within });
   }
 
   /**
