@@ -1,9 +1,11 @@
 package triumvir
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"strings"
+	"time"
 )
 
 // An Attempt is one run of a step's function, and a transaction whose commit also moves the saga.
@@ -23,6 +25,10 @@ type claim struct {
 	LeaseMillis         int64 `json:"lease_millis"` // older clusters grant none
 	Input               json.RawMessage
 	Results             map[string]json.RawMessage
+	Visit               int   // older clusters count none
+	NowMillis           int64 `json:"now_millis"`
+	Progress            json.RawMessage
+	Parent              string
 	Notice              string
 	Local               *struct {
 		AtMillis            int64 `json:"at_millis"`
@@ -41,7 +47,7 @@ func (a *Attempt) SagaKey() string {
 	return key
 }
 
-// Key returns the idempotency key: the same for all attempts at this step, and another for its compensation.
+// Key returns the idempotency key: the same for all attempts at this visit, and another for its compensation.
 func (a *Attempt) Key() string { return a.claim.Key }
 
 // StepKey returns, in a compensation, the [Attempt.Key] that its step had.
@@ -50,8 +56,17 @@ func (a *Attempt) StepKey() string { return a.claim.StepKey }
 // GivenUp reports, in a compensation, whether its call was given up. That has no result, and may have had its effect.
 func (a *Attempt) GivenUp() bool { return a.claim.GivenUp }
 
-// Failures returns how many attempts at this step have failed before.
+// Failures returns how many attempts at this visit have failed before.
 func (a *Attempt) Failures() int { return a.claim.Failures }
+
+// Visit returns how often the saga has come to this step, from 1. A compensation has the number of the visit that it undoes.
+func (a *Attempt) Visit() int { return cmp.Or(a.claim.Visit, 1) }
+
+// Now returns the cluster's time at the beginning of the attempt. Below feature level 9, it is that of this machine.
+func (a *Attempt) Now() time.Time { return time.UnixMilli(a.claim.NowMillis) }
+
+// Parent returns the name of the saga's parent, KIND/KEY, or "" if it is no child.
+func (a *Attempt) Parent() string { return a.claim.Parent }
 
 // Input decodes the saga's input.
 func (a *Attempt) Input(into any) error { return decode(a.claim.Input, into) }
@@ -59,7 +74,7 @@ func (a *Attempt) Input(into any) error { return decode(a.claim.Input, into) }
 // HasResultOf reports whether an earlier step was done. A saga that is older than the step lacks it.
 func (a *Attempt) HasResultOf(step string) bool { return a.claim.Results[step] != nil }
 
-// ResultOf decodes what an earlier step has returned, or the signal of a wait.
+// ResultOf decodes what the latest visit of a step has returned, or the signal of a wait.
 func (a *Attempt) ResultOf(step string, into any) error {
 	switch {
 	case a.HasResultOf(step):

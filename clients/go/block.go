@@ -190,5 +190,5 @@ func (t *Transaction) checkNew(participant string) error {
 
 func (t *Transaction) notLocal(what string) error {
 	return mistakef("a local step has only the statements on its registered database %s, and cannot have %s. Use a Step for that. "+
-		"To send a message or start a saga from a local step, use an Outbox on that database", t.localAt, what)
+		"To send a message, or to start or signal a saga, from a local step, use an Outbox on that database", t.localAt, what)
 }

@@ -51,7 +51,7 @@ func (t *Transaction) decide(ctx context.Context, work Work) (err error) {
 	if err := t.do(ctx, work); err != nil {
 		return err
 	}
-	if err := t.startSagas(ctx); err != nil {
+	if err := t.tellSagas(ctx); err != nil {
 		return t.againstRivals(err)
 	}
 	if err := t.prepare(ctx); err != nil {
@@ -81,7 +81,7 @@ func (t *Transaction) decide(ctx context.Context, work Work) (err error) {
 func (t *Transaction) againstRivals(err error) error {
 	refused, _ := err.(*RefusedError)
 	if refused != nil && refused.hasCause && refused.Participant == "" && !refused.isConflict {
-		refused.isConflict = t.once != nil || len(t.starts) > 0
+		refused.isConflict = t.once != nil || len(t.starts)+len(t.signals) > 0
 		if t.once != nil {
 			t.client.aborts.add(*t.once.Message, 1)
 		}

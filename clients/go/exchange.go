@@ -20,6 +20,8 @@ const (
 	claimTimeout = 5 * time.Second
 	// The code of a participant that is down.
 	codeDown = "TV0057"
+	// The code of a request that a replica does not understand.
+	codeMalformed = "TV0012"
 )
 
 type call int
@@ -29,9 +31,9 @@ const (
 	callCommit
 	callAbort
 	callClaim    // an attempt at a step
-	callRenew    // the leases of attempts
-	callDescribe // a saga
-	callChange   // a saga
+	callRenew    // the leases of attempts, or the time of a call
+	callDescribe // a saga, or schedules
+	callChange   // a saga, or a schedule
 )
 
 // An exchange is one request, which may be sent several times.
@@ -56,10 +58,10 @@ type answer struct {
 	status int
 	body   []byte
 
-	Participants, Results, Outcome, State, Cause, Lost json.RawMessage
-	Leader                                             *bool
-	Retry, Applied, Code, Title, Detail                string
-	Next                                               json.RawMessage // what to do after an error, or the next attempt after a commit
+	Participants, Results, Outcome, State, Cause, Lost, Schedules json.RawMessage
+	Leader                                                        *bool
+	Retry, Applied, Code, Title, Detail                           string
+	Next                                                          json.RawMessage // what to do after an error, or the next attempt after a commit
 }
 
 // isOurs tells the answer of a replica from that of a gateway.
@@ -78,7 +80,7 @@ func (a *answer) isOurs(to call) bool {
 	case to == callRenew:
 		return a.Lost != nil
 	}
-	return a.State != nil
+	return a.State != nil || a.Schedules != nil
 }
 
 func (a *answer) mayBeApplied() bool { return a.Applied == "applied" || a.Applied == "unknown" }

@@ -43,6 +43,10 @@ func (t *Transaction) release(err error) (_ fields, isStuck bool) {
 		how, err = "stuck", fmt.Errorf("work may be committed outside the transaction: %w", cmp.Or(leak, err))
 	case t.refuses(err):
 		how = "refused"
+	case r.pulse.cancellation() != nil:
+		return fields{"step": mustEncode(fields{"later": mustEncode(later{})})}, false
+	case isLater(err) && r.claimed.Visit > 0 && !t.isSpoiled():
+		return fields{"step": mustEncode(fields{"later": mustEncode(as[*later](err))})}, false
 	case !r.hasLease() || t.isSpoiled():
 	case errors.As(err, new(futile)), errors.Is(err, ErrAlreadyDone), r.claimed.Failures >= 2 && branch.IsDuplicate(err):
 		how = "fatal"
@@ -59,16 +63,16 @@ func (t *Transaction) refuses(err error) bool { return undoesSaga(err) && !t.isS
 
 // undoesSaga reports whether err is that of [Refuse], and is joined with no other error.
 func undoesSaga(err error) bool {
-	switch err := err.(type) {
-	case *RefusedError:
-		return err.undoesSaga
-	case interface{ Unwrap() error }:
-		return undoesSaga(err.Unwrap())
-	case interface{ Unwrap() []error }:
-		all := err.Unwrap()
-		return len(all) > 0 && !slices.ContainsFunc(all, func(err error) bool { return !undoesSaga(err) })
+	return isOnly(err, func(err error) bool { refused, is := err.(*RefusedError); return is && refused.undoesSaga })
+}
+
+// isOnly reports whether each innermost cause of err matches.
+func isOnly(err error, matches func(error) bool) bool {
+	causes := causesOf(err)
+	if len(causes) == 0 {
+		return matches(err)
 	}
-	return false
+	return !slices.ContainsFunc(causes, func(err error) bool { return !isOnly(err, matches) })
 }
 
 // reasonOf returns one line of text, without a stack.

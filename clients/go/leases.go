@@ -2,7 +2,6 @@ package triumvir
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -15,8 +14,6 @@ const (
 	renewTimeout = time.Second
 	renewedMax   = 10_000
 )
-
-var errLost = errors.New("the cluster has taken the attempt back")
 
 // leases has the attempts of a worker that have not ended, by their ids.
 type leases struct {
@@ -61,7 +58,7 @@ func (l *leases) lose(id string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if lease, isHeld := l.held[id]; isHeld {
-		lease.cancel(errLost)
+		lease.cancel(ErrLost)
 		delete(l.held, id)
 	}
 }

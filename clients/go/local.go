@@ -2,7 +2,6 @@ package triumvir
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -51,16 +50,27 @@ func (r *run) decideLocal(ctx context.Context, store *store) error {
 	case err != nil:
 	case marker.IsRefusal:
 		err = Refuse(marker.Value)
-	case !json.Valid([]byte(marker.Value)):
-		err = futile{fmt.Errorf("triumvir: %s: the marker %s in triumvir_step has no JSON", t.localAt, marker.ID)}
 	default:
-		t.stepResult = json.RawMessage(marker.Value)
-		_, err = r.client.commit(ctx, t)
+		err = r.report(ctx, marker)
 	}
 	if err != nil {
 		_, _ = t.abort(ctx, err) // If this fails, the lease runs out.
 	}
 	r.sweep(store)
+	return err
+}
+
+// report commits what the marker holds, whatever this attempt has chosen.
+func (r *run) report(ctx context.Context, marker *branch.Marker) error {
+	held, err := readMarker(marker.Value)
+	if err != nil {
+		return futile{fmt.Errorf("triumvir: %s: the marker %s in triumvir_step cannot be used: %w", r.t.localAt, marker.ID, err)}
+	}
+	if err := r.claimed.allows("the choice in the marker"); err != nil && held.isMade() {
+		return err
+	}
+	r.t.stepResult, r.t.choice = held.Result, held.choice
+	_, err = r.client.commit(ctx, r.t)
 	return err
 }
 
@@ -107,7 +117,7 @@ func (r *run) commitLocal(ctx context.Context, store *store, marker *branch.Mark
 	if err != nil {
 		return err
 	}
-	marker.Value = string(t.stepResult)
+	marker.Value = t.markerValue()
 	if shared := t.branches[t.localAt]; shared != nil {
 		err = shared.CommitWith(ctx, marker)
 	} else {

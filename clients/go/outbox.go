@@ -65,13 +65,34 @@ func (o Outbox) Start(ctx context.Context, tx Execer, kind, key string, input an
 	return o.insert(ctx, tx, "saga."+kind, fields{"start": mustEncode(fields{"key": mustEncode(key), "input": encoded})})
 }
 
-// Signal writes a row that gives the [Wait] with this name its result, as [SagaHandle.Signal] does.
+// Signal is [Outbox.Send] without an ID.
 func (o Outbox) Signal(ctx context.Context, tx Execer, kind, key, name string, value any) error {
-	encoded, err := encodeData("the signal", value, dataMax)
-	if err = cmp.Or(checkSaga(kind, key), checkWord("a signal's name", name), err); err != nil {
+	return o.Send(ctx, tx, kind, key, Signal{Name: name, Value: value})
+}
+
+// Send writes a row that signals a saga, as [SagaHandle.Send] does. The saga takes the row once, also without an ID.
+func (o Outbox) Send(ctx context.Context, tx Execer, kind, key string, signal Signal) error {
+	encoded, err := signal.encode()
+	if err != nil {
 		return err
 	}
-	signal := fields{"key": mustEncode(key), "name": mustEncode(name), "value": encoded}
+	return o.insertSignal(ctx, tx, kind, key, encoded)
+}
+
+// SignalOrStart writes a row that does what [Saga.SignalOrStart] does.
+func (o Outbox) SignalOrStart(ctx context.Context, tx Execer, kind, key string, signal Signal, input any) error {
+	encoded, err := signal.encodeWithStart(input)
+	if err != nil {
+		return err
+	}
+	return o.insertSignal(ctx, tx, kind, key, encoded)
+}
+
+func (o Outbox) insertSignal(ctx context.Context, tx Execer, kind, key string, signal fields) error {
+	if err := checkSaga(kind, key); err != nil {
+		return err
+	}
+	signal["key"] = mustEncode(key)
 	return o.insert(ctx, tx, "saga."+kind, fields{"signal": mustEncode(signal)})
 }
 

@@ -104,7 +104,7 @@ func (t *Transaction) document() []byte {
 	body := struct {
 		Parts        []fields `json:"parts"`
 		FirstAttempt string   `json:"first_attempt"`
-		Step         fields   `json:"step,omitempty"`
+		Step         *report  `json:"step,omitempty"`
 	}{Parts: []fields{}, FirstAttempt: t.firstAttempt}
 	for _, name := range slices.Sorted(maps.Keys(t.parts)) {
 		part := maps.Clone(t.parts[name])
@@ -112,12 +112,10 @@ func (t *Transaction) document() []byte {
 		body.Parts = append(body.Parts, part)
 	}
 	if t.stepResult != nil {
-		body.Step = fields{"result": t.stepResult}
+		body.Step = &report{Result: t.stepResult, choice: t.choice}
 	}
 	if t.attempt.hasLease() {
-		if next := t.attempt.nextClaim(); next != nil {
-			body.Step["next"] = next
-		}
+		body.Step.Next = t.attempt.nextClaim()
 	}
 	return mustEncode(body)
 }

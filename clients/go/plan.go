@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 )
 
@@ -13,6 +14,7 @@ const (
 	stepsMax     = 32
 	otherwiseMax = 256
 	attemptsMax  = 1_000_000
+	limitMax     = 100_000
 	workerMax    = 128
 	timeoutMax   = 5 * time.Minute
 	pauseMax     = 24 * time.Hour
@@ -28,9 +30,12 @@ type Plan struct {
 	Version     int           // new sagas get the plan with the highest. Zero is none, and below all others
 	Worker      string        // the name that operators see. The default is HOST:PID
 	Lease       time.Duration // after which a dead worker loses its attempts: 500ms to 5 minutes, by default 2 seconds
+	AtOnce      int           // how many attempts are out at once, over all workers. Zero is no limit
+	PerSecond   int           // how many begin within any second, over all workers. Zero is no limit
+	History     string        // the kind of which a saga is started when one of these ends, with a [SagaHistory] as its input
 }
 
-// AnyStep is a [Local], a [Step], a [Call], a [Wait] or an [Elsewhere].
+// AnyStep is a [Local], a [Step], a [Call], a [Wait], a [WaitAny], a [Join] or an [Elsewhere].
 type AnyStep interface{ declare() (declaration, error) }
 
 // A Step is a transaction that commits exactly once. Its functions may run several times.
@@ -47,14 +52,16 @@ type Step struct {
 	Retired bool          // new sagas do not get it
 	Timeout time.Duration // of a first attempt: 10 seconds by default, and at most 5 minutes
 	Retry   Retry
+
+	AtOnce, PerSecond int // as in a [Plan], for this step and its compensation
 }
 
 // A Call is a request to an ordinary API, made at least once. It sends [Attempt.Key], and has no parts.
 type Call Step
 
 // A Local is a step in one database. It takes effect exactly once, with an ordinary commit that includes a row in the
-// table triumvir_step. It cannot use another database, add a part, start a saga or have [Once]. The other fields are
-// those of a [Step].
+// table triumvir_step. It cannot use another database, add a part, call [Saga.Start] or have [Once]. The other fields
+// are those of a [Step].
 type Local struct {
 	Name     string
 	Database string // its name in [Config].Databases. It need not be a participant
@@ -65,6 +72,8 @@ type Local struct {
 	Retired bool
 	Timeout time.Duration
 	Retry   Retry
+
+	AtOnce, PerSecond int
 }
 
 // Retry is the retry policy of a step. A step that is given up undoes its saga.
@@ -73,14 +82,6 @@ type Retry struct {
 	Deadline time.Duration // or if its next attempt would be due later than this after its first. Zero is no limit
 	Pause    time.Duration // after the first failure, by default 100ms. It doubles with each further one
 	PauseMax time.Duration // by default 5 minutes, or Pause if that is longer
-}
-
-// A Wait waits for the signal with its name.
-type Wait struct {
-	Name      string
-	Within    time.Duration // zero is no limit
-	Otherwise any           // the result after Within. If it is nil, the saga is undone
-	Pivot     bool
 }
 
 // Elsewhere is the name of a step that another service runs. A plan with one needs a Version.
@@ -100,9 +101,24 @@ type declaration struct {
 	DeadlineMillis int64           `json:"deadline_millis,omitempty"`
 	PauseMillis    int64           `json:"pause_millis,omitempty"`
 	PauseMaxMillis int64           `json:"pause_max_millis,omitempty"`
+	Signals        []string        `json:"signals,omitempty"`
+	Children       bool            `json:"children,omitempty"`
+	limits
 
 	code     Step
 	database string // of a local step
+}
+
+type limits struct {
+	AtOnce    int `json:"at_once,omitempty"`
+	PerSecond int `json:"per_second,omitempty"`
+}
+
+func (l limits) check(owner string) error {
+	if min(l.AtOnce, l.PerSecond) < 0 || max(l.AtOnce, l.PerSecond) > limitMax {
+		return refusedf("%s: AtOnce and PerSecond are from 1 to %d, or zero for no limit", owner, limitMax)
+	}
+	return nil
 }
 
 func (s Step) declare() (d declaration, err error) {
@@ -126,8 +142,9 @@ func (s Step) declare() (d declaration, err error) {
 		DeadlineMillis: checked("Deadline", s.Retry.Deadline, withinMax),
 		PauseMillis:    checked("Pause", s.Retry.Pause, pauseMax),
 		PauseMaxMillis: checked("PauseMax", s.Retry.PauseMax, pauseMax),
+		limits:         limits{s.AtOnce, s.PerSecond},
 	}
-	return d, err
+	return d, cmp.Or(err, d.check(s.Name))
 }
 
 func (c Call) declare() (declaration, error) {
@@ -137,25 +154,13 @@ func (c Call) declare() (declaration, error) {
 }
 
 func (l Local) declare() (declaration, error) {
-	d, err := Step{l.Name, l.Do, l.Undo, l.Pivot, l.Retired, l.Timeout, l.Retry}.declare()
+	d, err := Step{l.Name, l.Do, l.Undo, l.Pivot, l.Retired, l.Timeout, l.Retry, l.AtOnce, l.PerSecond}.declare()
 	d.Kind, d.database = "local", l.Database
 	return d, err
 }
 
 func (e Elsewhere) declare() (declaration, error) {
 	return declaration{Name: string(e), Kind: "elsewhere"}, nil
-}
-
-func (w Wait) declare() (d declaration, err error) {
-	d = declaration{Name: w.Name, Kind: "wait", Pivot: w.Pivot}
-	if d.WithinMillis, err = millis(w.Name+": Within", w.Within, withinMax); err != nil || w.Otherwise == nil {
-		return d, err
-	}
-	if w.Within == 0 {
-		return d, refusedf("%s: Otherwise needs Within", w.Name)
-	}
-	d.Otherwise, err = encodeData(w.Name+": Otherwise", w.Otherwise, otherwiseMax)
-	return d, err
 }
 
 // A claimBody is a plan as in a claim, without the claim's own text.
@@ -165,6 +170,14 @@ type claimBody struct {
 	Version      int           `json:"version,omitempty"`
 	Worker       string        `json:"worker,omitempty"`
 	LeaseMillis  int64         `json:"lease_millis,omitempty"`
+	History      string        `json:"history,omitempty"`
+	limits
+}
+
+func (b claimBody) needsLevelNine() bool {
+	return b.History != "" || b.limits != limits{} || slices.ContainsFunc(b.Steps, func(d declaration) bool {
+		return d.limits != limits{} || d.Kind == "wait" && !d.isPlainWait() || d.Otherwise != nil && d.WithinMillis == 0
+	})
 }
 
 // declare also returns the steps by name.
@@ -199,7 +212,11 @@ func (p Plan) declare(drivers map[string]Driver) (body claimBody, steps map[stri
 		steps[d.Name], body.Steps = d, append(body.Steps, d)
 	}
 	body.WithinMillis, err = millis("the plan's Within", p.Within, withinMax)
-	return body, steps, err
+	body.History, body.limits = p.History, limits{p.AtOnce, p.PerSecond}
+	if p.History != "" {
+		err = cmp.Or(err, checkWord("the plan's History", p.History))
+	}
+	return body, steps, cmp.Or(err, body.check("the plan"), checkSignals(body.Steps, steps))
 }
 
 func processName() string {

@@ -1,6 +1,7 @@
 package triumvir
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,17 +10,19 @@ import (
 	"time"
 )
 
-// A run is a worker's work on one attempt. Only the goroutine of its slot uses it.
+// A run is a worker's work on one attempt. Only the goroutine of its slot changes it.
 type run struct {
 	*worker
 	claimed claim
 	step    declaration
 	t       *Transaction
 	// The context of the application's code ends with the attempt, or when that is lost. The commit may take longer.
-	limited  context.Context
-	cancel   context.CancelCauseFunc
-	next     *run   // which the answer to its commit has brought
-	nextText string // of the claim in that commit
+	limited     context.Context
+	cancel      context.CancelCauseFunc
+	pulse       *pulse // that context, if the step is a call
+	childInputs int    // their bytes. It has the transaction's lock
+	next        *run   // which the answer to its commit has brought
+	nextText    string // of the claim in that commit
 }
 
 // accept returns nil if there is no attempt. Otherwise its lease is renewed from now on.
@@ -27,8 +30,9 @@ func (w *worker) accept(ctx context.Context, claimed claim) *run {
 	if claimed.ID == "" {
 		return nil
 	}
+	claimed.NowMillis = cmp.Or(claimed.NowMillis, time.Now().UnixMilli())
 	t := w.client.newTransaction(ctx, claimed.ID, claimed.ID)
-	r := &run{worker: w, claimed: claimed, step: w.steps[claimed.Step], t: t, nextText: claimText()}
+	r := &run{worker: w, claimed: claimed, step: w.steps[claimed.Step], t: t, nextText: randomText()}
 	t.attempt, t.stepTimeout, t.mayBeBound = r, time.Duration(claimed.TimeoutMillis)*time.Millisecond, true
 	t.isCall, t.localAt = r.step.Kind == "call", r.step.database
 	t.isPrompt = claimed.Failures == 0 // An earlier attempt may have been too slow for that.
@@ -53,9 +57,15 @@ func (r *run) follow(ctx context.Context, next json.RawMessage) {
 
 func (r *run) perform(ctx context.Context) {
 	defer r.cancel(nil)
-	var cancel context.CancelFunc
-	r.limited, cancel = context.WithTimeout(r.limited, r.t.stepTimeout)
-	defer cancel()
+	if r.t.isCall {
+		r.pulse = newPulse(r.limited, r.cancel, r.t.stepTimeout)
+		r.limited = r.pulse
+		defer r.pulse.timer.Stop()
+	} else {
+		var cancel context.CancelFunc
+		r.limited, cancel = context.WithTimeout(r.limited, r.t.stepTimeout)
+		defer cancel()
+	}
 	err := r.decide(ctx)
 	r.leases.remove(r.claimed.ID)
 	if r.t.currentPhase() == committed && len(r.t.hooks) > 0 {
@@ -68,8 +78,10 @@ func (r *run) perform(ctx context.Context) {
 		}))
 	}
 	if level := slog.LevelWarn; err != nil {
-		if undoesSaga(err) {
+		if undoesSaga(err) || errors.Is(err, ErrCancelled) {
 			level = slog.LevelInfo
+		} else if isLater(err) {
+			level = slog.LevelDebug
 		}
 		r.log(ctx, level, "triumvir: an attempt has ended with an error", "error", err)
 	}
@@ -102,10 +114,11 @@ func (r *run) work(_ context.Context, t *Transaction) error {
 		result, err = r.callStep()
 		return err
 	})
-	if err == nil {
-		t.stepResult = result
+	if err != nil {
+		return err
 	}
-	return err
+	t.stepResult = result
+	return t.checkChoice()
 }
 
 func (r *run) callStep() (_ json.RawMessage, err error) {
@@ -115,7 +128,9 @@ func (r *run) callStep() (_ json.RawMessage, err error) {
 	} else {
 		result, err = r.step.code.Do(r.limited, attempt)
 	}
-	if err != nil {
+	if isLater(err) {
+		return nil, cmp.Or(r.claimed.allows("Later"), err)
+	} else if err != nil {
 		return nil, err
 	}
 	encoded, err := encodeData("the result", result, r.room())
@@ -125,7 +140,7 @@ func (r *run) callStep() (_ json.RawMessage, err error) {
 	return encoded, nil
 }
 
-// room returns how many bytes the result may have. A saga's input and results share their limit.
+// room returns how many bytes the result may have. A saga's input and the latest results share their limit.
 func (r *run) room() int {
 	const null = "null" // It does not count.
 	left := dataMax
@@ -135,8 +150,10 @@ func (r *run) room() int {
 		}
 	}
 	count(r.claimed.Input)
-	for _, result := range r.claimed.Results {
-		count(result)
+	for step, result := range r.claimed.Results {
+		if step != r.claimed.Step {
+			count(result)
+		}
 	}
 	return max(left, len(null))
 }

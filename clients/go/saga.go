@@ -8,6 +8,7 @@ import (
 	"math"
 	"net/url"
 	"regexp"
+	"strings"
 	"time"
 	"unicode/utf8"
 )
@@ -30,42 +31,11 @@ type Saga struct {
 // Saga returns a kind of sagas. Only its workers need its steps: see [Saga.Work].
 func (c *Client) Saga(kind string) *Saga { return &Saga{c, kind} }
 
-// A SagaHandle is one saga. Every call is idempotent, so it can be retried after [ErrUnknown].
+// A SagaHandle is one saga. Every call can be retried after [ErrUnknown], but a signal that queues needs an ID for that.
 type SagaHandle struct {
 	client *Client
 	path   string
 	err    error // if its name is wrong
-}
-
-// A SagaDescription says where a saga is. Of one that ended long ago, only Name and State are known.
-type SagaDescription struct {
-	Name     string // KIND/KEY
-	State    string // starting, running, waiting, undoing, stuck, done, undone or terminated
-	Step     string
-	Undo     bool   // whether it goes backwards
-	Cause    string // why it is undone, or will be
-	Stuck    string // why it needs an operator
-	Failures int    // of attempts at the current step
-	Error    string // why the last one has failed
-	Input    json.RawMessage
-	Results  map[string]json.RawMessage
-	Signals  map[string]json.RawMessage
-	Version  int             // of its plan
-	Worker   string          // which runs the current attempt
-	Failed   []FailedAttempt // the last ones
-}
-
-// A FailedAttempt is part of a [SagaDescription]. Worker, BeganMillis and Traceback are zero if they are not known.
-type FailedAttempt struct {
-	Step        string
-	Undo        bool
-	Number      int
-	Worker      string
-	Transaction string // its id
-	BeganMillis int64  `json:"began_millis"` // in Unix time
-	EndedMillis int64  `json:"ended_millis"`
-	Error       string
-	Traceback   string
 }
 
 // Handle returns the saga with this key. It sends no request.
@@ -110,22 +80,35 @@ type start struct {
 	input json.RawMessage
 }
 
-func (t *Transaction) startSagas(ctx context.Context) error {
+// tellSagas sends the starts, and then the signals.
+func (t *Transaction) tellSagas(ctx context.Context) error {
 	for _, start := range t.starts {
-		t.mayBeBound = true
 		var saga struct{ Transaction string }
-		body := mustEncode(map[string]any{"input": start.input, "transaction": t.id})
-		if err := start.saga.change(ctx, "PUT", "", body, &saga); errors.Is(err, ErrUnknown) {
-			return cmp.Or[error](ctx.Err(), &UnavailableError{message: "nothing is committed: a saga's start had no answer"})
-		} else if err != nil {
+		if err := t.bind(ctx, start.saga, "PUT", "", fields{"input": start.input, "transaction": mustEncode(t.id)}, &saga); err != nil {
 			return err
 		}
-		if saga.Transaction == t.id && len(t.parts) == 0 && t.stepResult == nil {
-			// Only a request with a step commits without parts.
-			t.stepResult = mustEncode(nil)
+		if saga.Transaction == t.id {
+			t.needCommit()
 		}
 	}
-	return nil
+	return t.sendSignals(ctx)
+}
+
+// bind sends a change that holds only if the transaction commits.
+func (t *Transaction) bind(ctx context.Context, saga *SagaHandle, method, below string, body fields, into any) error {
+	t.mayBeBound = true
+	err := saga.change(ctx, method, below, mustEncode(body), into)
+	if errors.Is(err, ErrUnknown) {
+		return cmp.Or[error](ctx.Err(), &UnavailableError{message: "nothing is committed: a saga's start or signal had no answer"})
+	}
+	return err
+}
+
+// needCommit gives the commit request a step, because only then does it commit without parts.
+func (t *Transaction) needCommit() {
+	if len(t.parts) == 0 && t.stepResult == nil {
+		t.stepResult = mustEncode(nil)
+	}
 }
 
 // Describe returns where the saga is now.
@@ -145,16 +128,6 @@ func (h *SagaHandle) Wait(ctx context.Context) (string, error) {
 			return saga.State, err
 		}
 	}
-}
-
-// Signal gives a [Wait] its result, even before the saga reaches it. The first signal wins. It is sent at once, also
-// inside a transaction.
-func (h *SagaHandle) Signal(ctx context.Context, name string, value any) (saga SagaDescription, err error) {
-	body, err := encodeData("the signal", value, dataMax)
-	if err = cmp.Or(checkWord("a signal's name", name), err); err == nil {
-		err = h.change(ctx, "POST", "/signals/"+name, body, &saga)
-	}
-	return saga, err
 }
 
 // Cancel undoes the saga, unless the running attempt takes it past its pivot. After the pivot, it is refused.
@@ -192,7 +165,12 @@ func (c *Client) fetch(ctx context.Context, e *exchange, into any) error {
 		return e.unlessInDoubt(a.refusal())
 	}
 	if a.status != 200 {
-		return a.refusal()
+		refused := a.refusal()
+		if a.Code == codeMalformed && strings.HasSuffix(a.Detail, " does not exist") {
+			// The replica is older than this path.
+			refused.message += ". This call " + needsLevelNine
+		}
+		return refused
 	}
 	return json.Unmarshal(a.body, into)
 }

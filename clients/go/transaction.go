@@ -66,8 +66,10 @@ type Transaction struct {
 	parts     map[string]fields
 	prepared  []string // where this process has prepared work, or has tried to
 	starts    []start
+	signals   []boundSignal
+	choice    choice // of a step. The marker of a local one replaces it
 	hooks     []func()
-	additions int                       // counts the changes of the four above
+	additions int                       // counts the changes of the six above
 	once      *branch.Branch            // the block with Once
 	drivers   map[string]Driver         // those of its client, and of nested calls
 	branches  map[string]*branch.Shared // in the registered databases

@@ -37,8 +37,9 @@ func (s *Saga) Work(ctx context.Context, plan Plan) error {
 	renewing, stopRenewing := context.WithCancel(context.WithoutCancel(running))
 	every := min(renewEvery, time.Duration(body.LeaseMillis)*time.Millisecond/4)
 	spawn(&w.background, func() { w.leases.renew(renewing, s, every) })
-	body.Worker, body.LeaseMillis = "", 0
-	w.olderBody = mustEncode(body)
+	if body.Worker, body.LeaseMillis = "", 0; !body.needsLevelNine() {
+		w.olderBody = mustEncode(body)
+	}
 
 	var slots sync.WaitGroup
 	for i := range refusals {
@@ -55,13 +56,14 @@ func (s *Saga) Work(ctx context.Context, plan Plan) error {
 
 type worker struct {
 	*Saga
-	running         context.Context // ends when it is to stop
-	steps           map[string]declaration
-	body, olderBody []byte
-	stores          map[string]*store // by database
-	leases          leases
-	hung            hung
-	background      sync.WaitGroup
+	running    context.Context // ends when it is to stop
+	steps      map[string]declaration
+	body       []byte
+	olderBody  []byte            // nil if the plan does not suit older replicas
+	stores     map[string]*store // by database
+	leases     leases
+	hung       hung
+	background sync.WaitGroup
 
 	mu              sync.Mutex
 	wasAccepted     bool
@@ -73,7 +75,7 @@ type worker struct {
 // serve is one slot: it claims and runs one attempt after another.
 func (w *worker) serve(ctx context.Context) error {
 	var pause backoff
-	for text := claimText(); w.running.Err() == nil; {
+	for text := randomText(); w.running.Err() == nil; {
 		if w.hung.isFull() {
 			pause.wait(w.running)
 			continue
@@ -86,7 +88,7 @@ func (w *worker) serve(ctx context.Context) error {
 			pause.wait(w.running)
 			continue
 		}
-		text, pause = claimText(), backoff{}
+		text, pause = randomText(), backoff{}
 		for r := w.accept(ctx, claimed); r != nil; r = r.next {
 			r.perform(ctx)
 			// Another copy of its commit request may have got an attempt under that text.
@@ -96,7 +98,7 @@ func (w *worker) serve(ctx context.Context) error {
 	return nil
 }
 
-func claimText() string { return fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64()) }
+func randomText() string { return fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64()) }
 
 func (w *worker) claim(ctx context.Context, text string) (claimed claim, err error) {
 	send := func(body []byte) error {
@@ -109,6 +111,9 @@ func (w *worker) claim(ctx context.Context, text string) (claimed claim, err err
 	if !isOlder {
 		err = send(fmt.Appendf(nil, `{"claim":"%s",%s`, text, w.body[1:]))
 		isOlder = isTooNew(err)
+		if isOlder && w.olderBody == nil {
+			return claimed, fmt.Errorf("%w. A plan with a WaitAny, a Join, a History, AtOnce or PerSecond %s", err, needsLevelNine)
+		}
 		if isOlder {
 			w.mu.Lock()
 			w.metOlder = time.Now()

@@ -1,0 +1,114 @@
+package triumvir
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"net/url"
+)
+
+// A Signal is for a [Wait] with its name, or for a [WaitAny] that lists it.
+type Signal struct {
+	Name  string
+	Value any // it is sent as JSON
+	// A saga ignores a signal whose ID it has had among its last 256. It has up to 200 bytes. By default, each call draws
+	// one. So set it if you may send the signal again, also after [ErrUnknown].
+	ID string
+}
+
+// encode returns the fields name and value, and id if it has one.
+func (s Signal) encode() (fields, error) {
+	value, err := encodeData("the signal", s.Value, dataMax)
+	if len(s.ID) > keyMax || !isText(s.ID) {
+		err = refusedf("a signal's ID has up to %d bytes of UTF-8 without control characters: %.80q", keyMax, s.ID)
+	}
+	encoded := fields{"name": mustEncode(s.Name), "value": value}
+	if s.ID != "" {
+		encoded["id"] = mustEncode(s.ID)
+	}
+	return encoded, cmp.Or(checkWord("a signal's name", s.Name), err)
+}
+
+// encodeWithStart adds the field start.
+func (s Signal) encodeWithStart(input any) (fields, error) {
+	encoded, err := s.encode()
+	start, failure := encodeData("the input", input, dataMax)
+	encoded["start"] = mustEncode(map[string]json.RawMessage{"input": start})
+	return encoded, cmp.Or(err, failure)
+}
+
+func (s Signal) withID() Signal {
+	s.ID = cmp.Or(s.ID, randomText())
+	return s
+}
+
+// Signal is [SagaHandle.Send] without an ID.
+func (h *SagaHandle) Signal(ctx context.Context, name string, value any) (saga SagaDescription, err error) {
+	return h.Send(ctx, Signal{Name: name, Value: value})
+}
+
+// Send sends a signal, which may come before the saga reaches its wait. For a [Wait], the first one wins. For a
+// [WaitAny], they queue. It is sent at once, also inside a transaction: see [Transaction.Signal].
+func (h *SagaHandle) Send(ctx context.Context, signal Signal) (saga SagaDescription, err error) {
+	signal = signal.withID()
+	encoded, err := signal.encode()
+	if err == nil {
+		err = h.change(ctx, "POST", "/signals/"+signal.Name+"?id="+url.QueryEscape(signal.ID), encoded["value"], &saga)
+	}
+	return saga, err
+}
+
+// SignalOrStart starts the saga unless it exists, whatever its input is, and signals it. Unlike [Saga.Start], it is
+// sent at once, also inside a transaction: see [Transaction.SignalOrStart].
+func (s *Saga) SignalOrStart(ctx context.Context, key string, signal Signal, input any) (*SagaHandle, error) {
+	h := s.Handle(key)
+	encoded, err := signal.withID().encodeWithStart(input)
+	if err != nil {
+		return h, err
+	}
+	return h, h.change(ctx, "POST", "/signals", mustEncode(encoded), &struct{}{})
+}
+
+// Signal sends a signal if and only if the transaction commits. A [Local] step needs an [Outbox] for that.
+func (t *Transaction) Signal(saga *SagaHandle, signal Signal) error {
+	encoded, err := signal.withID().encode()
+	return t.addSignal(saga, encoded, err)
+}
+
+// SignalOrStart is [Saga.SignalOrStart] if and only if the transaction commits.
+func (t *Transaction) SignalOrStart(kind *Saga, key string, signal Signal, input any) error {
+	encoded, err := signal.withID().encodeWithStart(input)
+	return t.addSignal(kind.Handle(key), encoded, err)
+}
+
+func (t *Transaction) addSignal(saga *SagaHandle, encoded fields, err error) error {
+	return t.add("a signal", func() error {
+		if t.localAt != "" {
+			return t.notLocal("a signal")
+		}
+		encoded["transaction"] = mustEncode(t.id)
+		t.signals = append(t.signals, boundSignal{saga, encoded})
+		return cmp.Or(saga.err, err)
+	})
+}
+
+// A boundSignal waits for the commit of its transaction.
+type boundSignal struct {
+	saga *SagaHandle
+	body fields
+}
+
+func (t *Transaction) sendSignals(ctx context.Context) error {
+	for _, signal := range t.signals {
+		if isOther, err := signal.saga.client.isApartFrom(ctx, t.client); err != nil {
+			return err
+		} else if isOther {
+			return mistakef("a transaction cannot signal a saga of another cluster")
+		}
+		if err := t.bind(ctx, signal.saga, "POST", "/signals", signal.body, &struct{}{}); err != nil {
+			return err
+		}
+		t.needCommit()
+	}
+	return nil
+}
