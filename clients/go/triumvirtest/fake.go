@@ -23,7 +23,8 @@ import (
 // and a deferred constraint can fail after another database has committed.
 //
 // Sagas run without pauses between attempts: see [Fake.Run]. A step that no retry policy limits is stuck after 20
-// failures, and [triumvir.SagaHandle.Wait] fails for a stuck saga. Local steps write no markers.
+// failures, and [triumvir.SagaHandle.Wait] fails for a stuck saga. Local steps write no markers. AtOnce and
+// PerSecond are ignored, and a schedule needs [Fake.Fire].
 type Fake struct {
 	*fakeCluster
 	// Client uses this fake.
@@ -53,6 +54,7 @@ func NewFake(t testing.TB) *Fake {
 		fields:   []string{"prepared", "sql", "publish", "request", "operations"},
 		failures: map[Point][]error{}, outcomes: map[string]triumvir.Outcome{}, held: map[string]map[string]func(bool) error{},
 		holders: map[branch.Message]*branch.Branch{}, kinds: map[string]*kind{}, onIdle: map[string]func(){}, t: t,
+		now: time.Now().UnixMilli(),
 	}
 	client, err := triumvir.New(triumvir.Config{Transport: f})
 	if err != nil {
@@ -117,7 +119,8 @@ type fakeCluster struct {
 	sagas     []*saga // in the order of their starts
 	kinds     map[string]*kind
 	onIdle    map[string]func() // by the name of the worker
-	now       time.Duration
+	now       int64             // in Unix milliseconds
+	claimed   int               // how many plans and attempts workers have given or taken
 }
 
 type fakeStart struct {
@@ -145,6 +148,7 @@ func (f *fakeCluster) commit(id string, parts []map[string]json.RawMessage) erro
 	} else {
 		f.outcomes[id], f.committed = triumvir.Committed, append(f.committed, commit)
 		delete(f.held, id)
+		f.endSignals(id)
 	}
 	if errors.Is(err, triumvir.ErrUnknown) || err == nil && f.reach(AtAnswer) != nil {
 		return &triumvir.UnknownError{ID: id}
@@ -178,6 +182,7 @@ func (f *fakeCluster) abort(id string) {
 	}
 	delete(f.held, id)
 	f.outcomes[id] = triumvir.Aborted
+	f.endSignals(id)
 	maps.DeleteFunc(f.holders, func(_ branch.Message, holder *branch.Branch) bool { return holder.Txn == id })
 	f.sagas = slices.DeleteFunc(f.sagas, func(s *saga) bool { return s.Transaction == id })
 }

@@ -70,10 +70,14 @@ func (f *Fake) Relayed() []Row {
 
 func (f *fakeCluster) deliver(row Row) (err error) {
 	var part struct {
-		Publish       []json.RawMessage
-		Start, Signal *struct {
-			Key, Name    string
-			Input, Value json.RawMessage
+		Publish []json.RawMessage
+		Start   *struct {
+			Key   string
+			Input json.RawMessage
+		}
+		Signal *struct {
+			Key string
+			signal
 		}
 	}
 	err = json.Unmarshal([]byte(row.Part), &part)
@@ -81,9 +85,9 @@ func (f *fakeCluster) deliver(row Row) (err error) {
 		switch kind, isSaga := strings.CutPrefix(row.At, "saga."); {
 		case err != nil:
 		case isSaga && part.Start != nil:
-			_, err = f.atSaga("PUT", []string{kind, part.Start.Key}, false, fmt.Appendf(nil, `{"input":%s}`, orNull(part.Start.Input)))
+			_, err = f.atSaga("PUT", []string{kind, part.Start.Key}, nil, fmt.Appendf(nil, `{"input":%s}`, orNull(part.Start.Input)))
 		case isSaga && part.Signal != nil:
-			_, err = f.atSaga("POST", []string{kind, part.Signal.Key, "signals", part.Signal.Name}, false, orNull(part.Signal.Value))
+			_, err = f.signal(kind+"/"+part.Signal.Key, part.Signal.signal)
 		case isSaga || len(part.Publish) == 0:
 			err = errors.New("a broker needs publish, and a saga start or signal")
 		}

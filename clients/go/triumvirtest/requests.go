@@ -33,7 +33,8 @@ func (f *fakeCluster) RoundTrip(request *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if request.URL.Query().Has("wait") && answer["id"] == nil && answer["state"] != "done" && answer["state"] != "undone" {
+	isFinal := answer["id"] != nil || answer["stopped"] != nil || answer["state"] == "done" || answer["state"] == "undone"
+	if request.URL.Query().Has("wait") && !isFinal {
 		time.Sleep(poll)
 	}
 	return recorder.Result(), nil
@@ -46,39 +47,45 @@ func (f *fakeCluster) answer(request *http.Request) (document, error) {
 		path[i], _ = url.PathUnescape(path[i])
 	}
 	if path[0] == "sagas" {
-		return f.atSaga(request.Method, path[1:], request.URL.Query().Has("wait"), text)
+		return f.atSaga(request.Method, path[1:], request.URL.Query(), text)
+	}
+	if path[0] == "schedules" {
+		return f.atSchedules(request.Method, path[1:], text)
 	}
 	var body struct {
 		plan
-		Worker, Traceback string
-		Parts             []map[string]json.RawMessage
-		Step              ending
+		Worker, Traceback, Attempt string
+		Progress                   json.RawMessage
+		Parts                      []map[string]json.RawMessage
+		Step                       ending
 	}
 	switch err := json.Unmarshal(text, &body); {
 	case err != nil:
 		return nil, err
 	case path[0] == "claims" && len(path) == 2:
 		return f.claim(path[1], body.Worker, body.plan), nil
+	case path[0] == "claims" && path[2] == "heartbeat":
+		return f.heartbeat(body.Attempt, body.Progress), nil
 	case path[0] == "claims":
 		return document{"lost": []string{}}, nil
 	case len(path) == 1:
 		return document{"id": f.newID(), "participants": []any{}}, f.reach(AtBegin)
 	case path[2] == "commit":
-		err := f.commit(path[1], body.Parts)
-		if s := f.attempted(path[1]); s != nil && f.outcomes[path[1]] == triumvir.Committed {
-			s.succeed(body.Step.Result, f.now)
-			s.attempt = ""
-		}
-		return document{"results": document{}}, err
-	case f.outcomes[path[1]] == triumvir.Committed:
+		return document{"results": document{}}, f.commitStep(path[1], body.Parts, body.Step)
+	case f.isCommitted(path[1]):
 		return document{"status": http.StatusConflict, "retry": "no"}, nil
 	}
-	f.abort(path[1])
-	if s := f.attempted(path[1]); s != nil {
-		s.fail(body.Step, body.Traceback, f.now)
-		s.attempt = ""
-	}
+	f.abortStep(path[1], body.Step, body.Traceback)
 	return document{"outcome": triumvir.Aborted}, nil
+}
+
+// encode is for the fake's own values.
+func encode(value any) json.RawMessage {
+	text, err := json.Marshal(value)
+	if err != nil {
+		panic(err)
+	}
+	return text
 }
 
 func (f *fakeCluster) newID() string {

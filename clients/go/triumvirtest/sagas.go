@@ -6,11 +6,15 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
+	"net/url"
 	"slices"
-	"time"
+	"strings"
 
 	"triumvir.dev/triumvir"
 )
+
+// How many of its last events the history of a saga has.
+const eventsMax = 100
 
 // Run is a worker that returns when none of its steps is due. Sagas then have ended, are stuck, or wait for a signal,
 // for time or for a step elsewhere. [triumvir.Saga.Work] works with the fake, too.
@@ -22,9 +26,6 @@ func (f *Fake) Run(ctx context.Context, kind *triumvir.Saga, plan triumvir.Plan)
 	defer f.locked(func() { delete(f.onIdle, plan.Worker) })
 	return cmp.Or(kind.Work(running, plan), ctx.Err())
 }
-
-// Advance lets time pass for waits and for the time limits of sagas. Otherwise it stands still.
-func (f *Fake) Advance(by time.Duration) { f.locked(func() { f.now += by }) }
 
 // Elsewhere gives a step that no worker has its outcome, in all sagas of the kind. That is a result, or the error of
 // [triumvir.Refuse]. Until then, sagas wait at that step.
@@ -57,18 +58,20 @@ type plan struct {
 	Steps        []step
 	WithinMillis int64 `json:"within_millis"`
 	Version      int
+	History      string
 }
 
 // A kind is what the workers and the test have said about it.
 type kind struct {
-	plan     plan // for new sagas
-	declared map[string]step
-	answers  map[string]answer
+	plan      plan // for new sagas
+	declared  map[string]step
+	answers   map[string]answer
+	schedules map[string]triumvir.ScheduleDescription
 }
 
 func (f *fakeCluster) kind(name string) *kind {
 	if f.kinds[name] == nil {
-		f.kinds[name] = &kind{declared: map[string]step{}, answers: map[string]answer{}}
+		f.kinds[name] = &kind{declared: map[string]step{}, answers: map[string]answer{}, schedules: map[string]triumvir.ScheduleDescription{}}
 	}
 	return f.kinds[name]
 }
@@ -86,20 +89,54 @@ func (k *kind) declare(p plan) {
 	}
 	if p.Version == k.plan.Version && p.Version > 0 {
 		p.WithinMillis = cmp.Or(p.WithinMillis, k.plan.WithinMillis)
+		p.History = cmp.Or(p.History, k.plan.History)
 	}
 	if p.Version > k.plan.Version || p.Version == k.plan.Version && !isContained {
 		k.plan = p
 	}
 }
 
-func (f *fakeCluster) hasStarted(s *saga) bool {
-	return s.Transaction == "" || f.outcomes[s.Transaction] == triumvir.Committed
+// step returns the current declaration.
+func (k *kind) step(name string) step {
+	if declared, isKnown := k.declared[name]; isKnown {
+		return declared
+	}
+	return step{Name: name, Kind: "elsewhere"}
 }
 
+func (f *fakeCluster) isCommitted(id string) bool { return f.outcomes[id] == triumvir.Committed }
+
+func (f *fakeCluster) hasStarted(s *saga) bool {
+	return s.Transaction == "" || f.isCommitted(s.Transaction)
+}
+
+// advance does all that needs no worker. One saga's move can let its parent or its children move.
 func (f *fakeCluster) advance() {
-	for _, s := range f.sagas {
-		s.advance(f.now)
+	for hasMoved := true; hasMoved; {
+		hasMoved = false
+		for _, s := range f.sagas {
+			for s.move(f.now) {
+				if hasMoved = true; s.hasEnded() {
+					f.keepHistory(s)
+				}
+			}
+		}
 	}
+}
+
+func (f *fakeCluster) keepHistory(s *saga) {
+	kind := cmp.Or(s.kind.plan.History, s.plan.History)
+	if kind == "" || s.isHistory {
+		return
+	}
+	orNil := func(text string) any { return map[bool]any{true: text}[text != ""] }
+	input := encode(document{
+		"name": s.name, "state": s.state, "cause": orNil(s.cause), "parent": orNil(s.parentName()), "started_millis": s.started,
+		"ended_millis": s.ended, "input": s.Input, "results": s.results(),
+		"timeline": append([]triumvir.SagaEvent{}, s.timeline[max(0, len(s.timeline)-eventsMax):]...),
+	})
+	own, _, _ := strings.Cut(s.name, "/")
+	f.start(fmt.Sprintf("%s/%s-%032x", kind, own, s.seed), fakeStart{Input: input}).isHistory = true
 }
 
 func (f *fakeCluster) find(matches func(*saga) bool) *saga {
@@ -109,80 +146,50 @@ func (f *fakeCluster) find(matches func(*saga) bool) *saga {
 	return nil
 }
 
-// attempted returns the saga of an attempt that runs, or nil.
-func (f *fakeCluster) attempted(id string) *saga {
-	return f.find(func(s *saga) bool { return s.attempt == id })
+func (f *fakeCluster) named(name string) *saga {
+	return f.find(func(s *saga) bool { return s.name == name })
 }
 
-// claim returns no id if there is no work.
-func (f *fakeCluster) claim(name, worker string, p plan) document {
-	k := f.kind(name)
-	k.declare(p)
-	for _, s := range f.sagas {
-		if s.kind != k || !f.hasStarted(s) {
-			continue
-		}
-		if s.plan.Steps == nil {
-			s.plan, s.reached = k.plan, f.now
-			s.plan.Steps = slices.DeleteFunc(slices.Clone(k.plan.Steps), func(listed step) bool { return listed.Retired })
-		}
-		if s.advance(f.now); s.attempt != "" || s.state != "running" && s.state != "undoing" {
-			continue
-		}
-		due := s.step()
-		if !slices.ContainsFunc(p.Steps, func(own step) bool { return own.Name == due.Name && own.Kind != "elsewhere" }) {
-			continue
-		}
-		s.attempt, s.worker = f.newID(), worker
-		attempt := document{
-			"leader": true, "id": s.attempt, "saga": s.name, "step": due.Name, "undo": s.isUndoing, "input": s.Input,
-			"results": s.results, "key": s.key(s.isUndoing), "failures": s.failures, "given_up": s.isGivenUp,
-			"timeout_millis": cmp.Or(due.TimeoutMillis, 10_000) << min(s.failures, 3), "lease_millis": 2000,
-		}
-		if s.isUndoing {
-			attempt["step_key"] = s.key(false)
-		}
-		return attempt
-	}
-	if stop := f.onIdle[worker]; stop != nil {
-		stop()
-	}
-	return document{"leader": true}
+func (f *fakeCluster) start(name string, start fakeStart) *saga {
+	kind, _, _ := strings.Cut(name, "/")
+	s := &saga{fakeStart: start, name: name, seed: rand.Uint64(), kind: f.kind(kind), state: "starting", started: f.now}
+	s.signals = map[string]json.RawMessage{}
+	f.sagas = append(f.sagas, s)
+	return s
 }
 
 // atSaga answers the requests below /v1/sagas/KIND/KEY.
-func (f *fakeCluster) atSaga(method string, path []string, isWait bool, body []byte) (document, error) {
+func (f *fakeCluster) atSaga(method string, path []string, query url.Values, body []byte) (_ document, err error) {
 	name := path[0] + "/" + path[1]
-	s := f.find(func(s *saga) bool { return s.name == name })
+	s := f.named(name)
 	var start fakeStart
 	if method == "PUT" {
 		_ = json.Unmarshal(body, &start) // It is the client's.
 	}
 	switch {
 	case method == "PUT" && s == nil:
-		s = &saga{
-			fakeStart: start, name: name, seed: rand.Uint64(), kind: f.kind(path[0]), state: "starting", started: f.now,
-			results: map[string]json.RawMessage{}, signals: map[string]json.RawMessage{},
-		}
-		f.sagas = append(f.sagas, s)
+		s = f.start(name, start)
 	case method == "PUT" && !slices.Equal(s.Input, start.Input):
-		return nil, refused("the saga %s exists with another input", name)
+		err = refused("the saga %s exists with another input", name)
+	case len(path) == 4:
+		s, err = f.signal(name, signal{Name: path[3], Value: body, ID: query.Get("id")})
+	case len(path) == 3 && path[2] == "signals":
+		var sent signal
+		_ = json.Unmarshal(body, &sent) // It is the client's.
+		s, err = f.signal(name, sent)
 	case s == nil:
-		return nil, refused("there is no saga %s", name)
-	case isWait && s.state == "stuck":
-		return nil, refused("the saga %s is stuck, and the fake has no operator: %s", name, s.stuck)
+		err = refused("there is no saga %s", name)
+	case query.Has("wait") && s.state == "stuck":
+		err = refused("the saga %s is stuck, and the fake has no operator: %s", name, s.stuck)
 	case len(path) == 2:
-	case path[2] == "cancel" && s.isPastPivot:
-		return nil, refused("the saga %s has passed its pivot", name)
-	case path[2] == "cancel" && s.plan.Steps == nil:
-		s.cause, s.isUndoing, s.state = "it was cancelled", true, "undone"
-	case path[2] == "cancel":
+	case s.isPastPivot():
+		err = refused("the saga %s has passed its pivot", name)
+	default:
 		s.cause = cmp.Or(s.cause, "it was cancelled")
-	case s.plan.Steps != nil && !s.hasWait(path[3]):
-		return nil, refused("the saga %s has no wait %s", name, path[3])
-	case s.signals[path[3]] == nil:
-		s.signals[path[3]] = body
 	}
-	s.advance(f.now)
+	if err != nil {
+		return nil, err
+	}
+	f.advance()
 	return s.describe(), nil
 }

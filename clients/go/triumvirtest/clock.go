@@ -1,0 +1,64 @@
+package triumvirtest
+
+import (
+	"context"
+	"time"
+
+	"triumvir.dev/triumvir"
+)
+
+// A Worker is a kind of sagas with its plan, for [Fake.RunFor].
+type Worker struct {
+	Saga *triumvir.Saga
+	Plan triumvir.Plan
+}
+
+// Now returns the fake's time. That begins with the real one, and stands still unless the test moves it.
+func (f *Fake) Now() (now time.Time) {
+	f.locked(func() { now = time.UnixMilli(f.now) })
+	return now
+}
+
+// Advance lets time pass for timers, waits and the time limits of sagas. Each fires at its own time, but no worker
+// runs in between: see [Fake.RunFor].
+func (f *Fake) Advance(by time.Duration) {
+	f.locked(func() {
+		for end := f.now + by.Milliseconds(); f.hop(end); {
+		}
+	})
+}
+
+// RunFor lets time pass, and runs each step of these workers at the time at which it is due. It returns when the time
+// has passed, and none is due. With zero, it is [Fake.Run] for several kinds.
+func (f *Fake) RunFor(ctx context.Context, duration time.Duration, workers ...Worker) error {
+	end := f.Now().Add(duration).UnixMilli()
+	for goesOn := true; goesOn; {
+		var before int
+		f.locked(func() { before = f.claimed })
+		for _, worker := range workers {
+			if err := f.Run(ctx, worker.Saga, worker.Plan); err != nil {
+				return err
+			}
+		}
+		// One worker's step may have made that of another due.
+		f.locked(func() { goesOn = f.claimed != before || f.hop(end) })
+	}
+	return nil
+}
+
+// hop moves the time to the next timer, but not beyond end. It reports whether any time has passed.
+func (f *fakeCluster) hop(end int64) bool {
+	if f.now >= end {
+		return false
+	}
+	for _, s := range f.sagas {
+		for _, at := range s.timers() {
+			if at > f.now {
+				end = min(end, at)
+			}
+		}
+	}
+	f.now = end
+	f.advance()
+	return true
+}

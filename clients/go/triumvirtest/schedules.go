@@ -1,0 +1,54 @@
+package triumvirtest
+
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"slices"
+	"time"
+	_ "time/tzdata" // A cluster knows all zones, whatever this machine has.
+
+	"triumvir.dev/triumvir"
+)
+
+// Fire starts the saga of a schedule for the fake's time, and returns it. The fake does not read cron expressions, so
+// no schedule fires by itself. Within one second of that time, it is the same saga.
+func (f *Fake) Fire(kind, schedule string) *triumvir.SagaHandle {
+	f.t.Helper()
+	var key string
+	f.locked(func() {
+		if stored, isKnown := f.kind(kind).schedules[schedule]; isKnown {
+			zone, _ := time.LoadLocation(stored.Zone) // It is checked.
+			key = schedule + "@" + time.UnixMilli(f.now).In(zone).Format("2006-01-02T15:04:05-07:00")
+			if f.named(kind+"/"+key) == nil {
+				f.start(kind+"/"+key, fakeStart{Input: stored.Input})
+			}
+		}
+	})
+	if key == "" {
+		f.t.Fatalf("triumvirtest: there is no schedule %s/%s", kind, schedule)
+	}
+	return f.Client.Saga(kind).Handle(key)
+}
+
+// atSchedules answers the requests below /v1/schedules.
+func (f *fakeCluster) atSchedules(method string, path []string, body []byte) (document, error) {
+	stored := f.kind(path[0]).schedules
+	switch method {
+	case "PUT":
+		var schedule triumvir.ScheduleDescription
+		_ = json.Unmarshal(body, &schedule) // It is the client's.
+		schedule.Name, schedule.Zone = path[0]+"/"+path[1], cmp.Or(schedule.Zone, "UTC")
+		if _, err := time.LoadLocation(schedule.Zone); err != nil {
+			return nil, refused("%v", err)
+		}
+		stored[path[1]] = schedule
+	case "DELETE":
+		delete(stored, path[1])
+	}
+	all := []triumvir.ScheduleDescription{}
+	for _, name := range slices.Sorted(maps.Keys(stored)) {
+		all = append(all, stored[name])
+	}
+	return document{"schedules": all}, nil
+}
