@@ -71,7 +71,7 @@ func relaying(t *testing.T, events stream) (*triumvir.Client, libraries.Database
 	must(auditor.Exec(run(t, "triumvir", "outbox", "table", "postgres")))
 	own := must(triumvirtest.StartLocalClusterWithOutboxes(limited(t),
 		map[string]string{"orders": os.ExpandEnv("postgres://$PGUSER@$PGHOST:$PGPORT/relayed"), "events": "nats://" + string(events)},
-		map[string][]string{"orders": {"events", "saga.order"}}))
+		map[string][]string{"orders": {"events", "saga.order", "saga.cart"}}))
 	t.Cleanup(func() { ok(t, own.Close()) })
 	orders := libraries.All[0].Open(dsn("relayed"), 1)
 	client := must(triumvir.New(triumvir.Config{Replicas: own.Replicas, Databases: map[string]any{"orders": orders.Registered}}))
@@ -111,6 +111,14 @@ func TestTheRelayDeliversEachCommittedRowOnce(t *testing.T) {
 	var input, paid string
 	ok(t, cmp.Or(json.Unmarshal(end.Input, &input), json.Unmarshal(end.Results["paid"], &paid)))
 	equal(t, []string{input, paid}, []string{hostile, hostile})
+
+	cart, add := own.Saga("cart"), triumvir.Signal{Name: "add", Value: 1, ID: "event"}
+	defer work(t, cart, triumvir.Plan{Steps: steps(triumvir.WaitAny{Name: "first", Signals: []string{"add"}},
+		triumvir.WaitAny{Name: "second", Signals: []string{"add"}})})()
+	ok(t, cmp.Or(outbox.SignalOrStart(ctx, auditor, "cart", key, add, "ann"), outbox.Send(ctx, auditor, "cart", key, add),
+		outbox.Signal(ctx, auditor, "cart", key, "add", 2)))
+	until(t, "the cart has started", func() bool { return errorOf(cart.Handle(key).Describe(ctx)) == nil })
+	contains(t, compact(reaches(t, cart.Handle(key), "done").Results["second"]), `"value":2`)
 
 	ok(t, publish(ctx, auditor, "last"))
 	until(t, "the last message has arrived", func() bool { return slices.Contains(events.messages(), "last") })

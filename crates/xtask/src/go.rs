@@ -7,11 +7,15 @@ use anyhow::{Context as _, ensure};
 use crate::process::{self, root};
 
 /// The programs outside the module.
-const OTHERS: [&str; 7] = [
+const OTHERS: [&str; 11] = [
     "../../benches/go/commits.go",
     "../../benches/go/order.go",
     "../../docs/examples/go/client/main.go",
     "../../docs/examples/go/driver/main.go",
+    "../../docs/examples/sagas/go/fanout/main.go",
+    "../../docs/examples/sagas/go/heartbeat/main.go",
+    "../../docs/examples/sagas/go/polling/main.go",
+    "../../docs/examples/sagas/go/transfer/main.go",
     "../../tests/clients/languages/go/main.go",
     "../../tests/clients/languages/go/parts/main.go",
     "../../tests/released/634e3262/order.go",

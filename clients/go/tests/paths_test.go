@@ -1,0 +1,355 @@
+package tests
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"triumvir.dev/triumvir"
+	"triumvir.dev/triumvir/triumvirtest"
+)
+
+// A world is a shop with the cluster, or with a fake.
+type world struct {
+	*shop
+	ctx  Context
+	fake *triumvirtest.Fake
+}
+
+func inBothWorlds(t *testing.T, test func(*testing.T, world)) {
+	t.Run("cluster", func(t *testing.T) { test(t, world{plainShop(t), limited(t), nil}) })
+	t.Run("fake", func(t *testing.T) {
+		s, fake := plainShop(t), triumvirtest.NewFake(t)
+		s.Client = must(triumvir.New(triumvir.Config{Transport: fake, Databases: s.config().Databases}))
+		test(t, world{s, limited(t), fake})
+	})
+}
+
+// inBothWorldsOnce is for tests that do not depend on the database.
+func inBothWorldsOnce(t *testing.T, test func(*testing.T, world)) {
+	onlyWithPostgres(t)
+	t.Parallel()
+	inBothWorlds(t, test)
+}
+
+func (w world) kind(steps ...triumvir.AnyStep) *triumvir.Saga {
+	_, kind := workingWith(w.t, w.Client, steps...)
+	return kind
+}
+
+// reaches lets the fake's time pass, too.
+func (w world) reaches(saga *triumvir.SagaHandle, state string) triumvir.SagaDescription {
+	w.t.Helper()
+	if w.fake != nil {
+		until(w.t, "the saga is "+state, func() bool {
+			w.fake.Advance(10 * time.Millisecond)
+			return must(saga.Describe(w.ctx)).State == state
+		})
+	}
+	return reaches(w.t, saga, state)
+}
+
+func (w world) start(kind *triumvir.Saga, key string) *triumvir.SagaHandle {
+	return must(kind.Start(w.ctx, key, nil))
+}
+
+// A diary has what functions have seen. It leaves out an entry that repeats the last, as a further attempt does.
+type diary struct {
+	mu      sync.Mutex
+	entries []string
+}
+
+func (d *diary) note(words ...any) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.entries = slices.Compact(append(d.entries, strings.TrimSpace(fmt.Sprintln(words...))))
+}
+
+func (d *diary) all() []string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.Clone(d.entries)
+}
+
+func choosing(name string, choose func(*Attempt) error) triumvir.Step {
+	return triumvir.Step{Name: name, Do: func(_ Context, a *Attempt) (any, error) { return name, choose(a) }}
+}
+
+func earlier[T any](a *Attempt, step string) (result T) {
+	must(0, a.ResultOf(step, &result))
+	return result
+}
+
+func compact(text json.RawMessage) string { return string(must(json.Marshal(text))) }
+
+func TestALoopIsUndoneInReverse(t *testing.T) {
+	inBothWorlds(t, func(t *testing.T, w world) {
+		var done, undone diary
+		rows := []row{newRow(), newRow(), newRow()}
+		take := local(func(ctx Context, a *Attempt) (any, error) {
+			done.note(a.Visit(), a.Visit(), a.Key())
+			next := map[bool]string{true: "place", false: "refuse"}[a.Visit() < 3]
+			return a.Visit(), cmp.Or(w.orders.Write(ctx, rows[a.Visit()-1].n()), a.End(), a.GoTo(next))
+		})
+		take.Undo = func(ctx Context, a *Attempt) error {
+			undone.note(a.Visit(), earlier[int](a, "place"), a.StepKey())
+			return w.orders.Exec(ctx, "delete from t where n = "+rows[a.Visit()-1].text())
+		}
+		skipped := call("skipped")
+		skipped.Undo = func(Context, *Attempt) error { undone.note("skipped"); return nil }
+		order := w.kind(take, skipped, triumvir.Step{Name: "refuse", Do: returning(nil, triumvir.Refuse("no"))})
+		end := w.reaches(w.start(order, "1"), "undone")
+		visits := done.all()
+		slices.Reverse(visits)
+		equal(t, undone.all(), visits)
+		equal(t, len(visits) == 3 && visits[0][4:] != visits[1][4:], true)
+		var path []string
+		for _, event := range end.Timeline {
+			path = append(path, fmt.Sprint(event.Kind, event.Visit))
+		}
+		equal(t, strings.Join(path, " "), "done1 done2 done3 refused1 undone3 undone2 undone1")
+		for _, r := range rows {
+			r.isNowhere(t)
+		}
+	})
+}
+
+func TestAResultReplacesTheEarlierOneAfterAPivot(t *testing.T) {
+	inBothWorldsOnce(t, func(t *testing.T, w world) {
+		loop := local(func(_ Context, a *Attempt) (_ any, err error) {
+			if a.Visit() < 3 {
+				err = a.GoTo("place")
+			}
+			return strings.Repeat("a", 9000), err
+		})
+		loop.Pivot = true
+		equal(t, w.reaches(w.start(w.kind(loop), "1"), "done").Timeline[0].Visit, 3)
+	})
+}
+
+// The first attempt has committed, and its report is lost. The second one does not know that, and chooses otherwise.
+func TestTheChoiceOfALocalStepComesFromItsMarker(t *testing.T) {
+	s := plainShop(t)
+	var runs, commits atomic.Int32
+	own := throughGateway(t, s.config(), func(p passage) (int, string) {
+		if p.call == "commit" && commits.Add(1) == 1 {
+			return 400, `{"retry": "no"}`
+		}
+		status, body := p.forward()
+		return status, strings.ReplaceAll(body, `"failures":1`, `"failures":0`)
+	})
+	parcel := own.Saga(newKind())
+	ctx, order := workingWith(t, own, local(func(_ Context, a *Attempt) (any, error) {
+		if runs.Add(1) > 1 {
+			return "second", cmp.Or(a.End(), a.StartChild(parcel, "second", nil))
+		}
+		return "first", cmp.Or(a.GoTo("ship"), a.WakeAfter(0), a.StartChild(parcel, "first", "it's é"))
+	}), call("skipped"), call("ship"))
+	end := reaches(t, must(order.Start(ctx, "1", nil)), "done")
+	equal(t, end.Results, map[string]json.RawMessage{"place": []byte(`"first"`), "ship": []byte(`"ship"`)})
+	equal(t, runs.Load() > 1, true)
+	equal(t, string(must(parcel.Handle("first").Describe(ctx)).Input), `"it's é"`)
+	fails(t, errorOf(parcel.Handle("second").Describe(ctx)), triumvir.ErrRefused, "second")
+}
+
+func TestTimers(t *testing.T) {
+	inBothWorldsOnce(t, func(t *testing.T, w world) {
+		const delay = 100 * time.Millisecond
+		order := w.kind(
+			triumvir.Step{Name: "set", Do: func(_ Context, a *Attempt) (any, error) {
+				return a.Now(), cmp.Or(a.WakeAfter(time.Hour), a.WakeAt(a.Now().Add(delay)))
+			}},
+			triumvir.Wait{Name: "answer", Otherwise: "none"},
+			choosing("sleep", func(a *Attempt) error {
+				equal(t, a.Now().Sub(earlier[time.Time](a, "set")) >= delay, true)
+				return a.WakeAfter(map[string]time.Duration{"short": delay, "long": 1000 * time.Hour}[a.SagaKey()])
+			}),
+			choosing("end", func(a *Attempt) error {
+				equal(t, a.Now().Sub(earlier[time.Time](a, "set")) >= 2*delay, true)
+				return a.End()
+			}),
+			call("skipped"))
+		long := w.start(order, "long")
+		end := w.reaches(w.start(order, "short"), "done")
+		equal(t, []string{string(end.Results["answer"]), string(end.Results["skipped"])}, []string{`"none"`, ""})
+		until(t, "it sleeps", func() bool { return w.reaches(long, "waiting").Step == "end" })
+		must(long.Cancel(w.ctx))
+		w.reaches(long, "undone")
+	})
+}
+
+func TestSignalsQueue(t *testing.T) {
+	inBothWorldsOnce(t, func(t *testing.T, w world) {
+		var taken diary
+		cart := w.kind(
+			triumvir.Wait{Name: "open"},
+			triumvir.WaitAny{Name: "change", Signals: []string{"add", "checkout"}},
+			choosing("update", func(a *Attempt) error {
+				change := earlier[struct{ Signal, Value string }](a, "change")
+				if taken.note(a.Visit(), change.Signal, change.Value); change.Signal == "add" {
+					return a.GoTo("change")
+				}
+				return nil
+			}))
+		add := func(value, id string) triumvir.Signal { return triumvir.Signal{Name: "add", Value: value, ID: id} }
+		fails(t, w.Transact(w.ctx, func(_ Context, txn *Transaction) error {
+			return cmp.Or(txn.SignalOrStart(cart, "1", add("never", ""), nil), errOutOfStock)
+		}), errOutOfStock, "")
+		saga := cart.Handle("1")
+		fails(t, errorOf(saga.Describe(w.ctx)), triumvir.ErrRefused, "")
+		ok(t, w.Transact(w.ctx, func(_ Context, txn *Transaction) error { return txn.SignalOrStart(cart, "1", add("a", ""), "first") }))
+		must(cart.SignalOrStart(w.ctx, "1", add("b", "é &=+"), "second"))
+		must(saga.Send(w.ctx, add("again", "é &=+")))
+		w.reaches(saga, "waiting")
+		// The first signal has reached the cluster when the second is refused.
+		fails(t, w.Transact(w.ctx, func(_ Context, txn *Transaction) error {
+			return cmp.Or(txn.Signal(saga, add("rolled back", "c")), txn.Signal(cart.Handle("missing"), add("", "")))
+		}), triumvir.ErrRefused, "missing")
+		ok(t, w.Transact(w.ctx, w.order(newRow(), func(_ Context, txn *Transaction) error { return txn.Signal(saga, add("c", "c")) })))
+		w.reaches(w.start(w.kind(choosing("send", func(a *Attempt) error { return a.Signal(saga, add("c", "")) })), "1"), "done")
+		must(saga.Signal(w.ctx, "checkout", "now"))
+		equal(t, len(must(saga.Signal(w.ctx, "add", "late")).Queued), 6)
+		fails(t, errorOf(saga.Signal(w.ctx, "change", nil)), triumvir.ErrRefused, "change")
+		must(saga.Signal(w.ctx, "open", nil))
+		end := w.reaches(saga, "done")
+		equal(t, taken.all(), []string{"1 add a", "2 add b", "3 add c", "4 add c", "5 checkout now"})
+		equal(t, string(end.Input), `"first"`)
+		equal(t, end.Queued, []triumvir.QueuedSignal{{Name: "add", Value: []byte(`"late"`)}})
+		must(saga.Send(w.ctx, add("known", "c")))
+		fails(t, errorOf(saga.Signal(w.ctx, "add", "ended")), triumvir.ErrRefused, "")
+	})
+}
+
+func TestChildren(t *testing.T) {
+	inBothWorldsOnce(t, func(t *testing.T, w world) {
+		var undone diary
+		parcel := w.kind(triumvir.Call{
+			Name: "label",
+			Do: func(_ Context, a *Attempt) (any, error) {
+				var item string
+				must(0, a.Input(&item))
+				contains(t, a.Parent(), "^order-")
+				return item, map[string]error{"refused": triumvir.Refuse("too heavy"), "slow": triumvir.Later(1000 * time.Hour)}[item]
+			},
+			Undo: func(_ Context, a *Attempt) error { undone.note(a.SagaKey()); return nil },
+		})
+		start := func(key string, join triumvir.Join, items ...string) *triumvir.SagaHandle {
+			split := choosing("split", func(a *Attempt) (err error) {
+				for _, item := range items {
+					err = cmp.Or(err, a.StartChild(parcel, key+" "+item, item))
+				}
+				return err
+			})
+			split.Undo = func(Context, *Attempt) error { undone.note(key); return nil }
+			join.Name = "labels"
+			return w.start(w.kind(split, join, triumvir.Wait{Name: "paid"}), key)
+		}
+		joined := func(saga *triumvir.SagaHandle) (now triumvir.SagaDescription) {
+			until(t, "it has joined", func() bool { now = w.reaches(saga, "waiting"); return now.Step == "paid" })
+			return now
+		}
+
+		saga := start("cancelled", triumvir.Join{}, "book")
+		now, child := joined(saga), must(parcel.Handle("cancelled book").Describe(w.ctx))
+		equal(t, now.Children, []triumvir.Child{{Name: child.Name, Step: "split", Visit: 1, State: "finished"}})
+		equal(t, []any{child.State, child.Finished, child.Parent}, []any{"waiting", true, now.Name})
+		fails(t, errorOf(parcel.Handle("cancelled book").Cancel(w.ctx)), triumvir.ErrRefused, "")
+		must(saga.Cancel(w.ctx))
+		equal(t, w.reaches(saga, "undone").Children[0].State, "undone")
+		equal(t, undone.all(), []string{"cancelled book", "cancelled"})
+
+		w.reaches(start("refused", triumvir.Join{}, "book", "refused"), "undone")
+		equal(t, must(parcel.Handle("refused book").Describe(w.ctx)).State, "undone")
+
+		saga = start("lenient", triumvir.Join{Otherwise: false}, "book", "refused", "lamp")
+		equal(t, compact(joined(saga).Results["labels"]), `["book",false,"lamp"]`)
+		must(saga.Signal(w.ctx, "paid", nil))
+		w.reaches(parcel.Handle("lenient lamp"), "done")
+
+		saga = start("late", triumvir.Join{Within: 100 * time.Millisecond, Otherwise: json.RawMessage("null")}, "slow")
+		equal(t, compact(joined(saga).Results["labels"]), `[null]`)
+		equal(t, must(parcel.Handle("late slow").Describe(w.ctx)).State, "undone")
+
+		contains(t, w.reaches(start("lenient", triumvir.Join{}, "book"), "stuck").Stuck, "lenient book")
+	})
+}
+
+func TestMistakesOfAStep(t *testing.T) {
+	inBothWorldsOnce(t, func(t *testing.T, w world) {
+		r, parcel := newRow(), w.Saga(newKind())
+		many := func(count int, input string) func(*Attempt) {
+			return func(a *Attempt) {
+				for key := range count {
+					a.StartChild(parcel, fmt.Sprint(key), input)
+				}
+			}
+		}
+		mistakes := map[string]func(*Attempt){
+			`no step "shop", but only place, ship`: func(a *Attempt) { a.GoTo("shop") },
+			"cannot set a timer":                   func(a *Attempt) { a.WakeAfter(0); a.End() },
+			"from 0 to 100 years":                  func(a *Attempt) { a.WakeAfter(-1) },
+			"not zero":                             func(a *Attempt) { a.WakeAt(time.Time{}) },
+			"key has":                              func(a *Attempt) { a.StartChild(parcel, "", nil) },
+			"two children":                         func(a *Attempt) { many(1, "")(a); many(1, "")(a) },
+			"at most 1000":                         many(1001, ""),
+			"bytes of inputs":                      many(70, strings.Repeat("a", 16_000)),
+			"only a Call":                          func(a *Attempt) { a.Heartbeat(w.ctx, nil) },
+		}
+		order := w.kind(local(func(ctx Context, a *Attempt) (any, error) {
+			err := w.orders.Write(ctx, r.n())
+			mistakes[a.SagaKey()](a)
+			return nil, err
+		}), call("ship"))
+		for pattern := range mistakes {
+			contains(t, w.reaches(w.start(order, pattern), "stuck").Stuck, pattern)
+		}
+		r.isNowhere(t)
+
+		first := call("first")
+		first.Undo = func(_ Context, a *Attempt) error { return a.End() }
+		order = w.kind(first, triumvir.Call{Name: "refuse", Do: returning(nil, triumvir.Refuse("no"))})
+		contains(t, w.reaches(w.start(order, "1"), "stuck").Stuck, "a compensation cannot call End")
+
+		retired := call("retired")
+		retired.Retired = true
+		order = w.kind(choosing("first", func(a *Attempt) error { return a.GoTo("retired") }), retired)
+		contains(t, w.reaches(w.start(order, "1"), "stuck").Stuck, "retired")
+	})
+}
+
+func TestPathsNeedFeatureLevelNine(t *testing.T) {
+	onlyWithPostgres(t)
+	t.Parallel()
+	older := throughGateway(t, triumvir.Config{}, func(p passage) (int, string) {
+		if regexp.MustCompile(`"(goto|after_millis|children|later|progress|at_once)":`).Match(p.body) {
+			equal(t, strings.Contains(string(p.body), "at_once"), true)
+			return 400, `{"retry": "no", "title": "Malformed", "detail": "unknown field"}`
+		}
+		p.RequestURI = strings.Replace(p.RequestURI, "/schedules/", "/unknown/", 1)
+		status, body := p.forward()
+		return status, strings.ReplaceAll(body, `"visit":`, `"other":`)
+	})
+	uses := map[string]func(*Attempt) error{
+		"GoTo":       func(a *Attempt) error { return a.GoTo("a") },
+		"WakeAfter":  func(a *Attempt) error { return a.WakeAfter(0) },
+		"StartChild": func(a *Attempt) error { return a.StartChild(older.Saga("never"), "1", nil) },
+		"Later":      func(*Attempt) error { return triumvir.Later(0) },
+		"Heartbeat":  func(a *Attempt) error { return a.Heartbeat(t.Context(), 1) },
+	}
+	ctx, order := workingWith(t, older, triumvir.Call{Name: "a", Retry: triumvir.Retry{Attempts: 1}, Do: func(_ Context, a *Attempt) (any, error) {
+		return nil, uses[a.SagaKey()](a)
+	}})
+	for name := range uses {
+		contains(t, reaches(t, must(order.Start(ctx, name, nil)), "stuck").Failed[0].Error, name+" needs a cluster at feature level 9")
+	}
+	fails(t, errorOf(order.Schedules(ctx)), triumvir.ErrRefused, "feature level 9")
+	err := order.Work(ctx, triumvir.Plan{AtOnce: 1, Steps: steps(call("a"))})
+	fails(t, err, triumvir.ErrRefused, "feature level 9")
+}

@@ -1,0 +1,129 @@
+package tests
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"triumvir.dev/triumvir"
+)
+
+func progressOf(a *Attempt) (progress int) {
+	must(0, a.Progress(&progress))
+	return progress
+}
+
+// beating sends heartbeats for this time, or until one fails.
+func beating(ctx Context, a *Attempt, progress any, duration time.Duration) (err error) {
+	for end := time.Now().Add(duration); err == nil && time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+		err = cmp.Or(a.Heartbeat(ctx, progress), ctx.Err())
+	}
+	return err
+}
+
+func TestAHeartbeatOutlastsTheTimeout(t *testing.T) {
+	inBothWorldsOnce(t, func(t *testing.T, w world) {
+		const timeout = time.Second
+		var hasFailed atomic.Bool
+		video := w.kind(triumvir.Call{Name: "encode", Timeout: timeout, Retry: hasty, Do: func(ctx Context, a *Attempt) (any, error) {
+			if hasFailed.Load() {
+				return progressOf(a), nil
+			}
+			// If the machine stands still, a later attempt outlasts its longer timeout.
+			deadline, _ := ctx.Deadline()
+			if err := beating(ctx, a, 7, time.Until(deadline)+timeout/2); err != nil {
+				return nil, err
+			}
+			hasFailed.Store(true)
+			return nil, errOutOfStock
+		}})
+		end := w.reaches(w.start(video, "1"), "done")
+		equal(t, string(end.Results["encode"]), "7")
+		contains(t, end.Failed[len(end.Failed)-1].Error, errOutOfStock.Error())
+	})
+}
+
+func TestAHeartbeatLearnsOfACancel(t *testing.T) {
+	inBothWorldsOnce(t, func(t *testing.T, w world) {
+		var seen diary
+		video := w.kind(triumvir.Call{
+			Name: "encode", Retry: triumvir.Retry{Pause: time.Hour},
+			Do: func(ctx Context, a *Attempt) (any, error) {
+				seen.note("begun")
+				err := beating(ctx, a, nil, time.Minute)
+				seen.note(errors.Is(err, triumvir.ErrCancelled))
+				return nil, errOutOfStock
+			},
+			Undo: func(_ Context, a *Attempt) error { seen.note("given up", a.GivenUp()); return nil },
+		})
+		saga := w.start(video, "1")
+		until(t, "it has begun", func() bool { return len(seen.all()) > 0 })
+		must(saga.Cancel(w.ctx))
+		equal(t, len(w.reaches(saga, "undone").Failed), 0)
+		equal(t, seen.all(), []string{"begun", "true", "given up true"})
+	})
+}
+
+func TestHeartbeatsThatAreNotAccepted(t *testing.T) {
+	onlyWithPostgres(t)
+	t.Parallel()
+	for answer, want := range map[string]error{`{"lost": true}`: triumvir.ErrLost, "": context.DeadlineExceeded} {
+		var beats atomic.Int32
+		errs := make(chan [3]error, 10)
+		ctx, video := workingWith(t, throughGateway(t, triumvir.Config{}, func(p passage) (int, string) {
+			if p.call != "heartbeat" {
+				return p.forward()
+			}
+			beats.Add(1)
+			return map[bool]int{true: 502, false: 200}[answer == ""], answer
+		}), triumvir.Call{Name: "encode", Timeout: 2 * time.Second, Retry: triumvir.Retry{Attempts: 1}, Do: func(ctx Context, a *Attempt) (any, error) {
+			below, cancel := context.WithCancel(ctx)
+			defer cancel()
+			var err error
+			for err == nil {
+				err = a.Heartbeat(ctx, nil)
+				time.Sleep(10 * time.Millisecond)
+			}
+			<-below.Done()
+			errs <- [3]error{err, context.Cause(below), below.Err()}
+			return nil, err
+		}})
+		must(video.Start(ctx, "1", nil))
+		equal(t, <-errs, [3]error{want, want, map[bool]error{true: want, false: context.Canceled}[answer == ""]})
+		equal(t, beats.Load() > 0, true)
+	}
+}
+
+func TestLater(t *testing.T) {
+	inBothWorlds(t, func(t *testing.T, w world) {
+		var keys, seen diary
+		r := newRow()
+		poll := local(func(ctx Context, a *Attempt) (any, error) {
+			keys.note(a.Key(), a.Visit(), a.Failures())
+			seen.note(progressOf(a))
+			if err := w.orders.Write(ctx, r.n()); err != nil || progressOf(a) == 2 {
+				return nil, err
+			}
+			return nil, cmp.Or(a.End(), fmt.Errorf("polling: %w", triumvir.LaterWith(20*time.Millisecond, progressOf(a)+1)))
+		})
+		poll.Retry.Attempts = 1
+		endless := triumvir.Call{
+			Name: "endless", Do: returning(nil, triumvir.LaterWith(1000*time.Hour, "job")),
+			Undo: func(_ Context, a *Attempt) error { seen.note("given up", a.GivenUp()); return nil },
+		}
+		saga := w.start(w.kind(poll, endless), "1")
+		until(t, "the call has asked", func() bool { return string(w.reaches(saga, "waiting").Progress) == `"job"` })
+		must(saga.Cancel(w.ctx))
+		equal(t, len(w.reaches(saga, "undone").Failed), 0)
+		equal(t, seen.all(), []string{"0", "1", "2", "given up true"})
+		equal(t, len(keys.all()), 1)
+		r.isIn(t, "orders")
+
+		late := triumvir.Step{Name: "late", Do: returning(nil, triumvir.Later(2*time.Hour)), Retry: triumvir.Retry{Deadline: time.Hour}}
+		w.reaches(w.start(w.kind(late), "1"), "undone")
+	})
+}

@@ -1,0 +1,97 @@
+package tests
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"triumvir.dev/triumvir"
+)
+
+func TestSchedules(t *testing.T) {
+	inBothWorldsOnce(t, func(t *testing.T, w world) {
+		var seen diary
+		name := newKind()
+		report := w.Saga(name)
+		work(t, report, triumvir.Plan{Steps: steps(choosing("write", func(a *Attempt) error {
+			var format string
+			defer func() { seen.note(a.SagaKey(), format) }()
+			return a.Input(&format)
+		}))})
+		often := triumvir.Schedule{Name: "often", Cron: "* * * * * *", Zone: "Asia/Tokyo", Input: "pdf"}
+		ok(t, report.Schedule(w.ctx, often))
+		ok(t, report.Schedule(w.ctx, often))
+		all := must(report.Schedules(w.ctx))
+		equal(t, all, []triumvir.ScheduleDescription{
+			{Name: name + "/often", Cron: often.Cron, Zone: often.Zone, Input: []byte(`"pdf"`), NextMillis: all[0].NextMillis},
+		})
+		if w.fake != nil {
+			w.fake.Fire(name, "often")
+		} else {
+			equal(t, all[0].NextMillis > 0, true)
+			fails(t, report.Schedule(w.ctx, triumvir.Schedule{Name: "wrong", Cron: "often"}), triumvir.ErrRefused, "")
+		}
+		until(t, "a saga has run", func() bool { return len(seen.all()) > 0 })
+		contains(t, seen.all()[0], `^often@\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\+09:00 pdf$`)
+		ok(t, report.Unschedule(w.ctx, "often"))
+		ok(t, report.Unschedule(w.ctx, "often"))
+		equal(t, len(must(report.Schedules(w.ctx))), 0)
+		fails(t, report.Unschedule(w.ctx, "../order"), triumvir.ErrRefused, "name has")
+	})
+}
+
+// The fake ignores limits.
+func TestLimitsHoldOverAllWorkers(t *testing.T) {
+	onlyWithPostgres(t)
+	t.Parallel()
+	var out atomic.Int32
+	began := make(chan time.Time, 100)
+	ctx, order := limited(t), client.Saga(newKind())
+	for range 2 {
+		work(t, order, triumvir.Plan{AtOnce: 3, Steps: steps(
+			triumvir.Call{Name: "alone", AtOnce: 1, Do: func(Context, *Attempt) (any, error) {
+				equal(t, out.Add(1), 1)
+				defer out.Add(-1)
+				time.Sleep(30 * time.Millisecond)
+				return nil, nil
+			}},
+			triumvir.Call{Name: "slowly", PerSecond: 3, Do: func(_ Context, a *Attempt) (any, error) { began <- a.Now(); return nil, nil }},
+		)})
+	}
+	for key := range 4 {
+		must(order.Start(ctx, fmt.Sprint(key), nil))
+	}
+	var times []time.Time
+	for key := range 4 {
+		equal(t, must(order.Handle(fmt.Sprint(key)).Wait(ctx)), "done")
+		times = append(times, <-began)
+	}
+	// The cluster may read its clock a little apart for the limit and for the attempt.
+	equal(t, slices.MaxFunc(times, time.Time.Compare).Sub(slices.MinFunc(times, time.Time.Compare)) > 800*time.Millisecond, true)
+}
+
+func TestHistory(t *testing.T) {
+	inBothWorldsOnce(t, func(t *testing.T, w world) {
+		archive, order, ended := newKind(), w.Saga(newKind()), make(chan triumvir.SagaHistory, 10)
+		work(t, w.Saga(archive), triumvir.Plan{Steps: steps(choosing("store", func(a *Attempt) error {
+			var history triumvir.SagaHistory
+			must(0, a.Input(&history))
+			return a.OnCommit(func() { ended <- history })
+		}))})
+		work(t, order, triumvir.Plan{History: archive, Steps: steps(call("reserve"), choosing("place", func(a *Attempt) error {
+			return map[string]error{"undone": triumvir.Refuse("sold out")}[a.SagaKey()]
+		}))})
+		for _, state := range []string{"done", "undone"} {
+			end := w.reaches(must(order.Start(w.ctx, state, 7)), state)
+			until(t, "the history is stored", func() bool { return len(ended) > 0 })
+			h := <-ended
+			equal(t, []string{h.Name, h.State, string(h.Input), string(h.Results["reserve"])}, []string{end.Name, state, "7", `"reserve"`})
+			equal(t, strings.Contains(h.Cause, "sold out"), state == "undone")
+			equal(t, h.Timeline, end.Timeline)
+			equal(t, h.StartedMillis > 0 && h.EndedMillis >= h.StartedMillis && len(h.Timeline) == 2, true)
+		}
+	})
+}
