@@ -13,7 +13,7 @@ import (
 func sagaExample(t *testing.T, name string) func(args ...string) string {
 	onlyWithPostgres(t)
 	program := filepath.Join(t.TempDir(), name)
-	run(t, "go", "build", "-race", "-o", program, "../../../docs/examples/sagas/go/"+name+"/main.go")
+	run(t, "go", "build", "-race", "-ldflags=-s -w", "-o", program, "../../../docs/examples/sagas/go/"+name+"/main.go")
 	return func(args ...string) string {
 		command := exec.CommandContext(limited(t), program, args...)
 		command.Env = append(os.Environ(), "TRIUMVIR_REPLICAS="+strings.Join(cluster.Replicas, ","), "GORACE=atexit_sleep_ms=0")

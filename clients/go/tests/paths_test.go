@@ -121,7 +121,7 @@ func TestALoopIsUndoneInReverse(t *testing.T) {
 	})
 }
 
-func TestAResultReplacesTheEarlierOneAfterAPivot(t *testing.T) {
+func TestAResultReplacesTheEarlierOneOnlyAfterAPivot(t *testing.T) {
 	inBothWorldsOnce(t, func(t *testing.T, w world) {
 		loop := local(func(_ Context, a *Attempt) (_ any, err error) {
 			if a.Visit() < 3 {
@@ -129,6 +129,7 @@ func TestAResultReplacesTheEarlierOneAfterAPivot(t *testing.T) {
 			}
 			return strings.Repeat("a", 9000), err
 		})
+		contains(t, w.reaches(w.start(w.kind(loop), "1"), "stuck").Stuck, "16")
 		loop.Pivot = true
 		equal(t, w.reaches(w.start(w.kind(loop), "1"), "done").Timeline[0].Visit, 3)
 	})
@@ -216,7 +217,7 @@ func TestSignalsQueue(t *testing.T) {
 		w.reaches(w.start(w.kind(choosing("send", func(a *Attempt) error { return a.Signal(saga, add("c", "")) })), "1"), "done")
 		must(saga.Signal(w.ctx, "checkout", "now"))
 		equal(t, len(must(saga.Signal(w.ctx, "add", "late")).Queued), 6)
-		fails(t, errorOf(saga.Signal(w.ctx, "change", nil)), triumvir.ErrRefused, "change")
+		fails(t, errorOf(saga.Signal(w.ctx, "change", nil)), triumvir.ErrRefused, "no wait")
 		must(saga.Signal(w.ctx, "open", nil))
 		end := w.reaches(saga, "done")
 		equal(t, taken.all(), []string{"1 add a", "2 add b", "3 add c", "4 add c", "5 checkout now"})

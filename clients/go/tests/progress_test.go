@@ -92,7 +92,7 @@ func TestHeartbeatsThatAreNotAccepted(t *testing.T) {
 			errs <- [3]error{err, context.Cause(below), below.Err()}
 			return nil, err
 		}})
-		must(video.Start(ctx, "1", nil))
+		reaches(t, must(video.Start(ctx, "1", nil)), "stuck")
 		equal(t, <-errs, [3]error{want, want, map[bool]error{true: want, false: context.Canceled}[answer == ""]})
 		equal(t, beats.Load() > 0, true)
 	}
