@@ -4,6 +4,7 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import dev.triumvir.junit.internal.Await;
+import dev.triumvir.xa.LaterException;
 import dev.triumvir.xa.Saga;
 import dev.triumvir.xa.SagaStatus;
 import dev.triumvir.xa.SagaStatus.State;
@@ -165,6 +166,26 @@ class SagaBeansTest {
 
         assertThat(local.await(key, LONG).state()).isEqualTo(State.UNDONE);
         assertThat(Servers.having(number)).isEmpty();
+    }
+
+    @Test
+    void aTransactionalMethodAsksForALaterAttemptAndChoosesTheNextStep() throws Exception {
+        ACTIONS.put(key, step -> shop.transactions.required(() -> {
+            if (step.visit() == 1) {
+                take();
+                step.goTo("last");
+                if (step.progress() == null) {
+                    throw new LaterException(Duration.ZERO, "asked");
+                }
+            }
+            step.setResult(step.visit());
+        }));
+        local.start(key, number);
+
+        SagaStatus end = local.await(key, LONG);
+        assertThat(end.results()).containsEntry("last", 2);
+        assertThat(end.failed()).isEmpty();
+        assertThat(Servers.having(number)).containsExactly("orders", "stock");
     }
 
     /** Hibernate inserts the row only when the step's code has returned. */

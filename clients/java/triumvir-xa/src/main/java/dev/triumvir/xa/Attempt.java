@@ -3,21 +3,41 @@ package dev.triumvir.xa;
 import dev.triumvir.xa.internal.cluster.Json;
 import dev.triumvir.xa.internal.cluster.Parts;
 import dev.triumvir.xa.internal.saga.Run;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.Collections;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
 import java.util.Objects;
+import java.util.Optional;
 import java.util.stream.Stream;
 
-/** One attempt at a step, a call or a compensation. {@link Saga} describes the types of its values. */
+/**
+ * One attempt at a step, a call or a compensation. {@link Saga} describes the types of its values.
+ *
+ * <p>{@link #goTo}, {@link #end}, {@link #wakeAfter}, {@link #wakeAt} and {@code startChild} take effect only if the
+ * attempt commits. They throw {@code IllegalArgumentException} for a wrong value, which makes the saga stuck, and
+ * {@code IllegalStateException} in a compensation or below feature level 9. The attempt then fails, even if you catch
+ * the exception.
+ */
 public final class Attempt {
     /** For the input, the results and the signals of a saga together. */
-    private static final int DATA_BYTES_MAX = 16 << 10;
+    private static final int DATA_BYTES_MAX = SagaValues.BYTES_MAX;
 
     private final Run run;
     private final Json claimed;
+    private final boolean isCall;
+    private final Choice choice;
+    private final Instant now;
     private volatile Object result;
 
-    Attempt(Run run) {
+    Attempt(Run run, boolean isCall, List<String> steps) {
         this.run = run;
+        this.isCall = isCall;
         claimed = run.claimed;
+        choice = new Choice(run, steps);
+        now = claimed.number("now_millis") > 0 ? Instant.ofEpochMilli(claimed.number("now_millis")) : Instant.now();
     }
 
     /** The business key with which the saga was started. */
@@ -26,7 +46,22 @@ public final class Attempt {
         return name.substring(name.indexOf('/') + 1);
     }
 
-    /** A UUID that is the same for all attempts at this step, and another for its compensation. */
+    /** If the saga is a child, its parent's {@code KIND/KEY}. */
+    public Optional<String> parent() {
+        return claimed.optionalText("parent");
+    }
+
+    /** How often the saga has come to this step, from 1. In a compensation, the visit that it undoes. */
+    public long visit() {
+        return Math.max(1, claimed.number("visit"));
+    }
+
+    /** The cluster's time at the beginning of this attempt. Below feature level 9, it is that of this machine. */
+    public Instant now() {
+        return now;
+    }
+
+    /** A UUID that is the same for all attempts at this visit of the step, and another for its compensation. */
     public String idempotencyKey() {
         return claimed.text("key");
     }
@@ -74,7 +109,7 @@ public final class Attempt {
     }
 
     /**
-     * The result of a step or a call, or the signal of a wait.
+     * The result of the latest visit of a step or a call, the signal of a wait, or the list of a join.
      *
      * @throws IllegalArgumentException if the saga has not done that step, or has {@linkplain #isGivenUp given it up}
      */
@@ -84,6 +119,16 @@ public final class Attempt {
                     + " may not have had its effect: ask isGivenUp, and undo what was done under stepKey");
         }
         return required("results", step, "the saga has not done a step ");
+    }
+
+    /** Whether {@link #resultOf} has a result for that step, which may be null. A branch can leave a step out. */
+    public boolean hasResult(String step) {
+        return claimed.object("results").has(step) && !(isGivenUp() && claimed.is("step", step));
+    }
+
+    /** What an earlier attempt at this visit has left with a heartbeat or a {@link LaterException}, or null. */
+    public Object progress() {
+        return claimed.fields().get("progress");
     }
 
     /** How many attempts have failed before this one. */
@@ -100,13 +145,80 @@ public final class Attempt {
         }
     }
 
+    /** Makes any step of the plan the next one. The last call of this method or of {@link #end} wins. */
+    public void goTo(String step) {
+        choice.goTo(step);
+    }
+
+    /** Makes this step the last one. It cannot also set a timer. */
+    public void end() {
+        choice.end();
+    }
+
+    /**
+     * Gives the next step a time, between 0 and 100 years after the commit. A wait runs out then, and any other step
+     * begins then. The last call of this method or of {@link #wakeAt} wins.
+     */
+    public void wakeAfter(Duration delay) {
+        choice.wakeAfter(delay);
+    }
+
+    /** Like {@link #wakeAfter}. A time in the past is due at once. */
+    public void wakeAt(Instant time) {
+        choice.wakeAt(time, now);
+    }
+
+    /** Starts a child saga, whose key must be new. A step can start 1,000 of them, with 1 MiB of inputs. */
+    public void startChild(Saga kind, String key, Object input) {
+        startChild(kind.kind(), key, input);
+    }
+
+    /** The same with the name of the kind, which may be the saga's own. */
+    public void startChild(String kind, String key, Object input) {
+        choice.startChild(kind, key, input);
+    }
+
+    /**
+     * Gives a call its whole timeout again. At most one heartbeat is sent in a second, or in a quarter of the timeout
+     * if that is shorter. One that does not reach the cluster is no error.
+     *
+     * @throws AttemptStoppedException if the attempt was taken back, or the saga is to be undone
+     * @throws IllegalStateException outside a call and its compensation, or below feature level 9
+     */
+    public void heartbeat() {
+        beat(Map.of());
+    }
+
+    /** Like {@link #heartbeat()}, with a value of 16 KiB at most for the {@link #progress} of the next attempt. */
+    public void heartbeat(Object progress) {
+        beat(Collections.singletonMap("progress", SagaValues.progress(progress)));
+    }
+
+    private void beat(Map<String, Object> fields) {
+        if (!isCall) {
+            throw new IllegalStateException("only a call can send a heartbeat, because a transaction holds locks");
+        }
+        run.checkVisits("heartbeat");
+        run.heartbeats.beat(fields);
+    }
+
+    /** The object {@code step} of the commit, without {@code next}. */
+    Map<String, Object> report() {
+        var step = new LinkedHashMap<String, Object>();
+        step.put("result", checkedResult());
+        step.putAll(choice.fields());
+        return step;
+    }
+
     /** The cluster has the last word, because it also counts the signals that have come early. */
-    Object checkedResult() {
+    private Object checkedResult() {
         Object value = result;
         if (value == null || claimed.is("undo", true)) {
             return null;
         }
-        int taken = Stream.concat(Stream.of(input()), claimed.object("results").fields().values().stream())
+        var others = new LinkedHashMap<Object, Object>(claimed.object("results").fields());
+        others.remove(claimed.text("step"));
+        int taken = Stream.concat(Stream.of(input()), others.values().stream())
                 .filter(Objects::nonNull)
                 .mapToInt(Json::leastBytes)
                 .sum();

@@ -7,6 +7,7 @@ import dev.triumvir.xa.internal.link.Failures;
 import dev.triumvir.xa.internal.saga.Run;
 import dev.triumvir.xa.internal.support.Log;
 import java.util.Map;
+import java.util.Optional;
 
 /** Why an attempt has not committed, and what that means for its saga. */
 record AttemptFailure(Throwable caught) {
@@ -22,7 +23,7 @@ record AttemptFailure(Throwable caught) {
         }
     }
 
-    /** A result that the cluster cannot store. */
+    /** A result, a progress or a choice that the cluster would not take. */
     static final class BadResult extends IllegalArgumentException {
         private static final long serialVersionUID = 1;
 
@@ -41,6 +42,20 @@ record AttemptFailure(Throwable caught) {
         return error() instanceof StepRefusedException;
     }
 
+    /** Whether the application's code has ended the attempt on purpose, or as the cluster has asked. */
+    boolean isIntended(Run run) {
+        return isRefusal() || later(run).isPresent();
+    }
+
+    private Optional<Map<String, Object>> later(Run run) {
+        if (run.heartbeats.isCancelled()) {
+            return Optional.of(Map.of("after_millis", 0));
+        }
+        return run.hasVisit() && error() instanceof LaterException later
+                ? Optional.of(later.fields())
+                : Optional.empty();
+    }
+
     String reason() {
         return wellFormed(Log.describe(error()));
     }
@@ -50,7 +65,14 @@ record AttemptFailure(Throwable caught) {
         if (isRefusal()) {
             return Map.of("step", Map.of("refused", reason()));
         }
+        Optional<Map<String, Object>> later = later(run);
+        if (later.isPresent()) {
+            return Map.of("step", Map.of("later", later.get()));
+        }
         Throwable error = error();
+        if (error instanceof LaterException) {
+            return Map.of("step", Map.of("error", "LaterException" + Run.NEEDS_VISITS));
+        }
         String why = (error instanceof BadResult ? "" : error.getClass().getSimpleName() + ": ") + reason();
         // A pool that cannot enlist its connection does not say why.
         String mistake = run.transaction().flatMap(Transaction::mistake).orElse("");

@@ -6,7 +6,6 @@ import dev.triumvir.xa.internal.commit.Transaction;
 import dev.triumvir.xa.internal.saga.Crew;
 import dev.triumvir.xa.internal.saga.Run;
 import dev.triumvir.xa.internal.support.Log;
-import java.util.Collections;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -27,8 +26,7 @@ record AttemptRunner(Triumvir triumvir, SagaBuilder.Plan plan, Transactor transa
             if (code.isLocal() == run.claimed.object("local").fields().isEmpty()) {
                 throw new IllegalStateException("the saga has another kind of step under this name than this worker");
             }
-            Saga.Action action = run.claimed.is("undo", true) ? code.undo() : code.action();
-            Supplier<Object> work = () -> perform(run, hanging, action);
+            Supplier<Map<String, Object>> work = () -> perform(run, hanging, code);
             if (code.isLocal()) {
                 return commit(run, new LocalStep(this, run, code.markers()).settle(work), next);
             } else if (code.isCall()) {
@@ -36,9 +34,9 @@ record AttemptRunner(Triumvir triumvir, SagaBuilder.Plan plan, Transactor transa
             }
             transact(run, transaction -> {
                 transaction.beginStep(run.id);
-                Object result = work.get();
+                Map<String, Object> report = work.get();
                 run.endWork();
-                transaction.endStep(Collections.singletonMap("result", result));
+                transaction.endStep(report);
             });
         } catch (Throwable e) {
             abort(run, new AttemptFailure(e));
@@ -66,26 +64,26 @@ record AttemptRunner(Triumvir triumvir, SagaBuilder.Plan plan, Transactor transa
         }
     }
 
-    /** Returns the result. */
-    private static Object perform(Run run, int hanging, Saga.Action action) {
+    /** Returns the object {@code step} of the commit. */
+    private Map<String, Object> perform(Run run, int hanging, SagaBuilder.Code code) {
         if (hanging >= HANGING_MAX) {
             throw new IllegalStateException(hanging + " earlier attempts still hang in this worker, so it begins no"
                     + " more. Its log has their stacks");
         }
-        var attempt = new Attempt(run);
+        Saga.Action action = run.claimed.is("undo", true) ? code.undo() : code.action();
+        var attempt = new Attempt(run, code.isCall(), plan.steps());
         try {
             action.run(attempt);
         } catch (Throwable e) {
             throw new AttemptFailure.Thrown(e);
         }
-        return attempt.checkedResult();
+        return attempt.report();
     }
 
     /** Returns the saga's next attempt. */
-    private Json commit(Run run, Object result, Supplier<Optional<Object>> next) {
+    private Json commit(Run run, Map<String, Object> report, Supplier<Optional<Object>> next) {
         run.endWork();
-        var step = new HashMap<String, Object>();
-        step.put("result", result);
+        var step = new HashMap<>(report);
         next.get().ifPresent(claim -> step.put("next", claim));
         Decision decision = triumvir.coordinator().cluster.commit(run.id, List.of(), List.of(), step);
         if (decision.outcome() != Outcome.COMMITTED) {
@@ -103,7 +101,7 @@ record AttemptRunner(Triumvir triumvir, SagaBuilder.Plan plan, Transactor transa
             Log.warn(run + " is committed, in spite of an exception", failure.error());
         } else if (outcome == Outcome.UNKNOWN) {
             Log.warn("the outcome of " + run + " is unknown, and the cluster will settle it", failure.error());
-        } else if (!failure.isRefusal()) {
+        } else if (!failure.isIntended(run)) {
             Log.warn(run + " has failed", failure.error());
         }
     }

@@ -8,13 +8,19 @@ import dev.triumvir.xa.internal.jdbc.Markers;
 import dev.triumvir.xa.internal.jdbc.Markers.Marker;
 import dev.triumvir.xa.internal.saga.Run;
 import dev.triumvir.xa.internal.support.Log;
+import java.io.IOException;
 import java.sql.SQLException;
+import java.util.LinkedHashMap;
+import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Supplier;
 
 /** An attempt at a local step, up to its report. The manual's page "How local steps work" has the rules. */
 final class LocalStep {
+    /** It begins a marker that has a choice beside the result. */
+    private static final String CHOICE = ">";
+
     private final AttemptRunner runner;
     private final Run run;
     private final Json local;
@@ -27,23 +33,41 @@ final class LocalStep {
         table = markers.of(run.claimed);
     }
 
-    /** Returns the result that the database has committed, by this attempt or another one, or throws what to report. */
-    Object settle(Supplier<Object> work) throws Throwable {
+    /** Returns the report that the database has committed, by this attempt or another one, or throws the failure. */
+    Map<String, Object> settle(Supplier<Map<String, Object>> work) throws Throwable {
         Optional<Marker> earlier = run.claimed.number("failures") > 0 ? table.read() : Optional.empty();
         Marker marker = earlier.isPresent() ? earlier.get() : attempt(work);
         table.sweepIfDue();
         if (marker.isRefusal()) {
             throw new StepRefusedException(marker.value());
         }
-        return Json.parseValue(marker.value());
+        return decode(marker.value());
     }
 
-    private Marker attempt(Supplier<Object> work) throws Throwable {
+    private static String encode(Map<String, Object> report) {
+        boolean hasChoice = report.size() > 1;
+        return (hasChoice ? CHOICE : "") + new String(Json.write(hasChoice ? report : report.get("result")), UTF_8);
+    }
+
+    private Map<String, Object> decode(String value) throws IOException {
+        var report = new LinkedHashMap<String, Object>();
+        if (!value.startsWith(CHOICE)) {
+            report.put("result", Json.parseValue(value));
+        } else if (Json.parseValue(value.substring(CHOICE.length())) instanceof Map<?, ?> fields) {
+            run.checkVisits("the choice in the step's marker");
+            fields.forEach((name, field) -> report.put((String) name, field));
+        } else {
+            throw new IOException("the choice in the step's marker is no JSON object");
+        }
+        return report;
+    }
+
+    private Marker attempt(Supplier<Map<String, Object>> work) throws Throwable {
         try {
             if (local.fields().get("close") instanceof String reason) {
                 throw new StepRefusedException(reason);
             }
-            return commit(() -> new Marker(false, new String(Json.write(work.get()), UTF_8)));
+            return commit(() -> new Marker(false, encode(work.get())));
         } catch (Throwable e) {
             // The application's code may have set the flag, and a pool would then lend nothing.
             var unused = Thread.interrupted();

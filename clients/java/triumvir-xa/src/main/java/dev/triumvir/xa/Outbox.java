@@ -11,6 +11,7 @@ import dev.triumvir.xa.internal.support.Log;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.SQLException;
+import java.util.Collections;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
@@ -33,7 +34,6 @@ import java.util.function.Supplier;
  */
 public final class Outbox {
     private static final int PART_BYTES_MAX = 2 << 20;
-    private static final int SAGA_BYTES_MAX = 16 << 10;
 
     /**
      * One row.
@@ -108,21 +108,24 @@ public final class Outbox {
 
     /** Starts a saga of this kind. The input may be null. */
     public void start(String kind, String key, Object input) {
-        writeForSaga(kind, key, "start", Map.of(), "input", input);
+        writeForSaga(kind, key, "start", Collections.singletonMap("input", Parts.value(input)), "input");
     }
 
     /** Gives the wait of a saga its result, which may be null. */
     public void signal(String kind, String key, String wait, Object value) {
-        writeForSaga(kind, key, "signal", Map.of("name", SagaCalls.word("a wait", wait)), "value", value);
+        signal(kind, key, Signal.of(wait, value));
     }
 
-    private void writeForSaga(String kind, String key, String verb, Map<String, ?> more, String field, Object value) {
+    /** Sends a signal that can have an id, and can start its saga. Both need feature level 9. */
+    public void signal(String kind, String key, Signal signal) {
+        writeForSaga(kind, key, "signal", signal.fields(), "value");
+    }
+
+    private void writeForSaga(String kind, String key, String verb, Map<String, ?> more, String field) {
         String at = "saga." + SagaCalls.word("a saga", kind);
-        Object copy = Parts.value(value);
-        checkSize("the " + field, Json.leastBytes(copy), SAGA_BYTES_MAX);
+        checkSize("the " + field, Json.leastBytes(more.get(field)), SagaValues.BYTES_MAX);
         var fields = new LinkedHashMap<String, Object>(more);
         fields.put("key", SagaCalls.key(key));
-        fields.put(field, copy);
         write(at, Map.of(verb, fields));
     }
 

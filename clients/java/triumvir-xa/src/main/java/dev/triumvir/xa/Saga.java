@@ -6,10 +6,14 @@ import dev.triumvir.xa.internal.cluster.SagaCalls;
 import dev.triumvir.xa.internal.commit.Transaction;
 import dev.triumvir.xa.internal.support.Log;
 import java.time.Duration;
+import java.time.ZoneId;
+import java.time.ZoneOffset;
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.UUID;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 
@@ -40,6 +44,11 @@ public final class Saga {
         calls = triumvir.coordinator().sagaCalls;
     }
 
+    /** The name of this kind. */
+    public String kind() {
+        return plan.kind();
+    }
+
     /**
      * Starts a saga, or finds the one with this key and input. If the thread has a transaction, the saga starts only if
      * that commits. If this method throws, the transaction can only roll back.
@@ -55,10 +64,10 @@ public final class Saga {
             if (transaction == null) {
                 return new SagaStatus(calls.change("PUT", path, body));
             }
-            String id = transaction.beginSagaStart();
+            String id = transaction.beginSagaChange("start");
             body.put("transaction", id);
             Json saga = calls.change("PUT", path, body);
-            transaction.endSagaStart(saga.is("transaction", id));
+            transaction.endSagaChange(saga.is("transaction", id));
             return new SagaStatus(saga);
         } catch (RuntimeException | Error e) {
             if (transaction != null) {
@@ -68,10 +77,49 @@ public final class Saga {
         }
     }
 
-    /** Gives a wait its result, even early. The first signal wins. It is not part of the thread's transaction. */
+    /**
+     * Gives a wait its result, even early. For a plain wait, the first signal wins. Those that a wait lists in
+     * {@link SagaBuilder#signals} queue. It is not part of the thread's transaction.
+     */
     public SagaStatus signal(String key, String wait, Object value) {
-        String path = path(key) + "/signals/" + SagaCalls.word("a wait", wait);
-        return new SagaStatus(calls.change("POST", path, Parts.value(value)));
+        return signal(key, Signal.of(wait, value));
+    }
+
+    /** Starts a saga unless it exists, whatever its input is, and signals it. It is not part of a transaction. */
+    public SagaStatus signalOrStart(String key, String wait, Object value, Object input) {
+        return signal(key, Signal.of(wait, value).orStart(input));
+    }
+
+    /**
+     * Sends a signal with options. If it is {@linkplain Signal#inTransaction part of the transaction}, and this method
+     * throws, that can only roll back.
+     *
+     * @throws IllegalStateException if it is to be part of a transaction, and the thread has none
+     */
+    public SagaStatus signal(String key, Signal signal) {
+        Map<String, Object> body = signal.fields();
+        body.putIfAbsent("id", UUID.randomUUID().toString());
+        if (signal.isTransactional()) {
+            return signalIn(triumvir.current(), key, body);
+        } else if (body.containsKey("start")) {
+            return new SagaStatus(calls.change("POST", path(key) + "/signals", body));
+        }
+        // Older clusters have only this form, and ignore the id.
+        String path = path(key) + "/signals/" + body.get("name") + "?id=" + SagaCalls.encode((String) body.get("id"));
+        return new SagaStatus(calls.change("POST", path, body.get("value")));
+    }
+
+    private SagaStatus signalIn(Transaction transaction, String key, Map<String, Object> body) {
+        try {
+            String path = path(key) + "/signals";
+            body.put("transaction", transaction.beginSagaChange("signal"));
+            Json saga = calls.change("POST", path, body);
+            transaction.endSagaChange(true);
+            return new SagaStatus(saga);
+        } catch (RuntimeException | Error e) {
+            transaction.doom("a signal has failed: " + Log.describe(e));
+            throw e;
+        }
     }
 
     /** Undoes a saga, unless it gets past its pivot. It is not part of the thread's transaction. */
@@ -128,6 +176,36 @@ public final class Saga {
         throw new TimeoutException(last);
     }
 
+    /** Declares a schedule in UTC, whose sagas have no input. */
+    public void schedule(String name, String cron) {
+        schedule(name, cron, ZoneOffset.UTC, null);
+    }
+
+    /**
+     * Lets the cluster start one saga for each time of a cron expression, until {@link #unschedule}. To declare the
+     * same schedule again changes nothing. It is not part of the thread's transaction.
+     *
+     * @param cron five fields, or six with the second first
+     * @param zone a region such as {@code Europe/Berlin}, or UTC
+     */
+    public void schedule(String name, String cron, ZoneId zone, Object input) {
+        var body = new HashMap<String, Object>();
+        body.put("cron", Objects.requireNonNull(cron, "cron"));
+        body.put("zone", zone.normalized().equals(ZoneOffset.UTC) ? "UTC" : zone.getId());
+        body.put("input", Parts.value(input));
+        calls.schedules("PUT", scheduleName(name), body);
+    }
+
+    /** Removes a schedule if it exists. The sagas that it has started go on. */
+    public void unschedule(String name) {
+        calls.schedules("DELETE", scheduleName(name), null);
+    }
+
+    /** The schedules of this kind. */
+    public List<Schedule> schedules() {
+        return calls.schedules("GET", kind(), null).stream().map(Schedule::new).toList();
+    }
+
     /**
      * Starts the workers, unless the saga has no steps or no threads. The Spring Boot starter does this for you.
      *
@@ -139,6 +217,10 @@ public final class Saga {
         var workers = new SagaWorkers(triumvir.coordinator(), plan, runner);
         triumvir.coordinator().start(workers, workers::start);
         return workers;
+    }
+
+    private String scheduleName(String name) {
+        return kind() + "/" + SagaCalls.word("a schedule", name);
     }
 
     private String path(String key) {

@@ -6,30 +6,34 @@ import dev.triumvir.xa.internal.cluster.SagaCalls;
 import dev.triumvir.xa.internal.jdbc.Markers;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.HashMap;
 import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.Set;
 import javax.sql.DataSource;
 
 /**
  * Declares the steps of a saga, in their order. {@link #undo}, {@link #timeout}, {@link #attempts}, {@link #deadline},
- * {@link #pause}, {@link #pauseMax}, {@link #otherwise}, {@link #pivot} and {@link #retired} describe the step before
- * them. An application that runs no steps declares none.
+ * {@link #pause}, {@link #pauseMax}, {@link #atOnce}, {@link #perSecond}, {@link #signals}, {@link #otherwise},
+ * {@link #pivot} and {@link #retired} describe the step before them. An application that runs no steps declares none.
  *
  * <p>A wrong value throws {@code IllegalArgumentException}, and a misplaced call {@code IllegalStateException}.
  */
 public final class SagaBuilder {
     private static final String ELSEWHERE = "elsewhere";
     private static final int STEPS_MAX = 32;
+    private static final int SIGNALS_MAX = 32;
+    private static final int LIMIT_MAX = 100_000;
     private static final int THREADS_MAX = 1000;
     private static final int OTHERWISE_BYTES_MAX = 256;
     private static final int ATTEMPTS_MAX = 1_000_000;
     private static final Duration PAUSE_MAX = Duration.ofDays(1);
     private static final Duration LEASE_MIN = Duration.ofMillis(500);
     private static final Duration TIMEOUT_MAX = Duration.ofMinutes(5);
-    private static final Duration WITHIN_MAX = Duration.ofDays(100 * 365);
+    private static final Duration WITHIN_MAX = SagaValues.TIME_MAX;
 
     /** The code of a step or a call. {@code undo} may be null, and only a local step has markers. */
     record Code(boolean isCall, Markers markers, Saga.Action action, Saga.Action undo) {
@@ -39,7 +43,8 @@ public final class SagaBuilder {
     }
 
     /** What was declared. {@code claim} is what a claim says about it. */
-    record Plan(String kind, Map<?, ?> claim, Map<String, Code> code, int threads, Duration lease) {}
+    record Plan(
+            String kind, Map<?, ?> claim, List<String> steps, Map<String, Code> code, int threads, Duration lease) {}
 
     private final Triumvir triumvir;
     private final String kind;
@@ -94,10 +99,38 @@ public final class SagaBuilder {
         return waitFor(name).set("within_millis", millis);
     }
 
-    /** The result of the wait if it runs out, with 256 bytes of JSON at most. */
+    /** Adds a wait for all children that no earlier join has waited for. Its result is the list of their results. */
+    public SagaBuilder join(String name) {
+        return waitFor(name).set("children", true);
+    }
+
+    /** Adds a join that runs out. That is a refusal, unless it has {@link #otherwise}. */
+    public SagaBuilder join(String name, Duration within) {
+        return waitFor(name, within).set("children", true);
+    }
+
+    /**
+     * The wait ends at the first of these 1 to 32 signals, and not at one with its own name. They queue, and each visit
+     * takes the oldest. The wait's result is a map with the keys {@code signal} and {@code value}.
+     */
+    public SagaBuilder signals(String... names) {
+        if (!isPlainWait(last("signals"))) {
+            throw new IllegalStateException("signals must follow waitFor, once");
+        }
+        List<String> checked = Arrays.stream(names).map(name -> SagaCalls.word("a signal", name)).toList();
+        if (checked.isEmpty() || checked.size() > SIGNALS_MAX || Set.copyOf(checked).size() < checked.size()) {
+            throw new IllegalArgumentException("signals: a wait has 1 to " + SIGNALS_MAX + " different ones");
+        }
+        return set("signals", checked);
+    }
+
+    /**
+     * The result of the wait if it runs out, with 256 bytes of JSON at most. In a join, it is the result of each child
+     * that is undone.
+     */
     public SagaBuilder otherwise(Object result) {
-        if (!last("otherwise").containsKey("within_millis")) {
-            throw new IllegalStateException("otherwise must follow a wait with a duration");
+        if (!last("otherwise").get("kind").equals("wait")) {
+            throw new IllegalStateException("otherwise must follow a wait or a join");
         }
         Object value = Parts.value(result);
         if (Json.write(value).length > OTHERWISE_BYTES_MAX) {
@@ -150,6 +183,18 @@ public final class SagaBuilder {
         return set("pause_max_millis", millis("pauseMax", pause, PAUSE_MAX, "a day"));
     }
 
+    /** How many attempts at this step and its compensation may be out, over all workers. Default: no limit. */
+    public SagaBuilder atOnce(int attempts) {
+        lastCode("atOnce");
+        return set("at_once", limit("atOnce", attempts));
+    }
+
+    /** How many attempts at this step and its compensation may begin in a second, over all workers. */
+    public SagaBuilder perSecond(int attempts) {
+        lastCode("perSecond");
+        return set("per_second", limit("perSecond", attempts));
+    }
+
     /** Once this step is done, the saga is never undone. */
     public SagaBuilder pivot() {
         return set("pivot", true);
@@ -163,6 +208,27 @@ public final class SagaBuilder {
     /** A saga is undone if it has not passed its pivot so long after its start. Default: no limit. */
     public SagaBuilder timeLimit(Duration limit) {
         claim.put("within_millis", millis("timeLimit", limit, WITHIN_MAX, "100 years"));
+        return this;
+    }
+
+    /** Like {@link #atOnce}, for all steps of this kind together. */
+    public SagaBuilder totalAtOnce(int attempts) {
+        claim.put("at_once", limit("totalAtOnce", attempts));
+        return this;
+    }
+
+    /** Like {@link #perSecond}, for all steps of this kind together. */
+    public SagaBuilder totalPerSecond(int attempts) {
+        claim.put("per_second", limit("totalPerSecond", attempts));
+        return this;
+    }
+
+    /** The end of each saga starts one of that other kind, whose input describes it. Default: none. */
+    public SagaBuilder history(String otherKind) {
+        if (kind.equals(otherKind)) {
+            throw new IllegalArgumentException("history: " + kind + " cannot be its own history");
+        }
+        claim.put("history", SagaCalls.word("a saga", otherKind));
         return this;
     }
 
@@ -205,8 +271,22 @@ public final class SagaBuilder {
         if (!claim.containsKey("version") && steps.stream().anyMatch(SagaBuilder::isElsewhere)) {
             throw new IllegalStateException(kind + " has a step elsewhere, so it needs a version");
         }
+        checkSignals();
         var declared = (Map<?, ?>) Parts.value(claim);
-        return new Saga(triumvir, new Plan(kind, declared, Map.copyOf(code), steps.isEmpty() ? 0 : threads, lease));
+        List<String> names = steps.stream().map(step -> (String) step.get("name")).toList();
+        var plan = new Plan(kind, declared, names, Map.copyOf(code), steps.isEmpty() ? 0 : threads, lease);
+        return new Saga(triumvir, plan);
+    }
+
+    private void checkSignals() {
+        List<Object> queued = steps.stream()
+                .<Object>flatMap(step -> new Json(step).list("signals").stream())
+                .toList();
+        for (Map<String, Object> step : steps) {
+            if (isPlainWait(step) && queued.contains(step.get("name"))) {
+                throw new IllegalArgumentException(step.get("name") + " is both a plain wait and a signal that queues");
+            }
+        }
     }
 
     private SagaBuilder add(String name, Code added) {
@@ -244,11 +324,22 @@ public final class SagaBuilder {
         return step.get("kind").equals(ELSEWHERE);
     }
 
+    private static boolean isPlainWait(Map<String, Object> step) {
+        return step.get("kind").equals("wait") && !step.containsKey("signals") && !step.containsKey("children");
+    }
+
     private Code lastCode(String setting) {
         if (!code.containsKey(lastName)) {
             throw new IllegalStateException(setting + " must follow a step or a call");
         }
         return code.get(lastName);
+    }
+
+    private static int limit(String setting, int value) {
+        if (value < 1 || value > LIMIT_MAX) {
+            throw new IllegalArgumentException(setting + ": " + value + " is not between 1 and " + LIMIT_MAX);
+        }
+        return value;
     }
 
     private static long millis(String setting, Duration value, Duration max, String maxText) {

@@ -16,7 +16,7 @@ public final class SagaStatus {
         STARTING,
         /** It is at a step or a call. */
         RUNNING,
-        /** It is at a wait. */
+        /** It is at a wait or a timer, or it is a child that {@linkplain SagaStatus#isFinished has finished}. */
         WAITING,
         /** It is at a compensation. */
         UNDOING,
@@ -32,6 +32,40 @@ public final class SagaStatus {
         TERMINATED
     }
 
+    /** The state of a child, as its parent knows it. */
+    public enum ChildState {
+        /** It has neither finished nor ended. */
+        RUNNING,
+        /** All its steps are done, but its parent can still undo it. */
+        FINISHED,
+        /** All its steps are done for good. */
+        DONE,
+        /** All its compensations are done. */
+        UNDONE,
+        /** An operator has ended it. */
+        TERMINATED,
+        /** A state of a later version of the cluster. */
+        UNKNOWN
+    }
+
+    /**
+     * A child of the saga.
+     *
+     * @param name its {@code KIND/KEY}
+     * @param step the step that has started it
+     * @param visit the visit of that step
+     * @param state how far it is
+     */
+    public record Child(String name, String step, long visit, ChildState state) {}
+
+    /**
+     * A signal that no wait has taken.
+     *
+     * @param name its name
+     * @param value its value, which may be null
+     */
+    public record Queued(String name, Object value) {}
+
     private final Json saga;
 
     SagaStatus(Json saga) {
@@ -45,10 +79,7 @@ public final class SagaStatus {
 
     /** The saga's state. */
     public State state() {
-        return Arrays.stream(State.values())
-                .filter(state -> state.name().equalsIgnoreCase(saga.text("state")))
-                .findAny()
-                .orElse(State.UNKNOWN);
+        return stateOf(saga, State.UNKNOWN);
     }
 
     /** Whether it is done, undone or terminated. */
@@ -61,12 +92,47 @@ public final class SagaStatus {
         return text("step");
     }
 
+    /** How often the saga has come to the current step, from 1. */
+    public long visit() {
+        return Math.max(1, saga.number("visit"));
+    }
+
+    /** What a heartbeat or a {@link LaterException} has left for the current visit, or null. */
+    public Object progress() {
+        return saga.fields().get("progress");
+    }
+
+    /** If the saga is a child, its parent's {@code KIND/KEY}. */
+    public Optional<String> parent() {
+        return text("parent");
+    }
+
+    /** Whether it is a child that has done all its steps, and waits to learn whether its parent undoes it. */
+    public boolean isFinished() {
+        return saga.is("finished", true);
+    }
+
+    /** Its children, in the order of their starts. */
+    public List<Child> children() {
+        return saga.objects("children").stream()
+                .map(one -> new Child(
+                        one.text("name"), one.text("step"), one.number("visit"), stateOf(one, ChildState.UNKNOWN)))
+                .toList();
+    }
+
+    /** The signals in its queue, the oldest first. */
+    public List<Queued> queued() {
+        return saga.objects("queued").stream()
+                .map(one -> new Queued(one.text("name"), one.fields().get("value")))
+                .toList();
+    }
+
     /** The saga's input. */
     public Object input() {
         return saga.fields().get("input");
     }
 
-    /** The results so far, by the name of their step. */
+    /** The latest result of each step, by its name. */
     public Map<String, Object> results() {
         var results = new LinkedHashMap<String, Object>();
         saga.object("results").fields().forEach((step, value) -> results.put((String) step, value));
@@ -95,9 +161,7 @@ public final class SagaStatus {
 
     /** The failed attempts that the cluster keeps. */
     public List<FailedAttempt> failed() {
-        return saga.list("failed").stream()
-                .map(one -> new FailedAttempt(one instanceof Map<?, ?> fields ? new Json(fields) : Json.EMPTY))
-                .toList();
+        return saga.objects("failed").stream().map(FailedAttempt::new).toList();
     }
 
     @Override
@@ -105,6 +169,13 @@ public final class SagaStatus {
         return name() + " is " + saga.text("state")
                 + step().map(step -> " at " + step).orElse("")
                 + error().or(this::cause).map(why -> ": " + why).orElse("");
+    }
+
+    private static <E extends Enum<E>> E stateOf(Json described, E unknown) {
+        return Arrays.stream(unknown.getDeclaringClass().getEnumConstants())
+                .filter(state -> state.name().equalsIgnoreCase(described.text("state")))
+                .findAny()
+                .orElse(unknown);
     }
 
     private Optional<String> text(String field) {

@@ -77,6 +77,7 @@ class LocalStepsTest extends SagaScenario {
                 "cannot have a transaction id", triumvir::transactionId,
                 "must not commit", MANAGER::commit,
                 "commit() on the connection", () -> pool.source.getConnection().commit()));
+        mistakes.put("cannot signal a saga", () -> declare().build().signal("1", Signal.of("a", 1).inTransaction()));
         if (server.equals("postgres")) {
             mistakes.put("COMMIT or ROLLBACK", () -> assertThatThrownBy(() -> pool.update("commit")));
             mistakes.put("has caught the error", () -> assertThatThrownBy(() -> pool.update("select 1 / 0")));

@@ -96,6 +96,7 @@ class OutboxTest extends SagaScenario {
             outbox.publish("events", "orders", TEXT);
             outbox.start("order", key, TEXT);
             outbox.signal("order", key, "paid", 20);
+            outbox.signal("cart", "7", Signal.of("add", 1).withId("event").orStart("new"));
             connection.commit();
         }
         Await.until("the relay", () -> parts().isEmpty());
@@ -118,6 +119,9 @@ class OutboxTest extends SagaScenario {
         assertThat(end.results()).containsEntry("paid", 20);
         assertThat(end.failed()).anyMatch(one -> one.error().contains("not yet"));
         assertThat(saga.find("rolled back")).isEmpty();
+        SagaStatus cart = work(worker.saga("cart").waitFor("change").signals("add")).await("7", LONG);
+        assertThat(cart.input()).isEqualTo("new");
+        assertThat(cart.results()).containsEntry("change", Map.of("signal", "add", "value", 1));
 
         try (Connection connection = server.connect(database)) {
             Outbox.on(connection).publish("events", "orders", "last");
@@ -183,7 +187,7 @@ class OutboxTest extends SagaScenario {
                 .tls()
                 .participant("events", "nats", "--url", "nats://" + nats.address())
                 .participant("orders", kind, "--url", url)
-                .outbox("orders", "events", "saga.order")
+                .outbox("orders", "events", "saga.order", "saga.cart")
                 .build()
                 .start());
     }

@@ -282,7 +282,7 @@ class SagasTest extends SagaScenario {
         assertThatThrownBy(() -> declare().waitFor("a").step("a", NOTHING)).hasMessageContaining("two steps");
         assertThatThrownBy(() -> declare().pivot()).hasMessageContaining("must follow");
         assertThatThrownBy(() -> declare().waitFor("a").undo(NOTHING)).hasMessageContaining("must follow");
-        assertThatThrownBy(() -> declare().waitFor("a").otherwise(1)).hasMessageContaining("must follow");
+        assertThatThrownBy(() -> declare().call("a", NOTHING).otherwise(1)).hasMessageContaining("must follow");
         assertThatThrownBy(() -> declare().step("a", NOTHING).timeout(NEVER)).hasMessageContaining("5 minutes");
         SagaBuilder many = declare();
         IntStream.range(0, 33).forEach(step -> many.waitFor("w" + step));

@@ -17,7 +17,8 @@ import java.util.concurrent.atomic.AtomicReference;
 
 /**
  * Sends confirmations in batches. One that is lost does no harm: recovery finds the commit owed, and its branches
- * absent. It also sends the aborts of transactions that would have started sagas. Without one, the id expires.
+ * absent. It also sends the aborts of transactions that would have started or signalled sagas. Without one,
+ * the id expires.
  */
 public final class Confirmations {
     private static final Duration INTERVAL = Duration.ofMillis(200);

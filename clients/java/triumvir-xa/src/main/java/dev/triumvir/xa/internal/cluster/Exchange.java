@@ -41,12 +41,12 @@ final class Exchange {
         this(replicas, body == null ? "GET" : "POST", path, body, sign, traceparent);
     }
 
-    /** Except in a GET, a body that is null is sent as JSON. */
+    /** Except in a GET and a DELETE, a body that is null is sent as JSON. */
     Exchange(Replicas replicas, String method, String path, Object body, String sign, String traceparent) {
         this.replicas = replicas;
         this.method = method;
         this.path = path;
-        this.body = method.equals("GET") ? null : Json.write(body);
+        this.body = method.equals("GET") || method.equals("DELETE") ? null : Json.write(body);
         this.sign = sign;
         this.traceparent = traceparent;
     }

@@ -52,6 +52,12 @@ public record Json(Map<?, ?> fields) {
         return fields.get(name) instanceof List<?> list ? list : List.of();
     }
 
+    public List<Json> objects(String name) {
+        return list(name).stream()
+                .map(item -> item instanceof Map<?, ?> map ? new Json(map) : EMPTY)
+                .toList();
+    }
+
     /** Null if this is no JSON object. */
     public static Json parse(byte[] bytes) {
         try (JsonParser parser = FACTORY.createParser(bytes)) {

@@ -54,7 +54,12 @@ public final class SagaCalls {
 
     /** The path of a saga. */
     public static String path(String kind, String key) {
-        return "/v1/sagas/" + kind + "/" + URLEncoder.encode(key(key), UTF_8).replace("+", "%20");
+        return "/v1/sagas/" + kind + "/" + encode(key(key));
+    }
+
+    /** Makes text fit for a path or a query. */
+    public static String encode(String text) {
+        return URLEncoder.encode(text, UTF_8).replace("+", "%20");
     }
 
     /** Checks the key of a saga. Half of a surrogate pair is refused: it would become '?', and name another saga. */
@@ -92,6 +97,18 @@ public final class SagaCalls {
         String path = "/v1/claims/" + kind + "/renew";
         var exchange = new Exchange(replicas, path, Map.of("attempts", attempts), "lost", null);
         return send(exchange, timeout, false, isCancelled).list("lost");
+    }
+
+    /** The answer has the fields {@code lost}, {@code cancelled} and {@code timeout_millis}. */
+    public Json heartbeat(String kind, Object body, Duration timeout, BooleanSupplier isCancelled) {
+        var exchange = new Exchange(replicas, "/v1/claims/" + kind + "/heartbeat", body, "lost", null);
+        return send(exchange, timeout, false, isCancelled);
+    }
+
+    /** A request about {@code KIND} or {@code KIND/NAME}. Returns all schedules of that kind. */
+    public List<Json> schedules(String method, String name, Object body) {
+        var exchange = new Exchange(replicas, method, "/v1/schedules/" + name, body, "schedules", null);
+        return send(exchange, !method.equals("GET"), () -> false).objects("schedules");
     }
 
     private Json send(Exchange exchange, boolean isChange, BooleanSupplier isCancelled) {

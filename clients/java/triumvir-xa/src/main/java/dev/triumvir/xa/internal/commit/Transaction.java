@@ -48,8 +48,8 @@ public final class Transaction {
 
     /** Whether it is an attempt at a step of a saga. */
     private boolean isStep;
-    /** Whether the start of a saga was sent with the id, whatever the answer. */
-    private boolean mayStartSagas;
+    /** Whether a start or a signal was sent with the id, whatever the answer. */
+    private boolean mayChangeSagas;
     /** Whether the cluster has bound the id to a saga, which waits for the outcome. */
     private boolean isBound;
     /** The field {@code step} of the commit request. Null until the step's code has returned. */
@@ -125,17 +125,17 @@ public final class Transaction {
         return isCommitting;
     }
 
-    /** Returns the id for the request. */
-    public synchronized String beginSagaStart() {
+    /** Returns the id for a request that is to start or signal a saga. */
+    public synchronized String beginSagaChange(String verb) {
         checkOpen();
-        refuseIfLocal("start a saga");
-        mayStartSagas = true;
+        refuseIfLocal(verb + " a saga");
+        mayChangeSagas = true;
         return revealId();
     }
 
-    public synchronized void endSagaStart(boolean isNew) {
+    public synchronized void endSagaChange(boolean hasBound) {
         checkOpen();
-        isBound |= isNew;
+        isBound |= hasBound;
     }
 
     /** Takes the id of a claimed attempt. */
@@ -185,7 +185,7 @@ public final class Transaction {
     private void refuseIfLocal(String what) {
         if (isLocal) {
             String reason = "a local step has one connection, and cannot " + what + ": declare it with step(). To"
-                    + " send a message or start a saga from a local step, use the Outbox of its database";
+                    + " send a message or a signal, or to start a saga, use the Outbox of its database";
             doom(reason);
             throw new IllegalStateException(reason);
         }
@@ -319,7 +319,7 @@ public final class Transaction {
             all.forEach(branch -> branch.member.release());
             isCommitted = outcome == Outcome.COMMITTED;
             // A step's worker sends the abort itself: this one could overtake a refusal.
-            if (mayStartSagas && !isCommitted && !isStep) {
+            if (mayChangeSagas && !isCommitted && !isStep) {
                 coordinator.confirmations.addAbort(id);
             }
             Outcome told = outcome;
@@ -453,8 +453,8 @@ public final class Transaction {
         isTwoPhase = true;
         Set<String> resources = new LinkedHashSet<>();
         branches.forEach(branch -> resources.add(branch.id.resource()));
-        boolean onlyStartsSagas = !isStep && branches.isEmpty() && parts.all().isEmpty();
-        Decision decision = coordinator.cluster.commit(id, resources, parts.all(), onlyStartsSagas ? Map.of() : step);
+        boolean isOnlyForSagas = !isStep && branches.isEmpty() && parts.all().isEmpty();
+        Decision decision = coordinator.cluster.commit(id, resources, parts.all(), isOnlyForSagas ? Map.of() : step);
         if (decision.outcome() == Outcome.UNKNOWN) {
             String reason = "the outcome is unknown, and recovery will finish the branches: " + decision.reason();
             throw new TriumvirException(reason, id, Outcome.UNKNOWN, false, null);

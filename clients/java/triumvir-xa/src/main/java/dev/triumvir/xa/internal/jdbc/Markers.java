@@ -23,7 +23,7 @@ public final class Markers {
     /** For the statements that no transaction's timeout limits. */
     private static final int TIMEOUT_SECONDS = 30;
 
-    /** The value is the result as JSON, or the reason of the refusal. */
+    /** The value is the result and what the step has chosen, or the reason of the refusal. */
     public record Marker(boolean isRefusal, String value) {}
 
     /** Its name has the schema, because a step may choose another one for its connection. */

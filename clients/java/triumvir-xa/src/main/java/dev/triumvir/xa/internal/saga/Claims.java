@@ -81,13 +81,29 @@ final class Claims {
             return calls.claim(kind, body(text), isStopped);
         } catch (SagaException e) {
             // Replicas from before the leases take only the plan.
-            if (e.code().isEmpty() || !e.getMessage().contains("unknown field")) {
+            if (!hasUnknownField(e)) {
                 throw e;
             }
-            Json answer = calls.claim(kind, plan, isStopped);
+            Json answer = askWithPlan(isStopped);
             oldClaimsUntil = System.nanoTime() + OLD_CLAIMS_FOR.toNanos();
             return answer;
         }
+    }
+
+    private Json askWithPlan(BooleanSupplier isStopped) {
+        try {
+            return calls.claim(kind, plan, isStopped);
+        } catch (SagaException e) {
+            if (!hasUnknownField(e)) {
+                throw e;
+            }
+            String why = "the plan needs a higher feature level than the cluster has: " + e.getMessage();
+            throw new SagaException(why, e.code().orElseThrow(), false);
+        }
+    }
+
+    private static boolean hasUnknownField(SagaException error) {
+        return error.code().isPresent() && error.getMessage().contains("unknown field");
     }
 
     private Map<Object, Object> body(String text) {

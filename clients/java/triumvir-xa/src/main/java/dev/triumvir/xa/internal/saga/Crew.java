@@ -2,7 +2,6 @@ package dev.triumvir.xa.internal.saga;
 
 import dev.triumvir.xa.internal.cluster.Json;
 import dev.triumvir.xa.internal.commit.Coordinator;
-import dev.triumvir.xa.internal.commit.Timers;
 import dev.triumvir.xa.internal.commit.Transaction;
 import dev.triumvir.xa.internal.support.Log;
 import dev.triumvir.xa.internal.support.Worker;
@@ -12,7 +11,6 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.UUID;
-import java.util.concurrent.TimeUnit;
 import java.util.function.Supplier;
 
 /** The threads that claim and run the attempts of one kind of saga. One that hangs in an attempt is replaced. */
@@ -168,11 +166,9 @@ public final class Crew {
         private void runDue() {
             Json claimed = due;
             due = Json.EMPTY;
-            var run = new Run(claimed);
+            var run = new Run(claimed, leases);
             leases.hold(run);
-            Timers.Timer timer = coordinator.timers.at(
-                    run.began + TimeUnit.MILLISECONDS.toNanos(claimed.number("timeout_millis")),
-                    () -> coordinator.timers.spawn(() -> abandon(run, "its time has run out")));
+            run.watch(coordinator.timers, () -> abandon(run, "its time has run out"));
             try {
                 Json following = runner.run(run, hanging(claimed.text("key")), () -> next(run));
                 // Otherwise the text stays: a copy of the commit whose answer is lost may have got an attempt.
@@ -181,7 +177,6 @@ public final class Crew {
                 }
             } finally {
                 run.endWork();
-                timer.cancel();
                 leases.drop(run);
                 forget(run);
             }

@@ -1,6 +1,7 @@
 package dev.triumvir.xa.internal.saga;
 
 import dev.triumvir.xa.SagaException;
+import dev.triumvir.xa.internal.cluster.Json;
 import dev.triumvir.xa.internal.cluster.SagaCalls;
 import dev.triumvir.xa.internal.support.Log;
 import dev.triumvir.xa.internal.support.Worker;
@@ -45,6 +46,17 @@ final class Leases {
 
     void drop(Run run) {
         held.remove(run.id, run);
+    }
+
+    /** Sends a heartbeat in the caller's thread. It waits no longer than a renewal does. */
+    Json heartbeat(Run run, Map<String, Object> body) {
+        Json answer = calls.heartbeat(kind, body, timeout, run::isAbandoned);
+        if (answer.is("lost", true)) {
+            whenLost.accept(run);
+        } else {
+            run.extend(answer.number("timeout_millis"));
+        }
+        return answer;
     }
 
     private Duration round() {

@@ -2,24 +2,45 @@ package dev.triumvir.xa.internal.saga;
 
 import dev.triumvir.xa.internal.cluster.Ids;
 import dev.triumvir.xa.internal.cluster.Json;
+import dev.triumvir.xa.internal.commit.Timers;
 import dev.triumvir.xa.internal.commit.Transaction;
 import java.util.Optional;
+import java.util.concurrent.TimeUnit;
 
 /** An attempt in the thread that has claimed it, from the claim's answer until its commit or abort is answered. */
 public final class Run {
+    public static final String NEEDS_VISITS = " needs a cluster with feature level 9: upgrade all its replicas";
+
     public final Json claimed;
     public final String id;
+    public final Heartbeats heartbeats;
 
     final long began = System.nanoTime();
     final Thread thread = Thread.currentThread();
 
     private boolean isWorking = true;
+    private long deadline;
+    private Timers.Timer timer;
     private volatile boolean isAbandoned;
     private volatile Transaction transaction;
 
-    Run(Json claimed) {
+    Run(Json claimed, Leases leases) {
         this.claimed = claimed;
         id = Ids.checked(claimed.text("id"));
+        heartbeats = new Heartbeats(this, leases);
+        deadline = began + TimeUnit.MILLISECONDS.toNanos(claimed.number("timeout_millis"));
+    }
+
+    /** Only then does the cluster understand choices, children, heartbeats and {@code later}. */
+    public boolean hasVisit() {
+        return claimed.number("visit") > 0;
+    }
+
+    /** Throws unless the attempt {@linkplain #hasVisit has a visit}. */
+    public void checkVisits(String what) {
+        if (!hasVisit()) {
+            throw new IllegalStateException(what + NEEDS_VISITS);
+        }
     }
 
     /** Only then does the cluster understand {@code next}, {@code fatal} and {@code traceback}. */
@@ -44,6 +65,24 @@ public final class Run {
     /** Call it before the cluster can hear of the attempt's end: it then lists the attempt as lost. */
     public synchronized void endWork() {
         isWorking = false;
+        if (timer != null) {
+            timer.cancel();
+        }
+    }
+
+    /** Runs the task in a thread of its own if the attempt's time runs out while it is working. */
+    synchronized void watch(Timers timers, Runnable whenLate) {
+        if (System.nanoTime() - deadline >= 0) {
+            timers.spawn(whenLate);
+        } else if (isWorking) {
+            timer = timers.at(deadline, () -> watch(timers, whenLate));
+        }
+    }
+
+    /** Gives it so much time from now on, unless it has more. */
+    synchronized void extend(long millis) {
+        long later = System.nanoTime() + TimeUnit.MILLISECONDS.toNanos(millis);
+        deadline = later - deadline > 0 ? later : deadline;
     }
 
     /** Returns false if its work has ended, or it was abandoned before. */

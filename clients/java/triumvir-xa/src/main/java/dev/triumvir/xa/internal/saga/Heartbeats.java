@@ -1,0 +1,62 @@
+package dev.triumvir.xa.internal.saga;
+
+import dev.triumvir.xa.AttemptStoppedException;
+import dev.triumvir.xa.SagaException;
+import dev.triumvir.xa.internal.cluster.Json;
+import java.util.HashMap;
+import java.util.Map;
+import java.util.concurrent.TimeUnit;
+
+/** The heartbeats of one attempt at a call. */
+public final class Heartbeats {
+    private static final long INTERVAL_MILLIS_MAX = 1000;
+
+    private final Run run;
+    private final Leases leases;
+    /** It keeps the progress of a heartbeat that was dropped, in case the next one has none. */
+    private final Map<String, Object> body = new HashMap<>();
+
+    private long quietUntil = System.nanoTime();
+    /** Why the saga is to be undone. Null until an answer says so. */
+    private volatile String cancelled;
+
+    Heartbeats(Run run, Leases leases) {
+        this.run = run;
+        this.leases = leases;
+    }
+
+    /** Sends these fields, unless the last heartbeat was a moment ago. Throws if the call must stop. */
+    public synchronized void beat(Map<String, Object> fields) {
+        body.putAll(fields);
+        if (cancelled == null && !run.isAbandoned() && System.nanoTime() - quietUntil >= 0) {
+            send();
+        }
+        if (run.isAbandoned()) {
+            throw new AttemptStoppedException(run + " has run out of time, or the cluster has taken it back", false);
+        } else if (cancelled != null) {
+            throw new AttemptStoppedException(run + " must stop, because its saga is to be undone: " + cancelled, true);
+        }
+    }
+
+    public boolean isCancelled() {
+        return cancelled != null;
+    }
+
+    private void send() {
+        body.put("attempt", run.id);
+        try {
+            Json answer = leases.heartbeat(run, body);
+            body.clear();
+            if (answer.fields().get("cancelled") instanceof String reason) {
+                cancelled = reason;
+            }
+        } catch (SagaException e) {
+            // The renewal of the lease logs an outage.
+            if (e.code().isPresent()) {
+                throw e;
+            }
+        }
+        long millis = Math.min(INTERVAL_MILLIS_MAX, run.claimed.number("timeout_millis") / 4);
+        quietUntil = System.nanoTime() + TimeUnit.MILLISECONDS.toNanos(millis);
+    }
+}
