@@ -22,6 +22,7 @@ public final class SagaCalls {
     /** Short, so that a worker that stops can wait for the answer. Closing the socket might lose an attempt. */
     public static final int POLL_MILLIS = 1000;
 
+    private static final String MALFORMED = "TV0012";
     private static final Pattern WORD = Pattern.compile("\\w[\\w.-]{0,63}");
     private static final int KEY_BYTES_MAX = 200;
 
@@ -124,8 +125,10 @@ public final class SagaCalls {
         }
         Json document = response.document();
         if (response.status() != 200) {
+            boolean isTooOld = document.is("code", MALFORMED) && document.text("detail").endsWith(" does not exist");
+            String hint = isTooOld ? "this call needs a higher feature level than the cluster has: " : "";
             throw new SagaException(
-                    Exchange.explain(document), document.text("code"), isChange && exchange.isInDoubt());
+                    hint + Exchange.explain(document), document.text("code"), isChange && exchange.isInDoubt());
         }
         return document;
     }
