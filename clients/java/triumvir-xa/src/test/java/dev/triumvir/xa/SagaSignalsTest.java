@@ -74,10 +74,7 @@ class SagaSignalsTest extends SagaScenario {
             cart.signal("1", "add", "b");
             MANAGER.setRollbackOnly();
         });
-        Signal event = Signal.of("add", "c").withId("event").inTransaction();
-        for (int round = 0; round < 2; round++) {
-            assertThat(transact(() -> cart.signal("1", event)).outcome()).isEqualTo(Outcome.COMMITTED);
-        }
+        transact(() -> cart.signal("1", Signal.of("add", "c").inTransaction()));
         transact(() -> {
             session.put("row");
             cart.signal("1", Signal.of("add", "d").inTransaction());
@@ -87,6 +84,16 @@ class SagaSignalsTest extends SagaScenario {
         assertThat(checkOut(cart, "1")).isEqualTo("abcd");
         assertThat(orders.items()).containsExactly("row");
         Await.until("the abort", () -> cart.find("2").isEmpty());
+    }
+
+    @Test
+    void aTransactionThatOnlyRepeatsASignalCommits() throws Exception {
+        Saga cart = cart(declare());
+        Signal event = Signal.of("add", "a").withId("event").orStart(null).inTransaction();
+        for (int round = 0; round < 2; round++) {
+            assertThat(transact(() -> cart.signal("1", event))).isEqualTo(new Told(Outcome.COMMITTED, null));
+        }
+        assertThat(checkOut(cart, "1")).isEqualTo("a");
     }
 
     @Test
