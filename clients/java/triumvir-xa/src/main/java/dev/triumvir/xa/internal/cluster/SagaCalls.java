@@ -22,6 +22,7 @@ public final class SagaCalls {
     /** Short, so that a worker that stops can wait for the answer. Closing the socket might lose an attempt. */
     public static final int POLL_MILLIS = 1000;
 
+    private static final String MALFORMED = "TV0012";
     private static final Pattern WORD = Pattern.compile("\\w[\\w.-]{0,63}");
     private static final int KEY_BYTES_MAX = 200;
 
@@ -54,7 +55,12 @@ public final class SagaCalls {
 
     /** The path of a saga. */
     public static String path(String kind, String key) {
-        return "/v1/sagas/" + kind + "/" + URLEncoder.encode(key(key), UTF_8).replace("+", "%20");
+        return "/v1/sagas/" + kind + "/" + encode(key(key));
+    }
+
+    /** Makes text fit for a path or a query. */
+    public static String encode(String text) {
+        return URLEncoder.encode(text, UTF_8).replace("+", "%20");
     }
 
     /** Checks the key of a saga. Half of a surrogate pair is refused: it would become '?', and name another saga. */
@@ -94,6 +100,18 @@ public final class SagaCalls {
         return send(exchange, timeout, false, isCancelled).list("lost");
     }
 
+    /** The answer has the fields {@code lost}, {@code cancelled} and {@code timeout_millis}. */
+    public Json heartbeat(String kind, Object body, Duration timeout, BooleanSupplier isCancelled) {
+        var exchange = new Exchange(replicas, "/v1/claims/" + kind + "/heartbeat", body, "lost", null);
+        return send(exchange, timeout, false, isCancelled);
+    }
+
+    /** A request about {@code KIND} or {@code KIND/NAME}. Returns all schedules of that kind. */
+    public List<Json> schedules(String method, String name, Object body) {
+        var exchange = new Exchange(replicas, method, "/v1/schedules/" + name, body, "schedules", null);
+        return send(exchange, !method.equals("GET"), () -> false).objects("schedules");
+    }
+
     private Json send(Exchange exchange, boolean isChange, BooleanSupplier isCancelled) {
         return send(exchange, settings.commitTimeout(), isChange, isCancelled);
     }
@@ -107,8 +125,10 @@ public final class SagaCalls {
         }
         Json document = response.document();
         if (response.status() != 200) {
+            boolean isTooOld = document.is("code", MALFORMED) && document.text("detail").endsWith(" does not exist");
+            String hint = isTooOld ? "this call needs a higher feature level than the cluster has: " : "";
             throw new SagaException(
-                    Exchange.explain(document), document.text("code"), isChange && exchange.isInDoubt());
+                    hint + Exchange.explain(document), document.text("code"), isChange && exchange.isInDoubt());
         }
         return document;
     }
