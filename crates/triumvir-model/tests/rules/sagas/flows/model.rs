@@ -109,6 +109,7 @@ impl State {
         Some(name.clone())
     }
 
+    /// Some worker comes before the key of a call expires.
     fn first_timer(&self) -> Option<u64> {
         self.log
             .sagas()
@@ -116,6 +117,7 @@ impl State {
             .values()
             .filter_map(|saga| saga.timer())
             .min()
+            .filter(|at| *at < CALL_RETRIED_FOR)
     }
 
     fn signal(&mut self, signal: &str, id: u64, txn: Option<TxnId>) -> Option<()> {
@@ -222,7 +224,12 @@ impl Run {
             value: value.to_string().into(),
             then: then.clone(),
         })?;
-        if state.is(saga, SagaState::Stuck) && state.saga(saga)?.error.is_some() {
+        if state
+            .log
+            .ended()
+            .get(&txn)
+            .is_some_and(|ended| ended.outcome == Decision::Abort)
+        {
             state.is_excused |= matches!(&then.goto, Some(Goto::Step(step)) if self.plans[saga].step(step).is_none());
         } else if is_call {
             state.note_end(&self.plans[saga], saga, (&task, value), &then);
