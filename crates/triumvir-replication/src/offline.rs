@@ -18,8 +18,8 @@ use crate::machine::AppliedEntry;
 use crate::shelf::{Rows, Shelf};
 use crate::snapshots::Snapshots;
 use crate::types::{
-    Data, GROUP, LeaderId, LogId, Member, Members, Membership, SnapshotContents, SnapshotMeta,
-    StoredMembership, Vote,
+    Data, GROUP, LeaderId, LogId, Member, Members, Membership, Snapshot, SnapshotContents,
+    SnapshotMeta, StoredMembership, Vote,
 };
 
 /// How far the log of a replica was known to be committed. A higher position is newer.
@@ -123,6 +123,18 @@ impl SavedState {
             entries: Vec::new(),
         })
     }
+}
+
+/// A snapshot with all its rows.
+pub(crate) async fn backup(snapshot: Snapshot) -> io::Result<v1::Backup> {
+    let SnapshotContents { state, used, rows } = snapshot.snapshot;
+    let rows = triumvir_storage::spawn_blocking(move || rows.pack()).await;
+    Ok(v1::Backup {
+        meta: Some(codec::snapshot_meta(&snapshot.meta, &used)),
+        state,
+        rows: rows.map_err(io::Error::other)??,
+        ..v1::Backup::default()
+    })
 }
 
 fn unreadable(error: impl ToString) -> StorageError {

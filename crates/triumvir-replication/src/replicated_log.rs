@@ -31,7 +31,7 @@ use crate::snapshots::Snapshots;
 use crate::status::{Leadership, Status};
 use crate::takeover::Takeover;
 use crate::types::{Data, GROUP, Member, Members, ProposalResponder, TypeConfig};
-use crate::{codec, compaction};
+use crate::{compaction, offline};
 
 /// Whether the data folder has no Raft state: no vote, no entry, no snapshot.
 ///
@@ -214,17 +214,9 @@ impl ReplicatedLog {
         let snapshot = snapshot.ok_or_else(|| Stopped {
             reason: "there is no state yet".to_owned(),
         })?;
-        let meta = codec::snapshot_meta(&snapshot.meta, &snapshot.snapshot.used);
-        let (state, rows) = (snapshot.snapshot.state, snapshot.snapshot.rows);
-        let rows = triumvir_storage::spawn_blocking(move || rows.pack()).await;
-        let rows = rows.map_err(std::io::Error::other).and_then(|rows| rows);
-        Ok(v1::Backup {
-            meta: Some(meta),
-            state,
-            rows: rows.map_err(|error| Stopped {
-                reason: error.to_string(),
-            })?,
-            ..v1::Backup::default()
+        let backup = offline::backup(snapshot).await;
+        backup.map_err(|error| Stopped {
+            reason: error.to_string(),
         })
     }
 

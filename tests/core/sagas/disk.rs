@@ -150,7 +150,15 @@ async fn waiting_sagas_are_restored() -> anyhow::Result<()> {
             .run_ok(&["backup", "save", &backup.to_string_lossy()])
             .await?;
         system.lose_all(left, &backup).await?;
-        system.run_ok(&["backup", "close", "--timeout=60s"]).await?;
+        system
+            .run_ok(&[
+                "backup",
+                "close",
+                "--because",
+                "all are back",
+                "--timeout=60s",
+            ])
+            .await?;
         system.wait_new_ids().await?;
         let retried = system
             .run_ok(&["saga", "retry", "--restored", "--yes"])

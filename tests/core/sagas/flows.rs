@@ -79,27 +79,7 @@ async fn signals_queue_and_children_are_undone() -> anyhow::Result<()> {
     let mail = json!({"name": "mail", "kind": "wait", "signals": ["add", "stop"]});
     let join = json!({"name": "join", "kind": "wait", "children": true});
     let claim = json!({"history": "archive", "steps": [call("open"), mail, call("read"), join, call("close")]});
-    let (aborted, committed) = (draw_txn(), draw_txn());
-    for (name, value, txn) in [
-        ("add", 1, None),
-        ("add", 1, None),
-        ("add", 2, Some(aborted)),
-        ("stop", 3, Some(committed)),
-    ] {
-        let txn = txn.map(|txn| txn.to_string());
-        let signal = json!({"name": name, "value": value, "id": value.to_string(), "start": {}, "transaction": txn});
-        ensure!(orders.post("1/signals", signal).await? == 200);
-    }
-    ensure!(orders.get("1").await?["queued"] == json!([{"name": "add", "value": 1}]));
-    system.client.abort(aborted).await?;
-    ensure!(
-        orders
-            .0
-            .commit(committed, json!({"parts": add(1)}))
-            .await?
-            .0
-            < 300
-    );
+    send_signals(&system, &orders).await?;
     orders.run_as(&claim, "open", json!([])).await?;
     let children = json!([{"name": "order/a", "input": 1}, {"name": "order/b"}]);
     for (signal, value, step) in [
@@ -146,6 +126,35 @@ async fn signals_queue_and_children_are_undone() -> anyhow::Result<()> {
     ] {
         orders.run_as(&claim, step, json!([])).await?;
     }
+    check_histories(&system).await
+}
+
+async fn send_signals(system: &System, orders: &Orders) -> anyhow::Result<()> {
+    let (aborted, committed) = (draw_txn(), draw_txn());
+    for (name, value, txn) in [
+        ("add", 1, None),
+        ("add", 1, None),
+        ("add", 2, Some(aborted)),
+        ("stop", 3, Some(committed)),
+    ] {
+        let txn = txn.map(|txn| txn.to_string());
+        let signal = json!({"name": name, "value": value, "id": value.to_string(), "start": {}, "transaction": txn});
+        ensure!(orders.post("1/signals", signal).await? == 200);
+    }
+    ensure!(orders.get("1").await?["queued"] == json!([{"name": "add", "value": 1}]));
+    system.client.abort(aborted).await?;
+    ensure!(
+        orders
+            .0
+            .commit(committed, json!({"parts": add(1)}))
+            .await?
+            .0
+            < 300
+    );
+    Ok(())
+}
+
+async fn check_histories(system: &System) -> anyhow::Result<()> {
     let (archive, mut kept) = (
         SagaPlan::new("archive", [SagaStep::call("keep")]),
         Vec::new(),

@@ -15,11 +15,11 @@ use super::commands::check;
 async fn a_schedule_leaves_no_time_out() -> anyhow::Result<()> {
     let mut system = System::start_with(Setup::clear_text()).await?;
     let commands = [
-        ("schedule report/often '* * * *'", 2, "`cron`"),
-        ("schedule report/often '0 0 30 2 *'", 2, "no time"),
+        ("schedule report/often '* * * *'", 5, "`cron`"),
+        ("schedule report/often '0 0 30 2 *'", 5, "no time"),
         (
             "schedule report/often '* * * * *' --zone Berlin",
-            2,
+            5,
             "Europe/Berlin",
         ),
         (

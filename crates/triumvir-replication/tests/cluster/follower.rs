@@ -89,6 +89,7 @@ async fn a_skipped_snapshot_is_acknowledged_when_the_log_is_on_disk() {
     replica.applied(1).await;
 
     let head = v1::SnapshotHead {
+        row_count: 0,
         vote: Some(VOTE),
         meta: Some(v1::RaftSnapshotMeta {
             last: Some(log_id(1, 0)),
@@ -98,6 +99,7 @@ async fn a_skipped_snapshot_is_acknowledged_when_the_log_is_on_disk() {
         size_bytes: 0,
     };
     let piece = v1::SnapshotPiece {
+        rows: Default::default(),
         envelope: Some(envelope()),
         head: Some(head),
         data: Bytes::new(),

@@ -183,6 +183,7 @@ fn plan_with_flows() -> Offer {
     }))
 }
 
+#[expect(clippy::too_many_lines, reason = "one record of each kind")]
 fn records_with_flows() -> Vec<SagaRecord> {
     let txn = TxnId::at_millis;
     let claim = |key, id, offer| SagaRecord::Claim {

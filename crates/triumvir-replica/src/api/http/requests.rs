@@ -224,7 +224,7 @@ mod tests {
         let other = r#"{"mode":"three-phase","wait":"applied",
                         "parts":[{"sql":[{"params":[1],"text":"\u0071"}],"at":"a"}]}"#;
         let read = |text: &str| commit(id(), text.as_bytes()).unwrap();
-        assert_eq!(read(one), read(other));
+        assert_eq!(read(one).0, read(other).0);
     }
 
     #[test]
@@ -239,7 +239,7 @@ mod tests {
             (r#"{"parts":[],"wait":"ever"}"#, "ever"),
             (r#"{"parts":[],"first_attempt":"1"}"#, "first_attempt"),
         ] {
-            let problem = commit(id(), text.as_bytes()).unwrap_err();
+            let problem = commit(id(), text.as_bytes()).err().unwrap();
             let shown = serde_json::to_string(&problem).unwrap();
             assert!(shown.contains(word), "{text}: {shown}");
         }
