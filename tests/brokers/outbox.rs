@@ -8,10 +8,11 @@ mod others;
 pub(crate) mod rig;
 mod rust;
 
-use anyhow::ensure;
-use serde_json::Value;
+use anyhow::{Context as _, ensure};
+use serde_json::{Value, json};
+use triumvir_client::{SagaPlan, SagaStep};
 use triumvir_testkit::Postgres;
-use triumvir_tests::wait;
+use triumvir_tests::{DEADLINE, Setup, wait};
 
 use self::rig::{ORDERS, Rig, Server, insert, message};
 
@@ -100,6 +101,50 @@ async fn signals_pass_starts_without_room(rig: &Rig) -> anyhow::Result<()> {
     }
     rig.wait_rows("ready:3").await?;
     rig.wait_finding("outbox-stalled").await
+}
+
+/// Proves: a row's signal starts its saga. Rows for a full queue are not bad, hold up no other saga, and arrive in order when there
+/// is room.
+#[tokio::test(flavor = "multi_thread")]
+async fn signals_wait_for_room_in_their_queue() -> anyhow::Result<()> {
+    let setup = Setup::new().replicas_with(&["--outbox", "orders=events,saga.order"]);
+    let rig = Rig::start(Server::postgres().await?, setup.hosted(&[ORDERS])).await?;
+    let (sagas, large) = (rig.system.client.sagas(), "x".repeat(16_000));
+    let signal = |key, value: Value| {
+        json!({"signal": {"key": key, "name": "add", "value": value, "start": {}}}).to_string()
+    };
+    rig.sql(&insert("saga.order", &signal("full", 0.into())))
+        .await?;
+    for number in 1..=6 {
+        rig.sql(&insert(
+            "saga.order",
+            &signal("full", json!([number, large])),
+        ))
+        .await?;
+    }
+    rig.sql(&insert("saga.order", &signal("other", 1.into())))
+        .await?;
+    rig.wait_rows("waiting:2").await?;
+    sagas.cancel("order/other").await?;
+    let plan = SagaPlan::new(
+        "order",
+        [
+            SagaStep::wait("mail").signals(["add"]),
+            SagaStep::call("read").timeout(DEADLINE),
+        ],
+    );
+    for number in 0..=6 {
+        let step = sagas.claim(&plan, DEADLINE).await?.context("no attempt")?;
+        ensure!(
+            step.results["mail"]["value"][0]
+                .as_u64()
+                .unwrap_or_default()
+                == number
+        );
+        step.go_to("mail");
+        step.commit(Value::Null).await?;
+    }
+    rig.wait_rows("").await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -113,13 +113,18 @@ func TestLater(t *testing.T) {
 		poll.Retry.Attempts = 1
 		endless := triumvir.Call{
 			Name: "endless", Do: returning(nil, triumvir.LaterWith(1000*time.Hour, "job")),
-			Undo: func(_ Context, a *Attempt) error { seen.note("given up", a.GivenUp()); return nil },
+			Undo: func(_ Context, a *Attempt) error {
+				var job string
+				err := a.Progress(&job)
+				seen.note("given up", a.GivenUp(), job)
+				return err
+			},
 		}
 		saga := w.start(w.kind(poll, endless), "1")
 		until(t, "the call has asked", func() bool { return string(w.reaches(saga, "waiting").Progress) == `"job"` })
 		must(saga.Cancel(w.ctx))
 		equal(t, len(w.reaches(saga, "undone").Failed), 0)
-		equal(t, seen.all(), []string{"0", "1", "2", "given up true"})
+		equal(t, seen.all(), []string{"0", "1", "2", "given up true job"})
 		equal(t, len(keys.all()), 1)
 		r.isIn(t, "orders")
 

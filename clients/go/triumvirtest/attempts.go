@@ -193,8 +193,11 @@ func (s *saga) giveUp(why string, now int64) {
 	case !s.mayGiveUp():
 		s.stuck = why
 	default:
-		unknown := s.current()
+		unknown, progress, hasUndo := s.current(), s.progress, s.step().Undo
 		s.note("given-up", now)
+		if hasUndo {
+			s.progress = progress
+		}
 		s.visits = append(s.visits, unknown)
 		s.kept, s.isUndoing, s.cause = len(s.visits), true, cmp.Or(s.cause, why)
 	}

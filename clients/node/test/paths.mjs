@@ -261,7 +261,7 @@ function declare() {
       seen.push([call.visit, call.failures, call.progress]);
       if (seen.length < 3) throw new Later(50, seen.length === 1 ? { progress: { job: 7 } } : {});
     }
-    const undo = (call) => void undone.push(call.givenUp);
+    const undo = (call) => void undone.push([call.givenUp, call.progress]);
     const saga = kind("later").call("poll", poll, { attempts: 1, deadline: 2 * HOUR, undo });
     working(test, saga);
     assert.equal(await ending(saga.start("done")), "done");
@@ -270,7 +270,7 @@ function declare() {
     assert.equal((await described(cancelled, ({ state }) => state === "waiting")).progress, "asked");
     await cancelled.cancel();
     assert.deepEqual([await ending(cancelled), await ending(saga.start("late", 3 * HOUR))], ["undone", "undone"]);
-    assert.deepEqual(undone, [true, true]);
+    assert.deepEqual(undone, Array(2).fill([true, "asked"]));
   });
 
   test("a mistake in a choice makes the saga stuck, even if the function catches it", async (test) => {

@@ -290,14 +290,14 @@ async def test_a_heartbeat_ends_a_call_whose_saga_is_cancelled(flow, monkeypatch
         raise OSError
 
     async def remove(call):
-        seen.append(call.given_up)
+        seen.append((call.given_up, call.progress))
 
     flow.add("encode", encode, "call", remove)
     async with flow.working():
         await flow.until(saga := await flow.start(), lambda found: found.progress == 7)
         await done(saga.cancel())
         assert (await flow.reaches(saga, "undone")).failed == []
-    assert seen == [True]
+    assert seen == [(True, 7)]
 
 
 @using("psycopg", worlds=["cluster"])

@@ -290,6 +290,8 @@ rules! {
     signal_before_commit,
     /// S26: a wait takes a later signal while the commit of an earlier one is under way.
     signal_overtakes,
+    /// S26: a wait takes only the signals that it listed when its saga began.
+    late_signal_refused,
     /// S26: a plain wait that is visited again takes its old signal.
     old_signal_counts,
     /// S27: children start before their step has committed.
@@ -308,6 +310,8 @@ rules! {
     later_is_nothing,
     /// S29: the next attempt gets no progress.
     progress_lost,
+    /// S29: the compensation of a call that was given up does not get its progress.
+    given_up_progress_lost,
     /// S29: the horizon ends a call that sends heartbeats.
     long_call_expires,
     /// S30: a schedule that is declared again counts its times from now.

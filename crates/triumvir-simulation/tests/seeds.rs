@@ -111,6 +111,11 @@ fn the_rules_that_make_a_step_happen_once_are_needed() {
         ("release_unfenced", 3, 3, "repeated step"),
         ("move_at_pre_commit", 69, 6, "wrong steps"),
         ("restored_saga_runs", 6, 12, "repeated step"),
+        ("undo_by_list", 12, 3, "wrong route"),
+        ("signal_twice", 12, 3, "as letter"),
+        ("signal_before_commit", 9, 3, "as letter"),
+        ("join_early", 12, 3, "wrong order"),
+        ("children_not_undone", 12, 3, "wrong child"),
     ] {
         let is_noticed = |seed: &u64| {
             let output = simulate(*seed, &[&format!("--break={rule}")]);

@@ -3,7 +3,7 @@
 mod timeline;
 
 use triumvir_client::{Client, Failure};
-use triumvir_wire::sagas::{EventView, FailedView, SagaView, StepView};
+use triumvir_wire::sagas::{EventView, FailedView, SagaView, StepView, TOOK_EFFECT};
 use triumvir_wire::v1::{ListSagasRequest, SagaKind};
 
 pub use self::timeline::{Line, timeline};
@@ -109,13 +109,10 @@ pub fn advice(saga: &SagaView) -> &'static str {
         "stuck" if saga.undo && awaits_children(saga) => {
             "Undo the child's work and this step's own by hand. Then skip the compensation."
         }
-        "stuck"
-            if is_at_call(saga)
-                && !saga
-                    .stuck
-                    .as_ref()
-                    .is_some_and(|why| why.starts_with("it has ")) =>
-        {
+        "stuck" if took_effect(saga) => {
+            "Its work is there, but nothing that it has chosen has happened. A cancel compensates it. A skip goes on without its timer and children. A retry helps only a call whose code you have repaired."
+        }
+        "stuck" if is_at_call(saga) && saga.failures > 0 => {
             "Ask the provider about the call with this idempotency key. Then retry or skip it."
         }
         "stuck" => "Look at your data, and repair the cause. Then retry or skip the step.",
@@ -172,8 +169,19 @@ fn awaits_children(saga: &SagaView) -> bool {
     })
 }
 
+/// Whether it is stuck only for what its step has chosen.
+fn took_effect(saga: &SagaView) -> bool {
+    saga.stuck
+        .as_ref()
+        .is_some_and(|why| why.ends_with(TOOK_EFFECT))
+}
+
 /// Whether the current step can be skipped as refused.
 pub fn may_refuse(saga: &SagaView) -> bool {
+    may_turn(saga) && !took_effect(saga)
+}
+
+fn may_turn(saga: &SagaView) -> bool {
     let is_done = |step: &StepView| {
         events(saga)
             .iter()
@@ -185,7 +193,7 @@ pub fn may_refuse(saga: &SagaView) -> bool {
 /// Whether a cancel would be accepted, and would be new.
 #[doc(hidden)]
 pub fn may_cancel(saga: &SagaView) -> bool {
-    saga.ended_millis.is_none() && saga.cause.is_none() && may_refuse(saga)
+    saga.ended_millis.is_none() && saga.cause.is_none() && may_turn(saga)
 }
 
 /// `attempt 2 at undo charge, by shop-7`.

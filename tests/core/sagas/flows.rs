@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use reqwest::Method;
 use serde_json::{Value, json};
-use triumvir_client::{SagaPlan, SagaState, SagaStep, draw_txn};
+use triumvir_client::{SagaPlan, SagaState, SagaStep, StepError, draw_txn};
 use triumvir_tests::{DEADLINE, FIRST, Setup, System};
 
 use super::api::{Orders, add, call, check_counters, id, step};
@@ -190,7 +190,13 @@ async fn a_long_call_sends_heartbeats() -> anyhow::Result<()> {
                 .ok_or("it was not given up".into());
         }
         if step.progress.is_none() {
-            return Err(step.later(Duration::from_millis(50), Some(0.into())));
+            for progress in 1..=5 {
+                step.heartbeat(Some(progress.into())).await?;
+            }
+            return Err(step.later(Duration::from_millis(50), None));
+        }
+        if step.progress == Some(1.into()) {
+            return Err(StepError::Refused("the last progress is lost".to_owned()));
         }
         let began = tokio::time::Instant::now();
         loop {

@@ -78,6 +78,42 @@ async fn a_stuck_saga_is_retried_and_skipped() -> anyhow::Result<()> {
     browser.wait(cluster, "audit", &["as done: by hand"]).await
 }
 
+/// Proves: the path of a saga is drawn with each visit and its children, whose names stay text, and lead back to their parent.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_path_is_drawn_with_its_children() -> anyhow::Result<()> {
+    let mut system = System::start_with(Setup::clear_text()).await?;
+    let (orders, browser) = (Orders::at(&system, &FIRST)?, Browser::open(&system).await?);
+    let plan = [
+        step("pack"),
+        json!({"name": "mail", "kind": "wait", "signals": ["add", "stop"]}),
+    ];
+    orders.start("1").await?;
+    let children = (0..7).map(|key| json!({"name": format!("box/<b>{key}")}));
+    for step in [
+        json!({"goto": "pack"}),
+        json!({"children": Vec::from_iter(children)}),
+    ] {
+        orders
+            .choose(&orders.claim(&plan, "pack").await?, step)
+            .await?;
+    }
+    let child = "saga/box%2F%3Cb%3E6";
+    let shown = [
+        "Children of pack #2",
+        "2 more",
+        child,
+        "signal/order%2F1/stop",
+    ];
+    let page = browser
+        .read_with(&mut system.cluster, "saga/order%2F1", &shown)
+        .await?;
+    ensure!(!page.contains("<b>6"), "{page}");
+    browser.check_screens(["saga/order%2F1".to_owned()].into_iter())?;
+    browser
+        .wait(&mut system.cluster, child, &["saga/order%2F1"])
+        .await
+}
+
 /// Proves: the page shows each failed attempt with its worker and traceback, as text. A saga is signalled, cancelled and
 /// terminated there, and a signal needs a value.
 #[tokio::test(flavor = "multi_thread")]

@@ -360,8 +360,10 @@ export class Course implements Addressee {
   private giveUp(why: string): void {
     if (!this.mayGiveUp) return void (this.stuck = why);
     if (this.step?.kind !== "call" || !this.ahead) return this.refuse(why);
+    const progress = this.step.undo ? this.tries.progress : undefined;
     this.path.add({ ...this.ahead, isGivenUp: true }, 0, this.world.now);
     this.turn(why);
+    this.tries.progress = progress;
   }
 
   private turn(cause?: string): void {

@@ -24,6 +24,8 @@ pub(super) struct Flow {
     deadline: Instant,
     /// When it has last sent a heartbeat.
     beaten: Option<Instant>,
+    /// The progress of the last heartbeat, if that was dropped.
+    dropped: Option<Value>,
 }
 
 impl Flow {
@@ -33,6 +35,7 @@ impl Flow {
             later: None,
             deadline: Instant::now() + timeout,
             beaten: None,
+            dropped: None,
         })
     }
 }
@@ -96,9 +99,28 @@ impl StepAttempt {
         self.now.ok_or(TOO_OLD)?;
         let (sent, pause) = (Instant::now(), Duration::from_secs(1).min(self.timeout / 4));
         if self.flow().beaten.is_some_and(|last| sent < last + pause) {
+            progress
+                .into_iter()
+                .for_each(|value| self.flow().dropped = Some(value));
             return Ok(());
         }
         self.flow().beaten = Some(sent);
+        let dropped = self.flow().dropped.take();
+        self.send_heartbeat(progress.or(dropped)).await
+    }
+
+    /// The next attempt is to get the last progress.
+    pub(super) async fn flush_progress(&self) {
+        let dropped = self.flow().dropped.take();
+        if dropped.is_some() {
+            let later = self.flow().later.clone();
+            let _ = self.send_heartbeat(dropped).await;
+            self.flow().later = later;
+        }
+    }
+
+    async fn send_heartbeat(&self, progress: Option<Value>) -> Result<(), StepError> {
+        let sent = Instant::now();
         let request = v1::HeartbeatRequest {
             kind: self.saga.split('/').next().unwrap_or_default().into(),
             txn: ids::txn_bytes(self.txn()),

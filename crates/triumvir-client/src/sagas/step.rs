@@ -305,6 +305,7 @@ impl StepAttempt {
     }
 
     async fn release(&self, why: Why) -> Result<OutcomeReport, Failure> {
+        self.flush_progress().await;
         let request = v1::AbortStepRequest {
             request: Some(v1::AbortRequest {
                 txn: ids::txn_bytes(self.txn()),

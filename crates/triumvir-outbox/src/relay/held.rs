@@ -1,9 +1,9 @@
 //! Marks bad rows, and the later rows with their keys, so that neither is read again.
 //!
 //! Operators change the bad rows at any time, also with SQL. Then, and in each new term, all waiting rows become ready
-//! again, and those that must still wait are marked anew.
+//! again, and those that must still wait are marked anew. The same happens after a pause if a row was postponed.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
@@ -16,6 +16,9 @@ use crate::table::{Answer, Range, Row, State, Table, Tally};
 /// How often the bad rows are compared with the known ones, unless that takes more than one part in [`SHARE`] of the time.
 const COMPARE_EVERY: Duration = Duration::from_secs(1);
 const SHARE: u32 = 20;
+/// The pause for postponed rows grows by this for each row that it has to mark again.
+const PAUSE_PER_ROW: Duration = Duration::from_millis(2);
+const PAUSE_MAX: Duration = Duration::from_secs(30);
 const PAGE: usize = 1000;
 /// How many characters of a cause are kept.
 const CAUSE_MAX: usize = 1000;
@@ -27,6 +30,8 @@ pub(super) struct Held {
     /// For the hash of each key that must wait: the first row that has it, and the bad row for which that waits.
     keys: HashMap<u64, (i64, i64)>,
     hasher: RandomState,
+    /// The rows that wait although no bad one is before them, since when, and for how long.
+    postponed: Option<(HashSet<i64>, Instant, Duration)>,
     /// What is to be marked.
     bad: Vec<(i64, Option<String>)>,
     waiting: Vec<(i64, Option<String>)>,
@@ -36,13 +41,18 @@ impl Held {
     /// Begins anew if the bad rows have changed, and says so. Then rows may be ready that were not.
     pub(super) async fn refresh(&mut self, table: &impl Table, at: &str) -> Answer<bool> {
         let (began, bad) = (Instant::now(), Range::all(at, State::Bad));
-        if let Some((known, due)) = &mut self.known {
+        let is_over = self
+            .postponed
+            .as_ref()
+            .map(|(_, since, pause)| *since + *pause <= began);
+        if let Some((known, due)) = self.known.as_mut().filter(|_| is_over != Some(true)) {
             if began < *due {
                 return Ok(false);
             }
             // A statement that had timed out may have marked a row.
             let waiting = Range::all(at, State::Waiting);
-            let is_stray = known.count == 0 && table.tally(waiting, 1).await?.count > 0;
+            let is_stray =
+                known.count == 0 && is_over.is_none() && table.tally(waiting, 1).await?.count > 0;
             if !is_stray && table.tally(bad, known.count + 1).await? == *known {
                 *due = began + COMPARE_EVERY.max(began.elapsed() * SHARE);
                 return Ok(false);
@@ -75,12 +85,31 @@ impl Held {
             let mut earlier = hashes.iter().filter_map(|hash| self.keys.get(hash));
             if let Some(&(_, bad)) = earlier.find(|(first, _)| *first < row.id) {
                 self.hold(&hashes, row.id, bad);
-                let why = format!("it waits for the bad row {bad}");
+                let why = match self
+                    .postponed
+                    .as_mut()
+                    .filter(|(rows, ..)| rows.contains(&bad))
+                {
+                    Some((_, _, pause)) => {
+                        *pause = PAUSE_MAX.min(*pause + PAUSE_PER_ROW);
+                        format!("it waits for the row {bad}")
+                    }
+                    None => format!("it waits for the bad row {bad}"),
+                };
                 self.waiting.push((row.id, Some(why)));
                 return None;
             }
         }
         read().map_err(|cause| self.refuse(row, &cause)).ok()
+    }
+
+    /// Notes that the saga of `row` has no room for it now. Call [`Self::mark`] next.
+    pub(super) fn postpone(&mut self, row: &Row) {
+        self.hold(&self.hashes(row), row.id, row.id);
+        let first = || (HashSet::new(), Instant::now(), COMPARE_EVERY);
+        self.postponed.get_or_insert_with(first).0.insert(row.id);
+        let why = "it waits for room in the queue of its saga".to_owned();
+        self.waiting.push((row.id, Some(why)));
     }
 
     /// Notes that `row` is bad. Call [`Self::mark`] next.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::sagas::Applied;
 use super::{Decisions, Ended, RecordState};
 use crate::sagas::{
-    Claimant, NO_VALUE, Offer, Refusal, Release, Saga, SagaName, StepKind, Task, Then,
+    Claimant, NO_VALUE, Offer, Refusal, Release, Saga, SagaName, StepKind, TOOK_EFFECT, Task, Then,
 };
 use crate::{AbortReason, Decision, Digest, Record, TxnId};
 
@@ -152,8 +152,12 @@ impl Decisions {
                 _ if attempt.is_some_and(|one| one.by.is_some()) => Release::Fatal,
                 _ => Release::Stuck,
             };
+            let acts_alone = saga
+                .and_then(Saga::current)
+                .is_some_and(|step| step.kind.acts_alone());
             let why = match culprit {
                 "" => refusal.to_string(),
+                culprit if acts_alone => format!("{refusal}: {culprit}{TOOK_EFFECT}"),
                 culprit => format!("{refusal}: {culprit}"),
             };
             return self.apply_release(txn, &how(Record::cut(&why).into()), None);

@@ -33,6 +33,7 @@ impl Decisions {
         let mut saga = self.sagas.get(name)?.clone();
         let (declared, was_open) = (self.sagas.declared_for(name.kind()), saga.ended.is_none());
         saga.find_pivots(self.rules, declared);
+        saga.find_signals(self.rules, declared);
         let result = change(&mut saga);
         saga.settle(self.rules, declared, self.sagas.now);
         let counts = was_open && !(saga.terminated && self.rules.history_lost());

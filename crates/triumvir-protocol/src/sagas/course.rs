@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::family::Waited;
 use super::{
     Attempt, Binding, Claimant, Declared, Move, MoveKind, NO_VALUE, Offer, Refusal, Saga, Skip,
-    Step, StepKind, Then,
+    Step, StepKind, TOOK_EFFECT, Then,
 };
 use crate::{Rules, TxnId};
 
@@ -131,7 +131,7 @@ impl Saga {
                     ..step.clone()
                 }),
                 _ if self.awaits_children() => return,
-                _ => self.at -= 1,
+                _ => (self.at, self.progress) = (self.at - 1, None),
             }
         }
     }
@@ -381,6 +381,10 @@ impl Saga {
             goto: skip.goto,
             ..Then::default()
         };
+        let has_effect = self
+            .stuck
+            .as_ref()
+            .is_some_and(|why| why.ends_with(TOOK_EFFECT));
         let is_checked = !skip.force && !self.restored && !rules.skip_beside_attempt();
         match skip.result {
             _ if self.attempt.is_some() => return Err(Refusal::Undecided),
@@ -388,6 +392,7 @@ impl Saga {
             Some(result) if !self.has_room_for_result(&result) => return Err(Refusal::TooLarge),
             Some(result) => self.finish(rules, None, (result, &then), now),
             None if self.back || self.is_past_pivot() => return Err(Refusal::NoWayBack),
+            None if has_effect => return Err(Refusal::TookEffect),
             None => self.refuse(rules, None, &skip.because, now),
         }
         if let Some(last) = self.moves.last_mut() {

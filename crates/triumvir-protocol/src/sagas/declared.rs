@@ -120,6 +120,16 @@ impl Declared {
         own.undo.then_some(own)
     }
 
+    /// The waits of the current plans, with each signal that they list.
+    pub(super) fn signals(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<str>)> {
+        self.plans().flat_map(move |plan| {
+            let steps = plan.steps.iter().chain(&plan.retired);
+            let listed =
+                steps.flat_map(|step| step.signals.iter().map(|signal| (&step.name, signal)));
+            listed.filter(move |_| !self.is_outdated(plan))
+        })
+    }
+
     /// The kind to which the current plan of some service sends the history.
     pub(super) fn history(&self) -> Option<&Arc<str>> {
         self.plans()

@@ -204,7 +204,13 @@ impl Saga {
             .quiet
             .filter(|at| *at > now && !rules.undo_before_quiet());
         self.cause.get_or_insert(why);
+        // It may be all that tells the compensation what to undo.
+        let progress = self
+            .progress
+            .take()
+            .filter(|_| !rules.given_up_progress_lost());
         self.note(MoveKind::GivenUp, txn, None, now);
+        self.progress = progress;
         (self.at, self.back, self.retry_at) = (self.at + 1, true, quiet);
         self.quiet = quiet;
         true

@@ -5,6 +5,9 @@ use std::sync::Arc;
 use super::{Declared, Policy, Refusal, Saga, StepKind};
 use crate::Rules;
 
+/// A worker drops heartbeats for so long after one that it has sent, or for a quarter of its timeout. These count, too.
+const DROPPED_FOR: u64 = 1000;
+
 impl Saga {
     /// The attempt that is out gets its whole time again.
     pub(crate) fn beat(
@@ -20,7 +23,9 @@ impl Saga {
             .filter(|one| is_call && one.by.is_some());
         let attempt = attempt.ok_or(Refusal::NoCall)?;
         let first = attempt.until.saturating_sub(attempt.began);
-        let time = *attempt.beat.get_or_insert(first);
+        let time = *attempt
+            .beat
+            .get_or_insert(first + DROPPED_FOR.min(first / 4));
         attempt.until = attempt.until.max(now.saturating_add(time));
         self.called = Some(now);
         self.note_progress(rules, progress);

@@ -29,7 +29,7 @@ pub use table::{Counts, Kind, Sagas, Tombstone};
 #[doc(hidden)]
 pub use {
     family::{CHILDREN_MAX, Child, ChildState, Parent, Wish},
-    path::{Goto, PATH_MAX, RUN_MAX, Then, Wake},
+    path::{Goto, PATH_MAX, RUN_MAX, TOOK_EFFECT, Then, Wake},
     schedule::{SCHEDULES_MAX, Schedule},
     signals::{QUEUED_MAX, Signal},
     table::{Parking, Shelf},

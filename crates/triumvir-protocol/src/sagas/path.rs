@@ -17,6 +17,9 @@ const REST: u64 = 1000;
 const TOO_LONG: &str = "it has done 1,000 steps, or has 1 MiB of results, and has not passed a pivot: mark one, or use children";
 const RESTLESS: &str = "it has repeated 10,000 steps in a row without a pause of a second or a signal: its loop may have no end";
 
+/// Ends the reason for which a saga is stuck, if the choice of a call or a local step was refused.
+pub const TOOK_EFFECT: &str = ". The step itself has taken effect";
+
 /// What a step says about the rest of its saga.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Then {

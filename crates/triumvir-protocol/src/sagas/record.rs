@@ -230,6 +230,9 @@ pub enum Refusal {
     /// A step has chosen a name that the plan lacks.
     #[error("the saga's plan has no step with the name that was chosen")]
     NoSuchStep,
+    /// A skip as refused would leave the step without its compensation.
+    #[error("the step has taken effect: cancel the saga, which also compensates this step")]
+    TookEffect,
     /// A child must be a new saga.
     #[error("a saga with the name of a child exists already")]
     ChildExists,

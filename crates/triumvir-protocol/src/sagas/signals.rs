@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Binding, Plan, Refusal, STEPS_MAX, Saga, Step, StepKind};
+use super::{Binding, Declared, Plan, Refusal, STEPS_MAX, Saga, Step, StepKind};
 use crate::{Rules, TxnId};
 
 /// How many signals a saga holds in its queue, and how many ids it remembers.
@@ -78,6 +78,7 @@ impl Saga {
         let (name, value) = (signal.name.clone(), signal.value.clone());
         match (queues, signal.txn) {
             _ if is_known => {}
+            (Some(true), _) if self.ended.is_some() => return Err(Refusal::Ended),
             (Some(true), _) if self.back || self.is_through() => return Err(Refusal::WaitOver),
             (Some(true), _) => {}
             (_, Some(_)) => self.clone().on_signal(rules, name, value)?,
@@ -139,6 +140,27 @@ impl Saga {
         let wait = self.current().filter(|step| step.kind == StepKind::Wait);
         let first = wait.and_then(|wait| self.first_signal(wait));
         first.is_some_and(|at| self.inbox[at].txn.is_some())
+    }
+
+    /// Takes over the signals that were listed for its waits after it got its plan. A loop may outlive many deploys.
+    pub(crate) fn find_signals(&mut self, rules: Rules, declared: &Declared) {
+        let is_open = self.ended.is_none() && !rules.late_signal_refused();
+        let Some(plan) = self.plan.as_mut().filter(|_| is_open) else {
+            return;
+        };
+        for (wait, signal) in declared.signals() {
+            let is_it = |step: &Step| {
+                step.name == *wait && !step.signals.is_empty() && !step.signals.contains(signal)
+            };
+            if let Some(at) = plan
+                .steps
+                .iter()
+                .position(is_it)
+                .filter(|_| plan.wait(signal).is_none())
+            {
+                Arc::make_mut(plan).steps[at].signals.push(signal.clone());
+            }
+        }
     }
 
     /// The plan says of which sort the signals are that came before it.

@@ -122,7 +122,7 @@ fn a_call_that_is_alive_is_not_stuck_after_twelve_hours() {
     log.apply(SagaRecord::Heartbeat(log.txn, None));
     assert_eq!(
         log.saga().attempt.as_ref().unwrap().until,
-        log.now + TIMEOUT
+        log.now + TIMEOUT + 1000
     );
     log.release(Release::Error);
     log.tick(log.now + HOUR);
@@ -184,6 +184,20 @@ fn a_step_with_too_many_children_or_a_known_one_starts_none() {
             log.saga().stuck
         );
         assert_eq!(log.state.sagas().open(), CHILDREN_MAX);
+        let (step, because) = ("a".into(), "seen".into());
+        let skip = Skip {
+            step,
+            undo: false,
+            result: None,
+            because,
+            force: true,
+            repeats: 1,
+            goto: None,
+        };
+        assert_eq!(
+            log.apply(SagaRecord::Skip(name(0), skip)),
+            Effect::Saga(Err(Refusal::TookEffect))
+        );
         log.apply(SagaRecord::Cancel(name(0)));
         assert_eq!(log.state.sagas().open(), 0);
     }

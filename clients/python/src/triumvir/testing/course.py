@@ -294,7 +294,9 @@ class Course:
         elif kind != "call" or self._is_past_pivot():
             self._refused(tries.given_up, now)
         elif self._may_give_up():
+            has_undo = self._current().get("undo")
             self._end_visit(None, "given-up", now)
+            self._tries.progress = tries.progress if has_undo else "null"
             self.cause, self._back = self.cause or tries.given_up, True
         else:
             self._stuck = tries.given_up

@@ -70,8 +70,10 @@ fn text(plans: &[PlanView], output: &Output) -> String {
 
 /// `ship`, or `charge (call, undo)`.
 fn step(step: &StepView) -> String {
+    let signals = format!("for {}", step.signals.join(" or "));
     let marks = [
         (step.kind, step.kind != "step"),
+        (&signals, !step.signals.is_empty()),
         ("for children", step.children),
         ("undo", step.undo),
         ("pivot", step.pivot),

@@ -117,6 +117,8 @@ fn commands(saga: &SagaView) -> Vec<(String, String)> {
                     "skip",
                     &skip("refused"),
                 ));
+            } else if sagas::may_cancel(saga) {
+                all.push(command("to undo it with this step", "cancel", ""));
             }
             all
         }

@@ -28,6 +28,7 @@ runs! {
     with_unknown_steps: unknown_steps(), UNDONE, STUCK;
     with_timers: timers(), UNDONE;
     with_queued_signals: queues(), UNDONE, QUEUED;
+    with_signals_that_are_listed_later: late_signals();
     with_a_plain_wait_in_a_loop: plain_waits();
     with_children: children(None), UNDONE, RECALLED;
     with_children_that_may_fail: children(Some("0")), UNDONE, RECALLED, TOLERATED;
@@ -61,6 +62,7 @@ mutants! {
     s26_signal_twice: signal_twice, queues(), SIGNALS;
     s26_signal_before_commit: signal_before_commit, queues(), SIGNALS;
     s26_signal_overtakes: signal_overtakes, queues(), SIGNALS;
+    s26_late_signal_refused: late_signal_refused, late_signals(), SIGNALS;
     s26_old_signal_counts: old_signal_counts, plain_waits(), SIGNALS;
     s27_child_before_commit: child_before_commit, children(None), PATH;
     s27_join_early: join_early, children(None), JOIN;
@@ -70,6 +72,7 @@ mutants! {
     s28_lost_child_ignored: lost_child_ignored, lost_children(), OUTCOME;
     s29_later_is_nothing: later_is_nothing, long_calls(), OUTCOME;
     s29_progress_lost: progress_lost, long_calls(), LONG;
+    s29_given_up_progress_lost: given_up_progress_lost, long_calls(), LONG;
     s29_long_call_expires: long_call_expires, long_calls(), LONG;
     s31_history_lost: history_lost, histories(), HISTORY;
     s31_history_of_history: history_of_history, histories(), HISTORY;

@@ -87,13 +87,13 @@ impl State {
             self.saga(saga).expect("claimed").clone(),
             self.lives[saga].clone(),
         );
+        self.check(LONG, own.progress.as_deref() == life.progress);
         if own.back {
             return;
         }
         let step = own.current().map(|step| step.name.clone());
         self.check(PATH, life.is_started && step == life.next);
         self.check(TIME, self.now >= life.not_before);
-        self.check(LONG, own.progress.as_deref() == life.progress);
         if let Some((_, found)) = own.results().find(|(step, _)| *step == "join") {
             let result = |(child, _): &(usize, usize)| match &self.lives[*child] {
                 _ if self.is_clean(*child) => "0".to_owned(),

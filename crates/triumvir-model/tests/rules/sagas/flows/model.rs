@@ -23,6 +23,8 @@ pub(super) struct Run {
     pub(super) rules: Rules,
     /// For each of [`NAMES`] that takes part.
     pub(super) plans: Vec<Arc<Plan>>,
+    /// The plan that is declared for the root, if that is a newer one.
+    pub(super) deployed: Option<Arc<Plan>>,
     /// What the step with this name may say.
     pub(super) choices: fn(&str) -> Vec<Then>,
     /// When a saga has done so many steps, they take their first choice.
@@ -356,8 +358,11 @@ impl Run {
                 return None;
             }
             Event::Signal { name, id } => {
-                state.signal(name, id, None)?;
-                state.arrives(id);
+                let must_queue = self.deployed.is_some() && state.saga(0)?.ended.is_none();
+                match state.signal(name, id, None) {
+                    Some(()) => state.arrives(id),
+                    None => must_queue.then(|| state.check(judge::SIGNALS, false))?,
+                }
             }
             SignalInTransaction { name, id } if state.sending.is_none() => {
                 state.signal(name, id, Some(SENDER))?;
@@ -406,7 +411,11 @@ impl Model for Run {
             disturbances: 0,
         };
         for kind in [name(0).kind(), ARCHIVE] {
-            let (kind, plan, keep) = (kind.into(), self.plans[0].clone(), true);
+            let (kind, plan, keep) = (
+                kind.into(),
+                self.deployed.as_ref().unwrap_or(&self.plans[0]).clone(),
+                true,
+            );
             state.record(SagaRecord::Declare { kind, plan, keep });
         }
         for (life, plan) in state.lives.iter_mut().zip(&self.plans) {

@@ -66,6 +66,7 @@ fn run(
 ) -> Run {
     Run {
         rules: Rules::default(),
+        deployed: None,
         plans,
         choices,
         steps_max: 3,
@@ -163,6 +164,17 @@ pub(super) fn queues() -> Run {
         4,
         any_of!(Signal | SignalInTransaction | SenderAborts | Cancel),
     )
+}
+
+pub(super) fn late_signals() -> Run {
+    let mut run = Run {
+        allows: any_of!(Signal),
+        disturbances: 3,
+        ..queues()
+    };
+    run.deployed = Some(run.plans[0].clone());
+    Arc::make_mut(&mut run.plans[0]).steps[0].signals.pop();
+    run
 }
 
 pub(super) fn plain_waits() -> Run {
