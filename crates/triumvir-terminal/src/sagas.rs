@@ -118,7 +118,7 @@ pub fn advice(saga: &SagaView) -> &'static str {
         "stuck" => "Look at your data, and repair the cause. Then retry or skip the step.",
         "waiting" if saga.finished => "It is done as soon as its parent can no longer be undone.",
         "waiting" if current(saga).is_some_and(|step| step.children) => {
-            "It waits for its children."
+            "It waits for its children. After its time, it still waits for those that are being undone, or have passed a pivot."
         }
         "waiting" if signals(saga).is_empty() => "The step begins at its time.",
         "waiting" => "It waits for a signal, or until its time runs out.",

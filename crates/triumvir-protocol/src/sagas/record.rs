@@ -208,7 +208,9 @@ pub enum Refusal {
     #[error("the saga no longer waits for this signal")]
     WaitOver,
     /// The saga cannot turn back.
-    #[error("the saga has passed its pivot, or is being undone already")]
+    #[error(
+        "the saga has passed its pivot, or is being undone already. Only its parent undoes a child that has finished"
+    )]
     NoWayBack,
     /// The saga has ended.
     #[error("the saga has ended")]

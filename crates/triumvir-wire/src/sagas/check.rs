@@ -11,6 +11,8 @@ use crate::{Code, Failure, document, v1};
 
 /// How long a call waits for an attempt, or for a saga's end, at most.
 pub const WAIT_MAX: Duration = Duration::from_secs(60);
+/// A step that asks for later attempts without end must not keep the cluster busy.
+const LATER_MIN: u64 = 100;
 const WORD_MAX: usize = 64;
 const KEY_MAX: usize = 200;
 /// So many bytes are kept of each end of a traceback. Languages differ in the end that matters.
@@ -76,7 +78,7 @@ pub fn release(wire: Option<v1::SagaRelease>) -> Result<Release, Failure> {
         }
         Release::Later(after, progress) => {
             let progress = progress.map(|json| value("progress", &json));
-            Release::Later(after, progress.transpose()?)
+            Release::Later(after.max(LATER_MIN), progress.transpose()?)
         }
     })
 }
