@@ -43,6 +43,7 @@ func (t *Transaction) decide(ctx context.Context, work Work) (err error) {
 	defer func() {
 		t.end(ctx, end, results)
 		if end != committed && (t.mayBeBound || needsAbort && len(t.prepared)+len(t.preparedParts()) > 0) {
+			t.attempt.flush(ctx)
 			// If this fails, the databases roll back after 30 seconds.
 			_, _ = t.abort(ctx, err)
 		}

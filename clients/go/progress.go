@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -14,6 +15,8 @@ const (
 	beatEvery = time.Second
 	// For how long a heartbeat can hold its function up.
 	beatTimeout = 5 * time.Second
+	// For how long the last one can hold the abort up.
+	flushTimeout = 2 * time.Second
 )
 
 // A later is the error of [Later], and the field of an abort.
@@ -64,7 +67,8 @@ func (a *Attempt) Progress(into any) error {
 }
 
 // Heartbeat gives a [Call] its whole Timeout again, and stores its progress unless that is nil. At most one is sent in
-// a second, or in a quarter of the timeout, and the others are dropped. It is no error if the cluster is unreachable.
+// a second, or in a quarter of the timeout, and the others are dropped. A call that fails first sends its last
+// progress. It is no error if the cluster is unreachable.
 //
 // Let its error end the function. That is [ErrCancelled] if the saga is to be undone, and [ErrLost] if the attempt was
 // taken back.
@@ -82,8 +86,11 @@ func (a *Attempt) Heartbeat(ctx context.Context, progress any) error {
 	if err != nil {
 		return a.change("Heartbeat", func() error { return err })
 	}
+	if encoded != nil {
+		r.pulse.unsent.Store(&encoded)
+	}
 	if r.pulse.Err() == nil && r.pulse.takeTurn() {
-		err = r.beat(ctx, encoded)
+		err = r.beat(ctx)
 	}
 	switch {
 	case r.pulse.Err() != nil:
@@ -94,21 +101,39 @@ func (a *Attempt) Heartbeat(ctx context.Context, progress any) error {
 	return r.pulse.cancellation()
 }
 
-func (r *run) beat(ctx context.Context, progress json.RawMessage) error {
-	bounded, cancel := context.WithTimeout(ctx, beatTimeout)
-	defer cancel()
+func (r *run) heartbeat(progress *json.RawMessage) *exchange {
 	body := fields{"attempt": mustEncode(r.claimed.ID)}
 	if progress != nil {
-		body["progress"] = progress
+		body["progress"] = *progress
 	}
+	return &exchange{call: callRenew, path: "/v1/claims/" + r.kind + "/heartbeat", body: mustEncode(body), patience: renewTimeout}
+}
+
+// flush sends the progress of a heartbeat that was dropped. Its answer does not change how the attempt ends.
+func (r *run) flush(ctx context.Context) {
+	if r == nil || r.pulse == nil || errors.Is(context.Cause(r.pulse), ErrLost) {
+		return
+	}
+	if progress := r.pulse.unsent.Swap(nil); progress != nil {
+		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), flushTimeout)
+		defer cancel()
+		_ = r.client.fetch(bounded, r.heartbeat(progress), &struct{}{})
+	}
+}
+
+func (r *run) beat(ctx context.Context) error {
+	bounded, cancel := context.WithTimeout(ctx, beatTimeout)
+	defer cancel()
 	var answer struct {
 		TimeoutMillis int64 `json:"timeout_millis"`
 		Lost          bool
 		Cancelled     *string
 	}
-	sent := time.Now()
-	e := &exchange{call: callRenew, path: "/v1/claims/" + r.kind + "/heartbeat", body: mustEncode(body), patience: renewTimeout}
-	err := r.client.fetch(bounded, e, &answer)
+	sent, progress := time.Now(), r.pulse.unsent.Load()
+	err := r.client.fetch(bounded, r.heartbeat(progress), &answer)
+	if err == nil {
+		r.pulse.unsent.CompareAndSwap(progress, nil)
+	}
 	r.pulse.endTurn(sent, time.Duration(answer.TimeoutMillis)*time.Millisecond, answer.Cancelled)
 	switch {
 	case errors.Is(err, ErrRefused):
@@ -128,6 +153,8 @@ type pulse struct {
 	done  chan struct{}
 	timer *time.Timer
 	every time.Duration
+	// The latest progress, until the cluster has answered a heartbeat with it.
+	unsent atomic.Pointer[json.RawMessage]
 
 	mu        sync.Mutex
 	deadline  time.Time // until the first heartbeat

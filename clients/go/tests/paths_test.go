@@ -121,17 +121,46 @@ func TestALoopIsUndoneInReverse(t *testing.T) {
 	})
 }
 
-func TestAResultReplacesTheEarlierOneOnlyAfterAPivot(t *testing.T) {
+func TestAResultReplacesTheEarlierOne(t *testing.T) {
 	inBothWorldsOnce(t, func(t *testing.T, w world) {
-		loop := local(func(_ Context, a *Attempt) (_ any, err error) {
-			if a.Visit() < 3 {
-				err = a.GoTo("place")
+		loop := triumvir.Call{Name: "again", Do: func(_ Context, a *Attempt) (_ any, err error) {
+			if a.Visit() < 70 {
+				err = a.GoTo("again")
 			}
-			return strings.Repeat("a", 9000), err
-		})
-		contains(t, w.reaches(w.start(w.kind(loop), "1"), "stuck").Stuck, "16")
+			return strings.Repeat("a", 16_000), err
+		}}
+		saga := w.start(w.kind(loop), "1")
+		stuck := w.reaches(saga, "stuck")
+		contains(t, stuck.Stuck, "1 MiB")
+		equal(t, stuck.Visit, 68)
+		must(saga.Cancel(w.ctx))
+		w.reaches(saga, "undone")
 		loop.Pivot = true
-		equal(t, w.reaches(w.start(w.kind(loop), "1"), "done").Timeline[0].Visit, 3)
+		equal(t, w.reaches(w.start(w.kind(loop), "1"), "done").Timeline[0].Visit, 70)
+	})
+}
+
+func TestAnOpenSagaTakesTheSignalsThatALaterPlanAdds(t *testing.T) {
+	inBothWorldsOnce(t, func(t *testing.T, w world) {
+		cart := w.Client.Saga(newKind())
+		deploy := func(version int, signal string) (stop func()) {
+			return work(t, cart, triumvir.Plan{Version: version, Steps: steps(
+				triumvir.WaitAny{Name: "change", Signals: []string{signal}},
+				choosing("update", func(a *Attempt) error { return a.GoTo("change") }),
+			)})
+		}
+		stop, saga := deploy(1, "add"), w.start(cart, "1")
+		w.reaches(saga, "waiting")
+		fails(t, errorOf(saga.Signal(w.ctx, "remove", nil)), triumvir.ErrRefused, "")
+		stop()
+		deploy(2, "remove")
+		w.reaches(w.start(cart, "2"), "waiting")
+		for _, name := range []string{"remove", "add"} {
+			must(saga.Signal(w.ctx, name, nil))
+			until(t, "it has taken "+name, func() bool {
+				return strings.Contains(string(must(saga.Describe(w.ctx)).Results["change"]), name)
+			})
+		}
 	})
 }
 

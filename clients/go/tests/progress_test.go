@@ -47,6 +47,24 @@ func TestAHeartbeatOutlastsTheTimeout(t *testing.T) {
 	})
 }
 
+func TestTheProgressOfADroppedHeartbeatSurvives(t *testing.T) {
+	inBothWorldsOnce(t, func(t *testing.T, w world) {
+		var seen diary
+		ends := map[int]error{0: errOutOfStock, 5: triumvir.Later(0), 10: triumvir.LaterWith(0, 20)}
+		video := w.kind(triumvir.Call{Name: "encode", Retry: hasty, Do: func(ctx Context, a *Attempt) (any, error) {
+			seen.note(progressOf(a))
+			for part := range 5 {
+				if err := a.Heartbeat(ctx, progressOf(a)+part+1); err != nil {
+					return nil, err
+				}
+			}
+			return nil, cmp.Or(a.Heartbeat(ctx, nil), ends[progressOf(a)])
+		}})
+		w.reaches(w.start(video, "1"), "done")
+		equal(t, seen.all(), []string{"0", "5", "10", "20"})
+	})
+}
+
 func TestAHeartbeatLearnsOfACancel(t *testing.T) {
 	inBothWorldsOnce(t, func(t *testing.T, w world) {
 		var seen diary

@@ -43,8 +43,11 @@ func (f *fakeCluster) claim(name, worker string, p plan) document {
 		if s.kind == k && s.plan.Steps == nil && !s.hasEnded() && f.hasStarted(s) {
 			s.plan, s.reached = k.plan, f.now
 			s.plan.Steps = slices.DeleteFunc(slices.Clone(k.plan.Steps), func(listed step) bool { return listed.Retired })
+			s.findSignals()
 			s.sortSignals()
 			f.claimed++
+		} else if s.kind == k && !s.hasEnded() {
+			s.findSignals()
 		}
 	}
 	f.advance()
@@ -91,7 +94,8 @@ func (f *fakeCluster) heartbeat(id string, progress json.RawMessage) document {
 	if progress != nil {
 		s.progress = progress
 	}
-	answer := document{"lost": false, "timeout_millis": s.timeout()}
+	// The time in which a worker drops heartbeats is added.
+	answer := document{"lost": false, "timeout_millis": s.timeout() + min(time.Second.Milliseconds(), s.timeout()/4)}
 	if (s.cause != "" || s.isLate(f.now)) && s.mayGiveUp() {
 		answer["cancelled"] = cmp.Or(s.cause, "its time has run out")
 	}
@@ -123,7 +127,7 @@ func (f *fakeCluster) objection(s *saga, end ending) string {
 	case end.Goto != "" && s.position(end.Goto) < 0:
 		return fmt.Sprintf("the plan of %s has no step %s", s.name, end.Goto)
 	case !s.hasRoomFor(end.Result):
-		return fmt.Sprintf("the input of %s and the results of its visits have more than %d bytes", s.name, dataMax)
+		return fmt.Sprintf("the input of %s and the latest results of its steps have more than %d bytes", s.name, dataMax)
 	}
 	return f.objectionToChildren(s, end)
 }

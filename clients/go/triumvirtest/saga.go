@@ -16,6 +16,8 @@ const (
 	// How many visits a saga may have before a pivot, and how many it may repeat in a row without a rest.
 	pathMax = 1000
 	runMax  = 10_000
+	// How many bytes the results of its repeated visits may have before a pivot.
+	repeatedMax = 1 << 20
 )
 
 // A step is as a worker has declared it.
@@ -68,6 +70,8 @@ type saga struct {
 	visits []visit // after a pivot, only the latest of each step
 	kept   int     // how many of those are not undone
 	run    int     // how many visits it has repeated without a rest
+
+	repeatedBytes int // of the results of the visits that were repeats
 
 	isUndoing, hasPivot bool
 	cause, stuck        string
@@ -124,8 +128,14 @@ func (s *saga) results() map[string]json.RawMessage {
 	return results
 }
 
-// step returns the current declaration.
-func (s *saga) step() step { return s.kind.step(s.plan.Steps[s.current().at].Name) }
+func (s *saga) step() step { return s.stepAt(s.current().at) }
+
+// stepAt returns the current declaration, with the signals that this saga knows.
+func (s *saga) stepAt(at int) step {
+	declared := s.kind.step(s.plan.Steps[at].Name)
+	declared.Signals = s.plan.Steps[at].Signals
+	return declared
+}
 
 func (s *saga) position(name string) int {
 	return slices.IndexFunc(s.plan.Steps, func(listed step) bool { return listed.Name == name })
@@ -169,6 +179,8 @@ func (s *saga) move(now int64) (hasMoved bool) {
 		return s.rest("waiting")
 	case s.kept >= pathMax && !s.hasPivot:
 		s.halt(fmt.Sprintf("it has had %d visits without passing a pivot", pathMax))
+	case s.repeatedBytes > repeatedMax && !s.hasPivot:
+		s.halt("its repeated visits have 1 MiB of results, and it has not passed a pivot")
 	case s.run >= runMax:
 		s.halt(fmt.Sprintf("it has repeated %d visits in a row without a signal or a pause of a second", runMax))
 	default:
@@ -280,7 +292,9 @@ func (s *saga) succeed(end ending, now int64) {
 		s.visits = slices.DeleteFunc(s.visits, func(one visit) bool { return one.at == done.at })
 		s.timeline = slices.DeleteFunc(s.timeline, func(e triumvir.SagaEvent) bool { return e.Step == step.Name && e.Visit < done.number })
 	}
-	done.result = orNull(end.Result)
+	if done.result = orNull(end.Result); done.number > 1 {
+		s.repeatedBytes += size(done.result)
+	}
 	s.visits = append(s.visits, done)
 	s.kept, s.at, s.wake = len(s.visits), s.at+1, end.AtMillis
 	if end.AfterMillis != nil {
@@ -297,18 +311,20 @@ func (s *saga) succeed(end ending, now int64) {
 	}
 }
 
-// hasRoomFor counts the results of all visits that it keeps.
-func (s *saga) hasRoomFor(result json.RawMessage) bool {
-	size := func(value json.RawMessage) int {
-		if string(value) == "null" {
-			return 0
-		}
-		return len(value)
+// size returns the bytes with which a value counts towards the limits.
+func size(value json.RawMessage) int {
+	if string(value) == "null" {
+		return 0
 	}
-	total, replaces := size(s.Input)+size(result), s.hasPivot || s.step().Pivot
-	for _, one := range s.visits {
-		if !replaces || one.at != s.at {
-			total += size(one.result)
+	return len(value)
+}
+
+// hasRoomFor counts the latest result of each other step.
+func (s *saga) hasRoomFor(result json.RawMessage) bool {
+	total := size(s.Input) + size(result)
+	for name, other := range s.results() {
+		if name != s.step().Name {
+			total += size(other)
 		}
 	}
 	return size(result) == 0 || total <= dataMax

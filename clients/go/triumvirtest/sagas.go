@@ -61,17 +61,27 @@ type plan struct {
 	History      string
 }
 
+// A listing has the signals of a wait, as its highest version has declared them last.
+type listing struct {
+	version int
+	signals []string
+}
+
 // A kind is what the workers and the test have said about it.
 type kind struct {
 	plan      plan // for new sagas
 	declared  map[string]step
+	listings  map[string]listing // by wait
 	answers   map[string]answer
 	schedules map[string]triumvir.ScheduleDescription
 }
 
 func (f *fakeCluster) kind(name string) *kind {
 	if f.kinds[name] == nil {
-		f.kinds[name] = &kind{declared: map[string]step{}, answers: map[string]answer{}, schedules: map[string]triumvir.ScheduleDescription{}}
+		f.kinds[name] = &kind{
+			declared: map[string]step{}, listings: map[string]listing{}, answers: map[string]answer{},
+			schedules: map[string]triumvir.ScheduleDescription{},
+		}
 	}
 	return f.kinds[name]
 }
@@ -83,6 +93,9 @@ func (k *kind) declare(p plan) {
 	for _, own := range p.Steps {
 		if own.Kind != "elsewhere" {
 			k.declared[own.Name] = own
+		}
+		if own.Kind == "wait" && p.Version >= k.listings[own.Name].version {
+			k.listings[own.Name] = listing{p.Version, own.Signals}
 		}
 		at := slices.IndexFunc(rest, func(other step) bool { return other.Name == own.Name })
 		isContained, rest = isContained && at >= 0, rest[at+1:]

@@ -60,13 +60,29 @@ func (f *fakeCluster) endSignals(id string) {
 }
 
 func (s *saga) queues(name string) bool {
-	return slices.ContainsFunc(s.plan.Steps, func(listed step) bool { return slices.Contains(s.kind.step(listed.Name).Signals, name) })
+	return slices.ContainsFunc(s.plan.Steps, func(listed step) bool { return slices.Contains(listed.Signals, name) })
+}
+
+// findSignals takes over those that were listed for its waits after it got its plan.
+func (s *saga) findSignals() {
+	for at := range s.plan.Steps {
+		wait := &s.plan.Steps[at]
+		for _, name := range s.kind.listings[wait.Name].signals {
+			if (wait.Signals != nil || wait.Kind == "elsewhere") && !slices.Contains(wait.Signals, name) && !s.hasWait(name) {
+				wait.Signals = append(slices.Clip(wait.Signals), name)
+			}
+		}
+	}
 }
 
 // hasWait also counts a step that no worker has declared.
 func (s *saga) hasWait(name string) bool {
-	step := s.kind.step(name)
-	return s.position(name) >= 0 && (step.Kind == "elsewhere" || step.Kind == "wait" && step.Signals == nil && !step.Children)
+	at := s.position(name)
+	if at < 0 {
+		return false
+	}
+	step := s.stepAt(at)
+	return step.Kind == "elsewhere" || step.Kind == "wait" && step.Signals == nil && !step.Children
 }
 
 func (s *saga) check(sent signal) error {

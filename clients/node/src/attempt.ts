@@ -138,6 +138,7 @@ async function findOutcome(state: State, reason: unknown): Promise<void> {
 
 /** Lets the databases roll back what they have prepared. Without this they do it after 30 seconds. */
 export async function giveUp(state: State, error: unknown): Promise<void> {
+  if (state.step?.beforeAbort) await state.step.beforeAbort();
   if (state.mayBeBound || state.prepared.length || state.preparedParts().length) await briefly(abort(state, error));
 }
 

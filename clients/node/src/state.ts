@@ -25,6 +25,8 @@ interface OfStep {
   visit?: number | null;
   /** The claim that goes with the commit, unless the worker wants no more. */
   next(): Next | undefined;
+  /** Sends the progress of a heartbeat that was dropped. */
+  beforeAbort?(): Promise<void>;
 }
 
 /** What a transaction has done so far, and whether it can still commit. Nested calls share it. */

@@ -236,6 +236,49 @@ function declare() {
     assert.deepEqual((await results(saga.start(1))).encode, { part: 7 });
   });
 
+  test("the last progress survives although its heartbeat was dropped", async (test) => {
+    const seen = [];
+    const ends = { 0: new OutOfStock(), 5: new Later(0), 10: new Later(0, { progress: 20 }) };
+    async function encode({ progress = 0, heartbeat }) {
+      seen.push(progress);
+      for (let part = 1; part <= 5; part++) await heartbeat(progress + part);
+      await heartbeat();
+      if (ends[progress]) throw ends[progress];
+    }
+    const saga = kind("dropped").call("encode", encode);
+    working(test, saga);
+    assert.equal(await ending(saga.start(1)), "done");
+    assert.deepEqual(seen, [0, 5, 10, 20]);
+  });
+
+  test("an open saga takes the signals that a later plan adds", async (test) => {
+    const plan = (version, signal) =>
+      kind("deployed", { version })
+        .wait("change", { signals: [signal] })
+        .call("update", (call) => call.goTo("change"));
+    const [old, later] = [plan(1, "add"), plan(2, "remove")];
+    const [stop, saga] = [working(test, old), await old.start(1)];
+    await described(saga, ({ state }) => state === "waiting");
+    await assert.rejects(saga.signal("remove"), Refused);
+    await stop();
+    working(test, later);
+    await described(await later.start(2), ({ version }) => version === 2);
+    for (const name of ["remove", "add"]) {
+      await saga.signal(name);
+      await described(saga, ({ results }) => results.change?.signal === name);
+    }
+  });
+
+  test("the results of repeated visits have their own limit", async (test) => {
+    const loop = kind("large").call("again", (call) => (call.goTo("again"), "x".repeat(16_000)));
+    working(test, loop);
+    const saga = await loop.start(1);
+    assert.match(await stuck(saga), /1 MiB/);
+    assert.equal((await saga.describe()).visit, 68);
+    await saga.cancel();
+    assert.equal(await ending(saga), "undone");
+  });
+
   test("a heartbeat tells a call of a cancel, and the call is compensated after its end", async (test) => {
     const [began, events] = [gate(), []];
     async function encode(call) {

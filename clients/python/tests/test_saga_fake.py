@@ -57,6 +57,22 @@ def test_coroutines_run_when_they_fall_due(triumvir_fake):
         triumvir_fake.work(order, Triumvir().saga("other"))
 
 
+@pytest.mark.parametrize(("timeout", "granted"), [(2, 2.5), (60, 61)])
+def test_a_heartbeat_also_grants_the_time_in_which_others_are_dropped(triumvir_fake, timeout, granted):
+    video, workers = Triumvir().saga("video"), []
+
+    @video.call(timeout=timeout, attempts=1)
+    def encode(call):
+        call.heartbeat()
+        for seconds in granted - 0.125, 0.125:
+            triumvir_fake.advance(seconds)
+            workers.append(saga.describe().worker is not None)
+
+    saga = video.start(1)
+    triumvir_fake.work(video)
+    assert workers == [True, False]
+
+
 def test_a_test_fires_a_schedule(triumvir_fake):
     report = Triumvir().saga("report")
     report.call(name="write")(lambda call: call.input)

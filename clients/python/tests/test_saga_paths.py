@@ -278,6 +278,56 @@ async def test_heartbeats_outlast_the_timeout_and_leave_their_progress(flow):
 
 
 @everywhere
+async def test_the_last_progress_survives_although_its_heartbeat_was_dropped(flow):
+    seen = []
+
+    async def encode(call):
+        seen.append(call.progress)
+        for part in range(1, 6):
+            await done(call.heartbeat((call.progress or 0) + part))
+        await done(call.heartbeat())
+        raise [OSError(), Later(0), Later(0, progress=20), Refused("no")][len(seen) - 1]
+
+    flow.add("encode", encode, "call", pause=0.001)
+    async with flow.working():
+        await flow.reaches(await flow.start(), "undone")
+    assert seen == [None, 5, 10, 20]
+
+
+@threads
+async def test_an_open_saga_takes_the_signals_that_a_later_plan_adds(flow):
+    def plan(version, signals):
+        deployed = Flow(flow.stack, flow.kind, version=version)
+        deployed.saga.wait("change", signals=signals)
+        deployed.step("update", lambda step: step.go_to("change") or step.result_of("change")["signal"])
+        return deployed
+
+    async with plan(1, ["add"]).working():
+        await flow.until(saga := await flow.start(), is_at("change"))
+        with refused("TV0064"):
+            saga.signal("remove")
+    async with plan(2, ["remove"]).working():
+        await flow.until(await flow.start(2), lambda found: found.version == 2)
+        for name in "remove", "add":
+            saga.signal(name)
+            await flow.until(saga, lambda found, name=name: found.results.get("update") == name)
+
+
+@threads
+async def test_the_results_of_repeated_visits_have_their_own_limit(flow):
+    async def again(call):
+        call.go_to("again")
+        return "x" * 16_000
+
+    flow.add("again", again, "call")
+    async with flow.working():
+        found = await flow.reaches(saga := await flow.start(), "stuck")
+        assert found.visit == 68 and "1 MiB" in found.stuck
+        saga.cancel()
+        assert saga.wait(LONG) == "undone"
+
+
+@everywhere
 async def test_a_heartbeat_ends_a_call_whose_saga_is_cancelled(flow, monkeypatch):
     monkeypatch.setattr("triumvir.sagas.heartbeats.EVERY", 0.02)
     seen = []

@@ -74,8 +74,9 @@ export interface Choices<Name extends string = string> {
 /** How a call runs for longer than its `timeout`. */
 export interface Heartbeat {
   /**
-   * Gives the attempt its whole `timeout` again, and stores `progress`. Heartbeats that come too often are dropped. It
-   * rejects, and `signal` aborts, if the attempt was taken back or the saga is to be undone. Let that end your function.
+   * Gives the attempt its whole `timeout` again, and stores `progress`. Heartbeats that come too often are dropped, but
+   * a call that fails first sends its last progress. It rejects, and `signal` aborts, if the attempt was taken back or
+   * the saga is to be undone. Let that end your function.
    */
   heartbeat(progress?: unknown): Promise<void>;
 }

@@ -11,6 +11,8 @@ import { checkLevel, written } from "./data";
 const PERIOD_MAX = 1000;
 // The function waits for so many milliseconds at most.
 const ANSWER_WAIT = 5000;
+// The same for an abort, which waits for the last heartbeat.
+const FLUSH_WAIT = 2000;
 
 /** The worker's own deadline for an attempt. */
 export interface Deadline {
@@ -22,6 +24,8 @@ export interface Deadline {
 export class Heartbeats {
   /** When the next one may be sent, by `performance.now()`. */
   private due = -Infinity;
+  /** The JSON of the latest progress, until the cluster has answered a heartbeat with it. */
+  private unsent?: string;
   private readonly warnings = new Seldom();
 
   constructor(
@@ -37,25 +41,33 @@ export class Heartbeats {
     return beaten;
   }
 
+  /** Sends the progress of a heartbeat that was dropped. Its answer does not change how the attempt ends. */
+  async flush(): Promise<void> {
+    const { unsent } = this;
+    if (unsent !== undefined) await outside(() => this.send(unsent, FLUSH_WAIT)).catch(ignore);
+  }
+
   private async check(progress: unknown): Promise<void> {
     const { state, claim } = this;
-    if (state.phase !== "open" || state.signal.aborted) return;
-    const fields = state.require("`heartbeat`", (): Record<string, string> => {
+    if (state.phase !== "open") return;
+    const text = state.require("`heartbeat`", () => {
       if (!state.step?.isCall) throw new TypeError("only a call sends heartbeats: a transaction would keep its locks");
       checkLevel("`heartbeat`", claim);
-      return progress === undefined ? {} : { progress: written("the progress", progress) };
+      return progress === undefined ? this.unsent : written("the progress", progress);
     });
+    this.unsent = text;
     const now = performance.now();
-    if (now < this.due) return;
+    if (now < this.due || state.signal.aborted) return;
     // Only one is on its way, so that an older progress does not overtake a newer one.
     this.due = Infinity;
-    const answer = await outside(() => this.send(fields)).finally(() => {
+    const answer = await outside(() => this.send(text, ANSWER_WAIT)).finally(() => {
       this.due = now + Math.min(PERIOD_MAX, claim.timeout_millis / 4);
     });
+    if (answer && this.unsent === text) this.unsent = undefined;
     if (answer && state.phase === "open") this.take(answer);
   }
 
-  private async send(fields: Record<string, string>): Promise<Answer | undefined> {
+  private async send(progress: string | undefined, wait: number): Promise<Answer | undefined> {
     const { cluster, id } = this.state;
     const { saga } = this.claim;
     try {
@@ -63,9 +75,9 @@ export class Heartbeats {
         call: "heartbeat",
         method: "POST",
         path: `/v1/claims/${saga.split("/")[0]}/heartbeat`,
-        body: document({ attempt: `"${id}"`, ...fields }),
+        body: document({ attempt: `"${id}"`, ...(progress === undefined ? {} : { progress }) }),
         patience: PERIOD_MAX,
-        signal: AbortSignal.timeout(ANSWER_WAIT),
+        signal: AbortSignal.timeout(wait),
       });
     } catch (error) {
       if (error instanceof Refused && error.answer?.code) throw error;

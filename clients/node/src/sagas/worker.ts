@@ -162,6 +162,8 @@ export class Worker {
     state.holdings.reserved = this.reserved.get(run) ?? [];
     state.holdings.isRetried = true;
     const choice = new Choice(state, claim, this.plan.declaration.steps);
+    const heartbeats = new Heartbeats(state, claim, job);
+    if (state.step?.isCall) state.step.beforeAbort = () => heartbeats.flush();
     let running: Promise<unknown> | undefined;
     const call = async (...args: unknown[]) => {
       running = finished(() => Reflect.apply(run, undefined, args), undefined);
@@ -170,7 +172,7 @@ export class Worker {
     const work = (transaction: Transaction): Promise<string> => {
       expiry.throwIfAborted();
       this.abandoned.checkRoom(claim.key);
-      const step = Object.assign(transaction, contextOf(claim, choice, new Heartbeats(state, claim, job)));
+      const step = Object.assign(transaction, contextOf(claim, choice, heartbeats));
       return database ? transaction.at(database, (handle) => call(step, handle), { isolation }) : call(step);
     };
     try {

@@ -8,7 +8,7 @@ import type { ChildSaga, FailedAttempt, SagaDescription, SagaHistory } from "../
 import type { Declaration, Declared } from "../sagas/plan";
 import type { Release } from "../sagas/release";
 import { Family, type Waited } from "./family";
-import { type Addressee, Mailbox } from "./mailbox";
+import { type Addressee, isPlain, Mailbox } from "./mailbox";
 import { Path, type Visit } from "./path";
 import type { Plans } from "./plans";
 import { bytesOf, refuse } from "./refusal";
@@ -71,7 +71,7 @@ export class Course implements Addressee {
   }
 
   get steps(): Declared[] | undefined {
-    return this.plan?.steps.map((step) => this.plans.step(step.name) ?? step);
+    return this.plan?.steps.map((step) => this.declared(step));
   }
 
   /** Its state, as its parent sees it. */
@@ -90,9 +90,8 @@ export class Course implements Addressee {
   }
 
   private get step(): Declared | undefined {
-    const name = this.visit?.step;
-    if (!name) return undefined;
-    return this.plans.step(name) ?? this.plan?.steps.find((step) => step.name === name);
+    const listed = this.plan?.steps.find(({ name }) => name === this.visit?.step);
+    return listed && this.declared(listed);
   }
 
   private get isThrough(): boolean {
@@ -129,6 +128,7 @@ export class Course implements Addressee {
   /** Does all that needs no worker, and returns whether it has changed anything. */
   settle(): boolean {
     let hasMoved = false;
+    this.findSignals();
     while (!this.attempt && !this.hasEnded && this.advance()) hasMoved = true;
     return hasMoved;
   }
@@ -176,9 +176,8 @@ export class Course implements Addressee {
   objection({ result, goto, children = [] }: Done): string | undefined {
     const { path, steps = [], attempt } = this;
     if (goto && !steps.some(({ name }) => name === goto)) return `the plan of ${this.name} has no step ${goto}`;
-    const replaced = path.isPastPivot || attempt?.step.pivot ? attempt?.step.name : undefined;
-    if (result != null && bytesOf(this.input) + path.bytes(replaced) + bytesOf(result) > DATA_MAX) {
-      return `the input and the results of all visits before a pivot have more than ${DATA_MAX} bytes`;
+    if (result != null && bytesOf(this.input) + path.bytes(attempt?.step.name) + bytesOf(result) > DATA_MAX) {
+      return `the input and the latest results of the steps have more than ${DATA_MAX} bytes`;
     }
     const taken = children.find(({ name }) => this.world.has(name));
     if (taken) return `its child ${taken.name} exists already`;
@@ -233,7 +232,7 @@ export class Course implements Addressee {
   heartbeat(progress: unknown): Answer {
     if (progress !== undefined) this.tries.progress = progress;
     const cause = this.cause ?? (this.limit <= this.world.now ? TOO_LATE : undefined);
-    const timeout_millis = this.attempt && this.tries.timeout(this.attempt.step);
+    const timeout_millis = this.attempt && this.tries.granted(this.attempt.step);
     return { lost: false, timeout_millis, cancelled: (this.mayGiveUp && cause) || null };
   }
 
@@ -311,8 +310,26 @@ export class Course implements Addressee {
     this.plan = this.plans.winner();
     if (!this.plan) return false;
     this.ahead = this.plan.steps[0] && this.path.newVisit(this.plan.steps[0].name);
+    this.findSignals();
     this.mailbox.sort(this.steps ?? []);
     return true;
+  }
+
+  /** What the workers say about a step of its plan, with the signals that this saga knows. */
+  private declared(listed: Declared): Declared {
+    return { ...(this.plans.step(listed.name) ?? listed), signals: listed.signals };
+  }
+
+  /** Takes over those that were listed for its waits after it got its plan. */
+  private findSignals(): void {
+    const { plan } = this;
+    if (!plan) return;
+    const plain = plan.steps.filter((step) => step.kind === "wait" && isPlain(step));
+    const isFree = (signal: string) => !plain.some(({ name }) => name === signal);
+    plan.steps = plan.steps.map((step) => {
+      const further = step.signals || step.kind === "elsewhere" ? this.plans.signals(step.name).filter(isFree) : [];
+      return further.length ? { ...step, signals: [...new Set([...(step.signals ?? []), ...further])] } : step;
+    });
   }
 
   private goOn(step: Declared): boolean {

@@ -20,7 +20,7 @@ export interface Addressee {
 }
 
 const lists = (steps: readonly Declared[], name: string) => steps.some(({ signals }) => signals?.includes(name));
-const isPlain = ({ kind, signals, children }: Declared) => /wait|elsewhere/.test(kind) && !signals && !children;
+export const isPlain = ({ kind, signals, children }: Declared) => /wait|elsewhere/.test(kind) && !signals && !children;
 
 export class Mailbox {
   readonly plain = new Map<string, unknown>();

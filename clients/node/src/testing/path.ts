@@ -5,6 +5,8 @@ import type { SagaEvent } from "../sagas/handle";
 import { bytesOf } from "./refusal";
 
 const [VISITS_MAX, RUN_MAX] = [1000, 10_000];
+// Before a pivot, the results of repeated visits may have so many bytes.
+const REPEATED_MAX = 1 << 20;
 // A visit that lasts so many milliseconds shows that its loop is not restless.
 const REST = 1000;
 const EVENTS_MAX = 100;
@@ -27,6 +29,7 @@ export class Path {
   private undone = 0;
   /** How many visits in a row were repeats without a rest. */
   private run = 0;
+  private repeatedBytes = 0;
 
   /** The latest visit that is not compensated. */
   get last(): Visit | undefined {
@@ -36,6 +39,7 @@ export class Path {
   /** Why its loop must not go on. */
   get overrun(): string | undefined {
     if (!this.isPastPivot && this.visits.length >= VISITS_MAX) return `it has made ${VISITS_MAX} visits without a pivot`;
+    if (!this.isPastPivot && this.repeatedBytes > REPEATED_MAX) return "it has 1 MiB of results without a pivot";
     return this.run >= RUN_MAX ? `it has repeated ${RUN_MAX} steps without a pause or a signal` : undefined;
   }
 
@@ -51,6 +55,7 @@ export class Path {
   /** `lasted` is the time from the saga's arrival at the step until now. */
   add(visit: Visit, lasted: number, now: number): void {
     this.run = visit.number === 1 || lasted >= REST ? 0 : this.run + 1;
+    if (visit.number > 1) this.repeatedBytes += bytesOf(visit.result);
     if (this.isPastPivot) this.visits = this.visits.filter(({ step }) => step !== visit.step);
     this.visits.push(visit);
     this.note(visit, visit.isGivenUp ? "given-up" : "done", now);
@@ -75,8 +80,9 @@ export class Path {
     return Object.fromEntries([...latest.values()].filter((one) => !one.isGivenUp).map((one) => [one.step, one.result]));
   }
 
-  /** The size of all results, except those of the step `replaced`. */
+  /** The size of the latest results, except that of the step `replaced`. */
   bytes(replaced?: string): number {
-    return this.visits.reduce((sum, { step, result }) => sum + (step === replaced ? 0 : bytesOf(result)), 0);
+    const latest = Object.entries(this.results());
+    return latest.reduce((sum, [step, result]) => sum + (step === replaced ? 0 : bytesOf(result)), 0);
   }
 }

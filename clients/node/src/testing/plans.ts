@@ -48,6 +48,15 @@ export class Plans {
     return own.findLast(({ undo }) => undo) ?? own.at(-1);
   }
 
+  /** The signals that the highest version with this wait lists for it. */
+  signals(wait: string): string[] {
+    const own = this.counting().flatMap(({ version, steps }) =>
+      steps.filter(({ name, kind }) => name === wait && kind === "wait").map((step) => [version ?? 0, step] as const),
+    );
+    const highest = Math.max(...own.map(([version]) => version));
+    return own.flatMap(([version, { signals = [] }]) => (version === highest ? signals : []));
+  }
+
   private counting(): Declaration[] {
     return [...this.all.values()].filter(({ plan, workers }) => plan.version || runs(workers)).map(({ plan }) => plan);
   }

@@ -5,6 +5,7 @@ import type { Declared } from "../sagas/plan";
 // Without pauses, a step that always fails would keep a test busy for ever.
 const FAILURES_MAX = 20;
 const [TIMEOUT, PAUSE, PAUSE_MAX] = [10_000, 100, 300_000];
+const DROPPED_FOR = 1000;
 
 export class Tries {
   failures = 0;
@@ -25,6 +26,12 @@ export class Tries {
 
   timeout({ timeout_millis = TIMEOUT }: Declared): number {
     return timeout_millis * 2 ** Math.min(this.failures, 3);
+  }
+
+  /** A heartbeat also grants the time in which a worker drops further ones. */
+  granted(step: Declared): number {
+    const timeout = this.timeout(step);
+    return timeout + Math.min(DROPPED_FOR, Math.floor(timeout / 4));
   }
 
   /** Returns the pause before the next attempt. */

@@ -174,6 +174,8 @@ class Client:
             if state.phase in ("committing", "committed"):
                 yield from self._find_outcome(transaction, error)
             elif state.may_be_bound or (state.needs_abort and (state.prepared or transaction.prepared())):
+                if state.before_abort:
+                    yield from state.before_abort()
                 with suppress(Error):
                     yield from self._abort(transaction, error)
         finally:

@@ -76,6 +76,8 @@ class Exchange:
     """Unless it is about a transaction."""
     wait: float = 0.0
     """For how long it asks the replica to hold back the answer."""
+    timeout: float | None = None
+    """For how long it awaits one replica's answer, in place of the usual time."""
 
 
 class WrongAddress(NoAnswer):
@@ -135,7 +137,9 @@ class Sending:
         path = "/v1/transactions" if call == "begin" else f"/v1/transactions/{quote(exchange.txn, safe='')}/{call}"
         timeout = {"claim": exchange.wait + CLAIM_GRACE, "renew": RENEW_TIMEOUT}.get(call, ANSWER_TIMEOUT)
         body = exchange.body.encode()
-        request = Request(replica, exchange.path or path, body, self.headers, exchange.method, timeout)
+        request = Request(
+            replica, exchange.path or path, body, self.headers, exchange.method, exchange.timeout or timeout
+        )
         self.due = math.inf if call == "claim" else time.monotonic() + exchange.wait + HEDGE
         wait = 0 if self.open or running_loop() else exchange.wait + HEDGE
         self.open[self.connections.start(request, wait)] = replica

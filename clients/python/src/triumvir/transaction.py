@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from .exchange import Cluster
     from .registered.held import Held
     from .sagas.data import Signal
+    from .steps import Steps
 
 log = logging.getLogger("triumvir")
 
@@ -98,6 +99,8 @@ class State:
     """Whether the attempt has a visit, so that the cluster knows choices, `later` and heartbeats."""
     cancelled: str | None = None
     """Why its saga is to be undone, if a heartbeat has learnt that."""
+    before_abort: Callable[[], Steps[None]] | None = None
+    """Sends the progress of a heartbeat that was dropped."""
     failures: int = 0
     """How many attempts at the step have failed before."""
     has_wrong_result: bool = False

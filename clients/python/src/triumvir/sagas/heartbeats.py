@@ -5,9 +5,10 @@ from __future__ import annotations
 import logging
 import math
 import time
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from ..errors import Interrupted, Unavailable
+from ..errors import Error, Interrupted, Unavailable
 from ..steps import Steps
 from .choice import too_old
 from .data import KEEP, written
@@ -21,20 +22,26 @@ log = logging.getLogger("triumvir")
 # A heartbeat is dropped if it follows the last one within so many seconds, and within this share of the timeout.
 EVERY = 1.0
 SHARE = 0.25
+# For so many seconds an abort waits for the answer to the last heartbeat.
+FLUSH_TIMEOUT = 2.0
 
 
 class Heartbeats:
     def __init__(self, requests: Requests, attempt: Attempt) -> None:
         self._requests, self._attempt = requests, attempt
         self._sent, self._timeout = -math.inf, attempt.state.step_millis / 1000
+        # The latest progress, until the cluster has answered a heartbeat with it.
+        self._unsent: str | None = None
+        attempt.state.before_abort = self._flush
 
     def beat(self, progress: object) -> Steps[None]:
         if not self._attempt.state.has_visit:
             raise too_old("`heartbeat`")
-        text = None if progress is KEEP else written("the progress", progress)
+        if progress is not KEEP:
+            self._unsent = written("the progress", progress)
         self._check()
         if time.monotonic() - self._sent >= min(EVERY, SHARE * self._timeout):
-            yield from self._send(text)
+            yield from self._send(self._unsent)
             self._check()
 
     def _send(self, progress: str | None) -> Steps[None]:
@@ -47,11 +54,20 @@ class Heartbeats:
         finally:
             # While the cluster is slow, the function must still get its time.
             self._sent = time.monotonic()
+        if self._unsent is progress:
+            self._unsent = None
         if answer["lost"]:
             attempt.is_lost = True
             return
-        self._timeout, attempt.state.cancelled = answer["timeout_millis"] / 1000, answer.get("cancelled")
-        attempt.deadline = time.monotonic() + self._timeout
+        attempt.state.cancelled = answer.get("cancelled")
+        attempt.deadline = time.monotonic() + answer["timeout_millis"] / 1000
+
+    def _flush(self) -> Steps[None]:
+        """Its answer does not change how the attempt ends."""
+        attempt = self._attempt
+        if self._unsent is not None and not attempt.is_lost:
+            with suppress(Error):
+                yield from self._requests.heartbeat(attempt.kind, attempt.transaction.id, self._unsent, FLUSH_TIMEOUT)
 
     def _check(self) -> None:
         attempt = self._attempt

@@ -56,10 +56,11 @@ class Requests:
         body = json.dumps({"attempts": attempts})
         return self._ask(Exchange("renew", "", body, RENEW_TIMEOUT, path=f"/v1/claims/{kind}/renew"))
 
-    def heartbeat(self, kind: str, attempt: str, progress: str | None) -> Steps[Document]:
+    def heartbeat(self, kind: str, attempt: str, progress: str | None, timeout: float | None = None) -> Steps[Document]:
         given = "" if progress is None else f',"progress":{progress}'
         body = f'{{"attempt":"{attempt}"{given}}}'
-        return self._ask(Exchange("heartbeat", "", body, HEARTBEAT_PATIENCE, path=f"/v1/claims/{kind}/heartbeat"))
+        where = f"/v1/claims/{kind}/heartbeat"
+        return self._ask(Exchange("heartbeat", "", body, HEARTBEAT_PATIENCE, path=where, timeout=timeout))
 
     def schedule(self, name: str, cron: str, zone: str, input: str) -> Steps[Document]:
         body = f'{{"cron":{json.dumps(cron)},"zone":{json.dumps(zone)},"input":{input}}}'

@@ -103,6 +103,10 @@ class Course:
                 self._steps[at] = code
             elif step["kind"] != "wait":
                 self._steps[at] = {**code, "pivot": step.get("pivot"), "undo": step.get("undo") or code.get("undo")}
+        plain, _ = self._signal_names()
+        for step in self._steps:
+            if step.get("signals"):
+                step["signals"] = sorted({*step["signals"], *(self.plans.signals(step["name"]) - plain)})
 
     def claim(self, plan: Document, txn: str, now: float) -> Document | None:
         step = self._current()
@@ -129,19 +133,14 @@ class Course:
         return attempt
 
     def beat(self, progress: str | None, now: float) -> Document:
-        self._tries.beat(progress, now)
+        granted = self._tries.beat(progress, now)
         cause = self.cause or (TOO_LATE if self._time_limit() <= now else None)
-        return {
-            "lost": False,
-            "timeout_millis": self._tries.timeout,
-            "cancelled": cause if self._may_give_up() else None,
-        }
+        return {"lost": False, "timeout_millis": granted, "cancelled": cause if self._may_give_up() else None}
 
     def has_room_for(self, value: str, *, is_result: bool = False) -> bool:
-        """After a pivot, a result takes the place of its step's earlier ones."""
-        step, plain = self._current(), self._inbox.plain
-        dropped = step.get("name") if is_result and (self._path.has_pivot or step.get("pivot")) else None
-        results = [one.result for one in self._path.visits if one.step not in plain and one.step != dropped]
+        """A result takes the place of its step's earlier one."""
+        plain, dropped = self._inbox.plain, self._current().get("name") if is_result else None
+        results = [result for step, result in self._path.results().items() if step not in plain and step != dropped]
         values = [self.input, value, *results, *plain.values()]
         return value == "null" or sum(len(one.encode()) for one in values if one and one != "null") <= DATA_MAX
 

@@ -6,7 +6,8 @@ from dataclasses import dataclass
 
 from ..sagas.requests import Document
 
-VISITS_MAX = 1000
+# Before a pivot: the visits, and the bytes of the results of those that are repeats.
+VISITS_MAX, REPEATED_BYTES_MAX = 1000, 1 << 20
 # So many visits may be repeated in a row without a signal, and without one that lasts so many milliseconds.
 SPINS_MAX, REST = 10_000, 1000
 EVENTS_MAX = 100
@@ -28,7 +29,7 @@ class Path:
         self.undone = 0
         """How many of them, from the end, are compensated."""
         self.has_pivot = False
-        self.spins = 0
+        self.spins = self._repeated_bytes = 0
         self._events: list[Document] = []
 
     def last(self) -> Visit | None:
@@ -48,6 +49,8 @@ class Path:
     def add(self, visit: Visit, *, is_pivot: bool, lasted: float) -> None:
         self.has_pivot |= is_pivot
         self.spins = 0 if visit.number == 1 or lasted >= REST else self.spins + 1
+        if visit.number > 1 and visit.result and visit.result != "null":
+            self._repeated_bytes += len(visit.result.encode())
         if self.has_pivot:
             self.visits = [one for one in self.visits if one.step != visit.step]
             self._events = [one for one in self._events if one["step"] != visit.step]
@@ -61,8 +64,11 @@ class Path:
 
     def overrun(self) -> str | None:
         """Why its loop must not go on."""
-        if len(self.visits) >= VISITS_MAX and not self.has_pivot:
-            return f"it has done {VISITS_MAX:,} steps without passing a pivot: mark one, or use children"
+        if (len(self.visits) >= VISITS_MAX or self._repeated_bytes > REPEATED_BYTES_MAX) and not self.has_pivot:
+            return (
+                f"it has done {VISITS_MAX:,} steps, or has 1 MiB of results, and has not passed a pivot: mark one, or "
+                "use children"
+            )
         if self.spins >= SPINS_MAX:
             return (
                 f"it has repeated {SPINS_MAX:,} steps in a row without a pause of a second or a signal: its loop may "

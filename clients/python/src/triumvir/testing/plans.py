@@ -39,6 +39,13 @@ class Plans:
                 return dict(one)
         return step
 
+    def signals(self, wait: str) -> set[str]:
+        """Those that the highest version with this wait lists for it."""
+        named = [(plan["version"] or 0, one) for plan in self._offers for one in plan["steps"] if one["name"] == wait]
+        own = [(version, step) for version, step in named if step["kind"] == "wait"]
+        highest = max((version for version, _ in own), default=0)
+        return {name for version, step in own if version == highest for name in step.get("signals", ())}
+
     def _latest(self) -> list[Document]:
         version = max((one["version"] or 0 for one in self._offers), default=0)
         return [one for one in self._offers if (one["version"] or 0) == version]

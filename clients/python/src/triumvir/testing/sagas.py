@@ -131,7 +131,7 @@ class Sagas:
         with self._now():
             return {"lost": [txn for txn in attempts if not self._attempted(txn)]}
 
-    def heartbeat(self, kind: str, attempt: str, progress: str | None) -> Steps[Document]:
+    def heartbeat(self, kind: str, attempt: str, progress: str | None, timeout: float | None = None) -> Steps[Document]:
         yield from ()
         with self._now() as now:
             return course.beat(progress, now) if (course := self._attempted(attempt)) else {"lost": True}

@@ -11,6 +11,8 @@ from ..sagas.requests import Document
 TIMEOUT = 10_000
 BACKOFF, BACKOFF_MAX = 100, 300_000
 CALL_RETRIED_FOR = 12 * 3_600_000
+# A worker drops heartbeats for so long, or for a quarter of its timeout.
+DROPPED_FOR = 1000
 # So many pauses pass at once: those of a step that can be given up, and those of `Later(0)`.
 SKIPPED_MAX = 1000
 
@@ -43,9 +45,12 @@ class Tries:
             self.has_begun, self._first = True, now
             self.key_expires = now + CALL_RETRIED_FOR if step["kind"] == "call" else math.inf
 
-    def beat(self, progress: str | None, now: float) -> None:
-        self.taken_back, self.key_expires = now + self.timeout, now + CALL_RETRIED_FOR
+    def beat(self, progress: str | None, now: float) -> int:
+        """Returns the time that it grants."""
+        granted = self.timeout + min(DROPPED_FOR, self.timeout // 4)
+        self.taken_back, self.key_expires = now + granted, now + CALL_RETRIED_FOR
         self.progress = progress or self.progress
+        return granted
 
     def postpone(self, step: Document, later: Document, now: float, *, is_undo: bool) -> None:
         self.failures, self.error, self.is_postponed = 0, None, True

@@ -189,7 +189,10 @@ public final class Attempt {
         beat(Map.of());
     }
 
-    /** Like {@link #heartbeat()}, with a value of 16 KiB at most for the {@link #progress} of the next attempt. */
+    /**
+     * Like {@link #heartbeat()}, with a value of 16 KiB at most for the {@link #progress} of the next attempt. If this
+     * heartbeat is dropped, a call that fails first sends its last value.
+     */
     public void heartbeat(Object progress) {
         beat(Collections.singletonMap("progress", SagaValues.progress(progress)));
     }

@@ -95,6 +95,7 @@ record AttemptRunner(Triumvir triumvir, SagaBuilder.Plan plan, Transactor transa
     /** Has no effect if the attempt has committed. If the request is lost, the attempt's lease or time runs out. */
     private void abort(Run run, AttemptFailure failure) {
         run.endWork();
+        run.heartbeats.flush();
         Map<String, Object> body = failure.report(run);
         Outcome outcome = triumvir.coordinator().cluster.abortStep(run.id, body).outcome();
         if (outcome == Outcome.COMMITTED) {

@@ -50,6 +50,29 @@ class SagaProgressTest extends SagaScenario {
     }
 
     @Test
+    void theProgressOfADroppedHeartbeatSurvives() throws Exception {
+        List<String> seen = new CopyOnWriteArrayList<>();
+        Saga saga = work(declare()
+                .call("encode", attempt -> {
+                    seen.add(String.valueOf(attempt.progress()));
+                    for (int part = 1; part <= 5; part++) {
+                        attempt.heartbeat(seen.size() + "." + part);
+                    }
+                    attempt.heartbeat();
+                    switch (seen.size()) {
+                        case 1 -> throw new IOException("the disk is full");
+                        case 2 -> throw new LaterException(Duration.ZERO);
+                        case 3 -> throw new LaterException(Duration.ZERO, "own");
+                        default -> attempt.setResult("encoded");
+                    }
+                })
+                .timeout(LONG));
+
+        assertThat(run(saga, "1").state()).isEqualTo(State.DONE);
+        assertThat(seen).containsExactly("null", "1.5", "2.5", "own");
+    }
+
+    @Test
     void aHeartbeatTellsOfACancelAndTheCallIsCompensated() throws Exception {
         var stopped = new CompletableFuture<AttemptStoppedException>();
         var isGivenUp = new CompletableFuture<Boolean>();

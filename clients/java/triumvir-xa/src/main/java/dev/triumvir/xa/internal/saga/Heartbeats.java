@@ -13,7 +13,7 @@ public final class Heartbeats {
 
     private final Run run;
     private final Leases leases;
-    /** It keeps the progress of a heartbeat that was dropped, in case the next one has none. */
+    /** It keeps the progress of a heartbeat that was dropped, for the next one or for {@link #flush}. */
     private final Map<String, Object> body = new HashMap<>();
 
     private long quietUntil = System.nanoTime();
@@ -35,6 +35,14 @@ public final class Heartbeats {
             throw new AttemptStoppedException(run + " has run out of time, or the cluster has taken it back", false);
         } else if (cancelled != null) {
             throw new AttemptStoppedException(run + " must stop, because its saga is to be undone: " + cancelled, true);
+        }
+    }
+
+    /** Sends the progress of a heartbeat that was dropped. Its answer does not change how the attempt ends. */
+    public synchronized void flush() {
+        if (body.containsKey("progress") && !run.isAbandoned()) {
+            body.put("attempt", run.id);
+            leases.lastHeartbeat(body);
         }
     }
 

@@ -16,6 +16,7 @@ import java.util.function.Consumer;
 final class Leases {
     private static final long INTERVAL_MILLIS_MAX = 500;
     private static final long TIMEOUT_MILLIS_MAX = 10_000;
+    private static final long LAST_HEARTBEAT_MILLIS_MAX = 2000;
 
     final Worker worker;
 
@@ -57,6 +58,16 @@ final class Leases {
             run.extend(answer.number("timeout_millis"));
         }
         return answer;
+    }
+
+    /** The abort follows, so it waits only briefly, and ignores the answer. */
+    void lastHeartbeat(Map<String, Object> body) {
+        var brief = Duration.ofMillis(Math.min(timeout.toMillis(), LAST_HEARTBEAT_MILLIS_MAX));
+        try {
+            calls.heartbeat(kind, body, brief, () -> false);
+        } catch (SagaException ignored) {
+            // The next attempt gets an earlier progress.
+        }
     }
 
     private Duration round() {
