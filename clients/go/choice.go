@@ -139,12 +139,12 @@ func (c *claim) allows(what string) error {
 	return nil
 }
 
-// delayMillis rounds up, so that nothing is due early.
+// delayMillis rounds up, so that nothing is due early. A time that has passed is due at once.
 func delayMillis(what string, duration time.Duration) (int64, error) {
-	if duration < 0 || duration > withinMax {
-		return 0, refusedf("%s takes a duration from 0 to 100 years, not %v", what, duration)
+	if duration > withinMax {
+		return 0, refusedf("%s takes a duration of up to 100 years, not %v", what, duration)
 	}
-	return (duration + time.Millisecond - 1).Milliseconds(), nil
+	return (max(0, duration) + time.Millisecond - 1).Milliseconds(), nil
 }
 
 // markerValue returns what the marker of a local step holds.

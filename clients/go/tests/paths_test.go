@@ -180,7 +180,7 @@ func TestTheChoiceOfALocalStepComesFromItsMarker(t *testing.T) {
 		if runs.Add(1) > 1 {
 			return "second", cmp.Or(a.End(), a.StartChild(parcel, "second", nil))
 		}
-		return "first", cmp.Or(a.GoTo("ship"), a.WakeAfter(0), a.StartChild(parcel, "first", "it's é"))
+		return "first", cmp.Or(a.GoTo("ship"), a.WakeAfter(-time.Hour), a.StartChild(parcel, "first", "it's é"))
 	}), call("skipped"), call("ship"))
 	end := reaches(t, must(order.Start(ctx, "1", nil)), "done")
 	equal(t, end.Results, map[string]json.RawMessage{"place": []byte(`"first"`), "ship": []byte(`"ship"`)})
@@ -324,7 +324,7 @@ func TestMistakesOfAStep(t *testing.T) {
 		mistakes := map[string]func(*Attempt){
 			`no step "shop", but only place, ship`: func(a *Attempt) { a.GoTo("shop") },
 			"cannot set a timer":                   func(a *Attempt) { a.WakeAfter(0); a.End() },
-			"from 0 to 100 years":                  func(a *Attempt) { a.WakeAfter(-1) },
+			"up to 100 years":                      func(a *Attempt) { a.WakeAfter(200 * 365 * 24 * time.Hour) },
 			"not zero":                             func(a *Attempt) { a.WakeAt(time.Time{}) },
 			"key has":                              func(a *Attempt) { a.StartChild(parcel, "", nil) },
 			"two children":                         func(a *Attempt) { many(1, "")(a); many(1, "")(a) },

@@ -200,7 +200,7 @@ function declare() {
     const parent = kind("auction")
       .step("ask", (step) => ["early", "out", "late"].forEach((key) => step.startChild("paths-bidder", key)))
       .wait("close")
-      .step("hurry", (step) => step.wakeAfter(0))
+      .step("hurry", (step) => step.wakeAfter(-1))
       .join("bids", { otherwise: "none" });
     for (const one of [child, parent]) working(test, one);
     const saga = await parent.start(1);
@@ -322,7 +322,7 @@ function declare() {
       unknown: [(step) => step.goTo("shipp"), /no step is named 'shipp', only \[choose, ship\]/],
       caught: [(step) => assert.throws(() => step.goTo()), /no step is named undefined/],
       ended: [(step) => (step.wakeAfter(1), step.end()), /cannot set a timer/],
-      negative: [(step) => step.wakeAfter(-1), /from 0 to 100 years/],
+      endless: [(step) => step.wakeAfter(Infinity), /up to 100 years/],
       invalid: [(step) => step.wakeAt(new Date("soon")), /Invalid Date/],
       key: [(step) => step.startChild("a", ".."), /a saga's key has/],
       twins: [(step) => [1, "1"].map((key) => step.startChild("a", key)), /two children are named a\/1/],

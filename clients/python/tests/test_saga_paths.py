@@ -77,6 +77,7 @@ async def test_timers_delay_a_step_and_end_a_wait(flow):
         return step.now
 
     def second(step):
+        step.wake_after(-DAY)
         step.wake_at(step.now - DAY)
         return step.now
 
@@ -423,7 +424,7 @@ async def test_a_wrong_choice_commits_nothing_and_is_stuck(flow):
         "only a, retired, undone": lambda step: step.go_to("shipp"),
         "no step None": swallow,
         "cannot set a timer": lambda step: (step.wake_after(1), step.end()),
-        "0 to 100 years": lambda step: step.wake_after(-1),
+        "up to 100 years": lambda step: step.wake_after(40_000 * DAY),
         "100 years from now": lambda step: step.wake_at(step.now + 40_000 * DAY),
         "with a time zone": lambda step: step.wake_at(datetime.datetime(2030, 1, 1)),
         "key has 1 to 200": lambda step: step.start_child("child", ""),
@@ -582,7 +583,7 @@ def test_wrong_declarations_and_values_are_refused_at_once(triumvir_fake):
         "no transaction": lambda: order.handle(1).signal("add", transaction=client),
         "schedule's name": lambda: order.schedule("a b", "* * * * *"),
         "are text": lambda: order.schedule("a", "* * * * *", zone=datetime.timezone.utc),
-        "0 to 100 years": lambda: Later(-1),
+        "up to 100 years": lambda: Later(40_000 * DAY),
         "the progress has": lambda: Later(1, progress="x" * 20_000),
     }.items():
         with pytest.raises((TypeError, ValueError), match=text):

@@ -49,9 +49,10 @@ export function millis(what: string, time: number | undefined, most: number): nu
   throw new Malformed(`${what} is a number of milliseconds above 0, and at most ${most}: ${shown(time)}`);
 }
 
+/** A time that has passed is due at once. */
 export function delay(what: string, time: number): number {
-  if (typeof time === "number" && time >= 0 && time <= TIME_MAX) return Math.ceil(time);
-  throw new Malformed(`${what} is a number of milliseconds, from 0 to 100 years: ${shown(time)}`);
+  if (typeof time === "number" && time <= TIME_MAX) return Math.max(0, Math.ceil(time));
+  throw new Malformed(`${what} is a number of milliseconds, up to 100 years: ${shown(time)}`);
 }
 
 /** An older replica could drop the fields that it does not know. */

@@ -84,10 +84,10 @@ def millis(what: str, time: Duration | None, most: datetime.timedelta) -> int | 
 
 
 def delay(what: str, time: Duration) -> int:
-    """In milliseconds. It may be 0."""
-    if not 0 <= seconds(time) <= TIME_MAX.total_seconds():
-        raise Malformed(f"{what} must be from 0 to 100 years: {time}")
-    return round(seconds(time) * 1000)
+    """In milliseconds. A time that has passed is due at once."""
+    if not seconds(time) <= TIME_MAX.total_seconds():
+        raise Malformed(f"{what} must be up to 100 years: {time}")
+    return round(max(0, seconds(time)) * 1000)
 
 
 def millis_of(time: datetime.datetime) -> int:

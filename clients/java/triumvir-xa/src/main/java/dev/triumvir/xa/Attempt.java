@@ -156,7 +156,7 @@ public final class Attempt {
     }
 
     /**
-     * Gives the next step a time, between 0 and 100 years after the commit. A wait runs out then, and any other step
+     * Gives the next step a time, up to 100 years after the commit. A wait runs out then, and any other step
      * begins then. The last call of this method or of {@link #wakeAt} wins.
      */
     public void wakeAfter(Duration delay) {

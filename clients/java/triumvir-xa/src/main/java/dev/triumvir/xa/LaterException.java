@@ -14,7 +14,7 @@ public final class LaterException extends RuntimeException {
 
     private final transient Map<String, Object> fields = new LinkedHashMap<>();
 
-    /** The delay is between 0 and 100 years. The earlier {@link Attempt#progress} stays. */
+    /** The delay is up to 100 years. The earlier {@link Attempt#progress} stays. */
     public LaterException(Duration delay) {
         super("ask again after " + delay);
         fields.put("after_millis", SagaValues.delayMillis(delay));

@@ -30,9 +30,9 @@ final class SagaValues {
     }
 
     static long delayMillis(Duration delay) {
-        if (delay == null || delay.isNegative() || delay.compareTo(TIME_MAX) > 0) {
-            throw new AttemptFailure.BadResult("the delay " + delay + " is not between 0 and 100 years");
+        if (delay == null || delay.compareTo(TIME_MAX) > 0) {
+            throw new AttemptFailure.BadResult("a delay is up to 100 years, not " + delay);
         }
-        return delay.toMillis();
+        return delay.isNegative() ? 0 : delay.toMillis();
     }
 }

@@ -102,6 +102,7 @@ class SagaPathsTest extends SagaScenario {
     void aTimerEndsAWaitOrDelaysAStep() throws Exception {
         Saga saga = work(declare()
                 .call("plan", attempt -> {
+                    attempt.wakeAfter(NEVER.negated());
                     attempt.wakeAfter(NEVER);
                     attempt.wakeAt(Instant.MIN);
                 })
@@ -173,7 +174,7 @@ class SagaPathsTest extends SagaScenario {
         Map<String, Saga.Action> mistakes = Map.of(
                 "no step 'shpi'. Its steps are only, old, ship", attempt -> attempt.goTo("shpi"),
                 "no step 'caught'", attempt -> assertThatThrownBy(() -> attempt.goTo("caught")),
-                "between 0 and 100 years", attempt -> attempt.wakeAfter(Duration.ofMillis(-1)),
+                "up to 100 years", attempt -> attempt.wakeAfter(Duration.ofDays(40_000)),
                 "within the next 100 years", attempt -> attempt.wakeAt(Instant.MAX),
                 "cannot set a timer", attempt -> {
                     attempt.wakeAfter(SOON);

@@ -164,7 +164,7 @@ class SagaProgressTest extends SagaScenario {
 
     @Test
     void aWrongDelayOrProgressFailsAtOnce() {
-        assertThatThrownBy(() -> new LaterException(SOON.negated())).hasMessageContaining("between 0 and 100 years");
+        assertThatThrownBy(() -> new LaterException(Duration.ofDays(40_000))).hasMessageContaining("up to 100 years");
         assertThatThrownBy(() -> new LaterException(SOON, "x".repeat(20_000))).hasMessageContaining("may have 16384");
     }
 
