@@ -150,15 +150,12 @@ async fn waiting_sagas_are_restored() -> anyhow::Result<()> {
             .run_ok(&["backup", "save", &backup.to_string_lossy()])
             .await?;
         system.lose_all(left, &backup).await?;
-        system
-            .run_ok(&[
-                "backup",
-                "close",
-                "--because",
-                "all are back",
-                "--timeout=60s",
-            ])
-            .await?;
+        wait("the restore to be closed", async || {
+            let command = ["backup", "close", "--because", "all are back"];
+            let output = system.run(&command).await?;
+            Ok((output.status == Some(0)).then_some(()).ok_or(output))
+        })
+        .await?;
         system.wait_new_ids().await?;
         let retried = system
             .run_ok(&["saga", "retry", "--restored", "--yes"])

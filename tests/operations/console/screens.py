@@ -41,7 +41,7 @@ LOOK = """() => {
 # The page stays as it was loaded. An update between two keys would change the stops.
 STILL = "window.EventSource = class extends EventSource { set onmessage(_) {} }"
 
-STOPS = "document.querySelectorAll('a[href], button, input, select')"
+STOPS = "document.querySelectorAll(':is(a[href], button, input, select):not(details:not([open]) *), summary')"
 
 
 def reached(page: Page) -> list[str]:

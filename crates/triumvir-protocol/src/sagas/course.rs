@@ -255,9 +255,9 @@ impl Saga {
                 if !keeps_signals || rules.unheard_signal_lost() {
                     self.signals.retain(|(wait, _)| plan.wait(wait).is_some());
                 }
-                let plan = declared.complete(rules, plan);
-                self.sort_signals(&plan);
-                self.plan = Some(plan);
+                self.plan = Some(declared.complete(rules, plan));
+                self.find_signals(rules, declared);
+                self.sort_signals();
             }
             Offer::Step(step) => {
                 let unknown = Step::new(&step.name, StepKind::Elsewhere).task(false);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Binding, Declared, Plan, Refusal, STEPS_MAX, Saga, Step, StepKind};
+use super::{Binding, Declared, Refusal, STEPS_MAX, Saga, Step, StepKind};
 use crate::{Rules, TxnId};
 
 /// How many signals a saga holds in its queue, and how many ids it remembers.
@@ -164,7 +164,8 @@ impl Saga {
     }
 
     /// The plan says of which sort the signals are that came before it.
-    pub(super) fn sort_signals(&mut self, plan: &Plan) {
+    pub(super) fn sort_signals(&mut self) {
+        let Some(plan) = &self.plan else { return };
         self.signals.retain(|(name, _)| !plan.queues(name));
         self.inbox
             .retain(|one| one.txn.is_some() || plan.queues(&one.name));
