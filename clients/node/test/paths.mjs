@@ -390,7 +390,7 @@ test("mistakes in waits, limits, signals and schedules are refused where they ar
     assert.throws(() => client.saga("a", options), Malformed);
   }
   assert.throws(() => saga.call("a", ignore, { perSecond: 0.5 }), Malformed);
-  for (const time of [-1, NaN, "1", undefined]) assert.throws(() => new Later(time), Malformed);
+  for (const time of [Infinity, NaN, "1", undefined]) assert.throws(() => new Later(time), Malformed);
   assert.throws(() => new Later(1, { progress: "x".repeat(17_000) }), Malformed);
   for (const id of ["", 7, "é".repeat(101)]) await assert.rejects(saga.handle(1).signal("add", 1, { id }), Malformed);
   await assert.rejects(saga.signalOrStart(1, "add", 1, { start: {} }), /the options are/);
