@@ -17,8 +17,13 @@ use crate::{Application, median, megabytes, takeover};
 
 const CLIENTS: usize = 16;
 const STARTERS: u64 = 1000;
-/// The outcomes of the sagas' first steps would take more memory than the sagas, for an hour.
-const FLAGS: [&str; 4] = ["--sagas-max", "10000000", "--outcomes-max", "20000"];
+/// The outcomes of the sagas' first steps would take more memory than the sagas, for an hour. With the default
+/// distance between snapshots, hardly a run would have one.
+const FLAGS: [&str; 3] = [
+    "--sagas-max=10000000",
+    "--outcomes-max=20000",
+    "--raft-snapshot-every-entries=1000",
+];
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
