@@ -2,6 +2,7 @@
 //! were written for it keep working. `released/` has these files and the interfaces. docs/internals/testing.md says how to add to them.
 
 mod backups;
+mod flows;
 mod folders;
 mod interfaces;
 mod journals;

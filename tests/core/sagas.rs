@@ -9,6 +9,8 @@ mod faults;
 mod flows;
 mod leases;
 mod limits;
+mod pivots;
 mod plans;
 mod policies;
 mod schedules;
+mod successors;

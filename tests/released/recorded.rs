@@ -21,6 +21,7 @@ pub(super) enum Network {
     Directories = 5,
     Journals = 6,
     Backups = 7,
+    Flows = 8,
 }
 
 /// A cluster of which no process runs yet. Only one can run in a network at a time.

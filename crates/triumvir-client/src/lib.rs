@@ -77,7 +77,9 @@ pub use outcome::{EndedOtherwise, Outcome, OutcomeReport};
 pub use outside::Outside;
 pub use participants::ParticipantRef;
 pub use results::{Committed, Results, ResultsError};
-pub use sagas::{SagaPlan, SagaSignal, SagaStep, Sagas, StepAttempt, StepError};
+pub use sagas::{
+    ListSagasRequest, SagaPlan, SagaSignal, SagaSkip, SagaStep, Sagas, StepAttempt, StepError,
+};
 pub use transact::{Attempt, TransactError};
 pub use transaction::{Transaction, Wait};
 pub use value::Value;
@@ -88,7 +90,7 @@ pub use triumvir_transport::{Credentials, CredentialsError};
 pub use triumvir_wire::document::branch::Branch;
 pub use triumvir_wire::document::prepared::statement as prepare_statement;
 pub use triumvir_wire::v1::{
-    ListResponse, ListSagasRequest, ListSagasResponse, RemoveParticipantResponse, SagaDescription,
-    SagaSchedule, SagaSkip, SagaState, State, StatusResponse, TransactionDescription,
+    ListResponse, ListSagasResponse, RemoveParticipantResponse, SagaDescription, SagaSchedule,
+    SagaState, State, StatusResponse, TransactionDescription,
 };
 pub use triumvir_wire::{Applied, Code, Failure};

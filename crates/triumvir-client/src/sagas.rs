@@ -1,6 +1,7 @@
 //! Starts, reads and signals sagas. docs/use/sagas.md explains them.
 
 mod flow;
+mod operators;
 mod plan;
 mod schedules;
 mod signal;
@@ -19,6 +20,7 @@ use triumvir_wire::v1::sagas_client::SagasClient;
 use triumvir_wire::v1::{self, SagaDescription};
 use triumvir_wire::{Applied, Code, Failure, ids, limits};
 
+pub use self::operators::{ListSagasRequest, SagaSkip};
 pub use self::plan::{SagaPlan, SagaStep};
 pub use self::signal::SagaSignal;
 pub use self::step::{StepAttempt, StepError};
@@ -137,7 +139,13 @@ impl<'a> Sagas<'a> {
     /// # Errors
     ///
     /// The cluster did not answer, or refused the call.
-    pub async fn list(
+    pub async fn list(self, request: ListSagasRequest) -> Result<v1::ListSagasResponse, Failure> {
+        self.search(request.into()).await
+    }
+
+    /// The same with all that the cluster can be asked.
+    #[doc(hidden)]
+    pub async fn search(
         self,
         request: v1::ListSagasRequest,
     ) -> Result<v1::ListSagasResponse, Failure> {
@@ -217,11 +225,34 @@ impl<'a> Sagas<'a> {
     /// # Errors
     ///
     /// [`Code::SagaConflict`] if the saga is at another step.
-    pub async fn skip(self, name: &str, skip: v1::SagaSkip) -> Result<SagaDescription, Failure> {
-        self.resolve(name, Some(skip)).await
+    pub async fn skip(self, name: &str, skip: SagaSkip) -> Result<SagaDescription, Failure> {
+        self.resolve(name, Some(skip.into())).await
     }
 
-    async fn resolve(
+    /// The same in a loop. `visit` counts from 1.
+    ///
+    /// # Errors
+    ///
+    /// [`Code::SagaConflict`] if the saga is at another step or visit.
+    pub async fn skip_visit(
+        self,
+        name: &str,
+        visit: u32,
+        skip: SagaSkip,
+    ) -> Result<SagaDescription, Failure> {
+        self.resolve(
+            name,
+            Some(v1::SagaSkip {
+                visit,
+                ..skip.into()
+            }),
+        )
+        .await
+    }
+
+    /// A skip with all that the cluster can be told, or a retry.
+    #[doc(hidden)]
+    pub async fn resolve(
         self,
         name: &str,
         skip: Option<v1::SagaSkip>,

@@ -306,6 +306,8 @@ rules! {
     children_not_undone,
     /// S28: a parent is undone although a child cannot be.
     lost_child_ignored,
+    /// S28: a parent waits in silence for a running child that cannot be undone.
+    pivot_unreported,
     /// S29: a call that has asked for a later attempt counts as never made.
     later_is_nothing,
     /// S29: the next attempt gets no progress.
@@ -324,6 +326,16 @@ rules! {
     history_lost,
     /// S31: the saga of a history leaves a history.
     history_of_history,
+    /// S32: a queued signal cannot start a saga under the name of one that has ended.
+    no_successor,
+    /// S32: a successor does not know the signals of the saga before it.
+    successor_forgets_signals,
+    /// S32: the signals of a saga are forgotten when only its tombstone stays.
+    buried_signal_new,
+    /// S32: a successor may have the idempotency keys of the saga before it.
+    successor_has_old_keys,
+    /// S32: the name is free when the transaction aborts that was to start a successor.
+    aborted_successor_frees_name,
 }
 
 #[cfg(feature = "mutants")]

@@ -21,7 +21,7 @@ pub async fn counts(client: &Client) -> Result<(Vec<SagaKind>, u64), Failure> {
         limit: 1,
         ..ListSagasRequest::default()
     };
-    let listed = client.sagas().list(request).await?;
+    let listed = client.sagas().search(request).await?;
     Ok((listed.kinds, listed.open_max))
 }
 
@@ -107,7 +107,10 @@ pub fn advice(saga: &SagaView) -> &'static str {
             "After `triumvir backup close`, skip each step that your data shows. Then retry it."
         }
         "stuck" if saga.undo && awaits_children(saga) => {
-            "Undo the child's work and this step's own by hand. Then skip the compensation."
+            "End the child if it still runs. Undo its work and this step's own by hand. Then skip the compensation."
+        }
+        "stuck" if is_at_join(saga) => {
+            "Look at the child with `triumvir saga show`. To go on without it, skip the join with the list of results as `--result`."
         }
         "stuck" if took_effect(saga) => {
             "Its work is there, but nothing that it has chosen has happened. A cancel compensates it. A skip goes on without its timer and children. A retry helps only a call whose code you have repaired."
@@ -117,8 +120,8 @@ pub fn advice(saga: &SagaView) -> &'static str {
         }
         "stuck" => "Look at your data, and repair the cause. Then retry or skip the step.",
         "waiting" if saga.finished => "It is done as soon as its parent can no longer be undone.",
-        "waiting" if current(saga).is_some_and(|step| step.children) => {
-            "It waits for its children. After its time, it still waits for those that are being undone, or have passed a pivot."
+        "waiting" if is_at_join(saga) => {
+            "It waits for its children. After its time, it still waits for those that are being undone."
         }
         "waiting" if signals(saga).is_empty() => "The step begins at its time.",
         "waiting" => "It waits for a signal, or until its time runs out.",
@@ -127,6 +130,9 @@ pub fn advice(saga: &SagaView) -> &'static str {
         }
         _ if saga.unserved => {
             "Start a worker that has the step. If a deploy has removed it or its compensation, deploy it again as retired, or skip it."
+        }
+        "running" if saga.cause.is_some() && may_be_pivot(saga) => {
+            "It is undone only if this call is refused. A call that is the pivot, or the last step and without a compensation, is not interrupted."
         }
         _ if saga.transaction.is_some() => {
             "A worker has claimed the step, and its transaction has not ended."
@@ -147,6 +153,20 @@ pub fn advice(saga: &SagaView) -> &'static str {
 /// Whether the current step is a call of an API.
 pub fn is_at_call(saga: &SagaView) -> bool {
     current(saga).is_some_and(|step| step.kind == "call")
+}
+
+fn is_at_join(saga: &SagaView) -> bool {
+    current(saga).is_some_and(|step| step.children)
+}
+
+/// Whether the current step is a call that nothing can undo.
+fn may_be_pivot(saga: &SagaView) -> bool {
+    let is_last = |step: &StepView| {
+        steps(saga)
+            .last()
+            .is_some_and(|last| last.name == step.name)
+    };
+    is_at_call(saga) && current(saga).is_some_and(|step| step.pivot || is_last(step) && !step.undo)
 }
 
 /// The signals that would end the wait at which it is.

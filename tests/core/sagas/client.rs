@@ -87,7 +87,7 @@ async fn a_certificate_limits_the_kinds() -> anyhow::Result<()> {
     let refused = [
         web.start("refund/1", 1).await.err(),
         web.claim(&plan, DEADLINE).await.err(),
-        web.list(v1::ListSagasRequest::default()).await.err(),
+        web.search(v1::ListSagasRequest::default()).await.err(),
         web.retry("order/1").await.err(),
         worker.start("order/1", 1).await.err(),
         worker.describe("order/1").await.err(),

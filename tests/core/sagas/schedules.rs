@@ -70,6 +70,40 @@ async fn a_schedule_leaves_no_time_out() -> anyhow::Result<()> {
     check(&system, &commands).await
 }
 
+/// Proves: a schedule without a worker leaves room for other sagas, and goes on when one comes.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_schedule_waits_for_a_worker() -> anyhow::Result<()> {
+    let system = System::start_with(Setup::clear_text()).await?;
+    let (orders, sagas) = (Orders::at(&system, &FIRST)?, system.client.sagas());
+    for key in 0..100 {
+        orders.start(&key.to_string()).await?;
+    }
+    for name in ["order/often", "report/often"] {
+        sagas.schedule(name, "* * * * * *", "UTC", 0).await?;
+    }
+    let count = async |kind: &str| {
+        let (kind, limit) = (kind.to_owned(), 1000);
+        let request = ListSagasRequest {
+            kind,
+            limit,
+            ..ListSagasRequest::default()
+        };
+        anyhow::Ok(sagas.list(request).await?.sagas.len())
+    };
+    let reaches = async |kind, wanted| {
+        let probe = async || {
+            count(kind)
+                .await
+                .map(|found| (found >= wanted).then_some(()).ok_or(found))
+        };
+        wait("the sagas of a schedule", probe).await
+    };
+    reaches("report", 2).await?;
+    ensure!(count("order").await? == 100);
+    orders.claim(&[call("a")], "a").await?;
+    reaches("order", 101).await
+}
+
 /// Proves: several workers together get no more attempts at once, and within a second, than the limits allow.
 #[tokio::test(flavor = "multi_thread")]
 async fn limits_count_over_all_workers() -> anyhow::Result<()> {

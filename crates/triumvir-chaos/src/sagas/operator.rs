@@ -102,16 +102,13 @@ impl Sagas<'_> {
                 break;
             }
             let skip = SagaSkip {
-                visit: saga.visit,
-                choice: None,
-                force: false,
                 step: saga.step,
                 undo: saga.undo,
                 refused: !is_shown,
                 result: String::new(),
                 because: "the data shows it".to_owned(),
             };
-            saga = sagas.skip(name, skip).await?;
+            saga = sagas.skip_visit(name, saga.visit, skip).await?;
         }
         sagas.retry(name).await?;
         Ok(())

@@ -37,7 +37,7 @@ impl SagaSignal {
         self
     }
 
-    /// If the saga does not exist, it is first started with this input.
+    /// If the saga does not exist, it is first started with this input. A signal that queues also starts the successor of an ended one.
     pub fn or_start(mut self, input: impl Display) -> Self {
         self.0.start = Some(input.to_string());
         self
@@ -49,7 +49,8 @@ impl Sagas<'_> {
     ///
     /// # Errors
     ///
-    /// [`Code::SagaConflict`](crate::Code::SagaConflict) if the saga has no such wait, if that is over, or if its queue is full.
+    /// [`Code::SagaConflict`](crate::Code::SagaConflict) if the saga has no such wait, or if that is over.
+    /// [`Code::SignalTooEarly`](crate::Code::SignalTooEarly) if its queue is full.
     pub async fn signal(
         self,
         name: &str,
@@ -63,7 +64,7 @@ impl Sagas<'_> {
     ///
     /// # Errors
     ///
-    /// As [`Sagas::signal`] and [`Sagas::start`]. Do not commit its transaction then.
+    /// As [`Sagas::signal`] and [`Sagas::start`]. Its transaction can go on without the signal if the error says that nothing was applied.
     pub async fn send(self, SagaSignal(request): SagaSignal) -> Result<SagaDescription, Failure> {
         if request.start.is_some() || !request.txn.is_empty() {
             return self

@@ -183,7 +183,9 @@ impl StepAttempt {
                 StepError::Stuck(cause.to_string())
             }
             Err(CommitError::Aborted { cause, .. }) => cause.into(),
-            Err(CommitError::Refused(failure)) if failure.code == Code::RequestTooLarge => {
+            Err(CommitError::Refused(failure))
+                if matches!(failure.code, Code::RequestTooLarge | Code::Malformed) =>
+            {
                 let _ = self.fail_for_good(&failure.detail).await;
                 return committed;
             }

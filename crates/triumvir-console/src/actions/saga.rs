@@ -223,7 +223,7 @@ pub(super) async fn act(
                 result: result.to_owned(),
                 because: because.to_owned(),
             };
-            sagas.skip(name, skip).await?
+            sagas.resolve(name, Some(skip)).await?
         }
     };
     Ok(())

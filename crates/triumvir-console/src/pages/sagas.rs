@@ -117,7 +117,7 @@ impl Filter {
                 limit,
                 after: self.after.clone(),
             };
-            let listed = source.patient_client().sagas().list(request).await?;
+            let listed = source.patient_client().sagas().search(request).await?;
             let more = listed.sagas.last().filter(|_| listed.more).map(|last| {
                 let [kind, step, after] =
                     [&self.kind, &self.step, &last.name].map(|text| segment(text));

@@ -1,6 +1,28 @@
 //! Checks the rules of sagas. `testdata/` has an execution that goes wrong without each rule. `TRIUMVIR_BLESS=1` rewrites
 //! these files.
 
+/// Each test checks a run, in which a saga must also reach these states.
+macro_rules! runs {
+    ($($test:ident: $run:expr $(, $reaches:ident)*;)*) => {
+        $(#[test]
+        fn $test() {
+            holds($run, &[DONE, $($reaches),*]);
+        })*
+    };
+}
+
+/// Each test switches one rule off in a run, and must find that the property fails.
+macro_rules! mutants {
+    ($($test:ident: $rule:ident, $run:expr, $property:ident;)*) => {
+        $(#[test]
+        fn $test() {
+            let mut run = $run;
+            run.rules.$rule = true;
+            caught(stringify!($test), &run, $property);
+        })*
+    };
+}
+
 mod clients;
 mod flows;
 mod model;
@@ -10,6 +32,7 @@ mod runs;
 mod schedules;
 mod state;
 mod stores;
+mod successors;
 mod world;
 
 use std::collections::{HashSet, VecDeque};
@@ -76,15 +99,6 @@ fn caught(name: &str, run: &impl Model<State: Hash, Action: Copy + Debug>, prope
     testdata::compare_steps(name, &title, &shortest(run, property));
 }
 
-macro_rules! runs {
-    ($($test:ident: $run:expr $(, $reaches:ident)*;)*) => {
-        $(#[test]
-        fn $test() {
-            holds($run, &[DONE, $($reaches),*]);
-        })*
-    };
-}
-
 runs! {
     in_three_phases: commits(ThreePhase, 2), UNDONE, RIVALS, NO_RESULT, FENCED, EXPIRED;
     in_two_phases: commits(TwoPhase, 2), UNDONE, RIVALS, NO_RESULT, EXPIRED;
@@ -130,17 +144,6 @@ runs! {
     with_impatient_operators: impatient_operators(), GIVEN_UP;
     with_misspelt_signals: misspelt_signals();
     with_terminations: terminations(), TERMINATED;
-}
-
-macro_rules! mutants {
-    ($($test:ident: $rule:ident, $run:expr, $property:ident;)*) => {
-        $(#[test]
-        fn $test() {
-            let mut run = $run;
-            run.rules.$rule = true;
-            caught(stringify!($test), &run, $property);
-        })*
-    };
 }
 
 mutants! {

@@ -5,7 +5,6 @@ use std::collections::HashSet;
 use futures::future::join_all;
 use triumvir_client::{Code, Failure, SagaSignal, State as TxnState, draw_txn};
 use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
-use triumvir_wire::sagas::Refusal;
 
 use super::Relay;
 use crate::batches::Batch;
@@ -142,9 +141,7 @@ impl<T: Table> Relay<T> {
         for ((row, _), answer) in calls.iter().zip(answers) {
             match answer {
                 Ok(_) => done.push(*row),
-                Err(failure) if failure.detail.ends_with(&Refusal::QueueFull.to_string()) => {
-                    self.held.postpone(row)
-                }
+                Err(failure) if failure.code == Code::SignalTooEarly => self.held.postpone(row),
                 Err(failure) if OF_THE_ROW.contains(&failure.code) => {
                     self.held.refuse(row, &failure.detail);
                 }

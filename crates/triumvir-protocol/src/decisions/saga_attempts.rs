@@ -257,7 +257,7 @@ impl Decisions {
                 .get(&name)
                 .is_some_and(|saga| saga.starting.is_some())
             {
-                self.sagas.put(&name, None);
+                self.sagas.withdraw_start(rules, &name);
                 continue;
             }
             self.change_saga(&name, |saga| {
@@ -323,7 +323,7 @@ impl Decisions {
             self.change_saga(&name, |saga| {
                 let worker = saga.worker().cloned();
                 match saga.attempt.take().map(|one| (one.result, one.then)) {
-                    None => (saga.starting, saga.due) = (None, now),
+                    None => (saga.starting, saga.replaces, saga.due) = (None, None, now),
                     Some((Some((_, value)), then)) => {
                         saga.finish(rules, Some(txn), (value, &then), now)
                     }

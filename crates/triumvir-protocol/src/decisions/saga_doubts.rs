@@ -92,6 +92,7 @@ impl Decisions {
             }
             self.change_saga(&name, |saga| {
                 let starting = saga.starting.take_if(|_| !stays);
+                saga.replaces.take_if(|_| !stays);
                 let mut why = match (starting, saga.attempt.take_if(|_| !stays)) {
                     (Some(Binding { txn, .. }), _) => {
                         format!("{behind}. Or it never started, if {txn} has not committed").into()

@@ -34,7 +34,7 @@ impl Decisions {
             return Err(Refusal::TransactionOver);
         }
         if let Some(rival) = rival {
-            if !self.is_absent(rival) {
+            if !self.is_absent(rival) || known.is_some_and(|saga| saga.replaces.is_some()) {
                 return Err(Refusal::Undecided);
             }
             // It may be an earlier try of the same work, whose abort was lost.
@@ -68,10 +68,21 @@ impl Decisions {
         if txn.is_some_and(|txn| !self.is_absent(txn)) {
             return Err(Refusal::TransactionOver);
         }
-        let starter = self.sagas.get(name).and_then(|saga| saga.starting);
+        let known = self.sagas.get(name);
+        let starter = known.and_then(|saga| saga.starting);
         let is_own = starter.is_some_and(|starter| Some(starter.txn) == txn);
+        let was_buried =
+            self.sagas.has_buried_signal(name, signal.id) && !rules.buried_signal_new();
+        let is_repeat = was_buried || known.is_some_and(|saga| saga.seen.contains(&signal.id));
         let is_new = !is_own && (starter.is_some() || !self.sagas.knows(name));
+        let (has_ended, may_start) = (self.sagas.has_ended(name), start.is_some());
+        let has_successor = may_start && self.queues(name, &signal.name);
+        let receive = |saga: &mut Saga| match saga.receive_once(rules, signal.clone(), is_repeat) {
+            Err(Refusal::WaitOver) if has_successor => Err(Refusal::Ending),
+            other => other,
+        };
         match start {
+            _ if was_buried && has_ended && txn.is_none() => Ok(None),
             Some(input) if is_new => {
                 // The saga is not started for a signal that it would refuse.
                 let mut saga = self.new_saga(input.clone(), txn);
@@ -80,12 +91,38 @@ impl Decisions {
                 self.sagas.put(name, Some(saga));
                 Ok(rival)
             }
+            Some(input) if has_ended && has_successor && !is_repeat && !rules.no_successor() => {
+                self.start_successor(name, signal, input)
+            }
             _ if is_own => {
-                let received = self.change_saga(name, |saga| saga.receive(rules, signal));
+                let received = self.change_saga(name, receive);
                 received.ok_or(Refusal::Unknown)?.map(|()| None)
             }
-            _ => self.apply_to(name, |saga| saga.receive(rules, signal)),
+            _ => self.apply_to(name, receive),
         }
+    }
+
+    /// Whether a wait of the saga `name` or of a current plan lists this signal.
+    fn queues(&self, name: &SagaName, signal: &str) -> bool {
+        let plan = self.sagas.get(name).and_then(|saga| saga.plan.as_ref());
+        plan.is_some_and(|plan| plan.queues(signal))
+            || self.sagas.declared_for(name.kind()).queues(signal)
+    }
+
+    /// A signal starts a new saga under the name of one that has ended.
+    fn start_successor(&mut self, name: &SagaName, signal: Signal, input: Arc<str>) -> Applied {
+        let mut saga = self.new_saga(input, signal.txn.map(|bound| bound.txn));
+        if let Some(old) = self.sagas.get(name) {
+            if old.senders().next().is_some() {
+                return Err(Refusal::Undecided);
+            }
+            if !self.rules.successor_forgets_signals() {
+                saga.seen.clone_from(&old.seen);
+            }
+        }
+        saga.receive(self.rules, signal)?;
+        self.sagas.succeed(self.rules, name, saga);
+        Ok(None)
     }
 
     /// `txn` has a record that commits it, unless a fence aborts it.

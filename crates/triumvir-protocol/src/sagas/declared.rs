@@ -130,6 +130,11 @@ impl Declared {
         })
     }
 
+    /// Whether one of those waits lists this signal.
+    pub(crate) fn queues(&self, signal: &str) -> bool {
+        self.signals().any(|(_, listed)| **listed == *signal)
+    }
+
     /// The kind to which the current plan of some service sends the history.
     pub(super) fn history(&self) -> Option<&Arc<str>> {
         self.plans()

@@ -10,6 +10,9 @@ pub const CHILDREN_MAX: usize = 1000;
 /// How many ancestors a saga may have.
 const DEPTH_MAX: u32 = 8;
 
+/// Ends the reason for which a parent is stuck at a join.
+const LATE_CHILD: &str = "is late, and cannot be undone because it has passed its pivot. The join goes on when that child ends";
+
 /// What a child knows of its parent.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Parent {
@@ -58,6 +61,8 @@ pub struct Child {
 pub enum ChildState {
     /// It has steps or compensations before it.
     Running,
+    /// It was to be undone, but has passed a pivot, and runs on.
+    PastPivot,
     /// It has done its last step, and can still be undone.
     Finished,
     /// It has ended as done.
@@ -81,7 +86,10 @@ pub(super) enum Waited {
 
 impl Child {
     fn is_open(&self) -> bool {
-        matches!(self.state, ChildState::Running | ChildState::Finished)
+        matches!(
+            self.state,
+            ChildState::Running | ChildState::PastPivot | ChildState::Finished
+        )
     }
 }
 
@@ -114,6 +122,7 @@ impl Saga {
             SagaState::Undone => (ChildState::Undone, self.cause.clone()),
             SagaState::Terminated => (ChildState::Terminated, None),
             SagaState::Waiting if self.is_through() => (ChildState::Finished, result),
+            _ if self.is_recalled() && self.is_past_marked_pivot() => (ChildState::PastPivot, None),
             _ => (ChildState::Running, None),
         })
     }
@@ -132,6 +141,10 @@ impl Saga {
     /// The child at this place in `children` reports.
     pub(crate) fn hear_child(&mut self, at: usize, (state, value): Report) {
         self.children[at].value = None;
+        let is_late = |why: &mut Arc<str>| why.ends_with(LATE_CHILD);
+        if self.stuck.take_if(is_late).is_some() {
+            self.given_up = None;
+        }
         let is_wanted = !self.children[at].joined && self.has_join() && self.ended.is_none();
         let fits = |value: &Arc<str>| {
             let results = self
@@ -230,6 +243,7 @@ impl Saga {
             match child.state {
                 _ if rules.children_not_undone() => child.state = ChildState::Undone,
                 ChildState::Running | ChildState::Finished => waits = true,
+                ChildState::PastPivot if rules.pivot_unreported() => waits = true,
                 _ if rules.lost_child_ignored() => child.state = ChildState::Undone,
                 ChildState::Terminated => lost = Some((&child.name, "it was terminated")),
                 _ => lost = Some((&child.name, "it has passed its pivot")),
@@ -248,6 +262,7 @@ impl Saga {
     /// Looks at the children for which `join` waits.
     pub(super) fn join(&mut self, rules: Rules, join: &Step, has_run_out: bool) -> Waited {
         let (mut results, mut waits, mut is_late) = (Vec::new(), false, false);
+        let mut runs_on = None;
         for child in self.children.iter_mut().filter(|one| !one.joined) {
             let name = &child.name;
             match (child.state, &join.otherwise) {
@@ -268,15 +283,20 @@ impl Saga {
                 (ChildState::Running, Some(_)) => {
                     (waits, child.recalled) = (true, child.recalled || has_run_out);
                 }
+                (ChildState::PastPivot, _) if rules.pivot_unreported() => waits = true,
+                (ChildState::PastPivot, _) => runs_on = Some(name.clone()),
                 (ChildState::Finished, _) if child.recalled => waits = true,
                 (ChildState::Finished | ChildState::Done, _) => results.push(child.value.clone()),
             }
         }
-        match results.into_iter().collect::<Option<Vec<_>>>() {
+        match (runs_on, results.into_iter().collect::<Option<Vec<_>>>()) {
             _ if is_late => Waited::Refused(format!("{} did not end in time", join.name)),
             _ if waits => Waited::NotYet,
-            Some(results) => Waited::Result(format!("[{}]", results.join(",")).into()),
-            None => Waited::Stuck("the results of its children have more than 16 KiB".into()),
+            (Some(name), _) => Waited::Stuck(format!("its child {name} {LATE_CHILD}")),
+            (None, Some(results)) => Waited::Result(format!("[{}]", results.join(",")).into()),
+            (None, None) => {
+                Waited::Stuck("the results of its children have more than 16 KiB".into())
+            }
         }
     }
 }

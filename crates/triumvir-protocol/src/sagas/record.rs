@@ -244,6 +244,9 @@ pub enum Refusal {
     /// See [`QUEUED_MAX`](super::QUEUED_MAX).
     #[error("its queue is full: it holds 256 signals with 64 KiB at most")]
     QueueFull,
+    /// The signal is for the successor.
+    #[error("it is about to end, and the signal can only then start a new one")]
+    Ending,
     /// Anything else holds locks while it runs.
     #[error("only a call has heartbeats")]
     NoCall,

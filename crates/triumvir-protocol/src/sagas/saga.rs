@@ -7,7 +7,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::{
     CALL_RETRIED_FOR, Child, Claimant, DATA_MAX, FailedAttempt, NO_VALUE, Parent, Plan, Signal,
-    Step, StepKind, Task, Then,
+    Step, StepKind, Task, Then, Tombstone,
 };
 use crate::{Digest, TxnId};
 
@@ -101,6 +101,8 @@ pub struct Saga {
     pub children: Vec<Child>,
     /// The end of another saga has started it, so its own end starts none.
     pub is_history: bool,
+    /// While it is starting: the ended saga whose name it takes.
+    pub replaces: Option<Tombstone>,
 }
 
 /// A transaction on which a saga depends.

@@ -85,15 +85,32 @@ impl Saga {
             (_, None) => self.on_signal(rules, name, value)?,
         }
         if signal.txn.is_none() {
-            self.seen
-                .drain(..self.seen.len().saturating_sub(QUEUED_MAX - 1));
-            self.seen.push(signal.id);
+            self.remember_signal(signal.id);
         }
         if rules.signal_unqueued() {
             self.inbox.retain(|one| one.name != signal.name);
         }
         self.inbox.extend(is_held.then_some(signal));
         Ok(())
+    }
+
+    /// The same, if `is_repeat` says whether this saga or an earlier one of its name has had the signal.
+    pub(crate) fn receive_once(
+        &mut self,
+        rules: Rules,
+        signal: Signal,
+        is_repeat: bool,
+    ) -> Result<(), Refusal> {
+        if is_repeat && !self.seen.contains(&signal.id) {
+            self.remember_signal(signal.id);
+        }
+        self.receive(rules, signal)
+    }
+
+    fn remember_signal(&mut self, id: u64) {
+        self.seen
+            .drain(..self.seen.len().saturating_sub(QUEUED_MAX - 1));
+        self.seen.push(id);
     }
 
     /// The client of `txn` may now be told that it has committed, so no later signal may overtake those of `txn`.

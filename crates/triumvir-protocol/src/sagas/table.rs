@@ -1,22 +1,19 @@
 //! All sagas, with their indexes. Every replica keeps the indexes, so a new leader has nothing to build.
 
+mod ended;
 mod parking;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+pub use self::ended::Tombstone;
 use self::parking::Parked;
 pub use self::parking::{Parking, Shelf};
-use super::saga::hash;
 use super::{Declared, Plan, Saga, SagaName, SagaState, Schedule, Task};
 use crate::TxnId;
 
 /// How many ended sagas stay whole.
 const WHOLE_MAX: usize = 10_000;
-/// How many more leave a tombstone.
-const TOMBSTONES_MAX: usize = 1_000_000;
-/// For how long an ended saga is known: a week.
-const KEPT_FOR: u64 = 7 * 24 * 3600 * 1000;
 /// How many bytes the failed attempts of all open sagas may have. Beyond that, each keeps only its last one.
 const FAILED_BYTES_MAX: usize = 32 << 20;
 /// For how long a marker is kept after its local step: a week.
@@ -88,26 +85,6 @@ pub struct Counts {
     pub failed: u64,
 }
 
-/// What stays of an ended saga, so that a repeated start finds it.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Tombstone {
-    /// A hash of its input.
-    pub input: u64,
-    /// When it ended.
-    pub ended: u64,
-    /// Whether it was undone.
-    pub undone: bool,
-    /// Whether it was terminated.
-    pub terminated: bool,
-}
-
-impl Tombstone {
-    /// Whether the saga was started with `input`.
-    pub fn has_input(&self, input: &str) -> bool {
-        self.input == hash(input) as u64
-    }
-}
-
 impl Kind {
     /// After so many failures in a row, a saga counts as failing.
     pub const FAILING: u32 = 5;
@@ -135,18 +112,6 @@ impl Sagas {
     /// One of them. Only a waiting saga can be missing here: see [`Sagas::find`].
     pub fn get(&self, name: &SagaName) -> Option<&Saga> {
         self.all.get(name).map(Arc::as_ref)
-    }
-
-    /// What stays of a saga that is no longer whole.
-    pub fn tombstone(&self, name: &SagaName) -> Option<&Tombstone> {
-        self.tombstones.get(&hash(&name.0))
-    }
-
-    /// All tombstones with the hashes of their names, oldest first.
-    pub fn tombstones(&self) -> impl Iterator<Item = (u128, Tombstone)> {
-        self.buried
-            .iter()
-            .filter_map(|name| Some((*name, *self.tombstones.get(name)?)))
     }
 
     /// The ended sagas that are whole, oldest first.
@@ -256,15 +221,6 @@ impl Sagas {
             .iter()
             .take_while(move |(at, _)| *at <= now)
             .map(|(_, name)| name)
-    }
-
-    /// Whether a Tick record would forget a saga.
-    pub fn has_expired(&self, now: u64) -> bool {
-        let buried = self.tombstones().next().map(|(_, oldest)| oldest.ended);
-        let whole = || self.get(self.ended.front()?)?.ended;
-        buried
-            .or_else(whole)
-            .is_some_and(|ended| ended.saturating_add(KEPT_FOR) <= now)
     }
 
     /// Rebuilds the table from a snapshot. Ended sagas and tombstones come oldest first. The caller adds the rest.
@@ -384,39 +340,6 @@ impl Sagas {
             Some(attempt) if add => _ = self.attempts.insert(attempt.binding.txn, name.clone()),
             Some(attempt) => _ = self.attempts.remove(&attempt.binding.txn),
             None => {}
-        }
-    }
-
-    fn bury_oldest(&mut self) {
-        if let Some(name) = self.ended.pop_front()
-            && let Some(saga) = self.get(&name)
-        {
-            let tombstone = Tombstone {
-                input: hash(&saga.input) as u64,
-                ended: saga.ended.unwrap_or_default(),
-                undone: saga.back,
-                terminated: saga.terminated,
-            };
-            self.put(&name, None);
-            self.bury(hash(&name.0), tombstone);
-        }
-    }
-
-    fn bury(&mut self, name: u128, tombstone: Tombstone) {
-        self.tombstones.insert(name, tombstone);
-        self.buried.push_back(name);
-        if self.buried.len() > TOMBSTONES_MAX {
-            self.forget_oldest();
-        }
-    }
-
-    /// Forgets the saga that ended first.
-    pub(crate) fn forget_oldest(&mut self) {
-        if self.buried.is_empty() {
-            self.bury_oldest();
-        }
-        if let Some(name) = self.buried.pop_front() {
-            self.tombstones.remove(&name);
         }
     }
 }

@@ -142,7 +142,7 @@ impl From<(&SagaName, &Schedule)> for v1::SagaSchedule {
 impl From<ChildState> for saga_child::State {
     fn from(state: ChildState) -> Self {
         match state {
-            ChildState::Running => Self::Running,
+            ChildState::Running | ChildState::PastPivot => Self::Running,
             ChildState::Finished => Self::Finished,
             ChildState::Done => Self::Done,
             ChildState::Undone => Self::Undone,

@@ -352,6 +352,9 @@ table! {
     /// The leader was lost during a change of a saga.
     SagaUnanswered = "TV0066", DeadlineExceeded, Unknown, repeat,
         "it is not known whether the saga was changed", "retry the call: it is idempotent";
+    /// The saga's queue is full, or the signal is for its successor.
+    SignalTooEarly = "TV0067", ResourceExhausted, NotApplied, stop,
+        "the saga cannot take the signal now", "send the signal later. `triumvir saga show` says where the saga is";
 }
 
 impl Code {

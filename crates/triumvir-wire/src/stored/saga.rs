@@ -2,13 +2,18 @@
 
 use std::sync::Arc;
 
+use bytes::Buf as _;
 use triumvir_protocol::sagas::{
-    Attempt, Binding, Child, FailedAttempt, Move, Parent, Plan, Saga, SagaName, Signal, Wish,
+    Attempt, Binding, Child, ChildState, FailedAttempt, Move, Parent, Plan, Saga, SagaName, Signal,
+    Tombstone, Wish,
 };
 
 use super::set;
 use crate::v1::stored_saga as stored;
 use crate::{WireError, ids, v1};
+
+/// Without the hash of its name.
+pub(super) const TOMBSTONE_BYTES: usize = 17;
 
 pub(super) fn saga_wire(name: &str, saga: &Saga, plan: Option<usize>) -> v1::StoredSaga {
     let moves = saga.moves.iter().map(|one| stored::Move {
@@ -69,7 +74,31 @@ pub(super) fn saga_wire(name: &str, saga: &Saga, plan: Option<usize>) -> v1::Sto
         parent: saga.parent.as_ref().map(parent_wire),
         children: saga.children.iter().map(child_wire).collect(),
         is_history: saga.is_history,
+        replaces: saga.replaces.iter().flat_map(tombstone_bytes).collect(),
     }
+}
+
+pub(super) fn tombstone_bytes(tombstone: &Tombstone) -> impl Iterator<Item = u8> {
+    let how = u8::from(tombstone.undone) | u8::from(tombstone.terminated) << 1;
+    let numbers = [tombstone.input, tombstone.ended].map(u64::to_be_bytes);
+    numbers.into_iter().flatten().chain([how])
+}
+
+pub(super) fn tombstone(mut bytes: &[u8]) -> Result<Tombstone, WireError> {
+    if bytes.len() != TOMBSTONE_BYTES {
+        return Err(WireError::Length {
+            field: "tombstone",
+            expected: TOMBSTONE_BYTES,
+            found: bytes.len(),
+        });
+    }
+    let (input, ended, how) = (bytes.get_u64(), bytes.get_u64(), bytes.get_u8());
+    Ok(Tombstone {
+        input,
+        ended,
+        undone: how & 1 != 0,
+        terminated: how & 2 != 0,
+    })
 }
 
 fn binding_wire(Binding { txn, committed }: Binding) -> stored::Binding {
@@ -191,6 +220,9 @@ pub(super) fn saga(
         parent: stored.parent.map(parent),
         children: stored.children.into_iter().map(child).collect(),
         is_history: stored.is_history,
+        replaces: (!stored.replaces.is_empty())
+            .then(|| tombstone(&stored.replaces))
+            .transpose()?,
     };
     Ok((SagaName(stored.name.into()), saga))
 }
@@ -263,12 +295,16 @@ fn child_wire(child: &Child) -> stored::Child {
         joined: child.joined,
         recalled: child.recalled,
         told: wish_wire(child.told),
+        past_pivot: child.state == ChildState::PastPivot,
     }
 }
 
 fn child(stored: stored::Child) -> Child {
     Child {
-        state: stored.state().into(),
+        state: match stored.past_pivot {
+            true => ChildState::PastPivot,
+            false => stored.state().into(),
+        },
         told: wish(stored.told()),
         name: SagaName(stored.name.into()),
         step: stored.step as usize,

@@ -4,14 +4,12 @@ use std::sync::Arc;
 
 use bytes::{Buf as _, BufMut as _};
 use prost::Message as _;
-use triumvir_protocol::sagas::{Counts, Plan, SagaName, Sagas, Tombstone};
+use triumvir_protocol::sagas::{Counts, Plan, SagaName, Sagas};
 
-use super::saga::{saga, saga_wire};
+use super::saga::{TOMBSTONE_BYTES, saga, saga_wire, tombstone, tombstone_bytes};
 use super::{StoredError, saga_records};
 use crate::v1::stored_sagas;
 use crate::{WireError, v1};
-
-const TOMBSTONE_BYTES: usize = 33;
 
 /// `None` if there is nothing to store.
 pub(super) fn wire(table: &Sagas) -> Option<v1::StoredSagas> {
@@ -35,9 +33,7 @@ pub(super) fn wire(table: &Sagas) -> Option<v1::StoredSagas> {
     let mut tombstones = Vec::new();
     for (name, tombstone) in table.tombstones() {
         tombstones.put_u128(name);
-        tombstones.put_u64(tombstone.input);
-        tombstones.put_u64(tombstone.ended);
-        tombstones.put_u8(u8::from(tombstone.undone) | u8::from(tombstone.terminated) << 1);
+        tombstones.extend(tombstone_bytes(&tombstone));
     }
     let counts = table
         .kinds()
@@ -85,28 +81,17 @@ pub(super) fn read(mut stored: v1::StoredSagas) -> Result<Sagas, StoredError> {
             )?)
         })
     });
-    let tombstones = stored.tombstones.chunks_exact(TOMBSTONE_BYTES);
-    if let found @ 1.. = tombstones.remainder().len() {
-        return Err(WireError::Length {
-            field: "tombstone",
-            expected: TOMBSTONE_BYTES,
-            found,
-        }
-        .into());
-    }
-    let tombstones = tombstones.map(|mut bytes| {
-        let (name, input, ended) = (bytes.get_u128(), bytes.get_u64(), bytes.get_u64());
-        let how = bytes.get_u8();
-        (
-            name,
-            Tombstone {
-                input,
-                ended,
-                undone: how & 1 != 0,
-                terminated: how & 2 != 0,
-            },
-        )
-    });
+    let tombstones = stored
+        .tombstones
+        .chunks(16 + TOMBSTONE_BYTES)
+        .map(|mut bytes| {
+            // The tombstone is too short if its name is.
+            let name = bytes.try_get_u128().unwrap_or_default();
+            Ok((name, tombstone(bytes)?))
+        });
+    let tombstones = tombstones
+        .collect::<Result<Vec<_>, WireError>>()?
+        .into_iter();
     let mut table = Sagas::restore::<StoredError>(stored.now_millis, sagas, tombstones)?;
     let shadowed = stored
         .shadowed

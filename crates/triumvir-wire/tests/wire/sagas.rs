@@ -336,6 +336,22 @@ fn sagas_are_read_back() {
 }
 
 #[test]
+fn successors_and_children_past_their_pivot_are_read_back() {
+    let replaces = Tombstone {
+        input: 1,
+        ended: 2,
+        undone: true,
+        terminated: false,
+    };
+    let mut saga = level_9().1.sagas().get(&name(1)).unwrap().clone();
+    (saga.replaces, saga.children[0].state) = (Some(replaces), ChildState::PastPivot);
+    assert_eq!(
+        shelf::decode_saga(&shelf::encode_saga(&saga)).unwrap(),
+        saga
+    );
+}
+
+#[test]
 fn a_key_stays_taken_for_a_week() {
     let mut state = Decisions::default();
     for key in 0..10_002 {

@@ -83,7 +83,7 @@ pub(super) async fn fetch(
 ) -> Result<Listing, Failure> {
     let mut sagas = Vec::new();
     loop {
-        let page = client.sagas().list(request.clone()).await?;
+        let page = client.sagas().search(request.clone()).await?;
         request.limit = request.limit.saturating_sub(page.sagas.len() as u32);
         sagas.extend(page.sagas.into_iter().map(SagaView::from));
         let Some(last) = sagas.last().filter(|_| page.more && request.limit > 0) else {

@@ -69,7 +69,7 @@ impl Verb<'_> {
             Self::Retry => client.sagas().retry(name).await,
             Self::Cancel(because) => client.sagas().cancel_because(name, because).await,
             Self::Terminate(because) => client.sagas().terminate(name, because).await,
-            Self::Skip(skip) => client.sagas().skip(name, skip.clone()).await,
+            Self::Skip(skip) => client.sagas().resolve(name, Some(skip.clone())).await,
         }
     }
 
@@ -83,16 +83,11 @@ impl Verb<'_> {
             return self.send(client, &saga.name).await;
         };
         let visit = saga.visit.unwrap_or_default();
-        client
-            .sagas()
-            .skip(
-                &saga.name,
-                SagaSkip {
-                    visit,
-                    ..skip.clone()
-                },
-            )
-            .await
+        let skip = SagaSkip {
+            visit,
+            ..skip.clone()
+        };
+        client.sagas().resolve(&saga.name, Some(skip)).await
     }
 
     /// The verb, its participle, and what to consider first.

@@ -11,15 +11,6 @@ use triumvir_protocol::sagas::{PATH_MAX, RUN_MAX, SagaState, StepKind};
 
 use super::{caught, holds};
 
-macro_rules! runs {
-    ($($test:ident: $run:expr $(, $reaches:ident)*;)*) => {
-        $(#[test]
-        fn $test() {
-            holds($run, &[DONE, $($reaches),*]);
-        })*
-    };
-}
-
 runs! {
     with_branches_and_loops: loops(StepKind::Step), UNDONE, LOOP_UNDONE;
     with_loops_of_calls: loops(StepKind::Call), UNDONE, LOOP_UNDONE;
@@ -34,20 +25,10 @@ runs! {
     with_children_that_may_fail: children(Some("0")), UNDONE, RECALLED, TOLERATED;
     with_children_that_no_join_waits_for: unjoined(), UNDONE, RECALLED;
     with_children_that_cannot_be_undone: lost_children(), UNDONE, STUCK;
+    with_late_children_that_cannot_be_undone: late_children(Some("0")), STUCK;
     with_grandchildren: grandchildren(), UNDONE, RECALLED;
     with_long_calls: long_calls(), UNDONE, OUTLIVED;
     with_histories: histories(), UNDONE;
-}
-
-macro_rules! mutants {
-    ($($test:ident: $rule:ident, $run:expr, $property:ident;)*) => {
-        $(#[test]
-        fn $test() {
-            let mut run = $run;
-            run.rules.$rule = true;
-            caught(stringify!($test), &run, $property);
-        })*
-    };
 }
 
 mutants! {
@@ -70,6 +51,8 @@ mutants! {
     s28_child_ends_early: child_ends_early, children(None), NEEDLESS;
     s28_children_not_undone: children_not_undone, children(None), REVERSE;
     s28_lost_child_ignored: lost_child_ignored, lost_children(), OUTCOME;
+    s28_pivot_unreported: pivot_unreported, late_children(None), SILENT;
+    s28_pivot_unreported_at_a_join: pivot_unreported, late_children(Some("0")), SILENT;
     s29_later_is_nothing: later_is_nothing, long_calls(), OUTCOME;
     s29_progress_lost: progress_lost, long_calls(), LONG;
     s29_given_up_progress_lost: given_up_progress_lost, long_calls(), LONG;

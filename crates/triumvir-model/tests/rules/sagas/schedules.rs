@@ -184,19 +184,8 @@ fn with_schedules() {
     holds(Run::default(), &[CATCHES_UP]);
 }
 
-macro_rules! mutants {
-    ($($test:ident: $rule:ident, $property:ident;)*) => {
-        $(#[test]
-        fn $test() {
-            let mut run = Run::default();
-            run.rules.$rule = true;
-            caught(stringify!($test), &run, $property);
-        })*
-    };
-}
-
 mutants! {
-    s30_schedule_begins_anew: schedule_begins_anew, ALL;
-    s30_fire_unchecked: fire_unchecked, DUE;
-    s30_restored_schedule_runs: restored_schedule_runs, ONCE;
+    s30_schedule_begins_anew: schedule_begins_anew, Run::default(), ALL;
+    s30_fire_unchecked: fire_unchecked, Run::default(), DUE;
+    s30_restored_schedule_runs: restored_schedule_runs, Run::default(), ONCE;
 }

@@ -21,6 +21,7 @@ pub(super) const SIGNALS: &str =
     "each signal that has arrived is taken once, in order, or still queues";
 pub(super) const JOIN: &str = "a join says what its children have done";
 pub(super) const NEEDLESS: &str = "no saga is stuck without a reason";
+pub(super) const SILENT: &str = "a parent that waits in vain for a child to be undone is stuck";
 pub(super) const LONG: &str = "a long call keeps its attempt and its progress";
 pub(super) const HISTORY: &str = "each ended saga has one history";
 const GOES_ON: &str = "a family ends, unless it waits for a signal or an operator";
@@ -248,6 +249,18 @@ pub(super) fn always() -> Vec<Property<Run>> {
             state.is_excused
                 || has_lost_child
                 || state.sagas().all(|(_, saga)| saga.stuck.is_none())
+        }),
+        always(SILENT, |run, state| {
+            let runs_on = |(at, saga): (usize, &Saga)| {
+                let is_recalled = saga
+                    .parent
+                    .as_ref()
+                    .is_some_and(|one| one.wish == Wish::Undo);
+                is_recalled && saga.ended.is_none() && state.lives[at].has_pivoted
+            };
+            state.is(0, SagaState::Stuck)
+                || !state.sagas().any(runs_on)
+                || !run.course(state).is_empty()
         }),
         always(HISTORY, |run, state| {
             let histories = state

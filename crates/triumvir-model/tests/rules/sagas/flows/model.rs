@@ -54,6 +54,7 @@ pub(super) enum Event {
     OperatorRetries,
     OperatorDoesTheStep,
     SkipIsRetried,
+    ChildIsReleased,
     Signal { name: &'static str, id: u64 },
     SignalInTransaction { name: &'static str, id: u64 },
     SenderAborts,
@@ -372,6 +373,11 @@ impl Run {
                 );
                 state.sending = Some(id);
             }
+            ChildIsReleased => state.record(SagaRecord::Signal {
+                name: name(1),
+                wait: "release".into(),
+                value: NO_VALUE.into(),
+            })?,
             SenderIsAnswered => {
                 state.pre_commit(SENDER);
                 state.arrives(state.sending?);
@@ -437,6 +443,7 @@ impl Model for Run {
                 OperatorRetries,
                 OperatorDoesTheStep,
                 SkipIsRetried,
+                ChildIsReleased,
                 SenderAborts,
             ]);
             for saga in 0..self.plans.len() {

@@ -240,6 +240,25 @@ pub(super) fn lost_children() -> Run {
     )
 }
 
+/// One child waits after its pivot, until it is told to go on.
+pub(super) fn late_children(otherwise: Option<&str>) -> Run {
+    let slow = plan([
+        step("pivot", StepKind::Step),
+        step("release", StepKind::Wait),
+        step("y", StepKind::Step),
+    ]);
+    let plans = vec![
+        parent(Some(join(Some(500), otherwise))),
+        slow,
+        list(StepKind::Call, &["x"]),
+    ];
+    let allows: fn(&Event) -> bool = match otherwise {
+        Some(_) => any_of!(ChildIsReleased | OperatorRetries),
+        None => any_of!(ChildIsReleased | OperatorRetries | Cancel),
+    };
+    run(plans, fork, 2, allows)
+}
+
 pub(super) fn grandchildren() -> Run {
     let middle = plan([step("split", StepKind::Call), join(None, None)]);
     let choices = |step: &str| match step {

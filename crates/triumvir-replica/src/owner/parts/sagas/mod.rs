@@ -234,7 +234,8 @@ impl Sagas {
             }
             _ => return Ok(()),
         };
-        let start = start.filter(|_| !sagas.knows(name) && !self.starting.contains(name));
+        let is_new = || !sagas.knows(name) || signal.is_some() && sagas.has_ended(name);
+        let start = start.filter(|_| is_new() && !self.starting.contains(name));
         let lacks_plan = start.is_some() || sagas.get(name).is_some_and(|saga| saga.plan.is_none());
         if lacks_plan && signal.is_some_and(|wait| self.plans.lack_wait(cx, name.kind(), wait)) {
             return Err(refusals::failure(name, Refusal::NoSuchWait));

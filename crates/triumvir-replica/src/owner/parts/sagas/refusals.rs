@@ -65,6 +65,7 @@ pub(super) fn failure(what: &dyn Display, refusal: Refusal) -> Failure {
         // The service retries the call.
         Refusal::Undecided => Code::SagaUnanswered,
         Refusal::TooLarge => Code::RequestTooLarge,
+        Refusal::QueueFull | Refusal::Ending => Code::SignalTooEarly,
         _ => Code::SagaConflict,
     };
     Failure::new(code, format!("{what}: {refusal}"))

@@ -7,6 +7,9 @@ use super::{Proposed, Sagas, refusals};
 use crate::owner::context::Context;
 use crate::time::cron::Times;
 
+/// A schedule waits while so many sagas of its kind have not had a worker, so that it leaves room for other kinds.
+const UNCLAIMED_MAX: usize = 100;
+
 impl Sagas {
     pub(super) fn fire_due(&mut self, cx: &mut Context<'_>) {
         for name in cx.decisions.sagas().schedules().keys() {
@@ -21,6 +24,11 @@ impl Sagas {
         let Some(seen) = all.get(name).filter(is_due) else {
             return;
         };
+        let kind = cx.decisions.sagas().kinds().get(name.kind());
+        let unclaimed = kind.and_then(|kind| kind.queues.get(&None));
+        if unclaimed.is_some_and(|queue| queue.len() >= UNCLAIMED_MAX) {
+            return;
+        }
         let others = self.starting.len() + self.firing.len();
         if self.firing.contains(name) || refusals::check_room(cx, name, None, others).is_err() {
             return;
