@@ -112,6 +112,16 @@ impl System {
 
     /// Makes a new cluster and starts it at the address of the first replica, whose folder is gone. No replica runs.
     pub async fn restore(&mut self, left: Left, backup: &Path) -> anyhow::Result<()> {
+        self.restore_ahead(left, backup, "3s").await
+    }
+
+    /// The same with this value of `--ids-ahead`.
+    pub async fn restore_ahead(
+        &mut self,
+        left: Left,
+        backup: &Path,
+        ahead: &str,
+    ) -> anyhow::Result<()> {
         let slot = self.cluster.slot(&FIRST)?;
         let (address, data) = (slot.address(), slot.folder().display().to_string());
         let survivor = self.cluster.slot(&ProcessName::Replica(2))?.folder();
@@ -133,7 +143,7 @@ impl System {
             "--replica",
             &replica,
             "--ids-ahead",
-            "3s",
+            ahead,
             "--yes",
         ];
         let output = run(&[&["backup", "restore"], &source[..], &new].concat()).await?;

@@ -143,7 +143,9 @@ impl fmt::Display for AbortCause {
             } => write!(f, "{participant} voted no: {}", reason.code()),
             Self::VoteTimeout { participant } => write!(f, "{participant} did not vote in time"),
             Self::Requested => f.write_str("a client asked to abort it"),
-            Self::Decided => f.write_str("no commit request came in time"),
+            Self::Decided => f.write_str(
+                "no commit request came in time, or its start or signal of a saga came too late",
+            ),
             Self::Reported { participant } => write!(f, "{participant} reported the abort"),
             Self::Fenced => f.write_str("the participants decided to abort it"),
             Self::Removed {

@@ -114,9 +114,11 @@ pub(crate) async fn expired_unused(
     refused: &Failure,
     deadline: Instant,
 ) -> bool {
-    if refused.code != Code::IdExpired {
-        return false;
-    }
+    refused.code == Code::IdExpired && pass_horizon(replicas, txn, deadline).await
+}
+
+/// Whether the cluster's horizon covers `txn`. The next ids then lie above it.
+pub(crate) async fn pass_horizon(replicas: &Replicas, txn: TxnId, deadline: Instant) -> bool {
     let status = call(
         replicas,
         deadline,

@@ -1,14 +1,36 @@
 //! New transaction ids.
 
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 use tokio::time::Instant;
 use triumvir_protocol::TxnId;
 use uuid::Uuid;
 
+use crate::Client;
+use crate::commit::pass_horizon;
+
 /// A new transaction id: a UUIDv7. Later calls in the same process return larger ids.
 pub fn draw_txn() -> TxnId {
     TxnId::from_u128(Uuid::now_v7().as_u128())
+}
+
+#[doc(hidden)]
+impl Client {
+    /// Like [`draw_txn`], but above the ids that this client knows to have expired.
+    pub fn draw_txn(&self) -> TxnId {
+        self.replicas().ids.draw()
+    }
+
+    /// Finds out whether the new id `txn` has expired, as it has in the first minutes after a restore.
+    pub async fn skip_expired(&self, txn: TxnId) -> bool {
+        pass_horizon(
+            self.replicas(),
+            txn,
+            Instant::now() + Duration::from_secs(5),
+        )
+        .await
+    }
 }
 
 /// Makes the ids of one client. After the clocks of a cluster were set back, it has forgotten outcomes of times that

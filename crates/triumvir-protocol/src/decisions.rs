@@ -251,19 +251,20 @@ impl Decisions {
         Effect::Transaction(txn)
     }
 
+    fn end_aborted(&mut self, txn: TxnId, digest: Option<Digest>, reason: AbortReason) {
+        let ended = Ended {
+            digest,
+            outcome: Decision::Abort,
+            reason: Some(reason),
+        };
+        self.end(txn, ended);
+    }
+
     fn apply_abort(&mut self, txn: TxnId, digest: Option<Digest>, reason: AbortReason) -> Effect {
         let state = self.record_state(txn);
         let forgotten = state == RecordState::Forgotten && self.rules.abort_forgotten();
         if state == RecordState::Absent || forgotten {
-            let (outcome, reason) = (Decision::Abort, Some(reason));
-            self.end(
-                txn,
-                Ended {
-                    digest,
-                    outcome,
-                    reason,
-                },
-            );
+            self.end_aborted(txn, digest, reason);
         }
         Effect::Transaction(txn)
     }

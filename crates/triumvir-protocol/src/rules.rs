@@ -288,6 +288,8 @@ rules! {
     signal_twice,
     /// S26: a signal does not wait for its transaction.
     signal_before_commit,
+    /// S26: a transaction commits although its saga has stopped taking signals since it sent one.
+    signal_checked_once,
     /// S26: a wait takes a later signal while the commit of an earlier one is under way.
     signal_overtakes,
     /// S26: a wait takes only the signals that it listed when its saga began.
@@ -336,6 +338,14 @@ rules! {
     successor_has_old_keys,
     /// S32: the name is free when the transaction aborts that was to start a successor.
     aborted_successor_frees_name,
+    /// S33: the idempotency keys of a saga do not depend on the signals that it has taken.
+    keys_ignore_signals,
+    /// S33: they also depend on the visit that has taken a signal.
+    keys_by_visit,
+    /// S33: those of a child depend on the time of its start.
+    child_keys_by_time,
+    /// S33: so do those of a history.
+    history_keys_by_time,
 }
 
 #[cfg(feature = "mutants")]

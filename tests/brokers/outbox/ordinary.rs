@@ -10,7 +10,7 @@ use triumvir_adapter::database::{Dialect, Queries, TextRow};
 use triumvir_client::TxnId;
 use triumvir_outbox::sql::{MYSQL, SqlTable};
 use triumvir_outbox::table::{FIRST, Range, State, Table as _};
-use triumvir_tests::{Setup, System, wait};
+use triumvir_tests::{Left, Setup, System, wait};
 
 use super::broker::Broker;
 use super::rig::{ORDERS, Rig, Server, Session, insert, message};
@@ -97,6 +97,34 @@ async fn the_rows_of_another_cluster_are_bad_after_a_reset() -> anyhow::Result<(
     })
     .await?;
     rig.wait_rows("bad:1").await
+}
+
+/// The restored cluster refuses the ids of the relay's own clock for longer than the test waits.
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_are_delivered_at_once_after_a_restore() -> anyhow::Result<()> {
+    let flags = ["--outbox", "orders=events,saga.order"];
+    let setup = Setup::clear_text()
+        .default_name()
+        .hosted(&[ORDERS])
+        .replicas_with(&flags);
+    let mut rig = Rig::start(Server::postgres().await?, setup).await?;
+    rig.sql(&message("orders.new", "a", "before")).await?;
+    rig.wait_rows("").await?;
+    rig.wait_no_batch().await?;
+    rig.system.wait_settled().await?;
+    rig.system
+        .cluster
+        .kill_all(&triumvir_tests::replicas())
+        .await?;
+    rig.system
+        .restore_ahead(Left::Folder, "".as_ref(), "1h")
+        .await?;
+    rig.sql(&message("orders.new", "a", "after")).await?;
+    rig.sql(&insert("saga.order", r#"{"start": {"key": "1"}}"#))
+        .await?;
+    rig.wait_rows("").await?;
+    rig.system.client.sagas().describe("order/1").await?;
+    rig.wait_stream(&["before", "after"]).await
 }
 
 /// The rows of one batch have nothing to do with each other.

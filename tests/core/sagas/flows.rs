@@ -175,7 +175,7 @@ async fn check_histories(system: &System) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Proves: a call with heartbeats outlasts its timeout, and stops for a cancel. Its progress reaches the next attempt.
+/// Proves: a call with heartbeats outlasts its timeout, and is compensated after a cancel, even if it refuses. Its progress reaches the next attempt.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_long_call_sends_heartbeats() -> anyhow::Result<()> {
     let system = System::start_with(Setup::clear_text()).await?;
@@ -202,7 +202,8 @@ async fn a_long_call_sends_heartbeats() -> anyhow::Result<()> {
         loop {
             // An attempt may be given more time than the first.
             let is_late = began.elapsed() > step.timeout + timeout / 2;
-            step.heartbeat(Some(is_late.into())).await?;
+            let beaten = step.heartbeat(Some(is_late.into())).await;
+            beaten.map_err(|_| StepError::Refused("it has stopped".to_owned()))?;
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     });

@@ -1,4 +1,6 @@
-//! Signals for sagas that have ended.
+//! Signals that start their saga, or find that it has ended.
+
+use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use serde_json::{Value, json};
@@ -69,6 +71,61 @@ async fn a_signal_starts_a_successor_once() -> anyhow::Result<()> {
         ensure!(send(&orders, number, None).await? == 200);
     }
     finish(&orders, 4).await.map(drop)
+}
+
+/// Proves: of two transactions that start one saga with a signal, the second waits for the first, and both signals arrive.
+/// One whose client has died gives way, also at a successor.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_waits_for_its_rival() -> anyhow::Result<()> {
+    let system = System::start_with(Setup::clear_text()).await?;
+    let orders = Orders::at(&system, &FIRST)?;
+    let [first, second, dead] = [(); 3].map(|()| draw_txn());
+    let commit = async |txn| anyhow::Ok(orders.0.commit(txn, json!({"parts": [], "step": {}})).await?.0);
+    let began = Instant::now();
+    ensure!(send(&orders, 1, Some(first)).await? == 200);
+    let late = async {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        anyhow::Ok((commit(first).await?, began.elapsed()))
+    };
+    let (sent, (status, took)) = tokio::try_join!(send(&orders, 2, Some(second)), late)?;
+    // On a slow machine, the first may rightly lose.
+    ensure!(
+        sent == 200 && (status == 200 || took.as_secs() >= 3),
+        "{sent}, {status}"
+    );
+    ensure!(commit(second).await? == 200);
+    let queued = orders.get("1").await?["queued"].as_array().map(Vec::len);
+    ensure!(queued == Some(1 + usize::from(status == 200)), "{queued:?}");
+    finish(&orders, if status == 200 { 1 } else { 2 }).await?;
+
+    ensure!(send(&orders, 3, Some(dead)).await? == 200);
+    ensure!(send(&orders, 4, None).await? == 200);
+    ensure!(commit(dead).await? == 409);
+    finish(&orders, 4).await.map(drop)
+}
+
+/// Proves: a transaction does not commit if the saga that it has signalled was undone meanwhile, with parts or without.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_signal_is_checked_again_by_its_commit() -> anyhow::Result<()> {
+    let system = System::start_with(Setup::clear_text()).await?;
+    let orders = Orders::at(&system, &FIRST)?;
+    orders.start("1").await?;
+    let senders = [
+        (draw_txn(), json!({"parts": add(1)})),
+        (draw_txn(), json!({"parts": [], "step": {}})),
+    ];
+    for (number, (txn, _)) in (1..).zip(&senders) {
+        ensure!(send(&orders, number, Some(*txn)).await? == 200);
+    }
+    ensure!(orders.post("1/cancel", json!({})).await? == 200);
+    for (txn, body) in senders {
+        let (status, told) = orders.0.commit(txn, body).await?;
+        ensure!(
+            status == 409 && told.to_string().contains("signal"),
+            "{told}"
+        );
+    }
+    check_counters(&system, 0).await
 }
 
 /// Proves: the signal of a plain wait starts no second saga. A step can go on when its signal is refused.

@@ -26,6 +26,8 @@ pub(super) struct Flow {
     beaten: Option<Instant>,
     /// The progress of the last heartbeat, if that was dropped.
     dropped: Option<Value>,
+    /// A heartbeat has told the function that its saga is to be undone.
+    is_cancelled: bool,
 }
 
 impl Flow {
@@ -36,6 +38,7 @@ impl Flow {
             deadline: Instant::now() + timeout,
             beaten: None,
             dropped: None,
+            is_cancelled: false,
         })
     }
 }
@@ -134,13 +137,25 @@ impl StepAttempt {
             .await
         {
             Ok(answer) if answer.lost => Err("the attempt was taken back".into()),
-            Ok(answer) if answer.cancelled.is_some() => Err(self.later(Duration::ZERO, None)),
+            Ok(answer) if answer.cancelled.is_some() => {
+                self.flow().is_cancelled = true;
+                Err(self.later(Duration::ZERO, None))
+            }
             Ok(answer) => {
                 self.flow().deadline = sent + Duration::from_millis(answer.timeout_millis);
                 Ok(())
             }
             Err(error) if error.last.is_retryable() => Ok(()),
             Err(error) => Err(error.last.into()),
+        }
+    }
+
+    /// A call that was told to stop may have had its effect, so it is compensated even if it refuses.
+    pub(super) fn refused(&self, why: String) -> Why {
+        let is_cancelled = self.flow().is_cancelled;
+        match is_cancelled {
+            true => self.failed(why),
+            false => Why::Refused(why),
         }
     }
 

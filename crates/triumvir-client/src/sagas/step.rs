@@ -284,7 +284,7 @@ impl StepAttempt {
     /// The cluster did not answer. It takes the attempt back after its timeout.
     pub async fn abort(&self, why: StepError) -> Result<OutcomeReport, Failure> {
         self.release(match why {
-            StepError::Refused(why) => Why::Refused(why),
+            StepError::Refused(why) => self.refused(why),
             StepError::Failed(why) => self.failed(why),
             StepError::Stuck(why) => Why::Stuck(why),
         })

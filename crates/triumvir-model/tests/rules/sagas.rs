@@ -27,6 +27,7 @@ mod clients;
 mod flows;
 mod model;
 mod properties;
+mod restores;
 mod run;
 mod runs;
 mod schedules;

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use triumvir_adapter::outbox::mark_batch;
-use triumvir_client::{AbortCause, Code, CommitError, NoReason, draw_txn, payload};
+use triumvir_client::{AbortCause, Code, CommitError, NoReason, payload};
 use triumvir_wire::document::publish::{MESSAGES_MAX, Record, Value};
 use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
 
@@ -97,7 +97,8 @@ impl<T: Table> Relay<T> {
         let transaction = self.shared.client.transaction();
         let transaction = transaction.at(self.at.name(), payload(part));
         let rows = batch.iter().map(row_of);
-        match self.commit(mark_batch(draw_txn()), transaction, rows).await {
+        let txn = mark_batch(self.shared.client.draw_txn());
+        match self.commit(txn, transaction, rows).await {
             Ok(()) => Ok(count == admitted.len()),
             Err(error) => self.blame(batch, &error).await.map(|()| false),
         }

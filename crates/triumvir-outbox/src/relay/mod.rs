@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use triumvir_client::{CommitError, Transaction, TxnId, Wait, payload};
+use triumvir_client::{Code, CommitError, Transaction, TxnId, Wait, payload};
 use triumvir_participant::Writes;
 use triumvir_wire::document::publish::MESSAGES_MAX;
 use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
@@ -188,6 +188,10 @@ impl<T: Table> Relay<T> {
         let transaction = transaction.at(name, payload(PART)).fresh_id(txn);
         let committed = transaction.wait(Wait::Applied).commit().await;
         batches.withdraw(txn);
+        if matches!(&committed, Err(CommitError::Refused(failure)) if failure.code == Code::IdExpired)
+        {
+            self.shared.client.skip_expired(txn).await;
+        }
         if committed?.applying.is_empty() {
             self.applied = Some(txn);
         }

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use futures::future::join_all;
-use triumvir_client::{Code, Failure, SagaSignal, State as TxnState, draw_txn};
+use triumvir_client::{Code, Failure, SagaSignal, State as TxnState};
 use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
 
 use super::Relay;
@@ -73,7 +73,7 @@ impl<T: Table> Relay<T> {
     }
 
     async fn start(&mut self, kind: &str, calls: &[(&Row, SagaCall)]) -> Answer<()> {
-        let (client, txn) = (self.shared.client.clone(), draw_txn());
+        let (client, txn) = (self.shared.client.clone(), self.shared.client.draw_txn());
         let mut starting = Vec::new();
         for (_, call) in calls {
             starting.push(client.sagas().start_in(txn, &call.saga, &call.value));
@@ -84,6 +84,9 @@ impl<T: Table> Relay<T> {
         if failures.any(|failure| failure.code == Code::SagaConflict)
             && !(client.outcome(txn).await).is_ok_and(|report| report.state == TxnState::NoRecord)
         {
+            if client.skip_expired(txn).await {
+                return Err(format!("the id {txn} has expired"));
+            }
             let _ = client.decide(txn).await;
             return Err(format!("the transaction {txn} was aborted"));
         }

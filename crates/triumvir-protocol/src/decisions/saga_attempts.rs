@@ -54,15 +54,7 @@ impl Decisions {
             self.record_state(txn),
             RecordState::Absent | RecordState::Forgotten
         ) {
-            let (digest, outcome, reason) = (None, Decision::Abort, Some(AbortReason::Decided));
-            self.end(
-                txn,
-                Ended {
-                    digest,
-                    outcome,
-                    reason,
-                },
-            );
+            self.end_aborted(txn, None, AbortReason::Decided);
         }
     }
 
@@ -142,6 +134,13 @@ impl Decisions {
         if !self.is_undecided(txn) {
             return Err(Refusal::TransactionOver);
         }
+        if let Some(aborted) = digest
+            .is_none()
+            .then(|| self.require_receivers(txn))
+            .flatten()
+        {
+            return aborted;
+        }
         let checked = self.check_result(txn, digest.is_some(), (&value, &then));
         let saga = self.sagas.attempted(txn);
         let attempt = saga.and_then(|saga| saga.attempt.as_ref());
@@ -217,8 +216,9 @@ impl Decisions {
         Ok(Some(txn))
     }
 
-    /// Aborts `txn` if it is an attempt without a result for this content. Call this before a record can commit it.
+    /// Aborts `txn` if it is an attempt without a result for this content, or if its signal comes too late. Call this before a record can commit it.
     pub(super) fn require_result(&mut self, txn: TxnId, digest: Digest) {
+        self.require_receivers(txn);
         let Some(attempt) = self
             .sagas
             .attempted(txn)

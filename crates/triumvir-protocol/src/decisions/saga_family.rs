@@ -41,6 +41,7 @@ impl Decisions {
         self.sagas.put(name, Some(saga));
         if let Some((name, input)) = history.filter(|(name, _)| !self.sagas.knows(name)) {
             let saga = Saga {
+                seed: Saga::history_seed(self.rules),
                 is_history: !self.rules.history_of_history(),
                 ..self.new_saga(input, None)
             };
@@ -104,10 +105,12 @@ impl Decisions {
     pub(super) fn start_children(&mut self, name: &SagaName, txn: TxnId, then: &mut Then) {
         let saga = self.sagas.get(name).filter(|_| !then.children.is_empty());
         let parent = saga.and_then(|saga| saga.as_parent(name, then.children.len()).ok());
+        let seed = saga.and_then(|saga| saga.children_seed(self.rules, name));
         let txn = Some(txn).filter(|_| !self.rules.child_before_commit());
         for (child, input) in &mut then.children {
             let saga = Saga {
                 parent: parent.clone(),
+                seed,
                 ..self.new_saga(std::mem::take(input), txn)
             };
             self.sagas.put(child, Some(saga));

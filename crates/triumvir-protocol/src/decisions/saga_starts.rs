@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::Decisions;
 use super::sagas::Applied;
-use crate::sagas::{Binding, Refusal, SCHEDULES_MAX, Saga, SagaName, Schedule, Signal};
+use crate::sagas::{Binding, Refusal, Release, SCHEDULES_MAX, Saga, SagaName, Schedule, Signal};
 use crate::{AbortReason, TxnId};
 
 impl Decisions {
@@ -123,6 +123,21 @@ impl Decisions {
         saga.receive(self.rules, signal)?;
         self.sagas.succeed(self.rules, name, saga);
         Ok(None)
+    }
+
+    /// Aborts `txn` if a saga no longer takes its signal. Call this before a record can commit it.
+    pub(super) fn require_receivers(&mut self, txn: TxnId) -> Option<Applied> {
+        let names = self.sagas.signalled().get(&txn);
+        let names = names.filter(|_| self.is_absent(txn) && !self.rules.signal_checked_once())?;
+        let why = names.iter().find_map(|name| {
+            let refusal = self
+                .sagas
+                .get(name)?
+                .check_signals_of(self.rules, txn)
+                .err()?;
+            Some(format!("{name}: {refusal}"))
+        })?;
+        Some(self.apply_release(txn, &Release::Error(why.into()), None))
     }
 
     /// `txn` has a record that commits it, unless a fence aborts it.

@@ -95,7 +95,7 @@ impl Saga {
             return false;
         }
         let has_run_out = self.wait_until().is_some_and(|until| until <= now);
-        let signal = self.take_signal(&wait);
+        let (signal, mark) = self.take_signal(&wait).unzip();
         let is_signalled = signal.is_some();
         let waited = match signal.or_else(|| wait.otherwise.clone().filter(|_| has_run_out)) {
             _ if wait.joins => self.join(rules, &wait, has_run_out),
@@ -105,7 +105,12 @@ impl Saga {
         };
         match waited {
             Waited::NotYet => return false,
-            Waited::Result(value) => self.finish(rules, None, (value, &Then::default()), now),
+            Waited::Result(value) => {
+                self.finish(rules, None, (value, &Then::default()), now);
+                mark.flatten()
+                    .into_iter()
+                    .for_each(|mark| self.hear(rules, mark));
+            }
             Waited::Refused(why) => self.refuse(rules, None, &why, now),
             Waited::Stuck(why) => {
                 self.stuck = Some(why.into());
@@ -187,6 +192,7 @@ impl Saga {
             result,
             skipped: false,
             worker: None,
+            heard: self.heard(),
         });
         self.enter(now);
     }

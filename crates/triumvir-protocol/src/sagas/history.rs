@@ -18,7 +18,7 @@ impl Saga {
         let ended = self.ended.filter(|_| !self.is_history)?;
         let own = self.plan.as_ref().and_then(|plan| plan.history.as_ref());
         let kind = declared.history().or(own)?;
-        let key = hash(&format!("{}/{name}", self.started));
+        let key = hash(&format!("{}/{name}", self.origin()));
         let state = match self.state() {
             SagaState::Terminated => "terminated",
             SagaState::Undone => "undone",

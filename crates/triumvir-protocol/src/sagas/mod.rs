@@ -11,6 +11,7 @@ mod declared;
 mod failure;
 mod family;
 mod history;
+mod keys;
 mod long;
 mod path;
 mod plan;
@@ -22,13 +23,15 @@ mod table;
 
 pub use declared::Declared;
 pub use failure::{FailedAttempt, Policy};
+pub use keys::hash;
 pub use plan::{Plan, Step, StepKind, Task};
 pub use record::{Claimant, Offer, Refusal, Release, SagaRecord, Skip};
-pub use saga::{Attempt, Binding, Move, MoveKind, Saga, SagaName, SagaState, hash};
+pub use saga::{Attempt, Binding, Move, MoveKind, Saga, SagaName, SagaState};
 pub use table::{Counts, Kind, Sagas, Tombstone};
 #[doc(hidden)]
 pub use {
     family::{CHILDREN_MAX, Child, ChildState, Parent, Wish},
+    keys::Heard,
     path::{Goto, PATH_MAX, RUN_MAX, TOOK_EFFECT, Then, Wake},
     schedule::{SCHEDULES_MAX, Schedule},
     signals::{QUEUED_MAX, Signal},

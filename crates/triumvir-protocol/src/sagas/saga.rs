@@ -3,11 +3,9 @@
 use std::fmt;
 use std::sync::Arc;
 
-use sha2::{Digest as _, Sha256};
-
 use super::{
-    CALL_RETRIED_FOR, Child, Claimant, DATA_MAX, FailedAttempt, NO_VALUE, Parent, Plan, Signal,
-    Step, StepKind, Task, Then, Tombstone,
+    CALL_RETRIED_FOR, Child, Claimant, DATA_MAX, FailedAttempt, Heard, NO_VALUE, Parent, Plan,
+    Signal, Step, StepKind, Task, Then, Tombstone,
 };
 use crate::{Digest, TxnId};
 
@@ -103,6 +101,8 @@ pub struct Saga {
     pub is_history: bool,
     /// While it is starting: the ended saga whose name it takes.
     pub replaces: Option<Tombstone>,
+    /// If another saga has started it: what stands for `started` in its idempotency keys.
+    pub seed: Option<u64>,
 }
 
 /// A transaction on which a saga depends.
@@ -154,6 +154,8 @@ pub struct Move {
     pub worker: Option<Arc<str>>,
     /// How many visits of this step came before.
     pub repeats: u32,
+    /// What stands for `repeats` in its idempotency keys, if they depend on a signal.
+    pub heard: Option<Heard>,
 }
 
 /// How a step has ended.
@@ -383,33 +385,9 @@ impl Saga {
         value == NO_VALUE || self.data_bytes() + value.len() <= DATA_MAX
     }
 
-    /// The idempotency key of the current step or compensation: the same for all its attempts, in every version.
-    pub fn key(&self, name: &SagaName) -> u128 {
-        self.key_of(name, self.back)
-    }
-
-    /// The key of the current step, or with `undo` that of its compensation.
-    pub fn key_of(&self, name: &SagaName, undo: bool) -> u128 {
-        let step = self.current().map_or("", |step| &step.name);
-        let first = format!("{}/{step}/{undo}/{name}", self.started);
-        match self.current_repeats() {
-            0 => hash(&first),
-            repeats => hash(&format!("{repeats}#{first}")),
-        }
-    }
-
     /// Whether the current compensation is that of a call which was given up.
     pub fn undoes_unknown(&self) -> bool {
         self.undoing()
             .is_some_and(|one| one.kind == MoveKind::GivenUp)
     }
-}
-
-/// The first half of SHA-256.
-pub fn hash(text: &str) -> u128 {
-    let digest = Sha256::digest(text);
-    digest
-        .iter()
-        .take(16)
-        .fold(0, |hash, byte| hash << 8 | u128::from(*byte))
 }

@@ -75,14 +75,10 @@ impl Saga {
         if is_held && is_full {
             return Err(Refusal::QueueFull);
         }
-        let (name, value) = (signal.name.clone(), signal.value.clone());
         match (queues, signal.txn) {
             _ if is_known => {}
-            (Some(true), _) if self.ended.is_some() => return Err(Refusal::Ended),
-            (Some(true), _) if self.back || self.is_through() => return Err(Refusal::WaitOver),
-            (Some(true), _) => {}
-            (_, Some(_)) => self.clone().on_signal(rules, name, value)?,
-            (_, None) => self.on_signal(rules, name, value)?,
+            (Some(true), _) | (_, Some(_)) => self.check_signal(rules, &signal)?,
+            (_, None) => self.on_signal(rules, signal.name.clone(), signal.value.clone())?,
         }
         if signal.txn.is_none() {
             self.remember_signal(signal.id);
@@ -94,7 +90,34 @@ impl Saga {
         Ok(())
     }
 
-    /// The same, if `is_repeat` says whether this saga or an earlier one of its name has had the signal.
+    /// Why no wait would take this signal.
+    fn check_signal(&self, rules: Rules, signal: &Signal) -> Result<(), Refusal> {
+        match self
+            .plan
+            .as_ref()
+            .is_some_and(|plan| plan.queues(&signal.name))
+        {
+            true if self.ended.is_some() => Err(Refusal::Ended),
+            true if self.back || self.is_through() => Err(Refusal::WaitOver),
+            true => Ok(()),
+            false if self.terminated => Err(Refusal::Ended),
+            false if self.back && self.plan.is_none() => Err(Refusal::WaitOver),
+            false => self
+                .clone()
+                .on_signal(rules, signal.name.clone(), signal.value.clone()),
+        }
+    }
+
+    /// Why it would no longer accept the signals that wait for `txn`.
+    pub(crate) fn check_signals_of(&self, rules: Rules, txn: TxnId) -> Result<(), Refusal> {
+        let is_new = |one: &&Signal| {
+            one.txn.is_some_and(|bound| bound.txn == txn) && !self.seen.contains(&one.id)
+        };
+        let mut own = self.inbox.iter().filter(is_new);
+        own.try_for_each(|one| self.check_signal(rules, one))
+    }
+
+    /// The same as [`Saga::receive`], if `is_repeat` says whether this saga or an earlier one of its name has had the signal.
     pub(crate) fn receive_once(
         &mut self,
         rules: Rules,
@@ -188,14 +211,20 @@ impl Saga {
             .retain(|one| one.txn.is_some() || plan.queues(&one.name));
     }
 
-    /// The result that a signal gives to `wait`, if one has come.
-    pub(super) fn take_signal(&mut self, wait: &Step) -> Option<Arc<str>> {
+    /// The result that a signal gives to `wait`, if one has come, and what stands for it in the idempotency keys.
+    pub(super) fn take_signal(&mut self, wait: &Step) -> Option<(Arc<str>, Option<u64>)> {
         if wait.is_plain_wait() {
-            return self.signal(&wait.name).cloned();
+            let value = self.signal(&wait.name)?;
+            return Some((value.clone(), self.plain_mark(value)));
         }
         let is_it = |one: &Signal| one.txn.is_none() && wait.signals.contains(&one.name);
-        let Signal { name, value, .. } = self.inbox.remove(self.inbox.iter().position(is_it)?);
-        Some(format!(r#"{{"signal":"{name}","value":{value}}}"#).into())
+        let Signal {
+            name, value, id, ..
+        } = self.inbox.remove(self.inbox.iter().position(is_it)?);
+        Some((
+            format!(r#"{{"signal":"{name}","value":{value}}}"#).into(),
+            Some(id),
+        ))
     }
 
     pub(super) fn inbox_bytes(&self) -> usize {
@@ -203,7 +232,8 @@ impl Saga {
     }
 
     /// The transactions for which some of its signals wait.
-    pub(crate) fn senders(&self) -> impl Iterator<Item = Binding> {
+    #[doc(hidden)]
+    pub fn senders(&self) -> impl Iterator<Item = Binding> {
         self.inbox.iter().filter_map(|one| one.txn)
     }
 }

@@ -74,7 +74,10 @@ pub(crate) fn cause_text(names: &Directory, cause: &AbortCause) -> String {
             format!("{} did not vote in time", name(id))
         }
         AbortCause::Recorded(AbortReason::Requested) => "a client asked to abort it".to_owned(),
-        AbortCause::Recorded(AbortReason::Decided) => "no commit request came in time".to_owned(),
+        AbortCause::Recorded(AbortReason::Decided) => {
+            "no commit request came in time, or its start or signal of a saga came too late"
+                .to_owned()
+        }
         AbortCause::Recorded(AbortReason::Reported(id)) => {
             format!("{} reported the abort", name(id))
         }

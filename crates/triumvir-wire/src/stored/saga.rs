@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Buf as _;
 use triumvir_protocol::sagas::{
-    Attempt, Binding, Child, ChildState, FailedAttempt, Move, Parent, Plan, Saga, SagaName, Signal,
-    Tombstone, Wish,
+    Attempt, Binding, Child, ChildState, FailedAttempt, Heard, Move, Parent, Plan, Saga, SagaName,
+    Signal, Tombstone, Wish,
 };
 
 use super::set;
@@ -26,6 +26,8 @@ pub(super) fn saga_wire(name: &str, saga: &Saga, plan: Option<usize>) -> v1::Sto
         skipped: one.skipped,
         worker: one.worker.as_deref().map(Into::into),
         repeats: one.repeats,
+        heard_mark: one.heard.map(|heard| heard.mark),
+        heard_repeats: one.heard.map_or(0, |heard| heard.repeats),
     });
     let error = saga
         .error
@@ -74,6 +76,7 @@ pub(super) fn saga_wire(name: &str, saga: &Saga, plan: Option<usize>) -> v1::Sto
         parent: saga.parent.as_ref().map(parent_wire),
         children: saga.children.iter().map(child_wire).collect(),
         is_history: saga.is_history,
+        seed: saga.seed,
         replaces: saga.replaces.iter().flat_map(tombstone_bytes).collect(),
     }
 }
@@ -157,20 +160,6 @@ pub(super) fn saga(
     plans: &[Arc<Plan>],
 ) -> Result<(SagaName, Saga), WireError> {
     let plan = |at| set("saga.plan", plans.get(at as usize).cloned());
-    let mut moves = Vec::with_capacity(stored.moves.len());
-    for one in stored.moves {
-        moves.push(Move {
-            step: one.step as usize,
-            kind: one.kind().into(),
-            at: one.at,
-            txn: ids::optional_txn("move.txn", &one.txn)?,
-            failures: one.failures,
-            result: one.result.map(Into::into),
-            skipped: one.skipped,
-            worker: one.worker.map(Into::into),
-            repeats: one.repeats,
-        });
-    }
     let saga = Saga {
         input: stored.input.into(),
         started: stored.started,
@@ -178,7 +167,11 @@ pub(super) fn saga(
         plan: stored.plan.map(plan).transpose()?,
         at: stored.at as usize,
         back: stored.back,
-        moves,
+        moves: stored
+            .moves
+            .into_iter()
+            .map(made)
+            .collect::<Result<_, _>>()?,
         signals: stored
             .signals
             .into_iter()
@@ -220,11 +213,28 @@ pub(super) fn saga(
         parent: stored.parent.map(parent),
         children: stored.children.into_iter().map(child).collect(),
         is_history: stored.is_history,
+        seed: stored.seed,
         replaces: (!stored.replaces.is_empty())
             .then(|| tombstone(&stored.replaces))
             .transpose()?,
     };
     Ok((SagaName(stored.name.into()), saga))
+}
+
+fn made(one: stored::Move) -> Result<Move, WireError> {
+    let repeats = one.heard_repeats;
+    Ok(Move {
+        step: one.step as usize,
+        kind: one.kind().into(),
+        at: one.at,
+        txn: ids::optional_txn("move.txn", &one.txn)?,
+        failures: one.failures,
+        result: one.result.map(Into::into),
+        skipped: one.skipped,
+        worker: one.worker.map(Into::into),
+        repeats: one.repeats,
+        heard: one.heard_mark.map(|mark| Heard { mark, repeats }),
+    })
 }
 
 fn binding(stored: stored::Binding) -> Result<Binding, WireError> {

@@ -345,6 +345,10 @@ fn successors_and_children_past_their_pivot_are_read_back() {
     };
     let mut saga = level_9().1.sagas().get(&name(1)).unwrap().clone();
     (saga.replaces, saga.children[0].state) = (Some(replaces), ChildState::PastPivot);
+    saga.moves[0].heard = Some(Heard {
+        mark: 3,
+        repeats: 4,
+    });
     assert_eq!(
         shelf::decode_saga(&shelf::encode_saga(&saga)).unwrap(),
         saga

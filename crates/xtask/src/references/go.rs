@@ -47,7 +47,7 @@ fn convert(printed: &str) -> String {
                 && let Some(next) = lines.next()
             {
                 code = code + "\n" + next;
-                if matches!(next, "}" | ")") {
+                if next.starts_with(['}', ')']) && !next.ends_with(['{', '(']) {
                     break;
                 }
             }

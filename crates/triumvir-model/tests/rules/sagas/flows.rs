@@ -42,6 +42,7 @@ mutants! {
     s26_signal_unqueued: signal_unqueued, queues(), SIGNALS;
     s26_signal_twice: signal_twice, queues(), SIGNALS;
     s26_signal_before_commit: signal_before_commit, queues(), SIGNALS;
+    s26_signal_checked_once: signal_checked_once, queues(), SIGNALS;
     s26_signal_overtakes: signal_overtakes, queues(), SIGNALS;
     s26_late_signal_refused: late_signal_refused, late_signals(), SIGNALS;
     s26_old_signal_counts: old_signal_counts, plain_waits(), SIGNALS;

@@ -1,4 +1,4 @@
-//! Checks the rule of successors. Each saga takes one signal, makes one call, and ends. The clock stands still.
+//! Checks the rule of successors. Each saga makes a call, takes one signal, makes another call, and ends. The clock stands still.
 
 use std::sync::Arc;
 
@@ -35,11 +35,11 @@ enum Event {
 struct State {
     log: Decisions,
     sender: Option<TxnId>,
-    transactions: u128,
+    has_sent: bool,
     /// The signals that were accepted, or may have been.
     sent: Vec<u64>,
-    /// The signal and the key of each call.
-    calls: Vec<(String, u128)>,
+    taken: Vec<String>,
+    keys: Vec<u128>,
     has_existed: bool,
     wrong: Option<&'static str>,
 }
@@ -54,7 +54,11 @@ fn plan() -> Arc<Plan> {
         ..Step::new("change", StepKind::Wait)
     };
     Arc::new(Plan {
-        steps: vec![wait, Step::new("order", StepKind::Call)],
+        steps: vec![
+            Step::new("open", StepKind::Call),
+            wait,
+            Step::new("order", StepKind::Call),
+        ],
         ..Plan::default()
     })
 }
@@ -115,7 +119,7 @@ impl State {
 
     fn work(&mut self) -> Option<()> {
         let need = self.saga()?.need()?;
-        let txn = TxnId::from_u128(100 + self.calls.len() as u128);
+        let txn = TxnId::from_u128(100 + self.keys.len() as u128);
         self.record(SagaRecord::Claim {
             name: name(),
             txn,
@@ -124,8 +128,9 @@ impl State {
             by: Some(Claimant::default()),
         })?;
         if let Some(saga) = self.log.sagas().attempted(txn) {
-            let (_, signal) = saga.results().next()?;
-            self.calls.push((signal.to_owned(), saga.key(&name())));
+            self.taken
+                .extend(saga.results().nth(1).map(|(_, signal)| signal.to_owned()));
+            self.keys.push(saga.key(&name()));
             self.commit(txn)?;
         }
         Some(())
@@ -152,7 +157,7 @@ impl Model for Run {
         events.extend((1..=3).map(|id| Signals { id }));
         match state.sender {
             Some(_) => events.extend([SenderCommits, SenderAborts]),
-            None if state.transactions < 2 => {
+            None if !state.has_sent => {
                 events.extend((1..=2).map(|id| SignalsInTransaction { id }));
             }
             None => {}
@@ -165,12 +170,12 @@ impl Model for Run {
             Event::Starts => state.start()?,
             Event::Signals { id } => state.signal(id, None)?,
             Event::SignalsInTransaction { id } => {
-                state.transactions += 1;
-                let txn = TxnId::from_u128(state.transactions);
+                let txn = TxnId::from_u128(1);
+                state.has_sent = true;
                 state.signal(id, Some(txn))?;
                 state.sender = Some(txn);
             }
-            // Another sender may have aborted it.
+            // Another sender may have aborted it, or the saga may have ended.
             Event::SenderCommits => _ = state.sender.take().map(|txn| state.commit(txn)),
             Event::SenderAborts => {
                 let txn = state.sender.take()?;
@@ -185,16 +190,15 @@ impl Model for Run {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        fn differ<T: PartialEq>(state: &State, part: fn(&(String, u128)) -> &T) -> bool {
-            let all: Vec<_> = state.calls.iter().map(part).collect();
+        fn differ<T: PartialEq>(all: &[T]) -> bool {
             (1..all.len()).all(|at| !all[..at].contains(&all[at]))
         }
         vec![
-            Property::always(ONCE, |_, state| differ(state, |(signal, _)| signal)),
-            Property::always(KEYS, |_, state| differ(state, |(_, key)| key)),
+            Property::always(ONCE, |_, state: &State| differ(&state.taken)),
+            Property::always(KEYS, |_, state: &State| differ(&state.keys)),
             Property::always(TAKEN, |_, state: &State| state.wrong != Some(TAKEN)),
             Property::always(HEARD, |_, state: &State| state.wrong != Some(HEARD)),
-            Property::sometimes(THIRD, |_, state: &State| state.calls.len() == 3),
+            Property::sometimes(THIRD, |_, state: &State| state.taken.len() == 3),
         ]
     }
 }

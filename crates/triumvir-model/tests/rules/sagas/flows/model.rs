@@ -379,8 +379,15 @@ impl Run {
                 value: NO_VALUE.into(),
             })?,
             SenderIsAnswered => {
+                let (id, saga) = (state.sending?, state.saga(0)?);
+                let is_over = saga.back || saga.ended.is_some();
+                let is_late = is_over && self.plans[0].queues("add") && !saga.seen.contains(&id);
                 state.pre_commit(SENDER);
-                state.arrives(state.sending?);
+                state.check(judge::SIGNALS, !(is_late && state.is_answered()));
+                match state.is_answered() {
+                    true => state.arrives(id),
+                    false => state.sending = None,
+                }
             }
             SenderCommits => {
                 state.sending.take()?;

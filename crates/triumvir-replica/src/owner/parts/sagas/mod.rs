@@ -1,6 +1,7 @@
 //! The leader's side of sagas: it proposes their records, and answers when these are applied. docs/internals/sagas.md has
 //! the rules.
 
+mod admission;
 mod ends;
 mod leases;
 mod plans;
@@ -10,13 +11,13 @@ mod schedules;
 mod throttle;
 mod workers;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use triumvir_protocol::sagas::{Refusal, Release, SagaName, SagaRecord, StepKind};
 use triumvir_protocol::{AbortCause, Record, TxnId};
 use triumvir_wire::versions::PLAN_LEVEL;
-use triumvir_wire::{Code, Failure, sagas, v1};
+use triumvir_wire::{Failure, sagas, v1};
 
 use self::ends::{admit_late, answer_result, beaten, tell_databases};
 use self::leases::Leases;
@@ -37,8 +38,8 @@ const LAPSED: &str = "the worker has not renewed its lease: it has died, is paus
 pub(crate) struct Sagas {
     /// One entry for each record that is proposed. A leader's records are applied in the order in which it proposes them.
     proposed: VecDeque<Proposed>,
-    /// The new names among the starts there.
-    starting: BTreeSet<SagaName>,
+    /// The new names among the starts there, each with its transaction.
+    starting: BTreeMap<SagaName, Option<TxnId>>,
     /// The attempts that the leader takes back there.
     releasing: BTreeSet<TxnId>,
     /// How many Tick records are there.
@@ -211,43 +212,6 @@ impl Sagas {
         self.proposed.push_back(waiting);
         cx.proposals
             .extend([Record::Saga(cx.clock.millis(), record)]);
-    }
-
-    fn admit(
-        &mut self,
-        cx: &Context<'_>,
-        Change { name, record, .. }: &Change,
-    ) -> Result<(), Failure> {
-        if cx.shutdown.is_draining() {
-            return Err(Code::Draining.into());
-        }
-        if self.proposed.len() >= cx.config.inflight_max {
-            return Err(Code::Busy.into());
-        }
-        let sagas = cx.decisions.sagas();
-        let (start, signal) = match record {
-            SagaRecord::Start { txn, .. } => (Some(*txn), None),
-            SagaRecord::Signal { wait, .. } => (None, Some(wait)),
-            SagaRecord::Send { signal, start, .. } => {
-                let txn = signal.txn.map(|bound| bound.txn);
-                (start.as_ref().map(|_| txn), Some(&signal.name))
-            }
-            _ => return Ok(()),
-        };
-        let is_new = || !sagas.knows(name) || signal.is_some() && sagas.has_ended(name);
-        let start = start.filter(|_| is_new() && !self.starting.contains(name));
-        let lacks_plan = start.is_some() || sagas.get(name).is_some_and(|saga| saga.plan.is_none());
-        if lacks_plan && signal.is_some_and(|wait| self.plans.lack_wait(cx, name.kind(), wait)) {
-            return Err(refusals::failure(name, Refusal::NoSuchWait));
-        }
-        if let Some(txn) = start {
-            refusals::check_room(cx, name, txn, self.starting.len())?;
-            self.starting.insert(name.clone());
-            if txn.is_none() {
-                self.workers.expect_start(name.clone());
-            }
-        }
-        Ok(())
     }
 
     /// A record about sagas was applied.
