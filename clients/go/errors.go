@@ -36,12 +36,14 @@ type RefusedError struct {
 	Participant string          // which has refused its part, if it was one
 	Word        string          // the participant's word for the reason, such as "no-money"
 	Reason      string          // what to tell a user
+	Code        string          // the cluster's error code, such as "TV0064", if there is one
 	Answer      json.RawMessage // the whole answer of the cluster, if there is one
 
 	message    string
 	isConflict bool
 	hasCause   bool
 	undoesSaga bool
+	isInDoubt  bool // whether an earlier try of the same request may have been applied
 }
 
 // Refuse returns the error with which a step undoes its saga. Any other error makes the saga retry the step.

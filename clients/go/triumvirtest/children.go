@@ -12,6 +12,7 @@ import (
 const (
 	childrenMax = 1000
 	depthMax    = 8
+	lateChild   = "is late, and cannot be undone because it has passed its pivot. The join goes on when that child ends"
 )
 
 // A family links a saga to its parent and its children.
@@ -88,16 +89,18 @@ func (s *saga) owed() []*saga {
 func (s *saga) recallChildren() (waits, hasRecalled bool) {
 	owed := s.owed()
 	for _, child := range owed {
-		waits, hasRecalled = waits || !child.hasEnded(), child.recall() || hasRecalled
+		waits, hasRecalled = waits || !child.hasEnded() && !child.hasPivot, child.recall() || hasRecalled
 	}
 	if len(owed) > 0 && !waits {
-		s.stuck = "its child " + owed[0].name + " cannot be undone: it has passed its pivot"
+		s.stuck = "its child " + owed[len(owed)-1].name + " cannot be undone: it has passed its pivot"
 	}
 	return waits, hasRecalled
 }
 
 func (s *saga) join(join step, hasRunOut bool, now int64) (hasMoved bool) {
 	results, waits, size := []json.RawMessage{}, false, 0
+	var runsOn *saga
+	s.obstacle = ""
 	for _, child := range s.children {
 		switch {
 		case child.isJoined:
@@ -112,6 +115,8 @@ func (s *saga) join(join step, hasRunOut bool, now int64) (hasMoved bool) {
 		case hasRunOut && join.Otherwise == nil:
 			s.refuse(join.Name+" has not ended in time", now)
 			return true
+		case hasRunOut && child.hasPivot:
+			runsOn = child
 		default:
 			waits, hasMoved = true, hasRunOut && child.recall() || hasMoved
 		}
@@ -120,6 +125,9 @@ func (s *saga) join(join step, hasRunOut bool, now int64) (hasMoved bool) {
 	case waits:
 		s.state = "waiting"
 		return hasMoved
+	case runsOn != nil:
+		s.obstacle = "its child " + runsOn.name + " " + lateChild
+		return s.rest("stuck")
 	case size > dataMax:
 		s.halt(fmt.Sprintf("the results of its children have more than %d bytes", dataMax))
 	default:

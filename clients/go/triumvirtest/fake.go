@@ -233,6 +233,14 @@ func (f *fakeCluster) Hold(b *branch.Branch, end func(commit bool) error) error 
 	return nil
 }
 
-func refused(format string, args ...any) error {
-	return &triumvir.RefusedError{Reason: fmt.Sprintf(format, args...)}
+const (
+	codeUnknownSaga  = "TV0063"
+	codeSagaConflict = "TV0064"
+	codeNotNow       = "TV0067"
+)
+
+func refused(format string, args ...any) error { return refusedWith("", format, args...) }
+
+func refusedWith(code, format string, args ...any) error {
+	return &triumvir.RefusedError{Code: code, Reason: fmt.Sprintf(format, args...)}
 }

@@ -48,6 +48,7 @@ type stay struct {
 	paused                int64 // the sum of the pauses that it has skipped
 	failures              int
 	err                   string
+	obstacle              string // why a join is stuck until a child ends
 	progress              json.RawMessage
 	isCalled, isPostponed bool
 }
@@ -341,10 +342,10 @@ func (s *saga) refuse(why string, now int64) {
 
 func (s *saga) describe() document {
 	described := document{
-		"name": s.name, "state": s.state, "undo": s.isUndoing, "cause": s.cause, "stuck": s.stuck, "failures": s.failures,
-		"error": s.err, "input": s.Input, "results": s.results(), "signals": s.signals, "version": s.plan.Version,
-		"failed": s.failed, "transaction": s.Transaction, "progress": s.progress, "timeline": s.timeline, "queued": s.queued,
-		"parent": s.parentName(), "children": s.describeChildren(), "finished": s.isThrough() && !s.hasEnded(),
+		"name": s.name, "state": s.state, "undo": s.isUndoing, "cause": s.cause, "stuck": cmp.Or(s.stuck, s.obstacle),
+		"failures": s.failures, "error": s.err, "input": s.Input, "results": s.results(), "signals": s.signals,
+		"version": s.plan.Version, "failed": s.failed, "transaction": s.Transaction, "progress": s.progress, "timeline": s.timeline,
+		"queued": s.queued, "parent": s.parentName(), "children": s.describeChildren(), "finished": s.isThrough() && !s.hasEnded(),
 	}
 	if s.hasStep() {
 		described["step"], described["visit"] = s.step().Name, s.current().number

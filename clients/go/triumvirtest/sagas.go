@@ -109,6 +109,23 @@ func (k *kind) declare(p plan) {
 	}
 }
 
+// queues reports whether a declared wait lists the signal.
+func (k *kind) queues(signal string) bool {
+	for _, listed := range k.listings {
+		if slices.Contains(listed.signals, signal) {
+			return true
+		}
+	}
+	return false
+}
+
+// lacksWait reports whether workers have declared plans, and none of those takes the signal.
+func (k *kind) lacksWait(signal string) bool {
+	_, isDeclared := k.declared[signal]
+	isStep := isDeclared || slices.ContainsFunc(k.plan.Steps, func(listed step) bool { return listed.Name == signal })
+	return k.plan.Steps != nil && !k.queues(signal) && !(isStep && k.step(signal).isPlainWait())
+}
+
 // step returns the current declaration.
 func (k *kind) step(name string) step {
 	if declared, isKnown := k.declared[name]; isKnown {
@@ -159,15 +176,26 @@ func (f *fakeCluster) find(matches func(*saga) bool) *saga {
 	return nil
 }
 
+// named prefers a successor to the ended saga whose name it has taken.
 func (f *fakeCluster) named(name string) *saga {
-	return f.find(func(s *saga) bool { return s.name == name })
+	for _, s := range slices.Backward(f.sagas) {
+		if s.name == name {
+			return s
+		}
+	}
+	return nil
 }
 
 func (f *fakeCluster) start(name string, start fakeStart) *saga {
+	s := f.newSaga(name, start)
+	f.sagas = append(f.sagas, s)
+	return s
+}
+
+func (f *fakeCluster) newSaga(name string, start fakeStart) *saga {
 	kind, _, _ := strings.Cut(name, "/")
 	s := &saga{fakeStart: start, name: name, seed: rand.Uint64(), kind: f.kind(kind), state: "starting", started: f.now}
 	s.signals = map[string]json.RawMessage{}
-	f.sagas = append(f.sagas, s)
 	return s
 }
 
@@ -183,7 +211,7 @@ func (f *fakeCluster) atSaga(method string, path []string, query url.Values, bod
 	case method == "PUT" && s == nil:
 		s = f.start(name, start)
 	case method == "PUT" && !slices.Equal(s.Input, start.Input):
-		err = refused("the saga %s exists with another input", name)
+		err = refusedWith(codeSagaConflict, "the saga %s exists with another input", name)
 	case len(path) == 4:
 		s, err = f.signal(name, signal{Name: path[3], Value: body, ID: query.Get("id")})
 	case len(path) == 3 && path[2] == "signals":
@@ -191,12 +219,12 @@ func (f *fakeCluster) atSaga(method string, path []string, query url.Values, bod
 		_ = json.Unmarshal(body, &sent) // It is the client's.
 		s, err = f.signal(name, sent)
 	case s == nil:
-		err = refused("there is no saga %s", name)
-	case query.Has("wait") && s.state == "stuck":
+		err = refusedWith(codeUnknownSaga, "there is no saga %s", name)
+	case query.Has("wait") && s.state == "stuck" && s.obstacle == "":
 		err = refused("the saga %s is stuck, and the fake has no operator: %s", name, s.stuck)
 	case len(path) == 2:
 	case s.isPastPivot():
-		err = refused("the saga %s has passed its pivot", name)
+		err = refusedWith(codeSagaConflict, "the saga %s has passed its pivot", name)
 	default:
 		s.cause = cmp.Or(s.cause, "it was cancelled")
 	}

@@ -29,15 +29,23 @@ type inbox struct {
 }
 
 func (f *fakeCluster) signal(name string, sent signal) (*saga, error) {
-	s := f.named(name)
-	if s == nil && sent.Start != nil {
-		s = f.start(name, fakeStart{orNull(sent.Start.Input), sent.Transaction})
-	} else if s == nil {
-		return nil, refused("there is no saga %s", name)
+	known := f.named(name)
+	s := known
+	if s == nil && sent.Start == nil {
+		return nil, refusedWith(codeUnknownSaga, "there is no saga %s", name)
+	}
+	if s == nil || s.hasEnded() && s.mayHaveSuccessor(sent) && !slices.Contains(s.seen, sent.ID) {
+		s = f.newSaga(name, fakeStart{orNull(sent.Start.Input), sent.Transaction})
+		if known != nil {
+			s.seen = slices.Clone(known.seen)
+		}
 	}
 	sent.Value = orNull(sent.Value)
 	if err := s.check(sent); err != nil {
 		return nil, err
+	}
+	if s != known {
+		f.sagas = append(f.sagas, s)
 	}
 	if sent.Transaction == "" {
 		s.receive(sent)
@@ -45,6 +53,11 @@ func (f *fakeCluster) signal(name string, sent signal) (*saga, error) {
 		s.pending = append(s.pending, sent)
 	}
 	return s, nil
+}
+
+// mayHaveSuccessor reports whether the signal starts a new saga with its name, once it has ended.
+func (s *saga) mayHaveSuccessor(sent signal) bool {
+	return sent.Start != nil && (s.queues(sent.Name) || s.kind.queues(sent.Name))
 }
 
 // endSignals follows the end of a transaction.
@@ -75,14 +88,14 @@ func (s *saga) findSignals() {
 	}
 }
 
-// hasWait also counts a step that no worker has declared.
 func (s *saga) hasWait(name string) bool {
 	at := s.position(name)
-	if at < 0 {
-		return false
-	}
-	step := s.stepAt(at)
-	return step.Kind == "elsewhere" || step.Kind == "wait" && step.Signals == nil && !step.Children
+	return at >= 0 && s.stepAt(at).isPlainWait()
+}
+
+// isPlainWait also counts a step that no worker has declared.
+func (s step) isPlainWait() bool {
+	return s.Kind == "elsewhere" || s.Kind == "wait" && s.Signals == nil && !s.Children
 }
 
 func (s *saga) check(sent signal) error {
@@ -94,13 +107,15 @@ func (s *saga) check(sent signal) error {
 	_, wasVisited := s.latest(at)
 	switch {
 	case slices.Contains(s.seen, sent.ID):
-	case !queues && !s.hasWait(sent.Name):
-		return refused("the saga %s has no wait for the signal %s", s.name, sent.Name)
+	case !queues && !s.hasWait(sent.Name), s.plan.Steps == nil && s.kind.lacksWait(sent.Name):
+		return refusedWith(codeSagaConflict, "the saga %s has no wait for the signal %s", s.name, sent.Name)
 	case !queues && s.signals[sent.Name] != nil:
+	case (s.isUndoing || s.isThrough()) && s.mayHaveSuccessor(sent):
+		return refusedWith(codeNotNow, "the saga %s is about to end, and the signal can only then start a new one", s.name)
 	case s.isUndoing || s.isThrough() || !queues && wasVisited && at != s.at:
-		return refused("the saga %s no longer waits for the signal %s", s.name, sent.Name)
+		return refusedWith(codeSagaConflict, "the saga %s no longer waits for the signal %s", s.name, sent.Name)
 	case queues && (len(s.queued) >= queuedMax || bytes > queuedBytesMax):
-		return refused("the saga %s queues at most %d signals, with %d bytes", s.name, queuedMax, queuedBytesMax)
+		return refusedWith(codeNotNow, "the saga %s queues at most %d signals, with %d bytes", s.name, queuedMax, queuedBytesMax)
 	}
 	return nil
 }

@@ -11,7 +11,7 @@ import { Family, type Waited } from "./family";
 import { type Addressee, isPlain, Mailbox } from "./mailbox";
 import { Path, type Visit } from "./path";
 import type { Plans } from "./plans";
-import { bytesOf, refuse } from "./refusal";
+import { bytesOf, CONFLICT, refuse } from "./refusal";
 import { Tries } from "./tries";
 
 const TOO_LATE = "the time limit has passed";
@@ -59,7 +59,7 @@ export class Course implements Addressee {
 
   constructor(
     readonly name: string,
-    private readonly input: unknown,
+    readonly input: unknown,
     readonly plans: Plans,
     private readonly world: World,
     private readonly parent?: Course,
@@ -83,6 +83,11 @@ export class Course implements Addressee {
   /** The result of its last step. */
   get result(): unknown {
     return this.path.last?.result ?? null;
+  }
+
+  /** Whether it has passed a step that is marked as one. */
+  get hasPivot(): boolean {
+    return this.path.isPastPivot;
   }
 
   private get visit(): Visit | undefined {
@@ -242,7 +247,7 @@ export class Course implements Addressee {
   }
 
   cancel(): void {
-    if (this.isPastPivot) refuse(`${this.name} has ${this.hasEnded ? "ended" : "passed its pivot"}`);
+    if (this.isPastPivot) refuse(`${this.name} has ${this.hasEnded ? "ended" : "passed its pivot"}`, CONFLICT);
     this.cause ??= "cancelled";
   }
 
@@ -255,7 +260,7 @@ export class Course implements Addressee {
 
   describe(): SagaDescription {
     const { name, input, failed, step, isUndoing: undo, hasEnded, path, mailbox } = this;
-    const { cause = null, stuck = null } = this;
+    const { cause = null, stuck = this.tries.obstacle ?? null } = this;
     const { failures, error = null, progress = null } = this.tries;
     const isWaiting = this.isThrough || step?.kind === "wait" || this.until > this.world.now;
     const open = undo ? "undoing" : !this.plan ? "starting" : isWaiting ? "waiting" : "running";
@@ -338,7 +343,8 @@ export class Course implements Addressee {
     const hasRunOut = this.until <= this.world.now;
     const signalled = step.kind === "wait" && !step.children ? this.mailbox.take(step) : undefined;
     const waited = signalled ?? this.waited(step, hasRunOut);
-    if (!waited) return false;
+    this.tries.obstacle = waited && "obstacle" in waited ? waited.obstacle : undefined;
+    if (!waited || "obstacle" in waited) return false;
     if ("result" in waited) this.finish(waited, step, Boolean(signalled));
     else if ("refused" in waited) this.refuse(waited.refused);
     else [this.stuck, this.isFatal] = [waited.stuck, true];

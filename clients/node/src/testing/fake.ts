@@ -13,7 +13,7 @@ import type { Release } from "../sagas/release";
 import type { Signal } from "../sagas/signals";
 import type { State } from "../state";
 import { Transaction } from "../transaction";
-import { refuse } from "./refusal";
+import { CONFLICT, refuse } from "./refusal";
 import { deliver, drain, type OutboxRow } from "./relay";
 import { FakeSagas } from "./sagas";
 
@@ -117,6 +117,8 @@ class FakeCluster extends Cluster implements StandIn {
   readonly held = new Map<string, { visit: Visit; branch?: Branch }[]>();
   private readonly holders = new Map<string, State>();
   private readonly outcomes = new Map<string, Outcome>();
+  /** By transaction, the sagas that it starts, and the signals that arrive with it. */
+  private readonly bound = new Map<string, { starting: Set<string>; signals: Signal[] }>();
 
   constructor(private readonly fake: Fake) {
     super({});
@@ -168,7 +170,6 @@ class FakeCluster extends Cluster implements StandIn {
     try {
       this.checkOpen(id);
       this.checkParts(transaction);
-      this.checkSignals(state);
       this.sagas.check(id, done);
       this.reach("commit", id);
       for (const { branch } of held) await branch?.commit();
@@ -180,7 +181,8 @@ class FakeCluster extends Cluster implements StandIn {
     this.outcomes.set(id, "committed");
     for (const { visit } of held) if (visit.once) this.fake.received.set(visit.once.join(" "), id);
     for (const { name, input } of state.starts) this.sagas.start(name, JSON.parse(input));
-    for (const signal of state.signals) this.arrive(signal);
+    for (const signal of this.boundTo(id).signals) this.arrive(signal);
+    this.bound.delete(id);
     if (!state.step?.isCall) this.fake.committed.push(transaction);
     if (state.step) this.sagas.commit(id, done);
     // The others get the outcome from `transact`.
@@ -199,15 +201,20 @@ class FakeCluster extends Cluster implements StandIn {
   override async start(name: string, input: string, id: string | null): Promise<Answer> {
     const { started } = this.fake;
     if (started.has(name) && !isDeepStrictEqual(started.get(name), JSON.parse(input))) {
-      refuse(`${name} was started with another input`);
+      refuse(`${name} was started with another input`, CONFLICT);
     }
     if (!id) this.sagas.start(name, JSON.parse(input));
+    else if (!started.has(name)) this.boundTo(id).starting.add(name);
     return { transaction: id };
   }
 
-  /** The commit checks and delivers the signals of a transaction. */
+  /** The commit delivers the signals of a transaction. */
   override async signal(signal: Signal, id: string | null): Promise<Answer> {
-    if (!id) this.sagas.signal(signal);
+    if (id) {
+      const { starting, signals } = this.boundTo(id);
+      this.sagas.checkSignal(signal, starting);
+      signals.push(signal);
+    } else this.sagas.signal(signal);
     return {};
   }
 
@@ -215,12 +222,10 @@ class FakeCluster extends Cluster implements StandIn {
     return this.sagas.ask(exchange);
   }
 
-  private checkSignals({ starts, signals }: State): void {
-    const starting = starts.map(({ name }) => name);
-    for (const signal of signals) {
-      this.sagas.checkSignal(signal, starting);
-      starting.push(signal.saga);
-    }
+  private boundTo(id: string) {
+    const bound = this.bound.get(id) ?? { starting: new Set<string>(), signals: [] };
+    this.bound.set(id, bound);
+    return bound;
   }
 
   /** The transaction has committed, even if no wait can take its signal any more. */
@@ -234,6 +239,7 @@ class FakeCluster extends Cluster implements StandIn {
 
   private async rollBack(id: string): Promise<void> {
     this.outcomes.set(id, "aborted");
+    this.bound.delete(id);
     const held = this.held.get(id) ?? [];
     this.held.delete(id);
     for (const { branch } of held) await branch?.abandon();

@@ -8,9 +8,10 @@ import type { Visit } from "./path";
 import { bytesOf } from "./refusal";
 
 const [CHILDREN_MAX, DEPTH_MAX] = [1000, 8];
+const LATE = "is late, and cannot be undone because it has passed its pivot. The join goes on when that child ends";
 
-/** How a wait ends. */
-export type Waited = { result: unknown } | { refused: string } | { stuck: string };
+/** How a wait ends. After an obstacle, it goes on by itself. */
+export type Waited = { result: unknown } | { refused: string } | { stuck: string } | { obstacle: string };
 
 interface Child {
   saga: Course;
@@ -47,7 +48,8 @@ export class Family {
       if (undone) return { refused: `its child ${undone.name} was undone: ${undone.cause}` };
       if (running.length && hasRunOut) return { refused: `${name} did not end in time` };
     } else if (hasRunOut) running.forEach((saga) => saga.recall());
-    if (running.length) return undefined;
+    const isHeldUp = hasRunOut && running.every(({ hasPivot }) => hasPivot);
+    if (running.length) return isHeldUp ? { obstacle: `its child ${running.at(-1)?.name} ${LATE}` } : undefined;
     const result = sagas.map((saga) => (saga.standing === "undone" ? otherwise : saga.result));
     if (bytesOf(result) > DATA_MAX) return { stuck: "the results of its children have more than 16 KiB" };
     for (const child of children) child.isJoined = true;
@@ -58,8 +60,8 @@ export class Family {
   recall(visit: Visit): boolean | string {
     const owing = this.children.filter((one) => one.visit === visit && one.saga.standing !== "undone");
     for (const { saga } of owing) saga.recall();
-    if (owing.some(isOpen)) return false;
-    return !owing.length || `its child ${owing[0].saga.name} cannot be undone: it has passed its pivot`;
+    if (owing.some((one) => isOpen(one) && !one.saga.hasPivot)) return false;
+    return !owing.length || `its child ${owing.at(-1)?.saga.name} cannot be undone: it has passed its pivot`;
   }
 
   describe(): ChildSaga[] {

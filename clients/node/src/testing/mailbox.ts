@@ -2,12 +2,14 @@
 
 import type { QueuedSignal } from "../sagas/handle";
 import type { Declared } from "../sagas/plan";
-import { bytesOf, refuse } from "./refusal";
+import type { Plans } from "./plans";
+import { bytesOf, CONFLICT, NOT_NOW, refuse } from "./refusal";
 
 const [QUEUED_MAX, BYTES_MAX] = [256, 64 * 1024];
 
 export interface Letter extends QueuedSignal {
   id?: string;
+  start?: { input?: unknown };
 }
 
 /** What the mailbox must know of its saga. */
@@ -15,31 +17,41 @@ export interface Addressee {
   name: string;
   /** Nothing, until the saga has a plan. */
   steps?: readonly Declared[];
+  plans: Plans;
   /** Whether no wait takes this signal any more. */
   isOver(signal: string, queues: boolean): boolean;
 }
 
 const lists = (steps: readonly Declared[], name: string) => steps.some(({ signals }) => signals?.includes(name));
 export const isPlain = ({ kind, signals, children }: Declared) => /wait|elsewhere/.test(kind) && !signals && !children;
+export const takes = (steps: readonly Declared[], name: string) =>
+  lists(steps, name) || steps.some((step) => step.name === name && isPlain(step));
+
+/** Whether the signal starts a new saga with the name of this one, once that has ended. */
+export function mayHaveSuccessor({ steps = [], plans }: Addressee, { name, start }: Letter): boolean {
+  return Boolean(start) && (lists(steps, name) || plans.queues(name));
+}
 
 export class Mailbox {
   readonly plain = new Map<string, unknown>();
   queued: QueuedSignal[] = [];
-  private readonly ids: string[] = [];
+  readonly ids: string[] = [];
 
   /** Refuses a signal that the saga cannot take, and returns whether it is new. */
-  check({ name, value, id }: Letter, saga: Addressee): boolean {
+  check(letter: Letter, saga: Addressee): boolean {
+    const { name, value, id } = letter;
     if (id && this.ids.includes(id)) return false;
     const { steps } = saga;
     const queues = !steps || lists(steps, name);
-    if (!queues && !steps.some((step) => step.name === name && isPlain(step))) {
-      refuse(`${saga.name} has no wait ${name}`);
-    }
+    if (steps ? !takes(steps, name) : saga.plans.lackWait(name)) refuse(`${saga.name} has no wait ${name}`, CONFLICT);
     if (!queues && this.plain.has(name)) return false;
-    if (saga.isOver(name, queues)) refuse(`${saga.name} no longer waits for ${name}`);
+    if (saga.isOver(name, queues)) {
+      if (!mayHaveSuccessor(saga, letter)) refuse(`${saga.name} no longer waits for ${name}`, CONFLICT);
+      refuse(`${saga.name} is about to end, and the signal can only then start a new one`, NOT_NOW);
+    }
     const bytes = this.queued.reduce((sum, one) => sum + bytesOf(one.value), bytesOf(value));
     if (queues && (this.queued.length >= QUEUED_MAX || bytes > BYTES_MAX)) {
-      refuse(`${saga.name} queues at most ${QUEUED_MAX} signals, with ${BYTES_MAX} bytes`);
+      refuse(`${saga.name} queues at most ${QUEUED_MAX} signals, with ${BYTES_MAX} bytes`, NOT_NOW);
     }
     return true;
   }

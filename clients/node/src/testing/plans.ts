@@ -2,6 +2,7 @@
 
 import type { Declaration, Declared } from "../sagas/plan";
 import type { Waited } from "./family";
+import { takes } from "./mailbox";
 
 export class Plans {
   /** By name, what the test says that steps elsewhere do. */
@@ -55,6 +56,17 @@ export class Plans {
     );
     const highest = Math.max(...own.map(([version]) => version));
     return own.flatMap(([version, { signals = [] }]) => (version === highest ? signals : []));
+  }
+
+  /** Whether a wait lists this signal. */
+  queues(signal: string): boolean {
+    return this.counting().some(({ steps }) => steps.some(({ name }) => this.signals(name).includes(signal)));
+  }
+
+  /** Whether workers have declared plans, and none of those takes this signal. */
+  lackWait(signal: string): boolean {
+    const all = this.counting();
+    return all.length > 0 && !all.some(({ steps }) => takes(steps, signal));
   }
 
   private counting(): Declaration[] {

@@ -10,9 +10,9 @@ import type { Signal } from "../sagas/signals";
 import { document } from "../values";
 import { onAbort } from "../waiting";
 import { Course, type Done, type World } from "./course";
-import type { Letter } from "./mailbox";
+import { type Letter, mayHaveSuccessor } from "./mailbox";
 import { Plans } from "./plans";
-import { refuse } from "./refusal";
+import { refuse, UNKNOWN_SAGA } from "./refusal";
 import { Timetable } from "./timetable";
 
 // Every so many milliseconds, a request that waits looks whether a timer has run out.
@@ -44,11 +44,7 @@ export class FakeSagas implements World {
   }
 
   add(name: string, input: unknown, parent?: Course): Course {
-    const saga = new Course(name, structuredClone(input), this.plansOf(name.split("/")[0]), this, parent);
-    this.all.set(name, saga);
-    this.open.add(saga);
-    this.started.set(name, structuredClone(input));
-    return saga;
+    return this.keep(this.create(name, input, parent));
   }
 
   /** Does nothing if the saga exists. */
@@ -77,17 +73,18 @@ export class FakeSagas implements World {
   }
 
   /** Refuses a signal of a transaction that could not arrive now. The transaction starts the sagas in `starting`. */
-  checkSignal(signal: Signal, starting: readonly string[]): void {
-    if (!this.has(signal.saga) && (signal.fields.start || starting.includes(signal.saga))) return;
-    const saga = this.find(signal.saga);
-    saga.mailbox.check(JSON.parse(document(signal.fields)), saga);
+  checkSignal({ saga: name, fields }: Signal, starting: Set<string>): void {
+    const letter: Letter = JSON.parse(document(fields));
+    const saga = starting.has(name) ? this.create(name, null) : this.addressee(name, letter);
+    saga.mailbox.check(letter, saga);
+    if (saga !== this.all.get(name)) starting.add(name);
   }
 
   signal({ saga: name, fields }: Signal): void {
-    const letter: Letter & { start?: { input?: unknown } } = JSON.parse(document(fields));
-    if (letter.start && !this.has(name)) this.add(name, letter.start.input ?? null);
-    const saga = this.find(name);
+    const letter: Letter = JSON.parse(document(fields));
+    const saga = this.addressee(name, letter);
     saga.mailbox.put(letter, saga);
+    if (saga !== this.all.get(name)) this.keep(saga);
     this.changed();
   }
 
@@ -159,9 +156,31 @@ export class FakeSagas implements World {
     return { notice };
   }
 
+  private create(name: string, input: unknown, parent?: Course): Course {
+    return new Course(name, structuredClone(input), this.plansOf(name.split("/")[0]), this, parent);
+  }
+
+  private keep(saga: Course): Course {
+    this.all.set(saga.name, saga);
+    this.open.add(saga);
+    this.started.set(saga.name, structuredClone(saga.input));
+    return saga;
+  }
+
+  /** The saga that gets a signal. If the signal starts it, it is not kept yet. */
+  private addressee(name: string, letter: Letter): Course {
+    const { start, id = "" } = letter;
+    if (start && !this.has(name)) return this.create(name, start.input ?? null);
+    const saga = this.find(name);
+    if (!saga.hasEnded || !mayHaveSuccessor(saga, letter) || saga.mailbox.ids.includes(id)) return saga;
+    const successor = this.create(name, start?.input ?? null);
+    successor.mailbox.ids.push(...saga.mailbox.ids);
+    return successor;
+  }
+
   private find(name: string): Course {
     this.settle();
-    return this.all.get(name) ?? refuse(`there is no saga ${name}`);
+    return this.all.get(name) ?? refuse(`there is no saga ${name}`, UNKNOWN_SAGA);
   }
 
   /** A parent and its children move each other, so it goes on until a round in which none has changed. */

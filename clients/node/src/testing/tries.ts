@@ -11,6 +11,8 @@ export class Tries {
   failures = 0;
   error?: string;
   progress?: unknown;
+  /** Why a join is stuck until a child ends. */
+  obstacle?: string;
   /** Whether the last attempt has asked for a later one. */
   isPostponed = false;
   /** When the first attempt began. */

@@ -9,13 +9,13 @@ from typing import Any
 
 from ..sagas.choice import CHILDREN_MAX
 from ..sagas.data import DATA_MAX, ENCODER, Signal
-from ..sagas.plan import STEPS_MAX, is_plain_wait
+from ..sagas.plan import STEPS_MAX
 from ..sagas.requests import Document
 from .family import DEPTH_MAX, Child, Family, Waited
 from .inbox import Inbox
 from .path import Path, Visit
-from .plans import Plans
-from .refusals import NO_ROOM, TOO_LARGE, refuse
+from .plans import Plans, signal_names
+from .refusals import NO_ROOM, NOT_NOW, TOO_LARGE, refuse
 from .tries import Tries
 
 FAILED_MAX = 10
@@ -47,8 +47,10 @@ class Course:
     def state(self) -> str:
         if self.ended is not None:
             return "undone" if self._back else "done"
-        if self._stuck or self._back:
-            return "stuck" if self._stuck else "undoing"
+        if self._stuck or self._tries.obstacle:
+            return "stuck"
+        if self._back:
+            return "undoing"
         kind = self._current().get("kind")
         sleeps = self._tries.wake is not None and kind != "elsewhere"
         return "waiting" if kind == "wait" or sleeps or self.is_through() else "running"
@@ -61,7 +63,7 @@ class Course:
             "visit": self._number(),
             "undo": self._back,
             "cause": self.cause,
-            "stuck": self._stuck,
+            "stuck": self._stuck or self._tries.obstacle,
             "failures": self._tries.failures,
             "error": self._tries.error,
             "progress": json.loads(self._tries.progress),
@@ -91,19 +93,31 @@ class Course:
     def is_through(self) -> bool:
         return not self._back and 0 < self._at == len(self._steps)
 
+    def has_pivot(self) -> bool:
+        """Whether it has passed a step that is marked as one."""
+        return self._path.has_pivot
+
+    def successor(self, signal: Signal, now: float) -> Course | None:
+        """The saga that takes its name, if it has ended and this signal starts one."""
+        if self.ended is None or signal.id in self._inbox.ids or not self._may_have_successor(signal):
+            return None
+        successor = Course(self.name, signal.start or "null", self.plans, now)
+        successor._inbox.ids.extend(self._inbox.ids)
+        return successor
+
     def follow(self) -> None:
         """A worker has declared a plan."""
         if not self._steps and (plan := self.plans.winner()):
             self._steps, self._version = plan["steps"], plan["version"]
             self._limit = self.started + (plan["within_millis"] or math.inf)
-            self._inbox.sort(*self._signal_names())
+            self._inbox.sort(*signal_names(self._steps))
         for at, step in enumerate(self._steps):
             code = self.plans.code(step)
             if step["kind"] == "elsewhere":
                 self._steps[at] = code
             elif step["kind"] != "wait":
                 self._steps[at] = {**code, "pivot": step.get("pivot"), "undo": step.get("undo") or code.get("undo")}
-        plain, _ = self._signal_names()
+        plain, _ = signal_names(self._steps)
         for step in self._steps:
             if step.get("signals"):
                 step["signals"] = sorted({*step["signals"], *(self.plans.signals(step["name"]) - plain)})
@@ -174,25 +188,29 @@ class Course:
                 tries.retry(self._current(), now, is_undo=self._back)
 
     def check_signal(self, signal: Signal) -> None:
-        plain, queued = self._signal_names()
+        plain, queued = signal_names(self._steps)
         name, inbox = signal.name, self._inbox
         if signal.id in inbox.ids:
             return
-        if (name in queued or not self._steps) and inbox.is_full_for(signal):
-            refuse(self.name, "its queue of signals is full")
+        if not self._steps and self.plans.lack_wait(name):
+            refuse(self.name, "it has no wait of this name")
+        if (name in queued or not self._steps) and self.ended is None and inbox.is_full_for(signal):
+            refuse(self.name, "its queue of signals is full", NOT_NOW)
         if name in inbox.plain:
             return
         if name not in plain | queued if self._steps else len(inbox.plain) >= STEPS_MAX:
             refuse(self.name, "it has no wait of this name")
         is_past = name in plain and self._path.count(name) and name != self._current().get("name")
         if self._back or self.is_through() or is_past:
+            if self._may_have_successor(signal):
+                refuse(self.name, "it is about to end, and the signal can only then start a new one", NOT_NOW)
             refuse(self.name, "the wait is over")
         if name not in queued and not self.has_room_for(signal.value):
             refuse(self.name, NO_ROOM, TOO_LARGE)
 
     def receive(self, signal: Signal) -> None:
         """It has passed `check_signal`. If that was before a commit, no wait may be left to take it."""
-        plain, _ = self._signal_names()
+        plain, _ = signal_names(self._steps)
         if signal.id in self._inbox.ids:
             return
         self._inbox.ids.append(signal.id)
@@ -254,9 +272,10 @@ class Course:
             return False
         if step["kind"] != "wait":
             self._tries.pass_time(now)
-        if not (waited := self._waited(step, now)):
+        how, text = self._waited(step, now) or ("obstacle", "")
+        if how == "obstacle":
+            self._tries.obstacle = text or None
             return False
-        how, text = waited
         if how == "stuck":
             self._stuck, self._tries.is_fatal = text, True
         else:
@@ -306,7 +325,7 @@ class Course:
         owed = self._family.owed(self._path.last())
         for child in owed:
             child.course.recall()
-        if owed and all(child.state() == "done" for child in owed):
+        if owed and all(child.state() == "done" or child.course.has_pivot() for child in owed):
             self._stuck = f"its child {owed[-1].course.name} cannot be undone: it has passed its pivot"
         return bool(owed)
 
@@ -372,10 +391,9 @@ class Course:
             return visit.number if (visit := self._path.last()) else None
         return self._path.count(step["name"]) + 1 if (step := self._current()) else None
 
-    def _signal_names(self) -> tuple[set[str], set[str]]:
-        """Those for plain waits, and those that queue."""
-        plain = {step["name"] for step in self._steps if is_plain_wait(step) or step["kind"] == "elsewhere"}
-        return plain, {name for step in self._steps for name in step.get("signals", ())}
+    def _may_have_successor(self, signal: Signal) -> bool:
+        _, queued = signal_names(self._steps)
+        return signal.start is not None and (signal.name in queued or self.plans.queues(signal.name))
 
     def _kept_children(self) -> list[Child]:
         has_join = any(step.get("children") or step["kind"] == "elsewhere" for step in self._steps)

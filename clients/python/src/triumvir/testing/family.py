@@ -13,9 +13,10 @@ if TYPE_CHECKING:
     from .course import Course
 
 DEPTH_MAX = 8
+LATE = "is late, and cannot be undone because it has passed its pivot. The join goes on when that child ends"
 
-Waited = tuple[Literal["result", "refused", "stuck"], str]
-"""How a wait ends, and its result as JSON, or the reason."""
+Waited = tuple[Literal["result", "refused", "stuck", "obstacle"], str]
+"""How a wait ends, and its result as JSON, or the reason. After an obstacle, it goes on by itself."""
 
 
 @dataclass(eq=False)
@@ -58,6 +59,8 @@ class Family:
                 return "refused", f"{step['name']} did not end in time"
         for child in running if has_run_out else ():
             child.course.recall()
+        if running and has_run_out and all(one.course.has_pivot() for one in running):
+            return "obstacle", f"its child {running[-1].course.name} {LATE}"
         if running:
             return None
         results = [None if one.state() == "undone" else one.course.result() for one in children]

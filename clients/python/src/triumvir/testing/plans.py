@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ..sagas.plan import is_plain_wait
 from ..sagas.requests import Document
 
 
@@ -46,9 +47,24 @@ class Plans:
         highest = max((version for version, _ in own), default=0)
         return {name for version, step in own if version == highest for name in step.get("signals", ())}
 
+    def queues(self, signal: str) -> bool:
+        """Whether a wait lists it."""
+        return any(signal in self.signals(step["name"]) for plan in self._offers for step in plan["steps"])
+
+    def lack_wait(self, signal: str) -> bool:
+        """Whether workers have declared plans, and none of those takes this signal."""
+        names = [name for plan in self._offers for names in signal_names(plan["steps"]) for name in names]
+        return bool(self._offers) and signal not in names
+
     def _latest(self) -> list[Document]:
         version = max((one["version"] or 0 for one in self._offers), default=0)
         return [one for one in self._offers if (one["version"] or 0) == version]
+
+
+def signal_names(steps: list[Document]) -> tuple[set[str], set[str]]:
+    """Those for plain waits, and those that queue."""
+    plain = {step["name"] for step in steps if is_plain_wait(step) or step["kind"] == "elsewhere"}
+    return plain, {name for step in steps for name in step.get("signals", ())}
 
 
 def contains(plan: Document, other: Document) -> bool:

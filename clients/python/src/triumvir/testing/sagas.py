@@ -69,7 +69,8 @@ class Sagas:
     def start(self, name: str, input: str, txn: str | None) -> Steps[Document]:
         yield from ()
         with self._now() as now:
-            course = self._find_or_start(name, input, txn, now)
+            if not (course := self._known(name, txn)):
+                self._start(course := self._new(name, input, now), txn)
             if canonical(course.input) != canonical(input):
                 refuse(name, "it was started with another input")
             return {**course.describe(), "transaction": txn if name in self._starting else None}
@@ -79,11 +80,15 @@ class Sagas:
         name = signal.saga
         with self._now() as now:
             starter, course = self._starting.get(name, (None, None))
+            new = None
             if signal.start is not None:
-                course = self._find_or_start(name, signal.start, txn, now)
-            elif not course or starter != txn:
-                course = self._find(name)
+                known = self._known(name, txn)
+                new = known.successor(signal, now) if known else self._new(name, signal.start, now)
+            if not course or starter != txn:
+                course = new or self._find(name)
             course.check_signal(signal)
+            if new:
+                self._start(new, txn)
             if txn:
                 self._signals.setdefault(txn, []).append((course, signal))
             else:
@@ -227,17 +232,18 @@ class Sagas:
         self._all[course.name] = course
         self._open.append(course)
 
-    def _find_or_start(self, name: str, input: str, txn: str | None, now: float) -> Course:
+    def _known(self, name: str, txn: str | None) -> Course | None:
+        """The saga that a start finds."""
         starter, course = self._starting.get(name) or (None, self._all.get(name))
         if starter not in (None, txn):
             raise Conflict(f"{name}: another transaction starts it")
-        if not course:
-            course = self._new(name, input, now)
-            if txn:
-                self._starting[name] = txn, course
-            else:
-                self._add(course)
         return course
+
+    def _start(self, course: Course, txn: str | None) -> None:
+        if txn:
+            self._starting[course.name] = txn, course
+        else:
+            self._add(course)
 
     def _of(self, kind: str) -> list[Course]:
         """Those that have not ended."""

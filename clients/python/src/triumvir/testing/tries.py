@@ -24,6 +24,8 @@ class Tries:
         self.error: str | None = None
         self.given_up: str | None = None
         """Why the step is not to be retried."""
+        self.obstacle: str | None = None
+        """Why a join is stuck until a child ends."""
         self.wake: float | None = None
         """When a wait runs out, or another step begins."""
         self.retry_at, self.taken_back, self.key_expires = -math.inf, math.inf, math.inf
