@@ -201,6 +201,178 @@ async def test_a_savepoint_of_django_takes_a_signal_back(flow):
     assert (await flow.until(saga, lambda found: found.queued)).queued == [QueuedSignal("add", "kept")]
 
 
+async def receivers(flow):
+    """One saga that queues signals, and one that has ended."""
+    flow.saga.wait("gate")
+    flow.saga.wait("next", signals=["add"])
+    waiting, ended = await flow.start("waiting"), await flow.start("ended")
+    await done(ended.cancel())
+    async with flow.working():
+        await flow.reaches(waiting, "waiting")
+    return waiting, ended
+
+
+async def queued(flow, saga, count):
+    return [one.value for one in (await flow.until(saga, lambda found: len(found.queued) >= count)).queued]
+
+
+@using("psycopg", "asyncpg", "django")
+async def test_a_step_catches_the_refusal_of_its_signal_and_commits(flow):
+    (waiting, ended), sender = await receivers(flow), Flow(flow.stack)
+    for _ in range(4):
+        await done(waiting.signal("add", "x" * 16_000))
+
+    async def send(step):
+        codes = []
+        for saga in ended, flow.saga.handle("nobody"), waiting:
+            with pytest.raises(Refused) as refusal:
+                await done(saga.signal("add", "x" * 16_000, transaction=step))
+            codes.append(refusal.value.code)
+        await done(waiting.signal("add", step.failures, transaction=step))
+        return codes if step.failures else fail(OSError())
+
+    sender.step("a", send, attempts=2, pause=0.001)
+    async with sender.working():
+        found = await sender.reaches(saga := await sender.start(), "done")
+    assert (found.results["a"], written(saga)) == (["TV0064", "TV0063", "TV0067"], ["a"])
+    assert (await queued(flow, waiting, 5))[4:] == [1]
+
+
+@everywhere
+async def test_the_signal_of_a_step_does_not_overtake_what_waits_for_the_commit(flow):
+    (waiting, _), sender = await receivers(flow), Flow(flow.stack)
+
+    async def send(step):
+        await done(waiting.signal("add", 1, transaction=step))
+        await done(flow.saga.signal_or_start("waiting", "add", 2, transaction=step))
+        await done(waiting.signal("add", 3, transaction=step))
+        await done((await flow.start("new")).signal("add", 4, transaction=step))
+
+    sender.add("a", send, attempts=1)
+    async with sender.working():
+        await sender.reaches(await sender.start(), "done")
+    assert (await queued(flow, waiting, 3), await queued(flow, flow.saga.handle("new"), 1)) == ([1, 2, 3], [4])
+
+
+@using("django")
+async def test_a_step_defers_only_the_signals_inside_a_savepoint_of_django(flow):
+    (waiting, ended), sender = await receivers(flow), Flow(flow.stack)
+
+    @sender.saga.step(attempts=1, timeout=LONG)
+    @atomic
+    def send(step):
+        with suppress(OSError), atomic():
+            waiting.signal("add", "dropped", transaction=step)
+            raise OSError
+        with suppress(Refused):
+            ended.signal("add", transaction=current())
+        with atomic():
+            waiting.signal("add", 1, transaction=step)
+        waiting.signal("add", 2, transaction=step)
+
+    async with sender.working():
+        await sender.reaches(await sender.start(), "done")
+    assert await queued(flow, waiting, 2) == [1, 2]
+
+
+@using("psycopg-registered")
+async def test_the_savepoint_of_a_block_cannot_take_back_the_signal_of_a_step(flow):
+    (waiting, _), sender = await receivers(flow), Flow(flow.stack)
+
+    @sender.saga.step(attempts=1, timeout=LONG)
+    def send(step):
+        with suppress(OSError), step.at("orders", savepoint=True):
+            waiting.signal("add", transaction=step)
+            raise OSError
+
+    async with sender.working():
+        assert "cannot take back" in (await sender.reaches(await sender.start(), "undone")).cause
+
+
+@using("psycopg", worlds=["cluster"])
+async def test_a_step_does_not_commit_while_its_signal_is_in_doubt(flow, triumvir_cluster):
+    (waiting, _), sender, attempts = await receivers(flow), Flow(flow.stack), []
+
+    def lose(path, answer):
+        if not path.endswith("/signals") or attempts[-1] == "answered":
+            return answer
+        attempts.append("lost")
+        is_refused = attempts[-3:] == [1, "lost", "lost"]
+        return (429, {"code": "TV0067", "retry": "no"}) if is_refused else (502, {})
+
+    def send(step):
+        attempts.append(step.failures if step.failures < 2 else "answered")
+        with suppress(Exception):
+            waiting.signal("add", step.failures, transaction=step)
+
+    with gateway(triumvir_cluster.replicas[0], lose) as (address, _):
+        order = Triumvir([address], patience=2).saga(sender.kind)
+        order.step(timeout=LONG, pause=0.001)(send)
+        with order.working(1, lease=LONG):
+            await sender.reaches(await sender.start(), "done")
+    assert await queued(flow, waiting, 1) == [2]
+
+
+@threads
+async def test_a_queued_signal_starts_a_successor_once_its_saga_has_ended(flow):
+    cart, keys = flow.saga, []
+
+    def again(transaction, error=None):
+        cart.signal_or_start(1, "add", "b", input="second", id=2, transaction=transaction)
+        saga.signal("add", "c", transaction=transaction)
+        return error and cart.handle("nobody").signal("add", transaction=transaction)
+
+    cart.wait("next", signals=["add"])
+    flow.step("a", lambda step: keys.append(step.key))
+    cart.wait("gate")
+    async with flow.working():
+        await flow.until(saga := cart.signal_or_start(1, "add", "a", input="first", id=1), is_at("gate"))
+        with refused("TV0064"):
+            cart.signal_or_start(2, "unknown")
+        with refused("TV0063"):
+            cart.handle(2).describe()
+    saga.cancel()
+    with refused("TV0067"):
+        cart.signal_or_start(1, "add")
+    async with flow.working():
+        assert saga.wait(LONG) == "undone"
+        for wrong in lambda: saga.signal("add"), lambda: cart.signal_or_start(1, "gate"), lambda: cart.start(1, 2):
+            with refused("TV0064"):
+                wrong()
+        cart.signal_or_start(1, "add", id=1)
+        with refused("TV0063"):
+            flow.stack.client.transact(lambda transaction: again(transaction, True))
+        assert cart.start(1, "first").describe().state == "undone"
+        flow.stack.client.transact(again)
+        saga.signal("add", "repeat", id=1)
+        found = await flow.until(saga, is_at("gate"))
+    assert (found.input, found.results["next"]["value"], found.queued) == ("second", "b", [QueuedSignal("add", "c")])
+    assert len({*keys}) == 2
+
+
+@threads
+async def test_a_parent_is_stuck_for_a_running_child_that_has_passed_its_pivot(flow):
+    child = Flow(flow.stack)
+    child.step("firm", pivot=True)
+    child.saga.wait("end")
+    flow.step("split", lambda step: step.start_child(child.saga, step.saga_key))
+    flow.saga.wait("gate")
+    flow.saga.join("all", within=0.001, otherwise="none")
+    async with flow.working(), child.working():
+        late, undone = await flow.start("late"), await flow.start("undone")
+        for key, saga in ("late", late), ("undone", undone):
+            await flow.until(saga, is_at("gate"))
+            await flow.until(child.saga.handle(key), is_at("end"))
+        undone.cancel()
+        why = (await flow.reaches(undone, "stuck")).stuck
+        assert why == f"its child {child.kind}/undone cannot be undone: it has passed its pivot"
+        late.signal("gate")
+        why = (await flow.reaches(late, "stuck")).stuck
+        assert why.startswith(f"its child {child.kind}/late is late, and cannot be undone")
+        child.saga.handle("late").signal("end", 7)
+        assert (late.wait(LONG), late.describe().results["all"]) == ("done", [7])
+
+
 def family(flow, **join):
     """A child with the input "wait" never finishes, and one with "no" is undone."""
     child = Flow(flow.stack)
@@ -338,17 +510,18 @@ async def test_a_heartbeat_ends_a_call_whose_saga_is_cancelled(flow, monkeypatch
             while True:
                 await done(call.heartbeat(7))
                 await sleep(flow, 0.01)
-        raise OSError
+        raise Refused("no") if call.input else OSError
 
     async def remove(call):
         seen.append((call.given_up, call.progress))
 
     flow.add("encode", encode, "call", remove)
     async with flow.working():
-        await flow.until(saga := await flow.start(), lambda found: found.progress == 7)
-        await done(saga.cancel())
-        assert (await flow.reaches(saga, "undone")).failed == []
-    assert seen == [(True, 7)]
+        for refuses in 0, 1:
+            await flow.until(saga := await flow.start(refuses, refuses), lambda found: found.progress == 7)
+            await done(saga.cancel())
+            assert (await flow.reaches(saga, "undone")).failed == []
+    assert seen == [(True, 7)] * 2
 
 
 @using("psycopg", worlds=["cluster"])

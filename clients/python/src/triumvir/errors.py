@@ -67,12 +67,16 @@ class Refused(Error):
 
     # The package's own always have an `answer`, if only an empty one. They undo no saga.
     _is_ours = False
+    # Whether an earlier try of the same request may have been applied.
+    _is_in_doubt = False
 
     def __init__(self, message: str, answer: Mapping[str, Any] | None = None) -> None:
         super().__init__(message)
         self._is_ours = answer is not None
         self.answer: Mapping[str, Any] = answer or {}
         """The whole answer of the cluster, as docs/use/http.md describes it."""
+        self.code: str | None = self.answer.get("code")
+        """The cluster's error code, such as `TV0064`."""
         cause = self.answer.get("cause") or {}
         self.participant: str | None = cause.get("participant")
         """The participant that has refused its part, if it was one."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence, Sized
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal
@@ -86,6 +86,10 @@ class State:
     """The names and inputs of the sagas that it starts. They are sent before the commit request."""
     signals: list[Signal] = field(default_factory=list)
     """The signals that arrive with its commit. They are sent after the starts."""
+    sent_signals: int = 0
+    """How many more a step has sent at their calls."""
+    savepoints: list[Sized] = field(default_factory=list)
+    """For each outermost block of Django, its open savepoints. Their rollback drops starts and signals."""
     may_be_bound: bool = False
     """Whether a saga may wait for its outcome."""
     step_millis: int = 0
@@ -130,6 +134,11 @@ class State:
 
     def is_open_at(self, participant: str) -> bool:
         return f"the block at {participant}" in self.running
+
+    def defers(self, signal: Signal) -> bool:
+        """Whether the signal is sent with the commit. Otherwise, a step can handle its refusal."""
+        earlier = [*(name for name, _ in self.starts), *(one.saga for one in self.signals)]
+        return not self.step_millis or signal.start is not None or signal.saga in earlier or any(self.savepoints)
 
     def check_open(self) -> None:
         if self.phase != "open":

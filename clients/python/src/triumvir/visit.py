@@ -108,7 +108,7 @@ class Terms:
             name: held.count for name, held in [*state.held.items()] if name != self.participant and held.count
         }
         counts = [len(added) for added in (state.prepared, state.hooks, state.starts, state.signals)]
-        return {**self.transaction.parts}, counts, elsewhere
+        return {**self.transaction.parts}, counts, state.sent_signals, elsewhere
 
 
 class Visit(Terms):

@@ -80,6 +80,8 @@ class Scope:
         self, aliases: list[str], once: Once | None, lock: Mapping[str, Lock], is_prompt: bool
     ) -> Iterator[None]:
         with self._stack:
+            self.transaction._state.savepoints.append(self._savepoints)
+            self._stack.callback(self._savepoints.clear)
             if once is None:
                 self.enlist(aliases, lock)
             else:

@@ -13,7 +13,7 @@ from ..transaction import Branches, State
 from .choice import Choice, too_old
 from .data import DATA_MAX, ENCODER, EPOCH, MILLISECOND, written
 from .plan import Plan
-from .release import asked_later, refusal
+from .release import accepted_refusal, asked_later
 from .requests import Document
 
 log = logging.getLogger("triumvir")
@@ -116,7 +116,7 @@ class Attempt:
             log.warning("%s has the outcome %s", what, self.state.phase, exc_info=error)
         elif self.overdue:
             log.warning("%s is aborted: %s", what, self.overdue)
-        elif refusal(error) and not self.state.conflict:
+        elif accepted_refusal(self.state, error):
             log.info("%s is refused: %s", what, error)
         elif asked_later(self.state, error):
             log.debug("%s is put off: %r", what, error)

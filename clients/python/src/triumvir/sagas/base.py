@@ -8,18 +8,21 @@ from collections.abc import Sequence
 from typing import Any, Generic, Literal, TypeVar
 
 from ..base import Client
-from ..errors import Terminated, Unavailable
+from ..errors import Refused, Terminated, Unavailable, Unknown
 from ..steps import Steps
 from ..transaction import Branches
 from .data import KEEP, Duration, Key, Signal, saga_name, seconds, signal_id, word, written
 from .description import SagaDescription, Schedule, described, scheduled
 from .plan import REFUSE, Plan
+from .requests import Requests
 
 C = TypeVar("C", bound=Client)
 End = Literal["done", "undone"]
 
 # How long one request waits for a saga's end. With the replica's own 10 seconds, it is below ANSWER_TIMEOUT.
 END_WAIT = 4.0
+# With these codes, the cluster says that a saga does not take a signal.
+NOT_TAKEN = ("TV0063", "TV0064", "TV0067")
 
 
 class BaseSaga(Generic[C]):
@@ -94,6 +97,20 @@ def check_transaction(transaction: object) -> None:
         raise TypeError(f"{transaction!r:.80} is no transaction")
 
 
+def send_from_step(signal: Signal, step: Branches) -> Steps[Refused | None]:
+    """Returns a refusal after which the step can still commit, and raises all other errors."""
+    try:
+        yield from Requests(step._state.cluster).signal(signal, step.id)
+    except Unknown as error:
+        raise Unavailable(f"nothing is committed: the signal for {signal.saga} had no answer") from error
+    except Refused as error:
+        if error.code not in NOT_TAKEN or error._is_in_doubt:
+            raise
+        return error
+    step._state.sent_signals += 1
+    return None
+
+
 class BaseHandle(Generic[C]):
     def __init__(self, saga: BaseSaga[C], key: Key) -> None:
         self._client, self._requests = saga._client, saga._client._sagas
@@ -118,10 +135,16 @@ class BaseHandle(Generic[C]):
         check_transaction(transaction)
         if transaction is None:
             return described((yield from self._requests.signal(checked(), None)))
-        with transaction._state.watch(f"the signal for {self.name}"):
+        state, refusal = transaction._state, None
+        with state.watch(f"the signal for {self.name}"):
             transaction._check_own("signal")
             transaction._check_not_local("the signal")
-            transaction._state.signals.append(checked())
+            if state.defers(signal := checked()):
+                state.signals.append(signal)
+            else:
+                refusal = yield from send_from_step(signal, transaction)
+        if refusal:
+            raise refusal
         return None
 
     def _cancel(self) -> Steps[SagaDescription]:

@@ -23,7 +23,7 @@ def release(state: State, error: BaseException) -> dict[str, Any]:
     """The field `step` of the abort request."""
     if state.leak or (isinstance(error, Refused) and error._is_ours and error.word == "not-prepared"):
         how, why = "stuck", f"work may be committed outside the transaction: {state.leak or error}"
-    elif not state.conflict and (refused := refusal(error)):
+    elif refused := accepted_refusal(state, error):
         how, why = "refused", str(refused)
     elif fields := asked_later(state, error):
         return {"later": fields}
@@ -33,6 +33,11 @@ def release(state: State, error: BaseException) -> dict[str, Any]:
         how = "fatal" if state.has_lease and is_fatal(state, error) else "error"
         why = "".join(traceback.format_exception_only(type(error), error))
     return {how: reason(why)}
+
+
+def accepted_refusal(state: State, error: BaseException) -> Refused | None:
+    """A call that a heartbeat has interrupted may have done a part of its work, which its compensation must undo."""
+    return None if state.conflict or state.cancelled is not None else refusal(error)
 
 
 def asked_later(state: State, error: BaseException) -> dict[str, Any] | None:

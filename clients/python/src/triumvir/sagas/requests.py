@@ -80,7 +80,9 @@ class Requests:
         status, answer = yield from self._cluster.send(exchange)
         if status != 200:
             is_older = UNKNOWN_TO_OLDER.search(answer.get("detail") or "")
-            raise Refused(f"{TOO_OLD.format('this request')}: " * bool(is_older) + explain(answer), answer)
+            refused = Refused(f"{TOO_OLD.format('this request')}: " * bool(is_older) + explain(answer), answer)
+            refused._is_in_doubt = exchange.in_doubt
+            raise refused
         return answer
 
 

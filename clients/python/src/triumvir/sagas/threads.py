@@ -65,6 +65,7 @@ class SagaHandle(BaseHandle[Triumvir]):
         """Sends a signal, even before the saga reaches its wait. The saga ignores one whose `id` it has had.
 
         It is sent at once, also inside a transaction. With `transaction`, it arrives if and only if that commits.
+        If that is a step, and the saga does not take the signal, the step can catch `Refused` and still commit.
         """
         return self._client._run(self._signal(name, value, id, transaction))
 
