@@ -94,7 +94,7 @@ func (a *answer) explain() string {
 func (a *answer) refusal() *RefusedError {
 	var cause *struct{ Participant, Word, Text string }
 	refused := refusedf("%s", a.explain())
-	refused.Answer = a.body
+	refused.Code, refused.Answer = a.Code, a.body
 	if json.Unmarshal(a.Cause, &cause) == nil && cause != nil {
 		refused.Participant, refused.Word, refused.hasCause = cause.Participant, cause.Word, true
 		refused.Reason = cmp.Or(cause.Text, refused.Reason)

@@ -41,10 +41,11 @@ func (t *Transaction) release(err error) (_ fields, isStuck bool) {
 	switch refused := as[*RefusedError](err); {
 	case leak != nil || refused != nil && refused.Word == "not-prepared":
 		how, err = "stuck", fmt.Errorf("work may be committed outside the transaction: %w", cmp.Or(leak, err))
+	case r.pulse.cancellation() != nil:
+		// Even after a refusal, the call may have done a part of its work, which its compensation must undo.
+		return fields{"step": mustEncode(fields{"later": mustEncode(later{})})}, false
 	case t.refuses(err):
 		how = "refused"
-	case r.pulse.cancellation() != nil:
-		return fields{"step": mustEncode(fields{"later": mustEncode(later{})})}, false
 	case isLater(err) && r.claimed.Visit > 0 && !t.isSpoiled():
 		return fields{"step": mustEncode(fields{"later": mustEncode(as[*later](err))})}, false
 	case !r.hasLease() || t.isSpoiled():

@@ -83,6 +83,7 @@ type start struct {
 // tellSagas sends the starts, and then the signals.
 func (t *Transaction) tellSagas(ctx context.Context) error {
 	for _, start := range t.starts {
+		t.mayBeBound = true
 		var saga struct{ Transaction string }
 		if err := t.bind(ctx, start.saga, "PUT", "", fields{"input": start.input, "transaction": mustEncode(t.id)}, &saga); err != nil {
 			return err
@@ -96,7 +97,6 @@ func (t *Transaction) tellSagas(ctx context.Context) error {
 
 // bind sends a change that holds only if the transaction commits.
 func (t *Transaction) bind(ctx context.Context, saga *SagaHandle, method, below string, body fields, into any) error {
-	t.mayBeBound = true
 	err := saga.change(ctx, method, below, mustEncode(body), into)
 	if errors.Is(err, ErrUnknown) {
 		return cmp.Or[error](ctx.Err(), &UnavailableError{message: "nothing is committed: a saga's start or signal had no answer"})
@@ -166,6 +166,7 @@ func (c *Client) fetch(ctx context.Context, e *exchange, into any) error {
 	}
 	if a.status != 200 {
 		refused := a.refusal()
+		refused.isInDoubt = e.inDoubt
 		if a.Code == codeMalformed && strings.HasSuffix(a.Detail, " does not exist") {
 			// The replica is older than this path.
 			refused.message += ". This call " + needsLevelNine

@@ -5,7 +5,11 @@ import (
 	"context"
 	"encoding/json"
 	"net/url"
+	"slices"
 )
+
+// With these codes, the cluster says that a saga does not take a signal.
+var notTaken = []string{"TV0063", "TV0064", "TV0067"}
 
 // A Signal is for a [Wait] with its name, or for a [WaitAny] that lists it.
 type Signal struct {
@@ -70,9 +74,34 @@ func (s *Saga) SignalOrStart(ctx context.Context, key string, signal Signal, inp
 }
 
 // Signal sends a signal if and only if the transaction commits. A [Local] step needs an [Outbox] for that.
-func (t *Transaction) Signal(saga *SagaHandle, signal Signal) error {
+//
+// In a step, the cluster checks it at once, unless the step has a start or a SignalOrStart for that saga. If the saga
+// does not take it, the error is a [RefusedError] with the Code TV0063, TV0064 or TV0067, and the step can still commit.
+func (t *Transaction) Signal(ctx context.Context, saga *SagaHandle, signal Signal) error {
 	encoded, err := signal.withID().encode()
-	return t.addSignal(saga, encoded, err)
+	if err != nil || t.defersSignalFor(saga) {
+		return t.addSignal(saga, encoded, err)
+	}
+	var refusal error
+	err = t.during("a signal", func() error {
+		err := t.sendSignal(ctx, boundSignal{saga, encoded})
+		if refused := as[*RefusedError](err); refused != nil && !refused.isInDoubt && slices.Contains(notTaken, refused.Code) {
+			refusal = err
+			return nil
+		}
+		// It counts as an addition, which a savepoint cannot take back.
+		return t.add("a signal", func() error { return err })
+	})
+	return cmp.Or(err, refusal)
+}
+
+// defersSignalFor reports whether a signal must wait for the commit. It must not overtake what already waits.
+func (t *Transaction) defersSignalFor(saga *SagaHandle) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.attempt == nil || t.localAt != "" ||
+		slices.ContainsFunc(t.starts, func(one start) bool { return one.saga.path == saga.path }) ||
+		slices.ContainsFunc(t.signals, func(one boundSignal) bool { return one.saga.path == saga.path })
 }
 
 // SignalOrStart is [Saga.SignalOrStart] if and only if the transaction commits.
@@ -86,13 +115,12 @@ func (t *Transaction) addSignal(saga *SagaHandle, encoded fields, err error) err
 		if t.localAt != "" {
 			return t.notLocal("a signal")
 		}
-		encoded["transaction"] = mustEncode(t.id)
 		t.signals = append(t.signals, boundSignal{saga, encoded})
 		return cmp.Or(saga.err, err)
 	})
 }
 
-// A boundSignal waits for the commit of its transaction.
+// A boundSignal arrives with the commit of its transaction.
 type boundSignal struct {
 	saga *SagaHandle
 	body fields
@@ -100,15 +128,21 @@ type boundSignal struct {
 
 func (t *Transaction) sendSignals(ctx context.Context) error {
 	for _, signal := range t.signals {
-		if isOther, err := signal.saga.client.isApartFrom(ctx, t.client); err != nil {
-			return err
-		} else if isOther {
-			return mistakef("a transaction cannot signal a saga of another cluster")
-		}
-		if err := t.bind(ctx, signal.saga, "POST", "/signals", signal.body, &struct{}{}); err != nil {
+		t.mayBeBound = true
+		if err := t.sendSignal(ctx, signal); err != nil {
 			return err
 		}
 		t.needCommit()
 	}
 	return nil
+}
+
+func (t *Transaction) sendSignal(ctx context.Context, signal boundSignal) error {
+	if isOther, err := signal.saga.client.isApartFrom(ctx, t.client); err != nil {
+		return err
+	} else if isOther {
+		return mistakef("a transaction cannot signal a saga of another cluster")
+	}
+	signal.body["transaction"] = mustEncode(t.id)
+	return t.bind(ctx, signal.saga, "POST", "/signals", signal.body, &struct{}{})
 }

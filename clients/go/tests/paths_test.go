@@ -240,10 +240,10 @@ func TestSignalsQueue(t *testing.T) {
 		w.reaches(saga, "waiting")
 		// The first signal has reached the cluster when the second is refused.
 		fails(t, w.Transact(w.ctx, func(_ Context, txn *Transaction) error {
-			return cmp.Or(txn.Signal(saga, add("rolled back", "c")), txn.Signal(cart.Handle("missing"), add("", "")))
+			return cmp.Or(txn.Signal(w.ctx, saga, add("rolled back", "c")), txn.Signal(w.ctx, cart.Handle("missing"), add("", "")))
 		}), triumvir.ErrRefused, "missing")
-		ok(t, w.Transact(w.ctx, w.order(newRow(), func(_ Context, txn *Transaction) error { return txn.Signal(saga, add("c", "c")) })))
-		w.reaches(w.start(w.kind(choosing("send", func(a *Attempt) error { return a.Signal(saga, add("c", "")) })), "1"), "done")
+		ok(t, w.Transact(w.ctx, w.order(newRow(), func(_ Context, txn *Transaction) error { return txn.Signal(w.ctx, saga, add("c", "c")) })))
+		w.reaches(w.start(w.kind(choosing("send", func(a *Attempt) error { return a.Signal(w.ctx, saga, add("c", "")) })), "1"), "done")
 		must(saga.Signal(w.ctx, "checkout", "now"))
 		equal(t, len(must(saga.Signal(w.ctx, "add", "late")).Queued), 6)
 		fails(t, errorOf(saga.Signal(w.ctx, "change", nil)), triumvir.ErrRefused, "no wait")
@@ -308,6 +308,27 @@ func TestChildren(t *testing.T) {
 		equal(t, must(parcel.Handle("late slow").Describe(w.ctx)).State, "undone")
 
 		contains(t, w.reaches(start("lenient", triumvir.Join{}, "book"), "stuck").Stuck, "lenient book")
+	})
+}
+
+func TestARunningChildHasPassedItsPivot(t *testing.T) {
+	inBothWorldsOnce(t, func(t *testing.T, w world) {
+		firm := call("firm")
+		firm.Pivot = true
+		child := w.kind(firm, triumvir.Wait{Name: "end"})
+		parent := w.kind(choosing("split", func(a *Attempt) error { return a.StartChild(child, a.SagaKey(), nil) }),
+			triumvir.Wait{Name: "gate"}, triumvir.Join{Name: "all", Within: time.Millisecond, Otherwise: "none"})
+		late, undone := w.start(parent, "late"), w.start(parent, "undone")
+		for _, saga := range []*triumvir.SagaHandle{late, undone, child.Handle("late"), child.Handle("undone")} {
+			w.reaches(saga, "waiting")
+		}
+		must(undone.Cancel(w.ctx))
+		contains(t, w.reaches(undone, "stuck").Stuck, "/undone cannot be undone: it has passed its pivot$")
+		must(late.Signal(w.ctx, "gate", nil))
+		contains(t, w.reaches(late, "stuck").Stuck, "/late is late, and cannot be undone")
+		must(child.Handle("late").Signal(w.ctx, "end", 7))
+		equal(t, must(late.Wait(w.ctx)), "done")
+		equal(t, compact(must(late.Describe(w.ctx)).Results["all"]), "[7]")
 	})
 }
 

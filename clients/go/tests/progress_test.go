@@ -74,15 +74,17 @@ func TestAHeartbeatLearnsOfACancel(t *testing.T) {
 				seen.note("begun")
 				err := beating(ctx, a, nil, time.Minute)
 				seen.note(errors.Is(err, triumvir.ErrCancelled))
-				return nil, errOutOfStock
+				return nil, map[string]error{"fails": errOutOfStock, "refuses": triumvir.Refuse("no")}[a.SagaKey()]
 			},
 			Undo: func(_ Context, a *Attempt) error { seen.note("given up", a.GivenUp()); return nil },
 		})
-		saga := w.start(video, "1")
-		until(t, "it has begun", func() bool { return len(seen.all()) > 0 })
-		must(saga.Cancel(w.ctx))
-		equal(t, len(w.reaches(saga, "undone").Failed), 0)
-		equal(t, seen.all(), []string{"begun", "true", "given up true"})
+		for _, key := range []string{"fails", "refuses"} {
+			before, saga := len(seen.all()), w.start(video, key)
+			until(t, "it has begun", func() bool { return len(seen.all()) > before })
+			must(saga.Cancel(w.ctx))
+			equal(t, len(w.reaches(saga, "undone").Failed), 0)
+			equal(t, seen.all()[before:], []string{"begun", "true", "given up true"})
+		}
 	})
 }
 

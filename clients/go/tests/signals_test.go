@@ -1,0 +1,135 @@
+package tests
+
+import (
+	"cmp"
+	"errors"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"triumvir.dev/triumvir"
+)
+
+func adding(value any) triumvir.Signal { return triumvir.Signal{Name: "add", Value: value} }
+
+func codeOf(err error) string {
+	var refused *triumvir.RefusedError
+	if errors.As(err, &refused) {
+		return refused.Code
+	}
+	return ""
+}
+
+// receiver returns a kind whose sagas queue signals, and the one with the key "waiting".
+func (w world) receiver() (*triumvir.Saga, *triumvir.SagaHandle) {
+	kind := w.kind(triumvir.Wait{Name: "gate"}, triumvir.WaitAny{Name: "next", Signals: []string{"add"}})
+	saga := w.start(kind, "waiting")
+	w.reaches(saga, "waiting")
+	return kind, saga
+}
+
+func (w world) queued(saga *triumvir.SagaHandle, count int) (values []string) {
+	until(w.t, "the signals have arrived", func() bool { return len(must(saga.Describe(w.ctx)).Queued) >= count })
+	for _, signal := range must(saga.Describe(w.ctx)).Queued {
+		values = append(values, string(signal.Value))
+	}
+	return values
+}
+
+func TestAStepHandlesTheRefusalOfItsSignal(t *testing.T) {
+	inBothWorldsOnce(t, func(t *testing.T, w world) {
+		var codes diary
+		kind, waiting := w.receiver()
+		ended, large := w.start(kind, "ended"), adding(strings.Repeat("x", 16_000))
+		must(ended.Cancel(w.ctx))
+		for range 4 {
+			must(waiting.Send(w.ctx, large))
+		}
+		send := choosing("send", func(a *Attempt) error {
+			code := func(saga *triumvir.SagaHandle) string { return codeOf(a.Signal(w.ctx, saga, large)) }
+			codes.note(code(ended), code(kind.Handle("nobody")), code(waiting))
+			if err := a.Signal(w.ctx, waiting, adding(a.Failures())); err != nil || a.Failures() == 0 {
+				return cmp.Or(err, errOutOfStock)
+			}
+			// These must not overtake what waits for the commit.
+			return cmp.Or(a.SignalOrStart(kind, "waiting", adding(2), nil), a.Signal(w.ctx, waiting, adding(3)))
+		})
+		send.Retry.Attempts = 2
+		begin := triumvir.Step{Name: "begin", Do: func(ctx Context, a *Attempt) (any, error) {
+			return nil, a.Signal(ctx, must(kind.Start(ctx, "new", nil)), adding(4))
+		}}
+		w.reaches(w.start(w.kind(send, begin), "1"), "done")
+		equal(t, codes.all(), []string{"TV0064 TV0063 TV0067"})
+		equal(t, w.queued(waiting, 7)[4:], []string{"1", "2", "3"})
+		equal(t, w.queued(kind.Handle("new"), 1), []string{"4"})
+	})
+}
+
+func TestAStepDoesNotCommitWhileItsSignalIsInDoubt(t *testing.T) {
+	onlyWithPostgres(t)
+	t.Parallel()
+	w := world{plainShop(t), limited(t), nil}
+	kind := newKind()
+	var failures, sent atomic.Int32
+	behind := throughGateway(t, triumvir.Config{Patience: 2 * time.Second}, func(p passage) (int, string) {
+		status, body := p.forward()
+		switch {
+		case p.call != "signals" || failures.Load() > 1:
+			return status, body
+		case failures.Load() == 1 && sent.Add(1) > 1:
+			return 429, `{"code": "TV0067", "retry": "no"}`
+		}
+		return 502, ""
+	})
+	_, sender := workingWith(t, behind, choosing("send", func(a *Attempt) error {
+		failures.Store(int32(a.Failures()))
+		_ = a.Signal(w.ctx, behind.Saga(kind).Handle("1"), adding(a.Failures()))
+		return nil
+	}))
+	receiver := w.start(w.Saga(kind), "1")
+	w.reaches(w.start(sender, "1"), "done")
+	equal(t, w.queued(receiver, 1), []string{"2"})
+}
+
+func TestASignalStartsASuccessor(t *testing.T) {
+	inBothWorldsOnce(t, func(t *testing.T, w world) {
+		var keys diary
+		var mayUndo atomic.Bool
+		note := choosing("note", func(a *Attempt) error { keys.note(a.Key()); return nil })
+		note.Undo = func(Context, *Attempt) error {
+			return map[bool]error{false: triumvir.Later(10 * time.Millisecond)}[mayUndo.Load()]
+		}
+		cart := w.kind(triumvir.WaitAny{Name: "next", Signals: []string{"add"}}, note, triumvir.Wait{Name: "gate"})
+		first := triumvir.Signal{Name: "add", ID: "first"}
+		saga := must(cart.SignalOrStart(w.ctx, "1", first, 1))
+		atGate := func() (now triumvir.SagaDescription) {
+			until(t, "it is at the gate", func() bool { now = w.reaches(saga, "waiting"); return now.Step == "gate" })
+			return now
+		}
+		atGate()
+		equal(t, codeOf(errorOf(cart.SignalOrStart(w.ctx, "2", triumvir.Signal{Name: "unknown"}, nil))), "TV0064")
+		equal(t, codeOf(errorOf(cart.Handle("2").Describe(w.ctx))), "TV0063")
+
+		must(saga.Cancel(w.ctx))
+		equal(t, codeOf(errorOf(cart.SignalOrStart(w.ctx, "1", adding(nil), nil))), "TV0067")
+		mayUndo.Store(true)
+		w.reaches(saga, "undone")
+		equal(t, codeOf(errorOf(saga.Send(w.ctx, adding(nil)))), "TV0064")
+		equal(t, codeOf(errorOf(cart.SignalOrStart(w.ctx, "1", triumvir.Signal{Name: "gate"}, nil))), "TV0064")
+		must(cart.SignalOrStart(w.ctx, "1", first, nil))
+		again := func(other *triumvir.SagaHandle) error {
+			return w.Transact(w.ctx, func(ctx Context, txn *Transaction) error {
+				return cmp.Or(txn.SignalOrStart(cart, "1", adding("b"), 2), txn.Signal(ctx, other, adding("c")))
+			})
+		}
+		equal(t, codeOf(again(cart.Handle("nobody"))), "TV0063")
+		equal(t, must(must(cart.Start(w.ctx, "1", 1)).Describe(w.ctx)).State, "undone")
+
+		ok(t, again(saga))
+		must(saga.Send(w.ctx, first))
+		equal(t, string(atGate().Input), "2")
+		equal(t, w.queued(saga, 1), []string{`"c"`})
+		equal(t, len(keys.all()), 2)
+	})
+}
