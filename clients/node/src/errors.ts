@@ -80,6 +80,8 @@ export class Refused extends TriumvirError {
   readonly word?: string;
   /** What to tell a user. */
   readonly reason: string;
+  /** The cluster's error code, such as `TV0064`. */
+  readonly code?: string;
   /**
    * The whole answer of the cluster. A `Refused` that the package throws always has one, if only an empty one, and
    * undoes no saga.
@@ -89,6 +91,7 @@ export class Refused extends TriumvirError {
   constructor(message: string, { answer, ...options }: { answer?: Answer; cause?: unknown } = {}) {
     super(message, options);
     this.answer = answer;
+    this.code = answer?.code;
     this.participant = answer?.cause?.participant ?? undefined;
     this.word = answer?.cause?.word ?? undefined;
     this.reason = answer?.cause?.text || message;

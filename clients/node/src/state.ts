@@ -55,6 +55,8 @@ export class State {
   readonly starts: { name: string; input: string }[] = [];
   /** The signals that arrive with it. They are sent after the starts. */
   readonly signals: Signal[] = [];
+  /** Settles when the signals that a step has sent at their calls are answered. */
+  sending?: Promise<unknown>;
   /** How many parts, hooks, starts, signals and children were added. A savepoint cannot take them back. */
   additions = 0;
   /** The objects of ORMs that it has saved, and the attempts before it. */

@@ -14,6 +14,8 @@ const HOUR = 3_600_000;
 const refuse = () => raise(new Refused("no"));
 const stuck = async (saga) => (await described(await saga, ({ state }) => state === "stuck")).stuck;
 const results = async (saga) => (assert.equal(await ending(saga), "done"), (await (await saga).describe()).results);
+const queued = async (saga, count) =>
+  (await described(saga, ({ queued }) => queued.length >= count)).queued.map(({ value }) => value);
 let fake;
 
 /** However busy the machine is, no attempt runs out of time. */
@@ -162,6 +164,64 @@ function declare() {
     await described(saga.handle(2), ({ results }) => results.note?.[0] === "both");
   });
 
+  test("a step catches the refusal of its signal, and its signals keep their order", async (test) => {
+    const receiver = kind("receiver").wait("gate").wait("next", { signals: ["add"] });
+    const [waiting, ended] = [await receiver.start("waiting"), await receiver.start("ended")];
+    const large = "x".repeat(16_000);
+    await ended.cancel();
+    async function send(transaction) {
+      const code = (saga) => saga.signal("add", large, { transaction }).catch((error) => error.code);
+      const codes = await Promise.all([ended, receiver.handle("nobody"), waiting].map(code));
+      await Promise.all([transaction.failures, 2].map((value) => waiting.signal("add", value, { transaction })));
+      await receiver.signalOrStart("waiting", "add", 3, { transaction });
+      await waiting.signal("add", 4, { transaction });
+      await (await receiver.start("new", null, { transaction })).signal("add", 5, { transaction });
+      return transaction.failures ? codes : raise();
+    }
+    const sender = kind("catcher").step("send", send, { attempts: 2 });
+    for (const one of [receiver, sender]) working(test, one);
+    await described(waiting, ({ state }) => state === "waiting");
+    for (let times = 0; times < 4; times++) await waiting.signal("add", large);
+    assert.deepEqual((await results(sender.start(1))).send, ["TV0064", "TV0063", "TV0067"]);
+    assert.deepEqual((await queued(waiting, 8)).slice(4), [1, 2, 3, 4]);
+    assert.deepEqual(await queued(receiver.handle("new"), 1), [5]);
+  });
+
+  test("a queued signal starts a successor once its saga has ended", async (test) => {
+    const [keys, mayUndo] = [new Set(), gate()];
+    const cart = kind("successor")
+      .wait("next", { signals: ["add"] })
+      .call("note", (call) => void keys.add(call.key), { undo: () => mayUndo })
+      .wait("gate");
+    working(test, cart);
+    const saga = await cart.signalOrStart(1, "add", "a", { input: 1, id: "first" });
+    await described(saga, ({ step }) => step === "gate");
+    await assert.rejects(cart.signalOrStart(2, "unknown"), { code: "TV0064" });
+    const unknown = (transaction) => cart.signalOrStart(2, "unknown", null, { transaction });
+    await assert.rejects(client.transact(unknown), { code: "TV0064" });
+    await assert.rejects(cart.handle(2).describe(), { code: "TV0063" });
+
+    await saga.cancel();
+    await assert.rejects(cart.signalOrStart(1, "add").finally(mayUndo.open), { code: "TV0067" });
+    assert.equal(await ending(saga), "undone");
+    for (const wrong of [() => saga.signal("add"), () => cart.signalOrStart(1, "gate"), () => cart.start(1, 2)]) {
+      await assert.rejects(wrong, { code: "TV0064" });
+    }
+    await cart.signalOrStart(1, "add", "repeat", { id: "first" });
+    const again = (other) =>
+      client.transact(async (transaction) => {
+        await cart.signalOrStart(1, "add", "b", { input: 2, transaction });
+        await other.signal("add", "c", { transaction });
+      });
+    await assert.rejects(again(cart.handle("nobody")), { code: "TV0063" });
+    assert.equal(await ending(cart.start(1, 1)), "undone");
+
+    await again(saga);
+    await saga.signal("add", "repeat", { id: "first" });
+    const { input, results } = await described(saga, ({ step }) => step === "gate");
+    assert.deepEqual([input, results.next.value, await queued(saga, 1), keys.size], [2, "b", ["c"], 2]);
+  });
+
   test("children are joined, and undone before the step that has started them", async (test) => {
     const undone = [];
     const undo = (call) => void undone.push(call.saga);
@@ -218,6 +278,25 @@ function declare() {
     const parent = kind("regret").step("split", (step) => step.startChild(child, 1));
     for (const one of [child, parent.join("sent").step("refuse", refuse)]) working(test, one);
     assert.match(await stuck(parent.start(1)), /paths-firm\/1/);
+  });
+
+  test("a parent is stuck for a running child that has passed its pivot", async (test) => {
+    const child = kind("runs-on").call("send", ignore, { pivot: true }).wait("end");
+    const parent = kind("held-up")
+      .step("split", (step) => step.startChild(child, step.sagaKey))
+      .wait("gate")
+      .join("all", { within: 1, otherwise: "none" });
+    for (const one of [child, parent]) working(test, one);
+    const [late, undone] = [await parent.start("late"), await parent.start("undone")];
+    for (const saga of [late, undone, child.handle("late"), child.handle("undone")]) {
+      await described(saga, ({ state }) => state === "waiting");
+    }
+    await undone.cancel();
+    assert.equal(await stuck(undone), "its child paths-runs-on/undone cannot be undone: it has passed its pivot");
+    await late.signal("gate");
+    assert.match(await stuck(late), /^its child paths-runs-on\/late is late, and cannot be undone/);
+    await child.handle("late").signal("end", 7);
+    assert.deepEqual((await results(late)).all, [7]);
   });
 
   test("heartbeats carry a call beyond its timeout, and the next attempt gets their progress", async (test) => {
@@ -431,6 +510,22 @@ describe("paths behind a gateway", { concurrency: true }, () => {
     for (const use of [() => saga.work(), () => saga.schedules(), () => saga.signalOrStart(1, "a")]) {
       await assert.rejects(use, /needs feature level 9/);
     }
+  });
+
+  test("a step does not commit while its signal is in doubt", async (test) => {
+    let [failures, sent] = [0, 0];
+    async function lose(last, forward) {
+      const answer = await forward();
+      if (last !== "signals" || failures > 1) return answer;
+      return failures && sent++ ? [429, { code: "TV0067", retry: "no" }] : [502, "down"];
+    }
+    const own = await shop.behindGateway(test, lose, { patience: 2000 });
+    const receiver = await kind("doubted").start(1);
+    const send = (step) => receiver.signal("add", (failures = step.failures), { transaction: step }).catch(ignore);
+    const stop = working(test, own.saga("paths-doubt").step("send", send, { timeout: 300_000, pause: 1 }));
+    assert.equal(await ending(kind("doubt").start(1)), "done");
+    assert.deepEqual(await queued(receiver, 1), [2]);
+    await stop();
   });
 
   test("heartbeats are thinned out, may fail, and reject when the attempt is lost", async (test) => {

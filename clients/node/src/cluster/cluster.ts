@@ -55,6 +55,8 @@ export interface Database {
 const WITHOUT_IDENTITY = 1000;
 
 export class Cluster {
+  /** The refusals of requests of which an earlier try may have been applied. */
+  readonly doubtful = new WeakSet<Refused>();
   readonly replicas: Replicas;
   readonly transport: Transport;
   readonly patience: number;
@@ -204,7 +206,10 @@ export class Cluster {
     const { status, answer } = await send(this, exchange);
     if (status === 200) return answer;
     const isTooNew = BELOW_LEVEL_9.some((pattern) => pattern.test(String(answer.detail)));
-    throw new Refused(isTooNew ? `${needsLevel("this request")} (${answer.detail})` : explain(answer), { answer });
+    const message = isTooNew ? `${needsLevel("this request")} (${answer.detail})` : explain(answer);
+    const refusal = new Refused(message, { answer });
+    if (exchange.inDoubt) this.doubtful.add(refusal);
+    throw refusal;
   }
 
   private log(level: "warn" | "error", message: string): void {

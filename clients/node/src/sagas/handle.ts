@@ -168,14 +168,18 @@ export class SagaHandle {
    * a wait with `signals` queue, so pass the same `id` if you retry the call.
    */
   signal(name: string, value?: unknown, options?: Omit<SignalOptions, "transaction">): Promise<SagaDescription>;
-  /** With the option `transaction`, the signal arrives if and only if that commits. */
+  /**
+   * With the option `transaction`, the signal arrives if and only if that commits. If that is a step, and the saga does
+   * not take the signal, the step can catch `Refused` and still commit.
+   */
   signal(name: string, value: unknown, options: SignalOptions): Promise<void>;
   signal(name: string, value?: unknown, options: SignalOptions = {}): Promise<SagaDescription | void> {
     if (!options?.transaction) return this.signalNow(name, value, options);
-    return signalIn(this.client, options.transaction, () => {
+    const checked = () => {
       checkOptions(options, "signal", "id", "transaction");
       return { saga: this.name, fields: signalFields(name, value, drawnId(options.id)) };
-    });
+    };
+    return signalIn(this.client, options.transaction, checked, options.signal);
   }
 
   /** Undoes the saga, unless it has passed its pivot. */

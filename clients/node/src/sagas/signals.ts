@@ -2,14 +2,17 @@
 
 import { randomUUID } from "node:crypto";
 import type { Triumvir } from "../client";
-import { Malformed, shown } from "../errors";
+import { Malformed, Refused, shown, Unavailable, Unknown } from "../errors";
 import type { State } from "../state";
 import type { Transaction } from "../transaction";
 import { isText } from "../values";
-import type { Abortable } from "../waiting";
+import { type Abortable, ignore } from "../waiting";
 import { word, written } from "./data";
 
 const ID_MAX = 200;
+// With these codes, the cluster says that a saga does not take a signal.
+const NOT_TAKEN = /^TV006[347]$/;
+const SIGNAL = "a signal";
 
 /** The options of a signal. */
 export interface SignalOptions extends Abortable {
@@ -48,15 +51,46 @@ export function signalFields(name: string, value: unknown, id?: string, start?: 
   };
 }
 
-/** Adds a signal to a transaction, which sends it before its commit request. */
-export function signalIn(client: Triumvir, transaction: Transaction, checked: () => Signal): Promise<void> {
+/** Adds a signal to a transaction, which sends it before its commit request. A step may send it at once. */
+export function signalIn(
+  client: Triumvir,
+  transaction: Transaction,
+  checked: () => Signal,
+  abort?: AbortSignal,
+): Promise<void> {
   return client.withOuter(transaction, async (outer) => {
     const state = outer as State;
-    state.require("a signal", () => {
+    const signal = state.require(SIGNAL, () => {
       state.checkOwn("signal");
       state.checkNotLocal("send a signal");
-      state.signals.push(checked());
-      state.additions++;
+      return checked();
     });
+    if (defers(state, signal)) state.signals.push(signal);
+    else await sendFromStep(state, signal, abort);
+    state.additions++;
   });
+}
+
+/** A signal must not overtake what already waits for the commit. */
+function defers({ step, starts, signals }: State, { saga, fields }: Signal): boolean {
+  if (!step || "start" in fields) return true;
+  return starts.some(({ name }) => name === saga) || signals.some((one) => one.saga === saga);
+}
+
+/** After a failure, the step can commit only if the signal is known not to arrive. */
+async function sendFromStep(state: State, signal: Signal, abort = state.signal): Promise<void> {
+  const { cluster, id } = state;
+  state.running.push(SIGNAL);
+  const sent = Promise.resolve(state.sending).then(() => cluster.signal(signal, id, abort));
+  state.sending = sent.catch(ignore);
+  try {
+    await sent;
+  } catch (error) {
+    if (error instanceof Refused && NOT_TAKEN.test(error.code ?? "") && !cluster.doubtful.has(error)) throw error;
+    state.failed(SIGNAL, error);
+    if (!(error instanceof Unknown)) throw error;
+    throw new Unavailable(`nothing is committed: a signal for ${signal.saga} had no answer`);
+  } finally {
+    state.leave(SIGNAL);
+  }
 }
