@@ -62,12 +62,13 @@ record AttemptFailure(Throwable caught) {
 
     /** The body of the abort. */
     Map<String, Object> report(Run run) {
-        if (isRefusal()) {
-            return Map.of("step", Map.of("refused", reason()));
-        }
+        // Even after a refusal, a cancelled call may have done a part of its work, which its compensation must undo.
         Optional<Map<String, Object>> later = later(run);
         if (later.isPresent()) {
             return Map.of("step", Map.of("later", later.get()));
+        }
+        if (isRefusal()) {
+            return Map.of("step", Map.of("refused", reason()));
         }
         Throwable error = error();
         if (error instanceof LaterException) {

@@ -92,7 +92,8 @@ public final class Saga {
 
     /**
      * Sends a signal with options. If it is {@linkplain Signal#inTransaction part of the transaction}, and this method
-     * throws, that can only roll back.
+     * throws, that can only roll back. But a step can still commit if the saga does not take a signal without
+     * {@link Signal#orStart}: the exception then has the code TV0063, TV0064 or TV0067.
      *
      * @throws IllegalStateException if it is to be part of a transaction, and the thread has none
      */
@@ -117,7 +118,9 @@ public final class Saga {
             transaction.endSagaChange(true);
             return new SagaStatus(saga);
         } catch (RuntimeException | Error e) {
-            transaction.doom("a signal has failed: " + Log.describe(e));
+            if (!transaction.isStep() || body.containsKey("start") || !SagaCalls.isNotTaken(e)) {
+                transaction.doom("a signal has failed: " + Log.describe(e));
+            }
             throw e;
         }
     }

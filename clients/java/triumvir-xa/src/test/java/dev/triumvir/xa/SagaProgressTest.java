@@ -72,14 +72,15 @@ class SagaProgressTest extends SagaScenario {
         assertThat(seen).containsExactly("null", "1.5", "2.5", "own");
     }
 
-    @Test
-    void aHeartbeatTellsOfACancelAndTheCallIsCompensated() throws Exception {
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void aHeartbeatTellsOfACancelAndTheCallIsCompensated(boolean refuses) throws Exception {
         var stopped = new CompletableFuture<AttemptStoppedException>();
         var isGivenUp = new CompletableFuture<Boolean>();
         Saga saga = work(declare()
                 .call("encode", attempt -> {
                     stopped.complete(beatUntilStopped(attempt));
-                    throw new IOException("a framework", stopped.get());
+                    throw refuses ? new StepRefusedException("no") : new IOException("a framework", stopped.get());
                 })
                 .timeout(LONG)
                 .undo(attempt -> isGivenUp.complete(attempt.isGivenUp()))

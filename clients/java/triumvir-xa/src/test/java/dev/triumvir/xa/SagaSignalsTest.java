@@ -2,6 +2,7 @@ package dev.triumvir.xa;
 
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
+import static org.assertj.core.api.Assertions.catchThrowable;
 
 import dev.triumvir.junit.internal.Await;
 import dev.triumvir.xa.SagaStatus.Queued;
@@ -108,6 +109,57 @@ class SagaSignalsTest extends SagaScenario {
 
         assertThat(run(sender, "1").state()).isEqualTo(State.DONE);
         assertThat(checkOut(cart, "1")).isEqualTo("a");
+    }
+
+    @Test
+    void aStepCatchesTheRefusalOfItsSignalAndCommits() throws Exception {
+        Saga cart = cart(declare());
+        Signal large = Signal.of("add", "x".repeat(16_000));
+        cart.start("ended", null);
+        cart.cancel("ended");
+        cart.start("full", null);
+        awaitStep(cart, "full", "open");
+        for (int sent = 0; sent < 4; sent++) {
+            cart.signal("full", large);
+        }
+        Saga.Action send = attempt -> {
+            List<String> codes = new ArrayList<>();
+            for (String key : List.of("ended", "nobody", "full")) {
+                try {
+                    cart.signal(key, large.inTransaction());
+                } catch (SagaException e) {
+                    codes.add(e.code().orElseThrow());
+                }
+            }
+            attempt.setResult(codes);
+        };
+        Saga sender = work(triumvir.saga("sender" + number).lease(LONG).step("only", send).timeout(LONG).attempts(1));
+
+        assertThat(run(sender, "1").results()).containsEntry("only", List.of("TV0064", "TV0063", "TV0067"));
+    }
+
+    @Test
+    void aStepDoesNotCommitWhileItsSignalIsInDoubt() throws Exception {
+        Gateway gateway = gateway();
+        var sent = new AtomicInteger();
+        gateway.on("signals", request -> {
+            Gateway.Answer answer = gateway.forward(request);
+            return switch (sent.getAndIncrement()) {
+                case 0 -> Gateway.BAD_GATEWAY;
+                case 1 -> new Gateway.Answer(429, "{\"code\": \"TV0067\", \"retry\": \"no\"}");
+                default -> answer;
+            };
+        });
+        Triumvir behind = start(owner(gateway.address()));
+        Saga cart = cart(behind.saga(kind()).lease(LONG));
+        cart.start("1", null);
+        Saga sender = work(behind.saga("sender" + number).lease(LONG).step("only", attempt -> {
+            Signal signal = Signal.of("add", attempt.failures()).inTransaction();
+            attempt.setResult(catchThrowable(() -> cart.signal("1", signal)) == null);
+        }));
+
+        assertThat(run(sender, "1").state()).isEqualTo(State.DONE);
+        assertThat(checkOut(cart, "1")).isEqualTo("1");
     }
 
     @Test

@@ -23,6 +23,7 @@ public final class SagaCalls {
     public static final int POLL_MILLIS = 1000;
 
     private static final String MALFORMED = "TV0012";
+    private static final Set<String> NOT_TAKEN = Set.of(UNKNOWN_SAGA, "TV0064", "TV0067");
     private static final Pattern WORD = Pattern.compile("\\w[\\w.-]{0,63}");
     private static final int KEY_BYTES_MAX = 200;
 
@@ -51,6 +52,11 @@ public final class SagaCalls {
                     + ", which has 1 to 64 letters, digits, '_', '.' and '-', and does not begin with '.' or '-'");
         }
         return name;
+    }
+
+    /** Whether the error says that a saga does not take a signal, and that no earlier try has delivered it. */
+    public static boolean isNotTaken(Throwable error) {
+        return error instanceof SagaException e && !e.isInDoubt() && NOT_TAKEN.contains(e.code().orElse(""));
     }
 
     /** The path of a saga. */

@@ -147,6 +147,10 @@ public final class Transaction {
         isBound = true;
     }
 
+    public synchronized boolean isStep() {
+        return isStep;
+    }
+
     /** Only now can the step commit. */
     public synchronized void endStep(Map<String, Object> step) {
         checkStepIsOpen();
