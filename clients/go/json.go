@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"regexp"
 	"unicode/utf8"
 )
 
@@ -33,6 +34,51 @@ func decode(text json.RawMessage, into any) error {
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.UseNumber()
 	return decoder.Decode(into)
+}
+
+const depthMax = 32
+
+// It matches each escape of a string. Only half of a surrogate pair fills the group.
+var escapePattern = regexp.MustCompile(`(?i)\\(?:ud[89ab]..\\ud[c-f]..|(ud[89a-f])|.)`)
+
+// checkData refuses the JSON that the cluster would refuse as a value of a saga.
+func checkData(text json.RawMessage) error {
+	if !utf8.Valid(text) {
+		return errors.New("it is not UTF-8")
+	}
+	for _, escape := range escapePattern.FindAllSubmatch(text, -1) {
+		if escape[1] != nil {
+			return errors.New("it has half of a surrogate pair")
+		}
+	}
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.UseNumber()
+	return checkShape(decoder, 0)
+}
+
+// checkShape reads one value of valid JSON.
+func checkShape(decoder *json.Decoder, depth int) error {
+	if depth > depthMax {
+		return fmt.Errorf("it is nested more than %d levels deep", depthMax)
+	}
+	first, err := decoder.Token()
+	if _, isNested := first.(json.Delim); !isNested {
+		return err
+	}
+	for keys := map[json.Token]bool{}; decoder.More(); {
+		if first == json.Delim('{') {
+			key, _ := decoder.Token()
+			if keys[key] {
+				return fmt.Errorf("it has the duplicate key %.60q", key)
+			}
+			keys[key] = true
+		}
+		if err := checkShape(decoder, depth+1); err != nil {
+			return err
+		}
+	}
+	_, err = decoder.Token()
+	return err
 }
 
 // An exact encoder refuses what encoding/json would change silently.

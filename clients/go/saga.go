@@ -10,7 +10,6 @@ import (
 	"regexp"
 	"strings"
 	"time"
-	"unicode/utf8"
 )
 
 const (
@@ -185,8 +184,8 @@ func checkWord(what, text string) error {
 // encodeData returns the JSON of an input, a result or a signal.
 func encodeData(what string, value any, most int) (json.RawMessage, error) {
 	text, err := exact{allowsBytes: true}.encode(value)
-	if err == nil && !utf8.Valid(text) {
-		err = errors.New("it is not UTF-8")
+	if err == nil {
+		err = checkData(text)
 	}
 	if err != nil {
 		return nil, refusedf("%s is no JSON value: %v", what, err)

@@ -23,6 +23,8 @@ interface OfStep {
   failures: number;
   /** Only a cluster that counts visits knows `later`. */
   visit?: number | null;
+  /** Why the cluster has refused the commit request as malformed. */
+  malformed?: string;
   /** The claim that goes with the commit, unless the worker wants no more. */
   next(): Next | undefined;
   /** Sends the progress of a heartbeat that was dropped. */

@@ -23,6 +23,7 @@ const BEGIN_PATIENCE = 10_000;
 export const ABORT_PATIENCE = 3000;
 // What the status of the answer to an abort says.
 const OUTCOMES: Partial<Record<number, Outcome>> = { 200: "aborted", 409: "committed", 410: "expired" };
+const MALFORMED = "TV0012";
 // How replicas that do not know feature level 9 refuse its requests and plans.
 const BELOW_LEVEL_9 = [
   /(\/signals|\/v1\/schedules\/\S+) does not exist/,
@@ -169,6 +170,7 @@ export class Cluster {
     if (status >= 300) {
       // The id may be the reason.
       if (status !== 409) this.clock = undefined;
+      if (state.step && answer.code === MALFORMED) state.step.malformed = String(answer.detail);
       throw new (answer.retry === "new-transaction" ? Conflict : Refused)(explain(answer), { answer });
     }
     state.results = answer.results as State["results"];

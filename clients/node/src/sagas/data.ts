@@ -9,6 +9,8 @@ export type SagaKey = string | number | bigint;
 export const CONTROL = /[\p{Cc}\p{Cs}]/u;
 const KEY_MAX = 200;
 export const DATA_MAX = 16 * 1024;
+const DEPTH_MAX = 32;
+export const INCURABLE = Symbol.for("triumvir.incurable");
 export const DAY = 86_400_000;
 export const TIME_MAX = 36_500 * DAY;
 
@@ -80,5 +82,23 @@ export function written(what: string, value: unknown, most = DATA_MAX): string {
   const size = Buffer.byteLength(text);
   if (size > most)
     throw new Malformed(`${what} has ${size} bytes, and may have ${most}: store it elsewhere, and pass its id`);
+  if (isDeeper(JSON.parse(text), DEPTH_MAX)) {
+    throw new TypeError(`${what} cannot hold a value that is nested more than ${DEPTH_MAX} levels deep`);
+  }
   return text;
+}
+
+function isDeeper(value: unknown, levels: number): boolean {
+  if (typeof value !== "object" || !value) return false;
+  return Object.values(value).some((item) => !levels || isDeeper(item, levels - 1));
+}
+
+/** Marks the error of a check as fatal for the attempt that it ends. */
+export function incurable<R>(check: () => R): R {
+  try {
+    return check();
+  } catch (error) {
+    if (typeof error === "object" && error) Reflect.defineProperty(error, INCURABLE, { value: true });
+    throw error;
+  }
 }

@@ -6,7 +6,7 @@ import type { State } from "../state";
 import { document } from "../values";
 import { ignore, Seldom } from "../waiting";
 import type { Claim } from "./claims";
-import { checkLevel, written } from "./data";
+import { checkLevel, incurable, written } from "./data";
 
 const PERIOD_MAX = 1000;
 // The function waits for so many milliseconds at most.
@@ -53,7 +53,7 @@ export class Heartbeats {
     const text = state.require("`heartbeat`", () => {
       if (!state.step?.isCall) throw new TypeError("only a call sends heartbeats: a transaction would keep its locks");
       checkLevel("`heartbeat`", claim);
-      return progress === undefined ? this.unsent : written("the progress", progress);
+      return progress === undefined ? this.unsent : incurable(() => written("the progress", progress));
     });
     this.unsent = text;
     const now = performance.now();

@@ -1,7 +1,7 @@
 import { checkOptions } from "../checks";
 import { TriumvirError } from "../errors";
 import { shareClasses } from "../shared";
-import { delay, written } from "./data";
+import { delay, incurable, written } from "./data";
 
 /** A step throws this to end its attempt without a failure. Its work is rolled back, and it is asked again later. */
 export class Later extends TriumvirError {
@@ -14,8 +14,9 @@ export class Later extends TriumvirError {
   constructor(after: number, options: Pick<Later, "progress"> = {}) {
     super(`the step asks for another attempt in ${after} milliseconds`);
     checkOptions(options, "progress");
-    this.after = delay("the time of `Later`", after);
-    if (options.progress !== undefined) this.progress = JSON.parse(written("the progress", options.progress));
+    this.after = incurable(() => delay("the time of `Later`", after));
+    const { progress } = options;
+    if (progress !== undefined) this.progress = JSON.parse(incurable(() => written("the progress", progress)));
   }
 }
 

@@ -3,7 +3,7 @@
 import { AlreadyDone, causes, Conflict, Malformed, Refused, serverCode, shown, TriumvirError } from "../errors";
 import type { State } from "../state";
 import type { Claim } from "./claims";
-import { CONTROL, DATA_MAX, needsLevel, written } from "./data";
+import { CONTROL, DATA_MAX, INCURABLE, needsLevel, written } from "./data";
 import { Later } from "./later";
 
 const REASON_MAX = 1000;
@@ -12,6 +12,8 @@ const TRACEBACK_END = 4096;
 const UNIQUE_VIOLATION = /^(23505|1062|1586)$/;
 // The row of an attempt that is being aborted can be in the way of the next one.
 const UNIQUE_FAILURES = 2;
+// The cluster recognizes these words at the end of a reason.
+const TOOK_EFFECT = ". The step itself has taken effect";
 
 /** The function has returned or chosen what the cluster would refuse. */
 export class Incurable extends TriumvirError {}
@@ -45,6 +47,10 @@ export function release({ leak, step, isRecalled }: State, error: unknown): Rele
     return { step: { later: { after_millis: error.after, progress: error.progress } } };
   }
   if (isDeliberate(error)) return { step: { refused: reason(error.message) } };
+  if (step.malformed !== undefined && step.isLeased) {
+    const why = `the cluster refuses the commit request as malformed: ${step.malformed.slice(0, 200)}`;
+    return { step: { fatal: reason(why) + (step.isCall || step.database ? TOOK_EFFECT : "") }, traceback: trace };
+  }
   const field = step.isLeased && isFatal(error, step.failures) ? "fatal" : "error";
   return { step: { [field]: reason(shown(error)) }, traceback: trace };
 }
@@ -90,6 +96,6 @@ export function resultIn({ step, undo, input, results }: Claim, result: unknown)
 /** Whether a retry cannot help. */
 function isFatal(error: unknown, failures: number): boolean {
   if (error instanceof Undecided) return false;
-  if (causes(error).some((one) => one instanceof Incurable || one instanceof AlreadyDone)) return true;
+  if (causes(error).some((one) => one instanceof Incurable || INCURABLE in one || one instanceof AlreadyDone)) return true;
   return failures >= UNIQUE_FAILURES && UNIQUE_VIOLATION.test(serverCode(error) ?? "");
 }

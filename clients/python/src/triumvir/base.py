@@ -137,6 +137,8 @@ class Client:
             yield from self._cluster.commit(transaction)
         except Error as error:
             state.phase = "unknown" if isinstance(error, Unknown) else "aborted"
+            if isinstance(error, Refused) and error.answer.get("code") == "TV0012":
+                state.malformed = error.answer.get("detail") or ""
             # After a conflict, the cluster has told the databases. Without an answer, it would not hear the abort.
             if isinstance(error, Conflict) or (isinstance(error, Unknown) and not error.answer):
                 state.needs_abort = False

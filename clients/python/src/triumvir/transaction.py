@@ -105,6 +105,10 @@ class State:
     """How many attempts at the step have failed before."""
     has_wrong_result: bool = False
     """Whether the function has returned or chosen what can never commit."""
+    malformed: str | None = None
+    """Why the cluster has refused the commit request as malformed."""
+    acts_alone: bool = False
+    """Whether it is a call or a local step, which has taken effect before its commit request."""
     next_claim: str | None = None
     """The JSON of a claim for the saga's next step, which goes with the commit request."""
     next: dict[str, Any] | None = None

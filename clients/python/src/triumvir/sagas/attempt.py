@@ -35,6 +35,7 @@ class Attempt:
         state.may_be_bound, state.step_millis, state.is_call = True, int(claim["timeout_millis"]), self.is_call
         state.has_lease, state.failures = bool(claim.get("lease_millis")), claim["failures"]
         state.has_visit = bool(claim.get("visit"))
+        state.acts_alone = self.is_call or self.database is not None
         self.began = EPOCH + MILLISECOND * claim.get("now_millis", time.time() * 1000)
         self.choice = Choice(plan, state, self.began, is_undo=claim["undo"])
         self.marker = "null"

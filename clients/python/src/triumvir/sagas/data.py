@@ -7,6 +7,8 @@ import json
 import math
 import re
 import uuid
+from collections.abc import Iterator
+from contextlib import contextmanager
 from decimal import Decimal
 from typing import Any, NamedTuple, Union
 
@@ -20,6 +22,7 @@ WORD = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}")
 CONTROL = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 KEY_MAX = 200
 DATA_MAX = 16 * 1024
+DEPTH_MAX = 32
 TIME_MAX = datetime.timedelta(days=36500)
 EPOCH = datetime.datetime(1970, 1, 1, tzinfo=datetime.timezone.utc)
 MILLISECOND = datetime.timedelta(milliseconds=1)
@@ -118,8 +121,32 @@ def written(what: str, value: object, most: int = DATA_MAX) -> str:
     try:
         text = ENCODER.encode(value)
         size = len(text.encode())
+        check_shape(json.loads(text, object_pairs_hook=tuple), 0)
     except (TypeError, ValueError, RecursionError) as error:
         raise TypeError(f"{what} is no JSON value: {error}") from None
     if size > most:
         raise Malformed(f"{what} has {size} bytes, and may have {most}: store it elsewhere, and pass its id")
     return text
+
+
+def check_shape(value: object, depth: int) -> None:
+    """An object comes as a tuple of its pairs."""
+    if depth > DEPTH_MAX:
+        raise ValueError(f"it is nested more than {DEPTH_MAX} levels deep")
+    if isinstance(value, tuple):
+        if len(fields := dict(value)) < len(value):
+            raise ValueError("two keys of a dictionary become the same key in JSON")
+        value = [*fields.values()]
+    if isinstance(value, list):
+        for item in value:
+            check_shape(item, depth + 1)
+
+
+@contextmanager
+def incurable() -> Iterator[None]:
+    """Marks a mistake that is fatal if it ends an attempt."""
+    try:
+        yield
+    except (TypeError, Malformed) as error:
+        vars(error)["_is_incurable"] = True
+        raise

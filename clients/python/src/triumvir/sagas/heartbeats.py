@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from ..errors import Error, Interrupted, Unavailable
 from ..steps import Steps
 from .choice import too_old
-from .data import KEEP, written
+from .data import KEEP, incurable, written
 from .requests import Requests
 
 if TYPE_CHECKING:
@@ -38,7 +38,8 @@ class Heartbeats:
         if not self._attempt.state.has_visit:
             raise too_old("`heartbeat`")
         if progress is not KEEP:
-            self._unsent = written("the progress", progress)
+            with incurable():
+                self._unsent = written("the progress", progress)
         self._check()
         if time.monotonic() - self._sent >= min(EVERY, SHARE * self._timeout):
             yield from self._send(self._unsent)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from .data import KEEP, Duration, delay, written
+from .data import KEEP, Duration, delay, incurable, written
 
 
 class Later(Exception):
@@ -16,6 +16,7 @@ class Later(Exception):
 
     def __init__(self, after: Duration, *, progress: object = KEEP) -> None:
         super().__init__(after)
-        self._fields: dict[str, Any] = {"after_millis": delay("the time of `Later`", after)}
-        if progress is not KEEP:
-            self._fields["progress"] = json.loads(written("the progress", progress))
+        with incurable():
+            self._fields: dict[str, Any] = {"after_millis": delay("the time of `Later`", after)}
+            if progress is not KEEP:
+                self._fields["progress"] = json.loads(written("the progress", progress))

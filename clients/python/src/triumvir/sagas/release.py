@@ -16,6 +16,8 @@ REASON_MAX = 1000
 TRACE_END = 2048
 # A unique violation may be a race with another transaction. It is taken for a mistake after so many failures.
 RACES_MAX = 2
+# The cluster recognizes these words at the end of a reason.
+TOOK_EFFECT = ". The step itself has taken effect"
 TOO_OLD = "{} needs feature level 9, and the cluster is below it: upgrade all its replicas"
 
 
@@ -29,6 +31,9 @@ def release(state: State, error: BaseException) -> dict[str, Any]:
         return {"later": fields}
     elif later(error):
         how, why = "error", TOO_OLD.format("`Later`")
+    elif state.malformed is not None and state.has_lease:
+        how, why = "fatal", f"the cluster refuses the commit request as malformed: {state.malformed:.200}"
+        why += TOOK_EFFECT * state.acts_alone
     else:
         how = "fatal" if state.has_lease and is_fatal(state, error) else "error"
         why = "".join(traceback.format_exception_only(type(error), error))
@@ -58,7 +63,7 @@ def reason(text: str) -> str:
 def is_fatal(state: State, error: BaseException) -> bool:
     """Whether a retry cannot help."""
     chain = list(causes(error))
-    if state.has_wrong_result or any(isinstance(one, AlreadyDone) for one in chain):
+    if state.has_wrong_result or any(isinstance(one, AlreadyDone) or hasattr(one, "_is_incurable") for one in chain):
         return True
     return state.failures >= RACES_MAX and any(map(is_unique_violation, chain))
 

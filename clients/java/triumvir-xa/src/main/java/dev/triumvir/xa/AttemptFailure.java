@@ -13,6 +13,8 @@ import java.util.Optional;
 record AttemptFailure(Throwable caught) {
     /** The row may be that of a transaction which was about to be undone. So it gets two more attempts. */
     private static final int UNIQUE_VIOLATIONS_RETRIED = 2;
+    /** The cluster recognizes these words at the end of a reason, which it cuts after 1,024 bytes. */
+    private static final String TOOK_EFFECT = ". The step itself has taken effect";
 
     /** Carries an exception of the application's code, or a checked one, through the transactor. */
     static final class Thrown extends RuntimeException {
@@ -28,6 +30,15 @@ record AttemptFailure(Throwable caught) {
         private static final long serialVersionUID = 1;
 
         BadResult(String message) {
+            super(message);
+        }
+    }
+
+    /** The cluster has refused the commit request of a call or a local step, which has taken effect. */
+    static final class MalformedReport extends RuntimeException {
+        private static final long serialVersionUID = 1;
+
+        MalformedReport(String message) {
             super(message);
         }
     }
@@ -82,7 +93,12 @@ record AttemptFailure(Throwable caught) {
         if (!run.hasLease()) {
             return Map.of("step", Map.of("error", why));
         }
+        if (error instanceof MalformedReport) {
+            why = wellFormed("%.250s".formatted(reason())) + TOOK_EFFECT;
+        }
         boolean isFatal = Failures.anyCause(caught, BadResult.class::isInstance)
+                || error instanceof MalformedReport
+                || run.transaction().filter(Transaction::isMalformed).isPresent()
                 || (run.claimed.number("failures") >= UNIQUE_VIOLATIONS_RETRIED && Failures.isUniqueViolation(caught));
         return Map.of("step", Map.of(isFatal ? "fatal" : "error", why), "traceback", wellFormed(Log.trace(error)));
     }

@@ -86,6 +86,9 @@ record AttemptRunner(Triumvir triumvir, SagaBuilder.Plan plan, Transactor transa
         var step = new HashMap<>(report);
         next.get().ifPresent(claim -> step.put("next", claim));
         Decision decision = triumvir.coordinator().cluster.commit(run.id, List.of(), List.of(), step);
+        if (decision.isMalformed()) {
+            throw new AttemptFailure.MalformedReport(decision.reason());
+        }
         if (decision.outcome() != Outcome.COMMITTED) {
             throw new TriumvirException(decision.reason(), run.id, decision.outcome(), decision.isTransient(), null);
         }

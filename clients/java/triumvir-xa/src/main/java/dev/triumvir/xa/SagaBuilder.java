@@ -272,7 +272,7 @@ public final class SagaBuilder {
             throw new IllegalStateException(kind + " has a step elsewhere, so it needs a version");
         }
         checkSignals();
-        var declared = (Map<?, ?>) Parts.value(claim);
+        var declared = Parts.copy(claim);
         List<String> names = steps.stream().map(step -> (String) step.get("name")).toList();
         var plan = new Plan(kind, declared, names, Map.copyOf(code), steps.isEmpty() ? 0 : threads, lease);
         return new Saga(triumvir, plan);

@@ -29,17 +29,21 @@ public final class Cluster {
      *
      * @param next the saga's next attempt. It is empty unless the request has claimed and got one
      */
-    public record Decision(Outcome outcome, String reason, boolean isTransient, Json next) {
+    public record Decision(Outcome outcome, String reason, boolean isTransient, boolean isMalformed, Json next) {
         static Decision committed(Json next) {
-            return new Decision(Outcome.COMMITTED, "", false, next);
+            return new Decision(Outcome.COMMITTED, "", false, false, next);
         }
 
         static Decision rolledBack(String reason, boolean isTransient) {
-            return new Decision(Outcome.ROLLED_BACK, reason, isTransient, Json.EMPTY);
+            return new Decision(Outcome.ROLLED_BACK, reason, isTransient, false, Json.EMPTY);
+        }
+
+        static Decision malformed(String reason) {
+            return new Decision(Outcome.ROLLED_BACK, reason, false, true, Json.EMPTY);
         }
 
         static Decision unknown(String reason) {
-            return new Decision(Outcome.UNKNOWN, reason, false, Json.EMPTY);
+            return new Decision(Outcome.UNKNOWN, reason, false, false, Json.EMPTY);
         }
     }
 
@@ -102,6 +106,9 @@ public final class Cluster {
             if (!outside.isEmpty() && !exchange.wasInDoubt()) {
                 return Decision.rolledBack("the id is too old, or from before a restore of the cluster", true);
             }
+        }
+        if (response.document().is("code", SagaCalls.MALFORMED) && !exchange.isInDoubt()) {
+            return Decision.malformed(reason);
         }
         boolean isDown = response.document().is("code", Exchange.PARTICIPANT_DOWN);
         if (response.status() == 409 || !exchange.isInDoubt()) {

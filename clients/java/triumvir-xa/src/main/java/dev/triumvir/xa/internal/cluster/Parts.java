@@ -1,5 +1,7 @@
 package dev.triumvir.xa.internal.cluster;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import dev.triumvir.xa.internal.support.Log;
 import java.math.BigDecimal;
 import java.math.BigInteger;
@@ -22,6 +24,7 @@ public final class Parts {
     private static final Set<Class<?>> PLAIN =
             Set.of(String.class, Boolean.class, Byte.class, Short.class, Integer.class, Long.class, BigInteger.class);
     private static final int DEPTH_MAX = 100;
+    private static final int SAGA_DEPTH_MAX = 32;
     private static final int SCALE_MAX = 9999;
 
     private final Map<String, Map<String, Object>> byParticipant = new LinkedHashMap<>();
@@ -40,7 +43,14 @@ public final class Parts {
 
     /** The same for the input, a result or a signal of a saga. */
     public static Object value(Object value) {
-        return copyValue(value, 0);
+        Object copy = copyValue(value, 0);
+        checkForSaga(copy, 0);
+        return copy;
+    }
+
+    /** Copies a document whose values are checked already. */
+    public static Map<String, Object> copy(Map<?, ?> map) {
+        return copy(map, 0);
     }
 
     /** Adds the result of {@link #checked}. */
@@ -68,11 +78,27 @@ public final class Parts {
         return byParticipant.values();
     }
 
+    private static void checkForSaga(Object copy, int depth) {
+        if (depth > SAGA_DEPTH_MAX) {
+            throw new IllegalArgumentException("a value is nested more than " + SAGA_DEPTH_MAX + " levels deep");
+        } else if (copy instanceof String text && !UTF_8.newEncoder().canEncode(text)) {
+            throw new IllegalArgumentException("a text has half of a surrogate pair");
+        } else if (copy instanceof Map<?, ?> map) {
+            checkForSaga(map.keySet(), depth);
+            checkForSaga(map.values(), depth);
+        } else if (copy instanceof Collection<?> items) {
+            items.forEach(item -> checkForSaga(item, depth + 1));
+        }
+    }
+
     private static Map<String, Object> copy(Map<?, ?> map, int depth) {
         var copy = new LinkedHashMap<String, Object>();
         map.forEach((key, value) -> {
             if (!(copyValue(key, depth + 1) instanceof String name)) {
                 throw new IllegalArgumentException("the keys of a map must be text");
+            }
+            if (copy.containsKey(name)) {
+                throw new IllegalArgumentException("two keys of a map have the same text");
             }
             copy.put(name, copyValue(value, depth + 1));
         });

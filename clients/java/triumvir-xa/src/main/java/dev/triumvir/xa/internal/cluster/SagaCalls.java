@@ -22,7 +22,8 @@ public final class SagaCalls {
     /** Short, so that a worker that stops can wait for the answer. Closing the socket might lose an attempt. */
     public static final int POLL_MILLIS = 1000;
 
-    private static final String MALFORMED = "TV0012";
+    static final String MALFORMED = "TV0012";
+
     private static final Pattern WORD = Pattern.compile("\\w[\\w.-]{0,63}");
     private static final int KEY_BYTES_MAX = 200;
 
