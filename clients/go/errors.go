@@ -25,8 +25,8 @@ var (
 	ErrUnknown = errors.New("triumvir: outcome unknown")
 	// ErrTerminated is the error of [SagaHandle.Wait] for a saga that an operator has ended. It may be half done.
 	ErrTerminated = errors.New("triumvir: an operator has terminated the saga")
-	// ErrCancelled is the error of [Attempt.Heartbeat] if the saga is to be undone.
-	ErrCancelled = errors.New("triumvir: the saga is to be undone")
+	// ErrCancelled is the error of [Attempt.Heartbeat] if the saga is to be undone, or the worker is stopping.
+	ErrCancelled = errors.New("triumvir: the call must stop")
 	// ErrLost is the error of [Attempt.Heartbeat], and the cause of the function's context, if the attempt was taken back.
 	ErrLost = errors.New("triumvir: the cluster has taken the attempt back")
 )

@@ -2,6 +2,7 @@ package triumvir
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"runtime/debug"
@@ -51,6 +52,9 @@ func (t *Transaction) release(err error) (_ fields, isStuck bool) {
 	switch refused := as[*RefusedError](err); {
 	case leak != nil || refused != nil && refused.Word == "not-prepared":
 		how, err = "stuck", fmt.Errorf("work may be committed outside the transaction: %w", cmp.Or(leak, err))
+	case r.isHandedBack.Load() && !isLater(err):
+		progress := cmp.Or(r.pulse.unsent.Load(), new(json.RawMessage))
+		return fields{"step": mustEncode(fields{"later": mustEncode(later{Progress: *progress})})}, false
 	case t.refuses(err):
 		how = "refused"
 	case r.pulse.cancellation() != nil:

@@ -70,8 +70,8 @@ func (a *Attempt) Progress(into any) error {
 // a second, or in a quarter of the timeout, and the others are dropped. A call that fails first sends its last
 // progress. It is no error if the cluster is unreachable.
 //
-// Let its error end the function. That is [ErrCancelled] if the saga is to be undone, and [ErrLost] if the attempt was
-// taken back.
+// Let its error end the function. That is [ErrCancelled] if the saga is to be undone or the worker is stopping, and
+// [ErrLost] if the attempt was taken back.
 func (a *Attempt) Heartbeat(ctx context.Context, progress any) error {
 	r := a.attempt
 	encoded, err := encodeProgress(progress)
@@ -97,6 +97,9 @@ func (a *Attempt) Heartbeat(ctx context.Context, progress any) error {
 		return context.Cause(r.pulse)
 	case err != nil:
 		return err
+	case r.running.Err() != nil && r.pulse.cancellation() == nil:
+		r.isHandedBack.Store(true)
+		return fmt.Errorf("%w, because its worker is stopping", ErrCancelled)
 	}
 	return r.pulse.cancellation()
 }
@@ -114,7 +117,7 @@ func (r *run) flush(ctx context.Context) {
 	if r == nil || r.pulse == nil || errors.Is(context.Cause(r.pulse), ErrLost) {
 		return
 	}
-	if progress := r.pulse.unsent.Swap(nil); progress != nil {
+	if progress := r.pulse.unsent.Load(); progress != nil {
 		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), flushTimeout)
 		defer cancel()
 		_ = r.client.fetch(bounded, r.heartbeat(progress), &struct{}{})
@@ -209,7 +212,7 @@ func (p *pulse) endTurn(sent time.Time, timeout time.Duration, cancelled *string
 		p.timer.Reset(time.Until(sent.Add(timeout)))
 	}
 	if cancelled != nil {
-		p.cancelled = fmt.Errorf("%w: %s", ErrCancelled, *cancelled)
+		p.cancelled = fmt.Errorf("%w, because the saga is to be undone: %s", ErrCancelled, *cancelled)
 	}
 }
 

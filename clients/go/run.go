@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 	"time"
 )
 
@@ -23,6 +24,8 @@ type run struct {
 	childInputs int    // their bytes. It has the transaction's lock
 	next        *run   // which the answer to its commit has brought
 	nextText    string // of the claim in that commit
+
+	isHandedBack atomic.Bool // once a heartbeat has told the call that its worker is stopping
 }
 
 // accept returns nil if there is no attempt. Otherwise its lease is renewed from now on.

@@ -27,6 +27,10 @@ interface OfStep {
   malformed?: string;
   /** The claim that goes with the commit, unless the worker wants no more. */
   next(): Next | undefined;
+  /** Whether a heartbeat has told the call that its worker is stopping. */
+  isHandedBack?: boolean;
+  /** The JSON of the latest progress that the call has given to a heartbeat. */
+  progress?: string;
   /** Sends the progress of a heartbeat that was dropped. */
   beforeAbort?(): Promise<void>;
 }
@@ -137,6 +141,12 @@ export class State {
   /** Only asks the function of a call to stop, because its compensation must not run beside it. */
   recall(reason: unknown): void {
     this.isRecalled = true;
+    (this.controller ??= new AbortController()).abort(reason);
+  }
+
+  /** Asks the function of a call to stop, so that another worker can go on. */
+  handBack(reason: unknown): void {
+    if (this.step) this.step.isHandedBack = true;
     (this.controller ??= new AbortController()).abort(reason);
   }
 

@@ -75,8 +75,8 @@ export interface Choices<Name extends string = string> {
 export interface Heartbeat {
   /**
    * Gives the attempt its whole `timeout` again, and stores `progress`. Heartbeats that come too often are dropped, but
-   * a call that fails first sends its last progress. It rejects, and `signal` aborts, if the attempt was taken back or
-   * the saga is to be undone. Let that end your function.
+   * a call that fails first sends its last progress. It rejects, and `signal` aborts, if the attempt was taken back,
+   * the saga is to be undone, or the worker is stopping. Let that end your function.
    */
   heartbeat(progress?: unknown): Promise<void>;
 }

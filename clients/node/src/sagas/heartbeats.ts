@@ -32,11 +32,17 @@ export class Heartbeats {
     private readonly state: State,
     private readonly claim: Claim,
     private readonly deadline: Deadline,
+    private readonly isStopping: () => boolean,
   ) {}
 
   /** A callback that does not await this must not end the process. The attempt's signal tells it to stop. */
   beat(progress: unknown): Promise<void> {
-    const beaten = this.check(progress).then(() => this.state.signal.throwIfAborted());
+    const beaten = this.check(progress).then(() => {
+      if (this.isStopping() && this.state.phase === "open") {
+        this.state.handBack(new TriumvirError("the worker is stopping, and another one goes on with the call"));
+      }
+      this.state.signal.throwIfAborted();
+    });
     beaten.catch(ignore);
     return beaten;
   }
@@ -56,6 +62,7 @@ export class Heartbeats {
       return progress === undefined ? this.unsent : incurable(() => written("the progress", progress));
     });
     this.unsent = text;
+    if (text && state.step) state.step.progress = text;
     const now = performance.now();
     if (now < this.due || state.signal.aborted) return;
     // Only one is on its way, so that an older progress does not overtake a newer one.

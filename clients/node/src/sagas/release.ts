@@ -46,6 +46,9 @@ export function release({ leak, step, isRecalled }: State, error: unknown): Rele
     if (!step.visit) return { step: { error: needsLevel("`Later`") }, traceback: trace };
     return { step: { later: { after_millis: error.after, progress: error.progress } } };
   }
+  if (step.isHandedBack) {
+    return { step: { later: { after_millis: 0, progress: step.progress && JSON.parse(step.progress) } } };
+  }
   if (isDeliberate(error)) return { step: { refused: reason(error.message) } };
   if (step.malformed !== undefined && step.isLeased) {
     const why = `the cluster refuses the commit request as malformed: ${step.malformed.slice(0, 200)}`;
@@ -96,6 +99,7 @@ export function resultIn({ step, undo, input, results }: Claim, result: unknown)
 /** Whether a retry cannot help. */
 function isFatal(error: unknown, failures: number): boolean {
   if (error instanceof Undecided) return false;
-  if (causes(error).some((one) => one instanceof Incurable || INCURABLE in one || one instanceof AlreadyDone)) return true;
+  if (causes(error).some((one) => INCURABLE in one)) return true;
+  if (causes(error).some((one) => one instanceof Incurable || one instanceof AlreadyDone)) return true;
   return failures >= UNIQUE_FAILURES && UNIQUE_VIOLATION.test(serverCode(error) ?? "");
 }

@@ -162,7 +162,7 @@ export class Worker {
     state.holdings.reserved = this.reserved.get(run) ?? [];
     state.holdings.isRetried = true;
     const choice = new Choice(state, claim, this.plan.declaration.steps);
-    const heartbeats = new Heartbeats(state, claim, job);
+    const heartbeats = new Heartbeats(state, claim, job, () => this.isStopped);
     if (state.step?.isCall) state.step.beforeAbort = () => heartbeats.flush();
     let running: Promise<unknown> | undefined;
     const call = async (...args: unknown[]) => {
@@ -187,7 +187,7 @@ export class Worker {
       if (state.wasTooSlow) this.slow.add(claim.key);
       if (error instanceof Later) {
         if (!claim.visit) this.log.warn(`${what} is ${state.phase}: ${needsLevel("`Later`")}`);
-      } else if (!isDeliberate(error) && !state.isRecalled) {
+      } else if (!isDeliberate(error) && !state.isRecalled && !state.step?.isHandedBack) {
         this.log.warn(`${what} is ${state.phase}: ${traceback(error)}`);
       }
     }

@@ -29,7 +29,7 @@ class Terminated(Error):
 
 
 class Interrupted(Error):
-    """A heartbeat has learnt that the attempt was taken back, or that its saga is to be undone. Let it end the call."""
+    """The attempt was taken back, its saga is to be undone, or its worker is stopping. Let it end the call."""
 
 
 class Unavailable(Error):

@@ -101,6 +101,10 @@ class State:
     """Why its saga is to be undone, if a heartbeat has learnt that."""
     before_abort: Callable[[], Steps[None]] | None = None
     """Sends the progress of a heartbeat that was dropped."""
+    is_handed_back: bool = False
+    """Whether a heartbeat has told the call that its worker is stopping."""
+    progress: str | None = None
+    """The JSON of the latest progress that the call has given to a heartbeat."""
     failures: int = 0
     """How many attempts at the step have failed before."""
     has_wrong_result: bool = False

@@ -87,7 +87,8 @@ class Call(Context):
     def heartbeat(self, progress: object = KEEP) -> None:
         """Gives the attempt its whole timeout again, and leaves `progress` for the next one.
 
-        Raises `Interrupted` if the attempt was taken back, or if the saga is to be undone. Let that end the function.
+        Raises `Interrupted` if the attempt was taken back, the saga is to be undone, or the worker is stopping. Let
+        that end the function.
         """
         run(self._heartbeats.beat(progress))
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import logging
 import time
+from collections.abc import Callable
 from typing import Any
 
 from ..errors import Interrupted, Malformed, NotPrepared, Refused, Unavailable
@@ -25,9 +26,11 @@ HANGING_MAX = 3
 
 
 class Attempt:
-    def __init__(self, plan: Plan, claim: Document, state: State) -> None:
+    def __init__(self, plan: Plan, claim: Document, state: State, is_stopping: Callable[[], bool]) -> None:
         self.claim, self._function = claim, plan.functions[claim["step"], claim["undo"]]
         self.kind = plan.kind
+        self.is_stopping = is_stopping
+        """Whether its worker is stopping."""
         self.is_call = plan.steps[claim["step"]]["kind"] == "call"
         self.database = plan.databases.get(claim["step"])
         """That of a local step."""
@@ -117,6 +120,8 @@ class Attempt:
             log.warning("%s has the outcome %s", what, self.state.phase, exc_info=error)
         elif self.overdue:
             log.warning("%s is aborted: %s", what, self.overdue)
+        elif self.state.is_handed_back:
+            log.info("%s is handed back, because its worker is stopping: %r", what, error)
         elif refusal(error) and not self.state.conflict:
             log.info("%s is refused: %s", what, error)
         elif asked_later(self.state, error):

@@ -39,10 +39,13 @@ class Heartbeats:
             raise too_old("`heartbeat`")
         if progress is not KEEP:
             with incurable():
-                self._unsent = written("the progress", progress)
+                self._unsent = self._attempt.state.progress = written("the progress", progress)
         self._check()
         if time.monotonic() - self._sent >= min(EVERY, SHARE * self._timeout):
             yield from self._send(self._unsent)
+            self._check()
+        if self._attempt.is_stopping():
+            self._attempt.state.is_handed_back = True
             self._check()
 
     def _send(self, progress: str | None) -> Steps[None]:
@@ -76,5 +79,7 @@ class Heartbeats:
             raise Interrupted(attempt.overdue or "the cluster has taken the attempt back")
         if attempt.state.cancelled is not None:
             raise Interrupted(f"the saga is to be undone: {attempt.state.cancelled}")
+        if attempt.state.is_handed_back:
+            raise Interrupted("the worker is stopping, and another one goes on with the call")
         if not attempt.is_working():
             raise Interrupted("the attempt has ended")

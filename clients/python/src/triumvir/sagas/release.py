@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import traceback
 from typing import Any
 
@@ -25,6 +26,9 @@ def release(state: State, error: BaseException) -> dict[str, Any]:
     """The field `step` of the abort request."""
     if state.leak or (isinstance(error, Refused) and error._is_ours and error.word == "not-prepared"):
         how, why = "stuck", f"work may be committed outside the transaction: {state.leak or error}"
+    elif state.is_handed_back and not later(error):
+        progress = {"progress": json.loads(state.progress)} if state.progress else {}
+        return {"later": {"after_millis": 0, **progress}}
     elif not state.conflict and (refused := refusal(error)):
         how, why = "refused", str(refused)
     elif fields := asked_later(state, error):

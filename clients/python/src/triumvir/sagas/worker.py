@@ -110,7 +110,7 @@ class Worker:
     def _take(self, slot: Slot, answer: Document) -> Attempt | None:
         if "id" not in answer:
             return None
-        attempt = Attempt(self._plan, answer, self._client._state())
+        attempt = Attempt(self._plan, answer, self._client._state(), lambda: self.is_stopping)
         attempt.hanging_before = self.keeper.hanging_with(answer["key"])
         slot.attempt, slot.text, slot.is_text_out = attempt, new_text(), False
         return attempt

@@ -25,7 +25,7 @@ func encode(ctx context.Context, a *triumvir.Attempt) (any, error) {
 		// Here, encode the part. Some parts are encoded twice, because not every heartbeat is sent.
 		time.Sleep(100 * time.Millisecond)
 		if err := a.Heartbeat(ctx, part+1); err != nil {
-			return nil, err // The saga is cancelled, or another worker has the call.
+			return nil, err // The saga is cancelled, or another worker goes on with the call.
 		}
 	}
 	return a.SagaKey() + ".mp4", nil

@@ -182,7 +182,7 @@ public final class Attempt {
      * Gives a call its whole timeout again. At most one heartbeat is sent in a second, or in a quarter of the timeout
      * if that is shorter. One that does not reach the cluster is no error.
      *
-     * @throws AttemptStoppedException if the attempt was taken back, or the saga is to be undone
+     * @throws AttemptStoppedException if the attempt was taken back, the saga is to be undone, or the worker is stopping
      * @throws IllegalStateException outside a call and its compensation, or below feature level 9
      */
     public void heartbeat() {

@@ -55,7 +55,7 @@ record AttemptFailure(Throwable caught) {
 
     /** Whether the application's code has ended the attempt on purpose, or as the cluster has asked. */
     boolean isIntended(Run run) {
-        return isRefusal() || later(run).isPresent();
+        return isRefusal() || later(run).isPresent() || run.heartbeats.isHandedBack();
     }
 
     private Optional<Map<String, Object>> later(Run run) {
@@ -73,6 +73,9 @@ record AttemptFailure(Throwable caught) {
 
     /** The body of the abort. */
     Map<String, Object> report(Run run) {
+        if (run.heartbeats.isHandedBack() && !(error() instanceof LaterException)) {
+            return Map.of("step", Map.of("later", run.heartbeats.handBack()));
+        }
         if (isRefusal()) {
             return Map.of("step", Map.of("refused", reason()));
         }

@@ -12,7 +12,7 @@ public final class AttemptStoppedException extends RuntimeException {
         this.isCancelled = isCancelled;
     }
 
-    /** True if the saga is to be undone. False if this attempt was taken back, so that another one may go on. */
+    /** True if the saga is to be undone. False if the attempt was taken back, or its worker is stopping. */
     public boolean isCancelled() {
         return isCancelled;
     }

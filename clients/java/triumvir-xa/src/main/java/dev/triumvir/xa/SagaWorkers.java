@@ -35,7 +35,7 @@ public final class SagaWorkers implements AutoCloseable {
         }
     }
 
-    /** Sends no more claims, and returns at once. Call {@link #close} afterwards. */
+    /** Sends no more claims, lets heartbeats throw, and returns at once. Call {@link #close} afterwards. */
     public void stop() {
         Duration grace = coordinator.settings.commitTimeout().plusMillis(SagaCalls.POLL_MILLIS);
         deadline.compareAndSet(null, System.nanoTime() + grace.toNanos());
@@ -44,7 +44,8 @@ public final class SagaWorkers implements AutoCloseable {
 
     /**
      * Stops, and waits for the running attempts that are not {@linkplain Attempt#isAbandoned abandoned}, at most a
-     * second longer than the commit timeout. It interrupts none. Close the pools afterwards.
+     * second longer than the commit timeout. For a call that sends heartbeats, it waits up to that call's timeout. It
+     * interrupts no thread. Close the pools afterwards.
      */
     @Override
     public void close() {

@@ -64,12 +64,21 @@ public final class Crew {
         slots.forEach(slot -> slot.worker.wake());
     }
 
-    /** After the stop. It waits until a time of {@link System#nanoTime}, but not for abandoned runs. */
+    /**
+     * After the stop. It waits until a time of {@link System#nanoTime}, but not for abandoned runs. A call that sends
+     * heartbeats learns of the stop only at its next one, so it gets the rest of its timeout.
+     */
     public void close(long deadline) {
-        while (usable() > 0 && System.nanoTime() - deadline < 0) {
+        while (usable() > 0 && (System.nanoTime() - deadline < 0 || hasHeartbeats())) {
             Worker.sleep(CLOSE_POLL_MILLIS);
         }
         leases.worker.stop();
+    }
+
+    private synchronized boolean hasHeartbeats() {
+        return slots.stream()
+                .map(slot -> slot.running)
+                .anyMatch(run -> run != null && run.heartbeats.hasBegun() && !run.isAbandoned());
     }
 
     private synchronized int usable() {
@@ -138,6 +147,8 @@ public final class Crew {
         /** The attempt that is to run at once, if it has an {@code id}. */
         private Json due = Json.EMPTY;
 
+        private volatile Run running;
+
         Slot(int number) {
             worker = new Worker("saga-" + kind + "-" + number, this::step, () -> {});
         }
@@ -166,7 +177,8 @@ public final class Crew {
         private void runDue() {
             Json claimed = due;
             due = Json.EMPTY;
-            var run = new Run(claimed, leases);
+            var run = new Run(claimed, leases, () -> isStopped);
+            running = run;
             leases.hold(run);
             run.watch(coordinator.timers, () -> abandon(run, "its time has run out"));
             try {
@@ -179,6 +191,7 @@ public final class Crew {
                 run.endWork();
                 leases.drop(run);
                 forget(run);
+                running = null;
             }
         }
 

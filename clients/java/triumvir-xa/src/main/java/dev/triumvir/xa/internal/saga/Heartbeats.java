@@ -6,6 +6,7 @@ import dev.triumvir.xa.internal.cluster.Json;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.concurrent.TimeUnit;
+import java.util.function.BooleanSupplier;
 
 /** The heartbeats of one attempt at a call. */
 public final class Heartbeats {
@@ -13,6 +14,7 @@ public final class Heartbeats {
 
     private final Run run;
     private final Leases leases;
+    private final BooleanSupplier isStopping;
     /** It keeps the progress of a heartbeat that was dropped, for the next one or for {@link #flush}. */
     private final Map<String, Object> body = new HashMap<>();
 
@@ -20,21 +22,29 @@ public final class Heartbeats {
     /** Why the saga is to be undone. Null until an answer says so. */
     private volatile String cancelled;
 
-    Heartbeats(Run run, Leases leases) {
+    private volatile boolean hasBegun;
+    private volatile boolean isHandedBack;
+
+    Heartbeats(Run run, Leases leases, BooleanSupplier isStopping) {
         this.run = run;
         this.leases = leases;
+        this.isStopping = isStopping;
     }
 
     /** Sends these fields, unless the last heartbeat was a moment ago. Throws if the call must stop. */
     public synchronized void beat(Map<String, Object> fields) {
         body.putAll(fields);
-        if (cancelled == null && !run.isAbandoned() && System.nanoTime() - quietUntil >= 0) {
+        hasBegun = true;
+        if (cancelled == null && !isHandedBack && !run.isAbandoned() && System.nanoTime() - quietUntil >= 0) {
             send();
         }
         if (run.isAbandoned()) {
             throw new AttemptStoppedException(run + " has run out of time, or the cluster has taken it back", false);
         } else if (cancelled != null) {
             throw new AttemptStoppedException(run + " must stop, because its saga is to be undone: " + cancelled, true);
+        } else if (isStopping.getAsBoolean()) {
+            isHandedBack = true;
+            throw new AttemptStoppedException(run + " must stop, because its worker is stopping", false);
         }
     }
 
@@ -48,6 +58,23 @@ public final class Heartbeats {
 
     public boolean isCancelled() {
         return cancelled != null;
+    }
+
+    /** Whether a heartbeat has told the call that its worker is stopping. */
+    public boolean isHandedBack() {
+        return isHandedBack;
+    }
+
+    /** The object {@code later} of the abort. It has the latest progress, because {@link #flush} can fail. */
+    public synchronized Map<String, Object> handBack() {
+        var later = new HashMap<String, Object>(body);
+        later.remove("attempt");
+        later.put("after_millis", 0);
+        return later;
+    }
+
+    boolean hasBegun() {
+        return hasBegun;
     }
 
     private void send() {

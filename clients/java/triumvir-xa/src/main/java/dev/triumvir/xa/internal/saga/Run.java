@@ -6,6 +6,7 @@ import dev.triumvir.xa.internal.commit.Timers;
 import dev.triumvir.xa.internal.commit.Transaction;
 import java.util.Optional;
 import java.util.concurrent.TimeUnit;
+import java.util.function.BooleanSupplier;
 
 /** An attempt in the thread that has claimed it, from the claim's answer until its commit or abort is answered. */
 public final class Run {
@@ -24,10 +25,10 @@ public final class Run {
     private volatile boolean isAbandoned;
     private volatile Transaction transaction;
 
-    Run(Json claimed, Leases leases) {
+    Run(Json claimed, Leases leases, BooleanSupplier isStopping) {
         this.claimed = claimed;
         id = Ids.checked(claimed.text("id"));
-        heartbeats = new Heartbeats(this, leases);
+        heartbeats = new Heartbeats(this, leases, isStopping);
         deadline = began + TimeUnit.MILLISECONDS.toNanos(claimed.number("timeout_millis"));
     }
 
