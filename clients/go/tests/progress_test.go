@@ -3,8 +3,10 @@ package tests
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -84,6 +86,97 @@ func TestAHeartbeatLearnsOfACancel(t *testing.T) {
 		equal(t, len(w.reaches(saga, "undone").Failed), 0)
 		equal(t, seen.all(), []string{"begun", "true", "given up true"})
 	})
+}
+
+func TestAWorkerThatStopsHandsACallWithHeartbeatsBack(t *testing.T) {
+	inBothWorldsOnce(t, func(t *testing.T, w world) {
+		var seen, sent []int
+		ends := []error{errOutOfStock, triumvir.Refuse("no"), triumvir.LaterWith(0, 7)}
+		encode := triumvir.Call{Name: "encode", Retry: triumvir.Retry{Attempts: 1}, Do: func(ctx Context, a *Attempt) (any, error) {
+			if seen = append(seen, progressOf(a)); len(seen) > len(ends) {
+				return nil, nil
+			}
+			for part := range 1500 {
+				if progress := 10000*len(seen) + part; errors.Is(a.Heartbeat(ctx, progress), triumvir.ErrCancelled) {
+					sent = append(sent, progress)
+					break
+				}
+				time.Sleep(10 * time.Millisecond)
+			}
+			return nil, ends[len(seen)-1]
+		}}
+		video, plan := w.Saga(newKind()), triumvir.Plan{Steps: steps(encode), Concurrency: 1}
+		saga := w.start(video, "1")
+		for number := range ends {
+			stop := work(t, video, plan)
+			until(t, "it sends heartbeats", func() bool {
+				progress := string(w.reaches(saga, "running").Progress)
+				return strings.HasPrefix(progress, fmt.Sprint(number+1))
+			})
+			stop()
+			if failed := must(saga.Describe(w.ctx)).Failed; len(failed) > 0 {
+				t.Fatal(failed)
+			}
+		}
+		stop := work(t, video, plan)
+		w.reaches(saga, "done")
+		stop()
+		equal(t, seen, []int{0, sent[0], sent[1], 7})
+	})
+}
+
+func nest(levels int, value string) json.RawMessage {
+	return json.RawMessage(strings.Repeat("[", levels) + value + strings.Repeat("]", levels))
+}
+
+// failure waits for the first failed attempt.
+func (w world) failure(saga *triumvir.SagaHandle) (found triumvir.SagaDescription) {
+	until(w.t, "an attempt has failed", func() bool { found = must(saga.Describe(w.ctx)); return len(found.Failed) > 0 })
+	return found
+}
+
+func TestValuesThatTheClusterWouldRefuseAreFatal(t *testing.T) {
+	inBothWorlds(t, func(t *testing.T, w world) {
+		r, good := newRow(), nest(31, `{"a":[],"b":"\\ud83d \ud83d\uDE00","c":1e999}`)
+		wrong := map[string]any{
+			"32 levels": nest(33, "1"), "duplicate key": nest(1, `{"a":1,"\u0061":2}`),
+			"surrogate": nest(0, `"cut \ud83d"`), "half": nest(0, `{"\uDE00\ud83d\ude00":1}`),
+		}
+		uses := map[string]func(Context, *Attempt, any) (any, error){
+			"result": func(_ Context, _ *Attempt, value any) (any, error) { return value, nil },
+			"child": func(_ Context, a *Attempt, value any) (any, error) {
+				return nil, a.StartChild(w.Saga("child"), "1", value)
+			},
+			"later": func(_ Context, _ *Attempt, value any) (any, error) { return nil, triumvir.LaterWith(0, value) },
+		}
+		kind := w.kind(local(func(ctx Context, a *Attempt) (any, error) {
+			how, text, isWrong := strings.Cut(a.SagaKey(), ":")
+			if !isWrong {
+				return good, nil
+			}
+			must(0, w.orders.Write(ctx, r.n()))
+			return uses[how](ctx, a, wrong[text])
+		}))
+		for how := range uses {
+			for text := range wrong {
+				contains(t, w.failure(w.start(kind, how+":"+text)).Stuck, "is no JSON value.*"+text)
+			}
+		}
+		r.isNowhere(t)
+		w.reaches(w.start(kind, "good"), "done")
+	})
+}
+
+func TestACommitRequestThatIsMalformedIsFatal(t *testing.T) {
+	s, key := plainShop(t), strings.Repeat("😀", 500)
+	w := world{s, limited(t), nil}
+	w.Client = throughGateway(t, s.config(), func(p passage) (int, string) {
+		p.body = []byte(strings.ReplaceAll(string(p.body), `"result":7`, fmt.Sprintf(`"result":{"%s":1,"%[1]s":2}`, key)))
+		return p.forward()
+	})
+	stuck := func(step triumvir.AnyStep) string { return w.failure(w.start(w.kind(step), "1")).Stuck }
+	contains(t, stuck(local(returning(7, nil))), `duplicate key.*\. The step itself has taken effect$`)
+	contains(t, stuck(triumvir.Step{Name: "place", Do: returning(7, nil)}), `duplicate key.*😀$`)
 }
 
 func TestHeartbeatsThatAreNotAccepted(t *testing.T) {

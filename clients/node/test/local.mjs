@@ -129,6 +129,15 @@ describe("local steps", () => {
       await assertRows(n, [n], []);
     });
 
+    test("a marker that the cluster refuses is stuck, and has taken effect", async (test) => {
+      const key = "🙂".repeat(500);
+      const rival = (step) => plant("other", Date.now(), [step.key], `{"${key}":1,"${key}":2}`).then(ignore);
+      const saga = local.saga("unreportable").local("write", "own", rival, ONCE);
+      working(test, saga);
+      const { stuck } = await described(await saga.start(1), ({ error }) => error);
+      assert.match(String(stuck), /duplicate key.*\. The step itself has taken effect$/);
+    });
+
     test("careless functions commit nothing", async (test) => {
       const mistakes = {
         commit: [(_, db) => db.query("commit"), /COMMIT inside/],
@@ -139,6 +148,7 @@ describe("local steps", () => {
         add: [(step) => step.add("keys", { operations: [] }), /cannot add a part/],
         publish: [(step) => step.add("events", { publish: [{ to: "a", data: 1 }] }), /give its handle to `outbox`/],
         start: [(step) => local.saga("inner").start(1, 1, { transaction: step }), /cannot start a saga/],
+        deep: [() => shop.nest(33), /cannot hold.*32 levels/],
         large: [() => "x".repeat(16_383), /16385 bytes/],
         together: [() => "x".repeat(16_382), /16384 bytes/],
       };

@@ -47,6 +47,13 @@ describe("paths in a cluster", { concurrency: true }, () => {
     assert(began[2] - began[0] >= 950 && began[3] - began[1] >= 950, String(began));
   });
 
+  test("a commit request that is malformed is fatal", async (test) => {
+    const saga = kind("malformed").step("put", (step) => step.add("keys", { operations: [{ put: { key: "a" } }] }));
+    working(test, saga);
+    const found = await described(await saga.start(1), ({ error }) => error);
+    assert.match(String(found.stuck), /as malformed(?!.*taken effect)/);
+  });
+
   test("a schedule must have a cron expression and a zone", async () => {
     await assert.rejects(kind("wrong").schedule("a", "every day"), Refused);
     await assert.rejects(kind("wrong").schedule("a", "0 0 * * *", { zone: "Europe/Nowhere" }), Refused);
@@ -295,6 +302,53 @@ function declare() {
     await began.then(() => handle.cancel());
     assert.equal(await ending(handle), "undone");
     assert.match(events.join(), /^TriumvirError: paths-recalled\/1 is to be undone: .*,true$/);
+  });
+
+  test("a worker that stops hands a call with heartbeats back", async (test) => {
+    const [seen, sent] = [[], []];
+    const ends = [new OutOfStock(), new Refused("no"), new Later(0, { progress: "own" })];
+    async function encode(call) {
+      const end = ends[seen.push(call.progress) - 1];
+      let part = 0;
+      try {
+        for (; end && part < 1500; part++) await call.heartbeat([seen.length, part]).then(() => setTimeout(10));
+      } catch (error) {
+        if (/worker is stopping/.test(error.message) && call.signal.aborted) sent.push([seen.length, part]);
+      }
+      if (end) throw end;
+    }
+    const saga = kind("deploy").call("encode", encode, { attempts: 1 });
+    const handle = await saga.start(1);
+    for (const number of [1, 2, 3]) {
+      const stop = working(test, saga, { concurrency: 1 });
+      await described(handle, ({ progress }) => progress?.[0] === number);
+      await stop();
+      assert.deepEqual((await handle.describe()).failed, []);
+    }
+    working(test, saga);
+    assert.equal(await ending(handle), "done");
+    assert.deepEqual(seen, [undefined, sent[0], sent[1], "own"]);
+  });
+
+  test("a value that the cluster would refuse is fatal", async (test) => {
+    const wrong = { "32 levels": shop.nest(33), "cannot hold": { "cut \ud83d": 1 } };
+    const uses = {
+      result: (_, value) => value,
+      child: (call, value) => call.startChild("child", 1, value),
+      heartbeat: (call, value) => call.heartbeat(value),
+      later: (_, progress) => raise(new Later(0, { progress })),
+    };
+    const use = (call) => (call.input ? uses[call.input[0]](call, wrong[call.input[1]]) : shop.nest(32, []));
+    const saga = kind("values").call("use", use);
+    working(test, saga);
+    for (const how of Object.keys(uses)) {
+      for (const text of Object.keys(wrong)) {
+        const found = await described(await saga.start(how + text, [how, text]), ({ error }) => error);
+        assert.match(String(found.stuck), new RegExp(`cannot hold.*${text}|${text}.* exactly`));
+        assert.equal(found.failed.length, 1);
+      }
+    }
+    assert.deepEqual((await results(saga.start(1))).use, shop.nest(32, []));
   });
 
   test("`Later` is no failure, keeps its progress, and ends at a cancel or a deadline", async (test) => {

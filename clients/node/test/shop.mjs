@@ -42,6 +42,7 @@ export const mistake = (message) => ({ name: "NotPrepared", message });
 export const saying = (pattern) => (error) =>
   pattern.test(`${error.message} ${(error.cause ?? error.original)?.message}`);
 export const ignore = () => {};
+export const nest = (levels, value = 1) => (levels ? [nest(levels - 1, value)] : value);
 export class OutOfStock extends Error {}
 
 export function raise(error = new OutOfStock()) {

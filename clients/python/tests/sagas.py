@@ -127,3 +127,7 @@ def scenario(test):
 
 def fail(error):
     raise error
+
+
+def nest(levels, value=1):
+    return [nest(levels - 1, value)] if levels else value

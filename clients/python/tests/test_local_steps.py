@@ -20,7 +20,7 @@ import servers
 import stacks
 from django.db import connections, transaction
 from gateway import gateway
-from sagas import LONG, Flow, create_tables, fail, insertion, scenario, written_locally
+from sagas import LONG, Flow, create_tables, fail, insertion, nest, scenario, written_locally
 from servers import IS_MYSQL
 from stacks import done
 
@@ -117,6 +117,7 @@ async def test_what_a_local_step_may_not_do(flow):
         "the start of a saga": ("running", lambda step: flow.start("child")),
         "outside the transaction": ("running", stray),
         "no JSON": ("stuck", lambda step: b"bytes"),
+        "32 levels": ("stuck", lambda step: nest(33)),
         "input and results": ("stuck", lambda step: step.input),
     }
     flow.local("a", lambda step, stock: cases.get(step.saga_key, (0, nested))[1](step), pause=LONG)
@@ -152,6 +153,17 @@ async def test_a_result_whose_report_is_lost_is_found(flow, triumvir_cluster):
         async with behind.working(1):
             found = await flow.reaches(saga := await flow.start(), "done")
     assert (found.results, len(found.failed), written_locally(saga), hooks) == ({"a": 0}, 1, ["a"], [1])
+
+
+@using([THREADS, *ASYNC])
+async def test_a_marker_that_the_cluster_refuses_is_stuck_and_has_taken_effect(flow, monkeypatch):
+    key = "😀" * 500
+    monkeypatch.setattr("triumvir.sagas.attempt.written", lambda what, value: f'{{"{key}":1,"{key}":2}}')
+    flow.local("a", pause=LONG)
+    async with flow.working():
+        found = await flow.until(saga := await flow.start(), lambda found: found.error)
+    assert re.search(r"duplicate key.*\. The step itself has taken effect$", found.stuck or ""), found.error
+    assert written_locally(saga) == ["a"]
 
 
 @pytest.mark.parametrize("end", [Refused("sold out"), OSError(), None], ids=["refuses", "fails", "returns"])

@@ -9,7 +9,7 @@ from contextlib import suppress
 import pytest
 import servers
 from gateway import gateway
-from sagas import LONG, Flow, fail, written, written_locally
+from sagas import LONG, Flow, fail, nest, written, written_locally
 from stacks import done
 from test_sagas import DAY, everywhere, flow, refused, using  # noqa: F401
 
@@ -349,6 +349,62 @@ async def test_a_heartbeat_ends_a_call_whose_saga_is_cancelled(flow, monkeypatch
         await done(saga.cancel())
         assert (await flow.reaches(saga, "undone")).failed == []
     assert seen == [(True, 7)]
+
+
+@everywhere
+async def test_a_worker_that_stops_hands_a_call_with_heartbeats_back(flow, monkeypatch):
+    monkeypatch.setattr("triumvir.sagas.heartbeats.EVERY", LONG)
+    ends, seen, sent = [OSError(), Refused("no"), Later(0, progress="own")], [], []
+
+    async def encode(call):
+        seen.append(call.progress)
+        if len(seen) <= len(ends):
+            with pytest.raises(Interrupted, match="worker is stopping"):
+                for part in range(1500):
+                    await done(call.heartbeat([len(seen), part]))
+                    await sleep(flow, 0.01)
+            sent.append([len(seen), part])
+            raise ends[len(seen) - 1]
+
+    flow.add("encode", encode, "call", attempts=1)
+    saga = await flow.start()
+    for number in 1, 2, 3:
+        async with flow.working(1):
+            await flow.until(saga, lambda found, first=[number, 0]: found.progress == first or found.failed)
+    async with flow.working(1):
+        assert (await flow.reaches(saga, "done")).failed == []
+    assert seen == [None, *sent[:2], "own"]
+
+
+@everywhere
+async def test_a_value_that_the_cluster_would_refuse_is_fatal(flow):
+    wrong = {"32 levels": nest(33), "same key": {1: 1, "1": 2}, "surrogates": {"cut \ud83d": 1}}
+    uses = {
+        "result": lambda call, value: value,
+        "child": lambda call, value: call.start_child("child", 1, value),
+        "heartbeat": lambda call, value: call.heartbeat(value),
+        "later": lambda call, value: fail(Later(0, progress=value)),
+    }
+
+    async def use(call):
+        return await done(uses[call.input[0]](call, wrong[call.input[1]])) if call.input else nest(32, [])
+
+    flow.add("use", use, "call", pause=LONG)
+    async with flow.working():
+        for how in uses:
+            for text in wrong:
+                found = await flow.until(await flow.start(how + text, [how, text]), lambda found: found.error)
+                assert text in (found.stuck or "") and "is no JSON value" in found.stuck, found.error
+        assert (await flow.reaches(await flow.start(), "done")).results == {"use": nest(32, [])}
+
+
+@using("psycopg", "asyncpg", worlds=["cluster"])
+async def test_a_commit_request_that_is_malformed_is_fatal(flow):
+    flow.step("a", lambda step: step.add("keys", operations=[{"put": {"key": "a"}}]), pause=LONG)
+    async with flow.working():
+        found = await flow.until(saga := await flow.start(), lambda found: found.error)
+    assert "as malformed" in (found.stuck or "") and "taken effect" not in found.stuck, found.error
+    assert written(saga) == []
 
 
 @using("psycopg", worlds=["cluster"])

@@ -17,6 +17,7 @@ import java.util.Map;
 import java.util.UUID;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.BiConsumer;
 import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 import javax.sql.DataSource;
@@ -121,6 +122,65 @@ class LocalStepsTest extends SagaScenario {
         saga.cancel("large");
         assertThat(saga.await("large", LONG).state()).isEqualTo(State.UNDONE);
         assertThat(store.items()).containsExactly("twice");
+    }
+
+    @Test
+    void aValueThatTheClusterWouldRefuseCommitsNothing() throws Exception {
+        open("postgres");
+        Map<String, Object> wrong = Map.of(
+                "surrogate", "cut \uD83D",
+                "half", Map.of("\uDE00", 1),
+                "32 levels", nest(33, 1),
+                "same text", Map.of("DONE", 1, State.DONE, 2));
+        Map<String, BiConsumer<Attempt, Object>> uses = Map.of(
+                "result", Attempt::setResult,
+                "child", (attempt, value) -> attempt.startChild("child" + number, "1", value),
+                "later", (attempt, value) -> {
+                    throw new LaterException(LONG, value);
+                });
+        Saga saga = work(declare()
+                .local("only", pool.source, attempt -> {
+                    insert(attempt.sagaKey());
+                    if (attempt.input() instanceof List<?> names) {
+                        uses.get(names.get(0)).accept(attempt, wrong.get(names.get(1)));
+                    }
+                    attempt.setResult(nest(32, List.of()));
+                })
+                .timeout(LONG));
+
+        for (String how : uses.keySet()) {
+            for (String text : wrong.keySet()) {
+                saga.start(how + text, List.of(how, text));
+                assertThat(awaitStuck(saga, how + text).failed().get(0).error()).contains(text);
+            }
+        }
+        assertThat(run(saga, "good").results()).containsEntry("only", nest(32, List.of()));
+        assertThat(committed()).containsExactly("good");
+    }
+
+    @Test
+    void aCommitRequestThatIsMalformedIsFatal() throws Exception {
+        open("postgres");
+        Saga saga = work(declare()
+                .step("first", attempt -> {
+                    if (attempt.sagaKey().equals("step")) {
+                        triumvir.publish("events", "to", "cut \uD83D");
+                    }
+                })
+                .timeout(LONG)
+                .local("second", pool.source, attempt -> store.server().query(store.database(), """
+                        insert into triumvir_step values ('%s', 'other', 0, '', '', false, '"cut \\uD83D"') returning id
+                        """.formatted(attempt.idempotencyKey())))
+                .timeout(LONG));
+        saga.start("step", null);
+        saga.start("local", null);
+
+        assertThat(awaitStuck(saga, "step").failed().get(0).error()).contains("TV0012").doesNotContain("taken effect");
+        assertThat(awaitStuck(saga, "local").failed().get(0).error()).endsWith(". The step itself has taken effect");
+    }
+
+    private static Object nest(int levels, Object value) {
+        return levels == 0 ? value : List.of(nest(levels - 1, value));
     }
 
     @ParameterizedTest

@@ -11,6 +11,7 @@ import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.Semaphore;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.logging.LogRecord;
 import org.junit.jupiter.api.Test;
@@ -91,6 +92,69 @@ class SagaProgressTest extends SagaScenario {
         assertThat(saga.await("1", LONG).state()).isEqualTo(State.UNDONE);
         assertThat(stopped.getNow(null).isCancelled()).isTrue();
         assertThat(isGivenUp).isCompletedWithValue(true);
+    }
+
+    @Test
+    void workersThatStopHandACallWithHeartbeatsBack() throws Exception {
+        List<Exception> ends = List.of(
+                new IOException("a framework"), new StepRefusedException("no"), new LaterException(INSTANT, "own"));
+        List<String> seen = new CopyOnWriteArrayList<>();
+        var begun = new Semaphore(0);
+        var stopped = new Semaphore(0);
+        Saga saga = declare()
+                .threads(1)
+                .call("encode", attempt -> {
+                    seen.add(String.valueOf(attempt.progress()));
+                    if (seen.size() <= ends.size()) {
+                        attempt.heartbeat("begun");
+                        begun.release();
+                        stopped.acquire();
+                        assertThatThrownBy(() -> attempt.heartbeat("last " + seen.size()))
+                                .isInstanceOfSatisfying(
+                                        AttemptStoppedException.class, e -> assertThat(e.isCancelled()).isFalse());
+                        throw ends.get(seen.size() - 1);
+                    }
+                })
+                .attempts(1)
+                .timeout(LONG)
+                .build();
+        saga.start("1", null);
+        for (int stops = 0; stops < ends.size(); stops++) {
+            try (SagaWorkers workers = saga.work(SagaScenario::transactStep)) {
+                Await.until("the first heartbeat", begun::tryAcquire);
+                workers.stop();
+                stopped.release();
+            }
+            assertThat(saga.find("1").orElseThrow().failed()).isEmpty();
+        }
+        saga.work(SagaScenario::transactStep);
+
+        assertThat(saga.await("1", LONG).state()).isEqualTo(State.DONE);
+        assertThat(seen).containsExactly("null", "last 1", "last 2", "own");
+    }
+
+    @Test
+    void aCloseWaitsForTheNextHeartbeat() throws Exception {
+        var hasBegun = new AtomicBoolean();
+        Saga saga = start(owner().commitTimeout(Duration.ofSeconds(2)))
+                .saga(kind())
+                .lease(LONG)
+                .threads(1)
+                .call("encode", attempt -> {
+                    attempt.heartbeat("begun");
+                    hasBegun.set(true);
+                    Thread.sleep(5000);
+                    attempt.heartbeat("half");
+                })
+                .timeout(LONG)
+                .build();
+        Saga watched = declare().build();
+        watched.start("1", null);
+        SagaWorkers workers = saga.work(SagaScenario::transactStep);
+        Await.until("the first heartbeat", hasBegun::get);
+        workers.close();
+
+        assertThat(watched.find("1").orElseThrow().progress()).isEqualTo("half");
     }
 
     @Test
