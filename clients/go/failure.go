@@ -55,10 +55,11 @@ func (t *Transaction) release(err error) (_ fields, isStuck bool) {
 	case r.isHandedBack.Load() && !isLater(err):
 		progress := cmp.Or(r.pulse.unsent.Load(), new(json.RawMessage))
 		return fields{"step": mustEncode(fields{"later": mustEncode(later{Progress: *progress})})}, false
+	case r.pulse.cancellation() != nil:
+		// Even after a refusal, the call may have done a part of its work, which its compensation must undo.
+		return fields{"step": mustEncode(fields{"later": mustEncode(later{})})}, false
 	case t.refuses(err):
 		how = "refused"
-	case r.pulse.cancellation() != nil:
-		return fields{"step": mustEncode(fields{"later": mustEncode(later{})})}, false
 	case isLater(err) && r.claimed.Visit > 0 && !t.isSpoiled():
 		return fields{"step": mustEncode(fields{"later": mustEncode(as[*later](err))})}, false
 	case !r.hasLease() || t.isSpoiled():

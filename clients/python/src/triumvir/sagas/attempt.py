@@ -14,7 +14,7 @@ from ..transaction import Branches, State
 from .choice import Choice, too_old
 from .data import DATA_MAX, ENCODER, EPOCH, MILLISECOND, written
 from .plan import Plan
-from .release import asked_later, refusal
+from .release import accepted_refusal, asked_later
 from .requests import Document
 
 log = logging.getLogger("triumvir")
@@ -122,7 +122,7 @@ class Attempt:
             log.warning("%s is aborted: %s", what, self.overdue)
         elif self.state.is_handed_back:
             log.info("%s is handed back, because its worker is stopping: %r", what, error)
-        elif refusal(error) and not self.state.conflict:
+        elif accepted_refusal(self.state, error):
             log.info("%s is refused: %s", what, error)
         elif asked_later(self.state, error):
             log.debug("%s is put off: %r", what, error)

@@ -76,12 +76,13 @@ record AttemptFailure(Throwable caught) {
         if (run.heartbeats.isHandedBack() && !(error() instanceof LaterException)) {
             return Map.of("step", Map.of("later", run.heartbeats.handBack()));
         }
-        if (isRefusal()) {
-            return Map.of("step", Map.of("refused", reason()));
-        }
+        // Even after a refusal, a cancelled call may have done a part of its work, which its compensation must undo.
         Optional<Map<String, Object>> later = later(run);
         if (later.isPresent()) {
             return Map.of("step", Map.of("later", later.get()));
+        }
+        if (isRefusal()) {
+            return Map.of("step", Map.of("refused", reason()));
         }
         Throwable error = error();
         if (error instanceof LaterException) {
