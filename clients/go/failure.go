@@ -2,6 +2,7 @@ package triumvir
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"runtime/debug"
@@ -19,6 +20,16 @@ const tracebackHalf = 4 << 10
 type futile struct{ error }
 
 func (f futile) Unwrap() error { return f.error }
+
+// malformed is the failure of an attempt whose commit request the cluster cannot read.
+func (t *Transaction) malformed(detail string) error {
+	why := fmt.Sprintf("the cluster refuses the commit request as malformed: %.200s", detail)
+	if t.isCall || t.localAt != "" {
+		// The cluster recognizes these words at the end of a reason.
+		why += ". The step itself has taken effect"
+	}
+	return futile{refusedf("%s", why)}
+}
 
 // catch turns a panic into an error.
 func catch(err *error) {
@@ -41,6 +52,9 @@ func (t *Transaction) release(err error) (_ fields, isStuck bool) {
 	switch refused := as[*RefusedError](err); {
 	case leak != nil || refused != nil && refused.Word == "not-prepared":
 		how, err = "stuck", fmt.Errorf("work may be committed outside the transaction: %w", cmp.Or(leak, err))
+	case r.isHandedBack.Load() && !isLater(err):
+		progress := cmp.Or(r.pulse.unsent.Load(), new(json.RawMessage))
+		return fields{"step": mustEncode(fields{"later": mustEncode(later{Progress: *progress})})}, false
 	case r.pulse.cancellation() != nil:
 		// Even after a refusal, the call may have done a part of its work, which its compensation must undo.
 		return fields{"step": mustEncode(fields{"later": mustEncode(later{})})}, false

@@ -6,7 +6,7 @@ import type { State } from "../state";
 import { document } from "../values";
 import { ignore, Seldom } from "../waiting";
 import type { Claim } from "./claims";
-import { checkLevel, written } from "./data";
+import { checkLevel, incurable, written } from "./data";
 
 const PERIOD_MAX = 1000;
 // The function waits for so many milliseconds at most.
@@ -32,11 +32,17 @@ export class Heartbeats {
     private readonly state: State,
     private readonly claim: Claim,
     private readonly deadline: Deadline,
+    private readonly isStopping: () => boolean,
   ) {}
 
   /** A callback that does not await this must not end the process. The attempt's signal tells it to stop. */
   beat(progress: unknown): Promise<void> {
-    const beaten = this.check(progress).then(() => this.state.signal.throwIfAborted());
+    const beaten = this.check(progress).then(() => {
+      if (this.isStopping() && this.state.phase === "open") {
+        this.state.handBack(new TriumvirError("the worker is stopping, and another one goes on with the call"));
+      }
+      this.state.signal.throwIfAborted();
+    });
     beaten.catch(ignore);
     return beaten;
   }
@@ -53,9 +59,10 @@ export class Heartbeats {
     const text = state.require("`heartbeat`", () => {
       if (!state.step?.isCall) throw new TypeError("only a call sends heartbeats: a transaction would keep its locks");
       checkLevel("`heartbeat`", claim);
-      return progress === undefined ? this.unsent : written("the progress", progress);
+      return progress === undefined ? this.unsent : incurable(() => written("the progress", progress));
     });
     this.unsent = text;
+    if (text && state.step) state.step.progress = text;
     const now = performance.now();
     if (now < this.due || state.signal.aborted) return;
     // Only one is on its way, so that an older progress does not overtake a newer one.

@@ -105,10 +105,18 @@ class State:
     """Why its saga is to be undone, if a heartbeat has learnt that."""
     before_abort: Callable[[], Steps[None]] | None = None
     """Sends the progress of a heartbeat that was dropped."""
+    is_handed_back: bool = False
+    """Whether a heartbeat has told the call that its worker is stopping."""
+    progress: str | None = None
+    """The JSON of the latest progress that the call has given to a heartbeat."""
     failures: int = 0
     """How many attempts at the step have failed before."""
     has_wrong_result: bool = False
     """Whether the function has returned or chosen what can never commit."""
+    malformed: str | None = None
+    """Why the cluster has refused the commit request as malformed."""
+    acts_alone: bool = False
+    """Whether it is a call or a local step, which has taken effect before its commit request."""
     next_claim: str | None = None
     """The JSON of a claim for the saga's next step, which goes with the commit request."""
     next: dict[str, Any] | None = None

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import logging
 import time
+from collections.abc import Callable
 from typing import Any
 
 from ..errors import Interrupted, Malformed, NotPrepared, Refused, Unavailable
@@ -25,9 +26,11 @@ HANGING_MAX = 3
 
 
 class Attempt:
-    def __init__(self, plan: Plan, claim: Document, state: State) -> None:
+    def __init__(self, plan: Plan, claim: Document, state: State, is_stopping: Callable[[], bool]) -> None:
         self.claim, self._function = claim, plan.functions[claim["step"], claim["undo"]]
         self.kind = plan.kind
+        self.is_stopping = is_stopping
+        """Whether its worker is stopping."""
         self.is_call = plan.steps[claim["step"]]["kind"] == "call"
         self.database = plan.databases.get(claim["step"])
         """That of a local step."""
@@ -35,6 +38,7 @@ class Attempt:
         state.may_be_bound, state.step_millis, state.is_call = True, int(claim["timeout_millis"]), self.is_call
         state.has_lease, state.failures = bool(claim.get("lease_millis")), claim["failures"]
         state.has_visit = bool(claim.get("visit"))
+        state.acts_alone = self.is_call or self.database is not None
         self.began = EPOCH + MILLISECOND * claim.get("now_millis", time.time() * 1000)
         self.choice = Choice(plan, state, self.began, is_undo=claim["undo"])
         self.marker = "null"
@@ -116,6 +120,8 @@ class Attempt:
             log.warning("%s has the outcome %s", what, self.state.phase, exc_info=error)
         elif self.overdue:
             log.warning("%s is aborted: %s", what, self.overdue)
+        elif self.state.is_handed_back:
+            log.info("%s is handed back, because its worker is stopping: %r", what, error)
         elif accepted_refusal(self.state, error):
             log.info("%s is refused: %s", what, error)
         elif asked_later(self.state, error):

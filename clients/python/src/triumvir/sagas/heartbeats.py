@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from ..errors import Error, Interrupted, Unavailable
 from ..steps import Steps
 from .choice import too_old
-from .data import KEEP, written
+from .data import KEEP, incurable, written
 from .requests import Requests
 
 if TYPE_CHECKING:
@@ -38,10 +38,14 @@ class Heartbeats:
         if not self._attempt.state.has_visit:
             raise too_old("`heartbeat`")
         if progress is not KEEP:
-            self._unsent = written("the progress", progress)
+            with incurable():
+                self._unsent = self._attempt.state.progress = written("the progress", progress)
         self._check()
         if time.monotonic() - self._sent >= min(EVERY, SHARE * self._timeout):
             yield from self._send(self._unsent)
+            self._check()
+        if self._attempt.is_stopping():
+            self._attempt.state.is_handed_back = True
             self._check()
 
     def _send(self, progress: str | None) -> Steps[None]:
@@ -75,5 +79,7 @@ class Heartbeats:
             raise Interrupted(attempt.overdue or "the cluster has taken the attempt back")
         if attempt.state.cancelled is not None:
             raise Interrupted(f"the saga is to be undone: {attempt.state.cancelled}")
+        if attempt.state.is_handed_back:
+            raise Interrupted("the worker is stopping, and another one goes on with the call")
         if not attempt.is_working():
             raise Interrupted("the attempt has ended")

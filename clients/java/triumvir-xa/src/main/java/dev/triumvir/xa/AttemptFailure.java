@@ -13,6 +13,8 @@ import java.util.Optional;
 record AttemptFailure(Throwable caught) {
     /** The row may be that of a transaction which was about to be undone. So it gets two more attempts. */
     private static final int UNIQUE_VIOLATIONS_RETRIED = 2;
+    /** The cluster recognizes these words at the end of a reason, which it cuts after 1,024 bytes. */
+    private static final String TOOK_EFFECT = ". The step itself has taken effect";
 
     /** Carries an exception of the application's code, or a checked one, through the transactor. */
     static final class Thrown extends RuntimeException {
@@ -32,6 +34,15 @@ record AttemptFailure(Throwable caught) {
         }
     }
 
+    /** The cluster has refused the commit request of a call or a local step, which has taken effect. */
+    static final class MalformedReport extends RuntimeException {
+        private static final long serialVersionUID = 1;
+
+        MalformedReport(String message) {
+            super(message);
+        }
+    }
+
     Throwable error() {
         return caught instanceof Thrown
                 ? caught.getCause()
@@ -44,7 +55,7 @@ record AttemptFailure(Throwable caught) {
 
     /** Whether the application's code has ended the attempt on purpose, or as the cluster has asked. */
     boolean isIntended(Run run) {
-        return isRefusal() || later(run).isPresent();
+        return isRefusal() || later(run).isPresent() || run.heartbeats.isHandedBack();
     }
 
     private Optional<Map<String, Object>> later(Run run) {
@@ -62,6 +73,9 @@ record AttemptFailure(Throwable caught) {
 
     /** The body of the abort. */
     Map<String, Object> report(Run run) {
+        if (run.heartbeats.isHandedBack() && !(error() instanceof LaterException)) {
+            return Map.of("step", Map.of("later", run.heartbeats.handBack()));
+        }
         // Even after a refusal, a cancelled call may have done a part of its work, which its compensation must undo.
         Optional<Map<String, Object>> later = later(run);
         if (later.isPresent()) {
@@ -83,7 +97,12 @@ record AttemptFailure(Throwable caught) {
         if (!run.hasLease()) {
             return Map.of("step", Map.of("error", why));
         }
+        if (error instanceof MalformedReport) {
+            why = wellFormed("%.250s".formatted(reason())) + TOOK_EFFECT;
+        }
         boolean isFatal = Failures.anyCause(caught, BadResult.class::isInstance)
+                || error instanceof MalformedReport
+                || run.transaction().filter(Transaction::isMalformed).isPresent()
                 || (run.claimed.number("failures") >= UNIQUE_VIOLATIONS_RETRIED && Failures.isUniqueViolation(caught));
         return Map.of("step", Map.of(isFatal ? "fatal" : "error", why), "traceback", wellFormed(Log.trace(error)));
     }
