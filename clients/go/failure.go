@@ -21,14 +21,11 @@ type futile struct{ error }
 
 func (f futile) Unwrap() error { return f.error }
 
-// malformed is the failure of an attempt whose commit request the cluster cannot read.
-func (t *Transaction) malformed(detail string) error {
-	why := fmt.Sprintf("the cluster refuses the commit request as malformed: %.200s", detail)
-	if t.isCall || t.localAt != "" {
-		// The cluster recognizes these words at the end of a reason.
-		why += ". The step itself has taken effect"
-	}
-	return futile{refusedf("%s", why)}
+// malformed is the failure of a call or a local step whose commit request the cluster cannot read.
+func malformed(detail string) error {
+	// The cluster recognizes the last sentence.
+	const why = "the cluster refuses the commit request as malformed: %.200s. The step itself has taken effect"
+	return futile{refusedf(why, detail)}
 }
 
 // catch turns a panic into an error.

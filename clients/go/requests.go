@@ -175,8 +175,8 @@ func (c *Client) commit(ctx context.Context, t *Transaction) (json.RawMessage, e
 			return nil, &UnknownError{ID: t.id, Answer: a.body, message: a.explain()}
 		}
 	}
-	if a.Code == codeMalformed && t.attempt != nil {
-		return nil, t.malformed(a.Detail)
+	if a.Code == codeMalformed && (t.isCall || t.localAt != "") {
+		return nil, malformed(a.Detail)
 	}
 	refused := a.refusal()
 	refused.isConflict = a.Retry == "new-transaction"

@@ -169,7 +169,7 @@ func TestValuesThatTheClusterWouldRefuseAreFatal(t *testing.T) {
 	})
 }
 
-func TestACommitRequestThatIsMalformedIsFatal(t *testing.T) {
+func TestAMalformedCommitRequestIsFatalIfItsStepHasTakenEffect(t *testing.T) {
 	s, key := plainShop(t), strings.Repeat("😀", 500)
 	w := world{s, limited(t), nil}
 	w.Client = throughGateway(t, s.config(), func(p passage) (int, string) {
@@ -178,7 +178,7 @@ func TestACommitRequestThatIsMalformedIsFatal(t *testing.T) {
 	})
 	stuck := func(step triumvir.AnyStep) string { return w.failure(w.start(w.kind(step), "1")).Stuck }
 	contains(t, stuck(local(returning(7, nil))), `duplicate key.*\. The step itself has taken effect$`)
-	contains(t, stuck(triumvir.Step{Name: "place", Do: returning(7, nil)}), `duplicate key.*😀$`)
+	equal(t, stuck(triumvir.Step{Name: "place", Do: returning(7, nil)}), "")
 }
 
 func TestHeartbeatsThatAreNotAccepted(t *testing.T) {

@@ -49,11 +49,11 @@ describe("paths in a cluster", { concurrency: true }, () => {
     assert(began[2] - began[0] >= 950 && began[3] - began[1] >= 950, String(began));
   });
 
-  test("a commit request that is malformed is fatal", async (test) => {
+  test("a step with a malformed part is retried", async (test) => {
     const saga = kind("malformed").step("put", (step) => step.add("keys", { operations: [{ put: { key: "a" } }] }));
     working(test, saga);
     const found = await described(await saga.start(1), ({ error }) => error);
-    assert.match(String(found.stuck), /as malformed(?!.*taken effect)/);
+    assert.equal(found.state, "running");
   });
 
   test("a schedule must have a cron expression and a zone", async () => {

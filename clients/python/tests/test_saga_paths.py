@@ -572,11 +572,11 @@ async def test_a_value_that_the_cluster_would_refuse_is_fatal(flow):
 
 
 @using("psycopg", "asyncpg", worlds=["cluster"])
-async def test_a_commit_request_that_is_malformed_is_fatal(flow):
+async def test_a_step_with_a_malformed_part_is_retried(flow):
     flow.step("a", lambda step: step.add("keys", operations=[{"put": {"key": "a"}}]), pause=LONG)
     async with flow.working():
         found = await flow.until(saga := await flow.start(), lambda found: found.error)
-    assert "as malformed" in (found.stuck or "") and "taken effect" not in found.stuck, found.error
+    assert found.state == "running", found.error
     assert written(saga) == []
 
 

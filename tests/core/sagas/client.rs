@@ -65,6 +65,20 @@ async fn a_worker_runs_and_undoes_sagas() -> anyhow::Result<()> {
     }
 }
 
+/// Proves: a call whose result the cluster cannot store is not made again and again.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_result_that_is_too_deep_makes_its_saga_stuck() -> anyhow::Result<()> {
+    let system = System::start().await?;
+    let sagas = system.client.sagas();
+    let plan = SagaPlan::new("order", [SagaStep::call("ask").timeout(DEADLINE)]);
+    sagas.start("order/1", 1).await?;
+    let step = sagas.claim(&plan, DEADLINE).await?.context("no attempt")?;
+    ensure!(step.commit("[".repeat(40) + &"]".repeat(40)).await.is_err());
+    let saga = sagas.describe("order/1").await?;
+    ensure!(saga.state() == SagaState::Stuck, "{saga:?}");
+    Ok(())
+}
+
 /// Proves: a limited certificate needs `saga.KIND` to use a saga, and `worker.KIND` to run it. Only operators list and retry.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_limits_the_kinds() -> anyhow::Result<()> {

@@ -80,7 +80,15 @@ async fn a_start_waits_for_its_rival() -> anyhow::Result<()> {
     let system = System::start_with(Setup::clear_text()).await?;
     let orders = Orders::at(&system, &FIRST)?;
     let [first, second, dead] = [(); 3].map(|()| draw_txn());
-    let commit = async |txn| anyhow::Ok(orders.0.commit(txn, json!({"parts": [], "step": {}})).await?.0);
+    let commit = async |txn| {
+        anyhow::Ok(
+            orders
+                .0
+                .commit(txn, json!({"parts": [], "step": {}}))
+                .await?
+                .0,
+        )
+    };
     let began = Instant::now();
     ensure!(send(&orders, 1, Some(first)).await? == 200);
     let late = async {

@@ -50,9 +50,9 @@ export function release({ leak, step, isRecalled }: State, error: unknown): Rele
     return { step: { later: { after_millis: 0, progress: step.progress && JSON.parse(step.progress) } } };
   }
   if (isDeliberate(error)) return { step: { refused: reason(error.message) } };
-  if (step.malformed !== undefined && step.isLeased) {
+  if (step.malformed !== undefined && step.isLeased && (step.isCall || step.database)) {
     const why = `the cluster refuses the commit request as malformed: ${step.malformed.slice(0, 200)}`;
-    return { step: { fatal: reason(why) + (step.isCall || step.database ? TOOK_EFFECT : "") }, traceback: trace };
+    return { step: { fatal: reason(why) + TOOK_EFFECT }, traceback: trace };
   }
   const field = step.isLeased && isFatal(error, step.failures) ? "fatal" : "error";
   return { step: { [field]: reason(shown(error)) }, traceback: trace };

@@ -184,7 +184,8 @@ impl StepAttempt {
             }
             Err(CommitError::Aborted { cause, .. }) => cause.into(),
             Err(CommitError::Refused(failure))
-                if matches!(failure.code, Code::RequestTooLarge | Code::Malformed) =>
+                if failure.code == Code::RequestTooLarge
+                    || failure.detail.starts_with("`result`") =>
             {
                 let _ = self.fail_for_good(&failure.detail).await;
                 return committed;

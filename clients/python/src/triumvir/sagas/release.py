@@ -35,9 +35,8 @@ def release(state: State, error: BaseException) -> dict[str, Any]:
         return {"later": fields}
     elif later(error):
         how, why = "error", TOO_OLD.format("`Later`")
-    elif state.malformed is not None and state.has_lease:
-        how, why = "fatal", f"the cluster refuses the commit request as malformed: {state.malformed:.200}"
-        why += TOOK_EFFECT * state.acts_alone
+    elif state.malformed is not None and state.has_lease and state.acts_alone:
+        how, why = "fatal", f"the cluster refuses the commit request as malformed: {state.malformed:.200}{TOOK_EFFECT}"
     else:
         how = "fatal" if state.has_lease and is_fatal(state, error) else "error"
         why = "".join(traceback.format_exception_only(type(error), error))

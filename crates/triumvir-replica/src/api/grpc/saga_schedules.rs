@@ -61,6 +61,10 @@ impl TransactionsService {
         request: v1::SagaSchedulesRequest,
     ) -> Listed {
         let kind = match request.kind.as_str() {
+            "" if permit(&call.origin, "saga", "").is_err() => {
+                let detail = "this certificate is limited to some kinds of sagas: name one";
+                return Err(Failure::new(Code::NotPermitted, detail));
+            }
             "" => "".into(),
             kind => sagas::word("a saga's kind", kind)?,
         };

@@ -102,7 +102,6 @@ record AttemptFailure(Throwable caught) {
         }
         boolean isFatal = Failures.anyCause(caught, BadResult.class::isInstance)
                 || error instanceof MalformedReport
-                || run.transaction().filter(Transaction::isMalformed).isPresent()
                 || (run.claimed.number("failures") >= UNIQUE_VIOLATIONS_RETRIED && Failures.isUniqueViolation(caught));
         return Map.of("step", Map.of(isFatal ? "fatal" : "error", why), "traceback", wellFormed(Log.trace(error)));
     }

@@ -159,23 +159,15 @@ class LocalStepsTest extends SagaScenario {
     }
 
     @Test
-    void aCommitRequestThatIsMalformedIsFatal() throws Exception {
+    void aMarkerThatTheClusterRefusesIsFatal() throws Exception {
         open("postgres");
         Saga saga = work(declare()
-                .step("first", attempt -> {
-                    if (attempt.sagaKey().equals("step")) {
-                        triumvir.publish("events", "to", "cut \uD83D");
-                    }
-                })
-                .timeout(LONG)
                 .local("second", pool.source, attempt -> store.server().query(store.database(), """
                         insert into triumvir_step values ('%s', 'other', 0, '', '', false, '"cut \\uD83D"') returning id
                         """.formatted(attempt.idempotencyKey())))
                 .timeout(LONG));
-        saga.start("step", null);
         saga.start("local", null);
 
-        assertThat(awaitStuck(saga, "step").failed().get(0).error()).contains("TV0012").doesNotContain("taken effect");
         assertThat(awaitStuck(saga, "local").failed().get(0).error()).endsWith(". The step itself has taken effect");
     }
 

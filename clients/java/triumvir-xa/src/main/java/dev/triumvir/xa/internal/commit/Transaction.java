@@ -68,7 +68,6 @@ public final class Transaction {
     private volatile boolean isCommitting;
     private boolean isTwoPhase;
     private volatile boolean isCommitted;
-    private volatile boolean isMalformed;
     private volatile String mistake;
 
     Transaction(Coordinator coordinator, int timeoutSeconds) {
@@ -452,11 +451,6 @@ public final class Transaction {
         }
     }
 
-    /** Whether the cluster has refused its commit request as malformed. */
-    public boolean isMalformed() {
-        return isMalformed;
-    }
-
     private void decide() {
         awaitCluster();
         passPointOfNoReturn();
@@ -470,7 +464,6 @@ public final class Transaction {
             throw new TriumvirException(reason, id, Outcome.UNKNOWN, false, null);
         }
         if (decision.outcome() != Outcome.COMMITTED) {
-            isMalformed = decision.isMalformed();
             throw rollBack(decision.reason(), decision.isTransient(), null);
         }
         new Ending(coordinator, branches, Branch::commit).inTurn();
