@@ -13,6 +13,7 @@ mod saga_attempts;
 mod saga_doubts;
 mod saga_family;
 mod saga_starts;
+mod saga_successors;
 mod sagas;
 
 use std::collections::{BTreeMap, VecDeque};

@@ -334,6 +334,8 @@ rules! {
     successor_forgets_signals,
     /// S32: the signals of a saga are forgotten when only its tombstone stays.
     buried_signal_new,
+    /// S32: a signal with a start is lost if its saga ends without taking it.
+    left_signal_lost,
     /// S32: a successor may have the idempotency keys of the saga before it.
     successor_has_old_keys,
     /// S32: the name is free when the transaction aborts that was to start a successor.

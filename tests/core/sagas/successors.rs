@@ -73,6 +73,29 @@ async fn a_signal_starts_a_successor_once() -> anyhow::Result<()> {
     finish(&orders, 4).await.map(drop)
 }
 
+/// Proves: signals that come too late for their saga start the next one. A transaction can repeat one signal and send another.
+#[tokio::test(flavor = "multi_thread")]
+async fn signals_that_are_left_over_start_successors() -> anyhow::Result<()> {
+    let system = System::start_with(Setup::clear_text()).await?;
+    let (orders, txn) = (Orders::at(&system, &FIRST)?, draw_txn());
+    ensure!(send(&orders, 1, None).await? == 200);
+    orders.run(&plan(), "open", json!([])).await?;
+    for number in [2, 3] {
+        ensure!(send(&orders, number, None).await? == 200);
+    }
+    orders.run(&plan(), "close", json!([])).await?;
+    for number in [2, 3] {
+        finish(&orders, number).await?;
+    }
+    for number in [3, 4] {
+        ensure!(send(&orders, number, Some(txn)).await? == 200);
+    }
+    ensure!(orders.0.commit(txn, json!({"parts": add(1)})).await?.0 < 300);
+    finish(&orders, 4).await?;
+    ensure!(orders.get("1").await?["state"] == "done");
+    Ok(())
+}
+
 /// Proves: of two transactions that start one saga with a signal, the second waits for the first, and both signals arrive.
 /// One whose client has died gives way, also at a successor.
 #[tokio::test(flavor = "multi_thread")]
@@ -104,7 +127,9 @@ async fn a_start_waits_for_its_rival() -> anyhow::Result<()> {
     ensure!(commit(second).await? == 200);
     let queued = orders.get("1").await?["queued"].as_array().map(Vec::len);
     ensure!(queued == Some(1 + usize::from(status == 200)), "{queued:?}");
-    finish(&orders, if status == 200 { 1 } else { 2 }).await?;
+    for number in 1 + u32::from(status != 200)..=2 {
+        finish(&orders, number).await?;
+    }
 
     ensure!(send(&orders, 3, Some(dead)).await? == 200);
     ensure!(send(&orders, 4, None).await? == 200);

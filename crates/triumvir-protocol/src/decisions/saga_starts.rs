@@ -68,21 +68,23 @@ impl Decisions {
         if txn.is_some_and(|txn| !self.is_absent(txn)) {
             return Err(Refusal::TransactionOver);
         }
-        let known = self.sagas.get(name);
-        let starter = known.and_then(|saga| saga.starting);
+        self.sagas.fetch(name);
+        self.carry_over(name);
+        let starter = self.sagas.get(name).and_then(|saga| saga.starting);
         let is_own = starter.is_some_and(|starter| Some(starter.txn) == txn);
-        let was_buried =
-            self.sagas.has_buried_signal(name, signal.id) && !rules.buried_signal_new();
-        let is_repeat = was_buried || known.is_some_and(|saga| saga.seen.contains(&signal.id));
         let is_new = !is_own && (starter.is_some() || !self.sagas.knows(name));
-        let (has_ended, may_start) = (self.sagas.has_ended(name), start.is_some());
-        let has_successor = may_start && self.queues(name, &signal.name);
-        let receive = |saga: &mut Saga| match saga.receive_once(rules, signal.clone(), is_repeat) {
-            Err(Refusal::WaitOver) if has_successor => Err(Refusal::Ending),
+        let is_repeat = self.is_repeat(name, signal.id);
+        let may_succeed = start.is_some() && self.queues(name, &signal.name);
+        let queued = Signal {
+            start: start.clone(),
+            ..signal.clone()
+        };
+        let receive = |saga: &mut Saga| match saga.receive_once(rules, queued.clone(), is_repeat) {
+            Err(Refusal::WaitOver) if may_succeed => Err(Refusal::Ending),
             other => other,
         };
         match start {
-            _ if was_buried && has_ended && txn.is_none() => Ok(None),
+            _ if is_repeat && self.sagas.tombstone(name).is_some() => Ok(None),
             Some(input) if is_new => {
                 // The saga is not started for a signal that it would refuse.
                 let mut saga = self.new_saga(input.clone(), txn);
@@ -91,7 +93,7 @@ impl Decisions {
                 self.sagas.put(name, Some(saga));
                 Ok(rival)
             }
-            Some(input) if has_ended && has_successor && !is_repeat && !rules.no_successor() => {
+            Some(input) if self.starts_successor(name, &signal) => {
                 self.start_successor(name, signal, input)
             }
             _ if is_own => {
@@ -102,33 +104,11 @@ impl Decisions {
         }
     }
 
-    /// Whether a wait of the saga `name` or of a current plan lists this signal.
-    fn queues(&self, name: &SagaName, signal: &str) -> bool {
-        let plan = self.sagas.get(name).and_then(|saga| saga.plan.as_ref());
-        plan.is_some_and(|plan| plan.queues(signal))
-            || self.sagas.declared_for(name.kind()).queues(signal)
-    }
-
-    /// A signal starts a new saga under the name of one that has ended.
-    fn start_successor(&mut self, name: &SagaName, signal: Signal, input: Arc<str>) -> Applied {
-        let mut saga = self.new_saga(input, signal.txn.map(|bound| bound.txn));
-        if let Some(old) = self.sagas.get(name) {
-            if old.senders().next().is_some() {
-                return Err(Refusal::Undecided);
-            }
-            if !self.rules.successor_forgets_signals() {
-                saga.seen.clone_from(&old.seen);
-            }
-        }
-        saga.receive(self.rules, signal)?;
-        self.sagas.succeed(self.rules, name, saga);
-        Ok(None)
-    }
-
     /// Aborts `txn` if a saga no longer takes its signal. Call this before a record can commit it.
     pub(super) fn require_receivers(&mut self, txn: TxnId) -> Option<Applied> {
         let names = self.sagas.signalled().get(&txn);
-        let names = names.filter(|_| self.is_absent(txn) && !self.rules.signal_checked_once())?;
+        let names =
+            names.filter(|_| self.is_undecided(txn) && !self.rules.signal_checked_once())?;
         let why = names.iter().find_map(|name| {
             let refusal = self
                 .sagas

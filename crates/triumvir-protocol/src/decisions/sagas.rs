@@ -163,6 +163,7 @@ impl Decisions {
             // A parent may tell all its children.
             work += 1 + self.sagas.get(&name).map_or(0, |saga| saga.children.len());
             self.change_saga(&name, |_| ());
+            self.carry_over(&name);
             if work >= TICK_MAX {
                 break;
             }

@@ -47,6 +47,7 @@ impl Saga {
         }
         let Some(step) = self.current().cloned() else {
             if (self.back || self.plan.is_some()) && self.may_end(rules) {
+                self.sort_left_over(declared);
                 self.end(now);
             }
             return false;

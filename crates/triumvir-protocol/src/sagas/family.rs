@@ -121,7 +121,9 @@ impl Saga {
             SagaState::Done => (ChildState::Done, result),
             SagaState::Undone => (ChildState::Undone, self.cause.clone()),
             SagaState::Terminated => (ChildState::Terminated, None),
-            SagaState::Waiting if self.is_through() => (ChildState::Finished, result),
+            SagaState::Waiting | SagaState::Stuck if self.is_through() => {
+                (ChildState::Finished, result)
+            }
             _ if self.is_recalled() && self.is_past_marked_pivot() => (ChildState::PastPivot, None),
             _ => (ChildState::Running, None),
         })
@@ -141,9 +143,11 @@ impl Saga {
     /// The child at this place in `children` reports.
     pub(crate) fn hear_child(&mut self, at: usize, (state, value): Report) {
         self.children[at].value = None;
-        let is_late = |why: &mut Arc<str>| why.ends_with(LATE_CHILD);
-        if self.stuck.take_if(is_late).is_some() {
-            self.given_up = None;
+        // A restore quotes the earlier reason in its own.
+        let is_late =
+            |why: &Arc<str>| why.ends_with(LATE_CHILD) && self.given_up.as_ref() == Some(why);
+        if self.stuck.as_ref().is_some_and(is_late) {
+            (self.stuck, self.given_up) = (None, None);
         }
         let is_wanted = !self.children[at].joined && self.has_join() && self.ended.is_none();
         let fits = |value: &Arc<str>| {

@@ -284,7 +284,7 @@ impl Saga {
 
     /// When it changes by itself next, unless an attempt is out.
     pub fn timer(&self) -> Option<u64> {
-        if self.untold().next().is_some() {
+        if self.untold().next().is_some() || self.owes_successor() {
             return Some(0);
         }
         if self.ended.is_some() || self.stuck.is_some() || self.binding().is_some() {

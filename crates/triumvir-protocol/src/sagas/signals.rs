@@ -20,6 +20,14 @@ pub struct Signal {
     pub id: u64,
     /// It arrives when this transaction commits. `committed` is set as soon as a client may be told so.
     pub txn: Option<Binding>,
+    /// In a queue: the input of the successor that it starts if its saga ends without taking it.
+    pub start: Option<Arc<str>>,
+}
+
+impl Signal {
+    fn bytes(&self) -> usize {
+        self.value.len() + self.start.as_deref().map_or(0, str::len)
+    }
 }
 
 impl Saga {
@@ -71,7 +79,7 @@ impl Saga {
         let queues = self.plan.as_ref().map(|plan| plan.queues(&signal.name));
         let is_held = queues != Some(false) || signal.txn.is_some();
         let is_full = self.inbox.len() >= QUEUED_MAX
-            || self.inbox_bytes() + signal.value.len() > QUEUED_BYTES_MAX;
+            || self.inbox_bytes() + signal.bytes() > QUEUED_BYTES_MAX;
         if is_held && is_full {
             return Err(Refusal::QueueFull);
         }
@@ -130,7 +138,7 @@ impl Saga {
         self.receive(rules, signal)
     }
 
-    fn remember_signal(&mut self, id: u64) {
+    pub(crate) fn remember_signal(&mut self, id: u64) {
         self.seen
             .drain(..self.seen.len().saturating_sub(QUEUED_MAX - 1));
         self.seen.push(id);
@@ -228,12 +236,52 @@ impl Saga {
     }
 
     pub(super) fn inbox_bytes(&self) -> usize {
-        self.inbox.iter().map(|one| one.value.len()).sum()
+        self.inbox.iter().map(Signal::bytes).sum()
+    }
+
+    /// The ids of its last signals. Once it has ended, those that it has not taken do not count.
+    pub(crate) fn had(&self) -> impl Iterator<Item = u64> {
+        let is_left = |id: &u64| {
+            self.inbox
+                .iter()
+                .any(|one| one.id == *id && one.txn.is_none())
+        };
+        let all = self.seen.iter().copied();
+        all.filter(move |id| self.ended.is_none() || !is_left(id))
+    }
+
+    /// The signals in its queue that can start a successor.
+    pub(crate) fn left_over(&self) -> impl Iterator<Item = &Signal> {
+        let all = self.inbox.iter();
+        all.filter(|one| one.txn.is_none() && one.start.is_some())
+    }
+
+    /// It has ended. Only a signal that queues can start its successor.
+    pub(super) fn sort_left_over(&mut self, declared: &Declared) {
+        for one in &mut self.inbox {
+            let is_listed = self.plan.as_ref().map(|plan| plan.queues(&one.name));
+            one.start
+                .take_if(|_| !is_listed.unwrap_or_else(|| declared.queues(&one.name)));
+        }
+    }
+
+    /// Whether the signals that it has left are to do so now.
+    pub(crate) fn owes_successor(&self) -> bool {
+        self.ended.is_some()
+            && !self.terminated
+            && self.left_over().next().is_some()
+            && self.late_senders().next().is_none()
+    }
+
+    /// The transactions that have new signals for it. Once it has ended, no successor starts before they have, too.
+    #[doc(hidden)]
+    pub fn late_senders(&self) -> impl Iterator<Item = TxnId> {
+        let new = self.inbox.iter().filter(|one| !self.seen.contains(&one.id));
+        new.filter_map(|one| Some(one.txn?.txn))
     }
 
     /// The transactions for which some of its signals wait.
-    #[doc(hidden)]
-    pub fn senders(&self) -> impl Iterator<Item = Binding> {
+    pub(crate) fn senders(&self) -> impl Iterator<Item = Binding> {
         self.inbox.iter().filter_map(|one| one.txn)
     }
 }

@@ -286,7 +286,7 @@ impl Sagas {
         }
         self.all.insert(name, Arc::new(new));
         if self.ended.len() > WHOLE_MAX {
-            self.bury_oldest();
+            self.make_room();
         }
     }
 

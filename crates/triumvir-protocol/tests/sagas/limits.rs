@@ -21,6 +21,7 @@ fn children(keys: std::ops::Range<usize>) -> Then {
 
 fn send(log: &mut Log, id: u64, value: &str) -> Effect {
     let signal = Signal {
+        start: None,
         name: "add".into(),
         value: value.into(),
         id,

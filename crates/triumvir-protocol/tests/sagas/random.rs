@@ -86,6 +86,7 @@ impl Dice {
     fn since_level_9(&mut self, name: SagaName, value: Arc<str>) -> SagaRecord {
         let txn = self.txn();
         let signal = Signal {
+            start: None,
             name: self.pick(&["a", "b", "queued"]).into(),
             value: value.clone(),
             id: self.rng.below(8) as u64,

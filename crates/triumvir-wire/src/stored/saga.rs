@@ -267,6 +267,7 @@ pub(super) fn signal_wire(signal: &Signal) -> stored::Signal {
         value: signal.value.to_string(),
         id: signal.id,
         txn: signal.txn.map(binding_wire),
+        start: signal.start.as_deref().map(Into::into),
     }
 }
 
@@ -276,6 +277,7 @@ pub(super) fn signal(stored: stored::Signal) -> Result<Signal, WireError> {
         value: stored.value.into(),
         id: stored.id,
         txn: stored.txn.map(binding).transpose()?,
+        start: stored.start.map(Into::into),
     })
 }
 

@@ -217,6 +217,7 @@ fn records_with_flows() -> Vec<SagaRecord> {
             committed: false,
         });
         let signal = Signal {
+            start: None,
             name: "add".into(),
             value: "3".into(),
             id,

@@ -6,8 +6,9 @@ mod runs;
 
 use judge::*;
 use runs::*;
-use stateright::Model as _;
-use triumvir_protocol::sagas::{PATH_MAX, RUN_MAX, SagaState, StepKind};
+use stateright::{Checker as _, Model as _};
+use triumvir_protocol::sagas::{PATH_MAX, RUN_MAX, SagaRecord, SagaState, StepKind};
+use triumvir_protocol::{Horizon, Record};
 
 use super::{caught, holds};
 
@@ -60,6 +61,30 @@ mutants! {
     s29_long_call_expires: long_call_expires, long_calls(), LONG;
     s31_history_lost: history_lost, histories(), HISTORY;
     s31_history_of_history: history_of_history, histories(), HISTORY;
+}
+
+/// The restore's reason quotes the earlier one, which the end of the child takes back.
+#[test]
+fn a_late_child_does_not_resume_a_restored_parent() {
+    let run = late_children(Some("0"));
+    let stuck = run.checker().spawn_bfs().join().discovery(STUCK);
+    let (mut log, child) = (
+        stuck.expect("reached").last_state().log.clone(),
+        model::name(1),
+    );
+    log.restore_after_loss(Horizon::default());
+    log.apply(
+        1,
+        Record::Saga(1000, SagaRecord::Terminate(child, "seen".into())),
+    );
+    let parent = log.sagas().get(&model::name(0)).expect("it is open");
+    assert!(
+        parent
+            .stuck
+            .as_ref()
+            .is_some_and(|why| why.contains("restored")),
+        "{parent:?}"
+    );
 }
 
 /// The only execution is too long for a file.

@@ -166,6 +166,7 @@ impl Model for Run {
             Event::Signal { id } => {
                 let (name, value, txn) = ("add".into(), id.to_string().into(), None);
                 let signal = Signal {
+                    start: None,
                     name,
                     value,
                     id,

@@ -12,6 +12,7 @@ const ONCE: &str = "no signal is taken twice";
 const KEYS: &str = "no two sagas have the same idempotency key";
 const TAKEN: &str = "a start never makes a second saga with its name";
 const HEARD: &str = "an ended saga does not refuse a new signal that can start another";
+const KEPT: &str = "each signal is taken, or still queues";
 const THIRD: &str = "three sagas have had one name";
 
 #[derive(Default)]
@@ -28,6 +29,7 @@ enum Event {
     SenderAborts,
     Works,
     Cancel,
+    Tick,
     OnlyTheTombstoneStays,
 }
 
@@ -41,6 +43,7 @@ struct State {
     taken: Vec<String>,
     keys: Vec<u128>,
     has_existed: bool,
+    has_cancelled: bool,
     wrong: Option<&'static str>,
 }
 
@@ -101,6 +104,7 @@ impl State {
         let sent = self.record(SagaRecord::Send {
             name: name(),
             signal: Signal {
+                start: None,
                 name: "add".into(),
                 value: id.to_string().into(),
                 id,
@@ -153,12 +157,13 @@ impl Model for Run {
 
     fn actions(&self, state: &State, events: &mut Vec<Event>) {
         use Event::*;
-        events.extend([Starts, Works, Cancel, OnlyTheTombstoneStays]);
-        events.extend((1..=3).map(|id| Signals { id }));
+        events.extend([Starts, Works, Tick, OnlyTheTombstoneStays]);
+        events.extend((!state.has_cancelled).then_some(Cancel));
+        events.extend([1, 2].map(|id| Signals { id }));
         match state.sender {
             Some(_) => events.extend([SenderCommits, SenderAborts]),
             None if !state.has_sent => {
-                events.extend((1..=2).map(|id| SignalsInTransaction { id }));
+                events.extend([1, 3].map(|id| SignalsInTransaction { id }));
             }
             None => {}
         }
@@ -182,7 +187,18 @@ impl Model for Run {
                 state.record(SagaRecord::Release(txn, Release::Error("no".into()), None));
             }
             Event::Works => state.work()?,
-            Event::Cancel => state.record(SagaRecord::Cancel(name()))?,
+            Event::Cancel => {
+                state.record(SagaRecord::Cancel(name()))?;
+                state.has_cancelled = true;
+            }
+            Event::Tick => state.record(SagaRecord::Tick)?,
+            // No saga is buried while it has work to do.
+            Event::OnlyTheTombstoneStays
+                if state.saga()?.timer().is_some()
+                    || state.saga()?.late_senders().next().is_some() =>
+            {
+                return None;
+            }
             Event::OnlyTheTombstoneStays => state.log.sagas_mut().bury_oldest(),
         }
         state.has_existed |= state.saga().is_some_and(|saga| saga.starting.is_none());
@@ -198,6 +214,16 @@ impl Model for Run {
             Property::always(KEYS, |_, state: &State| differ(&state.keys)),
             Property::always(TAKEN, |_, state: &State| state.wrong != Some(TAKEN)),
             Property::always(HEARD, |_, state: &State| state.wrong != Some(HEARD)),
+            Property::always(KEPT, |_, state: &State| {
+                let queued = state.saga().map_or(0, |saga| saga.inbox.len());
+                let heard = state
+                    .saga()
+                    .filter(|saga| saga.ended.is_none() && saga.results().count() == 2);
+                // A cancel or an abort may drop a signal.
+                state.has_cancelled
+                    || state.has_sent
+                    || state.sent.len() == state.taken.len() + queued + heard.iter().len()
+            }),
             Property::sometimes(THIRD, |_, state: &State| state.taken.len() == 3),
         ]
     }
@@ -212,6 +238,7 @@ mutants! {
     s32_no_successor: no_successor, Run::default(), HEARD;
     s32_successor_forgets_signals: successor_forgets_signals, Run::default(), ONCE;
     s32_buried_signal_new: buried_signal_new, Run::default(), ONCE;
+    s32_left_signal_lost: left_signal_lost, Run::default(), KEPT;
     s32_successor_has_old_keys: successor_has_old_keys, Run::default(), KEYS;
     s32_aborted_successor_frees_name: aborted_successor_frees_name, Run::default(), TAKEN;
 }

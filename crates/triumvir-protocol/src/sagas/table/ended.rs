@@ -122,12 +122,21 @@ impl Sagas {
             self.put(&name, None);
             // A signal that comes again must not start a successor.
             let queues = saga.steps().iter().any(|step| !step.signals.is_empty());
-            let seen = if queues || saga.plan.is_none() {
-                &saga.seen[..]
-            } else {
-                &[]
-            };
-            self.bury_with_signals(&name, Tombstone::of(&saga), seen);
+            let had = saga.had().filter(|_| queues || saga.plan.is_none());
+            self.bury_with_signals(&name, Tombstone::of(&saga), &had.collect::<Vec<_>>());
+        }
+    }
+
+    /// The same to make room. A saga stays while a signal in its queue has something to do.
+    pub(super) fn make_room(&mut self) {
+        let is_over = |saga: &Saga| saga.late_senders().next().is_none() && !saga.owes_successor();
+        let at = self
+            .ended
+            .iter()
+            .position(|name| self.get(name).is_none_or(is_over));
+        if let Some(name) = at.and_then(|at| self.ended.remove(at)) {
+            self.ended.push_front(name);
+            self.bury_oldest();
         }
     }
 

@@ -77,6 +77,7 @@ impl TransactionsService {
             .as_deref()
             .map(|input| sagas::value("input", input));
         let signal = Signal {
+            start: None,
             id: sagas::signal_id(&wait, &request.id)?,
             name: wait,
             value: sagas::value("value", &request.value)?,

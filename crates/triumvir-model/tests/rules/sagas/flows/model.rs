@@ -125,6 +125,7 @@ impl State {
 
     fn signal(&mut self, signal: &str, id: u64, txn: Option<TxnId>) -> Option<()> {
         let signal = triumvir_protocol::sagas::Signal {
+            start: None,
             name: signal.into(),
             value: id.to_string().into(),
             id,

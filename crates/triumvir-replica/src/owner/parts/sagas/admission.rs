@@ -33,11 +33,15 @@ impl Sagas {
             }
             _ => return Ok(()),
         };
-        if let Some(txn) = start {
-            self.settle_rivals(cx, name, txn, signal.is_some())?;
-        }
+        let succeeds = match record {
+            SagaRecord::Send { signal, .. } => cx.decisions.starts_successor(name, signal),
+            _ => false,
+        };
+        let has_rival = start
+            .map(|txn| self.settle_rivals(cx, name, txn, succeeds))
+            .transpose()?;
         let sagas = cx.decisions.sagas();
-        let is_new = || !sagas.knows(name) || signal.is_some() && sagas.has_ended(name);
+        let is_new = || !sagas.knows(name) || succeeds || has_rival == Some(true);
         let start = start.filter(|_| is_new() && !self.starting.contains_key(name));
         let lacks_plan = start.is_some() || sagas.get(name).is_some_and(|saga| saga.plan.is_none());
         if lacks_plan && signal.is_some_and(|wait| self.plans.lack_wait(cx, name.kind(), wait)) {
@@ -54,13 +58,14 @@ impl Sagas {
     }
 
     /// Lets a start in `own` wait for another one. Aborts the transactions that would keep it from a successor's name.
+    /// Returns whether it takes the place of a rival.
     fn settle_rivals(
         &mut self,
         cx: &mut Context<'_>,
         name: &SagaName,
         own: Option<TxnId>,
-        has_signal: bool,
-    ) -> Result<(), Failure> {
+        succeeds: bool,
+    ) -> Result<bool, Failure> {
         let saga = cx.decisions.sagas().get(name);
         let is_rival = |txn: &TxnId| Some(*txn) != own;
         let rival = saga
@@ -80,9 +85,7 @@ impl Sagas {
         }
         let in_the_way: Vec<_> = match saga {
             Some(saga) if saga.replaces.is_some() => rival.into_iter().collect(),
-            Some(saga) if saga.ended.is_some() && has_signal => {
-                saga.senders().map(|one| one.txn).collect()
-            }
+            Some(saga) if succeeds => saga.late_senders().collect(),
             _ => Vec::new(),
         };
         for txn in in_the_way {
@@ -91,6 +94,6 @@ impl Sagas {
                 self.take_back(cx, txn, Release::Error(why.into()));
             }
         }
-        Ok(())
+        Ok(rival.is_some())
     }
 }
