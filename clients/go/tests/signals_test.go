@@ -3,6 +3,7 @@ package tests
 import (
 	"cmp"
 	"errors"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -131,5 +132,54 @@ func TestASignalStartsASuccessor(t *testing.T) {
 		equal(t, string(atGate().Input), "2")
 		equal(t, w.queued(saga, 1), []string{`"c"`})
 		equal(t, len(keys.all()), 2)
+	})
+}
+
+func TestTheSignalsOfSignalOrStartThatAreLeftMoveToASuccessor(t *testing.T) {
+	inBothWorldsOnce(t, func(t *testing.T, w world) {
+		cart, _ := w.receiver()
+		saga := cart.Handle("1")
+		add := func(n int) triumvir.Signal { return triumvir.Signal{Name: "add", Value: n, ID: strconv.Itoa(n)} }
+		beginsWith := func(input string) []string {
+			until(t, "it is at the gate", func() bool {
+				now := must(saga.Describe(w.ctx))
+				return string(now.Input) == input && now.Step == "gate"
+			})
+			return w.queued(saga, 0)
+		}
+		must(cart.SignalOrStart(w.ctx, "1", add(1), 1))
+		beginsWith("1")
+		must(saga.Send(w.ctx, add(9)))
+		for n := 2; n <= 4; n++ {
+			must(cart.SignalOrStart(w.ctx, "1", add(n), n))
+		}
+		must(saga.Signal(w.ctx, "gate", nil))
+		beginsWith("2")
+		for _, n := range []int{1, 3, 9} {
+			must(saga.Send(w.ctx, add(n)))
+		}
+		equal(t, w.queued(saga, 0), []string{"2", "3", "4", "9"})
+		for _, rest := range [][]string{{"3", "4"}, {"4"}} {
+			must(saga.Cancel(w.ctx))
+			equal(t, beginsWith(rest[0]), rest)
+		}
+		must(saga.Cancel(w.ctx))
+		w.reaches(saga, "undone")
+		must(cart.SignalOrStart(w.ctx, "1", add(4), 5))
+		equal(t, beginsWith("5"), []string{"4"})
+	})
+}
+
+func TestAStepIsRetriedIfTheSagaHasEndedSinceItsSignal(t *testing.T) {
+	inBothWorldsOnce(t, func(t *testing.T, w world) {
+		_, waiting := w.receiver()
+		send := triumvir.Step{Name: "send", Do: func(ctx Context, a *Attempt) (any, error) {
+			if err := a.Signal(ctx, waiting, adding(nil)); err != nil {
+				return []any{a.Failures(), codeOf(err)}, nil
+			}
+			return nil, errorOf(waiting.Cancel(ctx))
+		}}
+		equal(t, compact(w.reaches(w.start(w.kind(send), "1"), "done").Results["send"]), `[1,"TV0064"]`)
+		equal(t, len(w.queued(waiting, 0)), 0)
 	})
 }

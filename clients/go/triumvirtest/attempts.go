@@ -41,11 +41,7 @@ func (f *fakeCluster) claim(name, worker string, p plan) document {
 	k.declare(p)
 	for _, s := range f.sagas {
 		if s.kind == k && s.plan.Steps == nil && !s.hasEnded() && f.hasStarted(s) {
-			s.plan, s.reached = k.plan, f.now
-			s.plan.Steps = slices.DeleteFunc(slices.Clone(k.plan.Steps), func(listed step) bool { return listed.Retired })
-			s.findSignals()
-			s.sortSignals()
-			f.claimed++
+			f.givePlan(s)
 		} else if s.kind == k && !s.hasEnded() {
 			s.findSignals()
 		}
@@ -64,6 +60,14 @@ func (f *fakeCluster) claim(name, worker string, p plan) document {
 		return document{"leader": true, "stopped": true}
 	}
 	return document{"leader": true}
+}
+
+func (f *fakeCluster) givePlan(s *saga) {
+	s.plan, s.reached = s.kind.plan, f.now
+	s.plan.Steps = slices.DeleteFunc(slices.Clone(s.plan.Steps), func(listed step) bool { return listed.Retired })
+	s.findSignals()
+	s.sortSignals()
+	f.claimed++
 }
 
 func (s *saga) isDue(now int64) bool {

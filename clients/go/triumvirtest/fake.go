@@ -173,6 +173,9 @@ func (f *fakeCluster) check(commit Commit) error {
 			}
 		}
 	}
+	if err := f.checkSignals(commit.ID); err != nil {
+		return err
+	}
 	return f.reach(AtCommit)
 }
 

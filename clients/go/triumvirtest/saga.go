@@ -345,7 +345,8 @@ func (s *saga) describe() document {
 		"name": s.name, "state": s.state, "undo": s.isUndoing, "cause": s.cause, "stuck": cmp.Or(s.stuck, s.obstacle),
 		"failures": s.failures, "error": s.err, "input": s.Input, "results": s.results(), "signals": s.signals,
 		"version": s.plan.Version, "failed": s.failed, "transaction": s.Transaction, "progress": s.progress, "timeline": s.timeline,
-		"queued": s.queued, "parent": s.parentName(), "children": s.describeChildren(), "finished": s.isThrough() && !s.hasEnded(),
+		"queued": s.describeQueued(), "parent": s.parentName(), "children": s.describeChildren(),
+		"finished": s.isThrough() && !s.hasEnded(),
 	}
 	if s.hasStep() {
 		described["step"], described["visit"] = s.step().Name, s.current().number

@@ -148,6 +148,7 @@ func (f *fakeCluster) advance() {
 			for s.move(f.now) {
 				if hasMoved = true; s.hasEnded() {
 					f.keepHistory(s)
+					f.carryOver(s)
 				}
 			}
 		}

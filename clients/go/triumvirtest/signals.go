@@ -1,7 +1,9 @@
 package triumvirtest
 
 import (
+	"cmp"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -23,7 +25,7 @@ type signal struct {
 // An inbox has the signals of a saga. Until that has a plan, each is stored for both sorts of waits.
 type inbox struct {
 	signals map[string]json.RawMessage // for plain waits
-	queued  []triumvir.QueuedSignal
+	queued  []signal
 	seen    []string // the last ids
 	pending []signal // whose transactions have not ended
 }
@@ -36,12 +38,13 @@ func (f *fakeCluster) signal(name string, sent signal) (*saga, error) {
 	}
 	if s == nil || s.hasEnded() && s.mayHaveSuccessor(sent) && !slices.Contains(s.seen, sent.ID) {
 		s = f.newSaga(name, fakeStart{orNull(sent.Start.Input), sent.Transaction})
+		sent.Start = nil // The signal for which a saga was started never starts another.
 		if known != nil {
 			s.seen = slices.Clone(known.seen)
 		}
 	}
 	sent.Value = orNull(sent.Value)
-	if err := s.check(sent); err != nil {
+	if err := cmp.Or(s.check(sent), s.checkRoom(sent)); err != nil {
 		return nil, err
 	}
 	if s != known {
@@ -58,6 +61,38 @@ func (f *fakeCluster) signal(name string, sent signal) (*saga, error) {
 // mayHaveSuccessor reports whether the signal starts a new saga with its name, once it has ended.
 func (s *saga) mayHaveSuccessor(sent signal) bool {
 	return sent.Start != nil && (s.queues(sent.Name) || s.kind.queues(sent.Name))
+}
+
+// carryOver follows the end of a saga. A successor gets the signals of SignalOrStart that are still queued.
+func (f *fakeCluster) carryOver(s *saga) {
+	var carried []signal
+	for _, left := range s.queued {
+		s.seen = slices.DeleteFunc(s.seen, func(id string) bool { return id == left.ID })
+		if s.mayHaveSuccessor(left) {
+			carried = append(carried, left)
+		}
+	}
+	if carried == nil {
+		return
+	}
+	successor := f.start(s.name, fakeStart{Input: orNull(carried[0].Start.Input)})
+	successor.seen, carried[0].Start = slices.Clone(s.seen), nil
+	f.givePlan(successor)
+	for _, sent := range carried {
+		successor.receive(sent)
+	}
+}
+
+// checkSignals returns a conflict if a saga no longer takes a signal of the transaction.
+func (f *fakeCluster) checkSignals(id string) error {
+	for _, s := range f.sagas {
+		for _, sent := range s.pending {
+			if sent.Transaction == id && s.check(sent) != nil {
+				return fmt.Errorf("%w: %w", triumvir.ErrConflict, refused("the saga %s no longer takes the signal %s", s.name, sent.Name))
+			}
+		}
+	}
+	return nil
 }
 
 // endSignals follows the end of a transaction.
@@ -99,10 +134,6 @@ func (s step) isPlainWait() bool {
 }
 
 func (s *saga) check(sent signal) error {
-	bytes := len(sent.Value)
-	for _, queued := range s.queued {
-		bytes += len(queued.Value)
-	}
 	at, queues := s.position(sent.Name), s.plan.Steps == nil || s.queues(sent.Name)
 	_, wasVisited := s.latest(at)
 	switch {
@@ -114,7 +145,17 @@ func (s *saga) check(sent signal) error {
 		return refusedWith(codeNotNow, "the saga %s is about to end, and the signal can only then start a new one", s.name)
 	case s.isUndoing || s.isThrough() || !queues && wasVisited && at != s.at:
 		return refusedWith(codeSagaConflict, "the saga %s no longer waits for the signal %s", s.name, sent.Name)
-	case queues && (len(s.queued) >= queuedMax || bytes > queuedBytesMax):
+	}
+	return nil
+}
+
+func (s *saga) checkRoom(sent signal) error {
+	bytes := len(sent.Value)
+	for _, queued := range s.queued {
+		bytes += len(queued.Value)
+	}
+	queues := s.plan.Steps == nil || s.queues(sent.Name)
+	if queues && !slices.Contains(s.seen, sent.ID) && (len(s.queued) >= queuedMax || bytes > queuedBytesMax) {
 		return refusedWith(codeNotNow, "the saga %s queues at most %d signals, with %d bytes", s.name, queuedMax, queuedBytesMax)
 	}
 	return nil
@@ -129,17 +170,24 @@ func (s *saga) receive(sent signal) {
 	}
 	queues := s.queues(sent.Name)
 	if queues || s.plan.Steps == nil {
-		s.queued = append(s.queued, triumvir.QueuedSignal{Name: sent.Name, Value: sent.Value})
+		s.queued = append(s.queued, sent)
 	}
 	if !queues && s.signals[sent.Name] == nil {
 		s.signals[sent.Name] = sent.Value
 	}
 }
 
+func (s *saga) describeQueued() (all []triumvir.QueuedSignal) {
+	for _, one := range s.queued {
+		all = append(all, triumvir.QueuedSignal{Name: one.Name, Value: one.Value})
+	}
+	return all
+}
+
 // sortSignals follows the arrival of the plan.
 func (s *saga) sortSignals() {
 	maps.DeleteFunc(s.signals, func(name string, _ json.RawMessage) bool { return s.queues(name) })
-	s.queued = slices.DeleteFunc(s.queued, func(one triumvir.QueuedSignal) bool { return !s.queues(one.Name) })
+	s.queued = slices.DeleteFunc(s.queued, func(one signal) bool { return !s.queues(one.Name) })
 }
 
 // takeSignal returns the result of the wait, or nil if no signal has come.
@@ -147,7 +195,7 @@ func (s *saga) takeSignal(wait step) json.RawMessage {
 	if wait.Signals == nil {
 		return s.signals[wait.Name]
 	}
-	at := slices.IndexFunc(s.queued, func(one triumvir.QueuedSignal) bool { return slices.Contains(wait.Signals, one.Name) })
+	at := slices.IndexFunc(s.queued, func(one signal) bool { return slices.Contains(wait.Signals, one.Name) })
 	if at < 0 {
 		return nil
 	}

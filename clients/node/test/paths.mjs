@@ -229,6 +229,43 @@ function declare() {
     assert.deepEqual([input, results.next.value, await queued(saga, 1), keys.size], [2, "b", ["c"], 2]);
   });
 
+  test("the signals of signalOrStart that are left move to a successor", async (test) => {
+    const cart = kind("carried").wait("gate").wait("next", { signals: ["add"] });
+    working(test, cart);
+    const saga = await cart.signalOrStart(1, "add", "a", { input: "a", id: "a" });
+    const beginsWith = (first) =>
+      described(saga, ({ input, step }) => input === first && step === "gate").then(() => queued(saga, 0));
+    await beginsWith("a");
+    await saga.signal("add", "plain", { id: "plain" });
+    for (const id of "bcd") await cart.signalOrStart(1, "add", id, { input: id, id });
+    await saga.signal("gate");
+    await beginsWith("b");
+    for (const id of ["a", "c", "plain"]) await saga.signal("add", id, { id });
+    assert.deepEqual(await queued(saga, 0), ["b", "c", "d", "plain"]);
+    for (const rest of [["c", "d"], ["d"]]) {
+      await saga.cancel();
+      assert.deepEqual(await beginsWith(rest[0]), rest);
+    }
+    await saga.cancel();
+    assert.equal(await ending(saga), "undone");
+    await cart.signalOrStart(1, "add", "d", { input: "again", id: "d" });
+    assert.deepEqual(await beginsWith("again"), ["d"]);
+  });
+
+  test("a step is retried if the saga has ended since its signal", async (test) => {
+    const receiver = kind("gone").wait("gate").wait("next", { signals: ["add"] });
+    const saga = await receiver.start(1);
+    const send = (step) =>
+      saga.signal("add", null, { transaction: step }).then(
+        () => saga.cancel().then(ignore),
+        ({ code }) => [step.failures, code],
+      );
+    const sender = kind("too-late").step("send", send);
+    for (const one of [receiver, sender]) working(test, one);
+    assert.deepEqual((await results(sender.start(1))).send, [1, "TV0064"]);
+    assert.deepEqual(await queued(saga, 0), []);
+  });
+
   test("children are joined, and undone before the step that has started them", async (test) => {
     const undone = [];
     const undo = (call) => void undone.push(call.saga);

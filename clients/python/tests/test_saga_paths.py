@@ -351,6 +351,52 @@ async def test_a_queued_signal_starts_a_successor_once_its_saga_has_ended(flow):
 
 
 @threads
+async def test_the_signals_of_signal_or_start_that_are_left_move_to_a_successor(flow):
+    cart = flow.saga
+    cart.wait("gate")
+    cart.wait("next", signals=["add"])
+
+    async def begins_with(input):
+        found = await flow.until(saga, lambda found: (found.input, found.step) == (input, "gate"))
+        return [one.value for one in found.queued]
+
+    async with flow.working():
+        saga = cart.signal_or_start(1, "add", "a", input="a", id="a")
+        await begins_with("a")
+        saga.signal("add", "plain", id="plain")
+        for one in "bcd":
+            cart.signal_or_start(1, "add", one, input=one, id=one)
+        saga.signal("gate")
+        await begins_with("b")
+        for one in "a", "c", "plain":
+            saga.signal("add", one, id=one)
+        assert await begins_with("b") == ["b", "c", "d", "plain"]
+        for rest in ["c", "d"], ["d"]:
+            saga.cancel()
+            assert await begins_with(rest[0]) == rest
+        saga.cancel()
+        assert saga.wait(LONG) == "undone"
+        cart.signal_or_start(1, "add", "d", input="again", id="d")
+        assert await begins_with("again") == ["d"]
+
+
+@threads
+async def test_a_step_is_retried_if_the_saga_has_ended_since_its_signal(flow):
+    (waiting, _), sender = await receivers(flow), Flow(flow.stack)
+
+    def send(step):
+        with suppress(Refused):
+            waiting.signal("add", transaction=step)
+            waiting.cancel()
+        return step.failures
+
+    sender.step("a", send, pause=0.001)
+    async with sender.working():
+        found = await sender.reaches(saga := await sender.start(), "done")
+    assert (found.results["a"], written(saga), waiting.describe().queued) == (1, ["a"], [])
+
+
+@threads
 async def test_a_parent_is_stuck_for_a_running_child_that_has_passed_its_pivot(flow):
     child = Flow(flow.stack)
     child.step("firm", pivot=True)

@@ -275,7 +275,7 @@ export class Course implements Addressee {
       finished: this.standing === "finished",
       results: path.results(),
       signals: Object.fromEntries(mailbox.plain),
-      queued: mailbox.queued,
+      queued: mailbox.queued.map(({ name, value }) => ({ name, value })),
       children: this.family.describe(),
       timeline: path.timeline,
     });

@@ -6,7 +6,7 @@ import { newId } from "../cluster/clock";
 import { Cluster, type StandIn } from "../cluster/cluster";
 import type { Exchange, Outcome } from "../cluster/exchange";
 import { around } from "../context";
-import { AlreadyDone, type Answer, Conflict, Refused, shown, Unknown } from "../errors";
+import { AlreadyDone, type Answer, Conflict, shown, Unknown } from "../errors";
 import { faultOf } from "../parts";
 import { stepOf } from "../sagas/data";
 import type { Release } from "../sagas/release";
@@ -117,8 +117,8 @@ class FakeCluster extends Cluster implements StandIn {
   readonly held = new Map<string, { visit: Visit; branch?: Branch }[]>();
   private readonly holders = new Map<string, State>();
   private readonly outcomes = new Map<string, Outcome>();
-  /** By transaction, the sagas that it starts, and the signals that arrive with it. */
-  private readonly bound = new Map<string, { starting: Set<string>; signals: Signal[] }>();
+  /** By transaction, the sagas that it starts, the signals that arrive with it, and their checks at its commit. */
+  private readonly bound = new Map<string, { starting: Set<string>; signals: Signal[]; checks: (() => void)[] }>();
 
   constructor(private readonly fake: Fake) {
     super({});
@@ -170,6 +170,7 @@ class FakeCluster extends Cluster implements StandIn {
     try {
       this.checkOpen(id);
       this.checkParts(transaction);
+      for (const check of this.boundTo(id).checks) check();
       this.sagas.check(id, done);
       this.reach("commit", id);
       for (const { branch } of held) await branch?.commit();
@@ -181,7 +182,7 @@ class FakeCluster extends Cluster implements StandIn {
     this.outcomes.set(id, "committed");
     for (const { visit } of held) if (visit.once) this.fake.received.set(visit.once.join(" "), id);
     for (const { name, input } of state.starts) this.sagas.start(name, JSON.parse(input));
-    for (const signal of this.boundTo(id).signals) this.arrive(signal);
+    for (const signal of this.boundTo(id).signals) this.sagas.signal(signal, true);
     this.bound.delete(id);
     if (!state.step?.isCall) this.fake.committed.push(transaction);
     if (state.step) this.sagas.commit(id, done);
@@ -211,8 +212,8 @@ class FakeCluster extends Cluster implements StandIn {
   /** The commit delivers the signals of a transaction. */
   override async signal(signal: Signal, id: string | null): Promise<Answer> {
     if (id) {
-      const { starting, signals } = this.boundTo(id);
-      this.sagas.checkSignal(signal, starting);
+      const { starting, signals, checks } = this.boundTo(id);
+      checks.push(this.sagas.checkSignal(signal, starting));
       signals.push(signal);
     } else this.sagas.signal(signal);
     return {};
@@ -223,18 +224,9 @@ class FakeCluster extends Cluster implements StandIn {
   }
 
   private boundTo(id: string) {
-    const bound = this.bound.get(id) ?? { starting: new Set<string>(), signals: [] };
+    const bound = this.bound.get(id) ?? { starting: new Set<string>(), signals: [], checks: [] };
     this.bound.set(id, bound);
     return bound;
-  }
-
-  /** The transaction has committed, even if no wait can take its signal any more. */
-  private arrive(signal: Signal): void {
-    try {
-      this.sagas.signal(signal);
-    } catch (error) {
-      if (!(error instanceof Refused)) throw error;
-    }
   }
 
   private async rollBack(id: string): Promise<void> {

@@ -34,11 +34,11 @@ export function mayHaveSuccessor({ steps = [], plans }: Addressee, { name, start
 
 export class Mailbox {
   readonly plain = new Map<string, unknown>();
-  queued: QueuedSignal[] = [];
-  readonly ids: string[] = [];
+  queued: Letter[] = [];
+  ids: string[] = [];
 
-  /** Refuses a signal that the saga cannot take, and returns whether it is new. */
-  check(letter: Letter, saga: Addressee): boolean {
+  /** Refuses a signal that the saga cannot take, and returns whether it is new. An accepted one has its place. */
+  check(letter: Letter, saga: Addressee, isAccepted = false): boolean {
     const { name, value, id } = letter;
     if (id && this.ids.includes(id)) return false;
     const { steps } = saga;
@@ -50,20 +50,20 @@ export class Mailbox {
       refuse(`${saga.name} is about to end, and the signal can only then start a new one`, NOT_NOW);
     }
     const bytes = this.queued.reduce((sum, one) => sum + bytesOf(one.value), bytesOf(value));
-    if (queues && (this.queued.length >= QUEUED_MAX || bytes > BYTES_MAX)) {
+    if (queues && !isAccepted && (this.queued.length >= QUEUED_MAX || bytes > BYTES_MAX)) {
       refuse(`${saga.name} queues at most ${QUEUED_MAX} signals, with ${BYTES_MAX} bytes`, NOT_NOW);
     }
     return true;
   }
 
-  /** Without a plan, it is stored as both sorts. */
-  put(letter: Letter, saga: Addressee): void {
-    const { name, value, id } = letter;
-    const isNew = this.check(letter, saga);
+  /** Without a plan, it is stored as both sorts. One that was accepted earlier is not refused. */
+  put(letter: Letter, saga: Addressee, isAccepted = false): void {
+    const { name, value, id = "" } = letter;
+    const isNew = isAccepted ? !this.ids.includes(id) : this.check(letter, saga);
     if (id && !this.ids.includes(id) && this.ids.push(id) > QUEUED_MAX) this.ids.shift();
     if (!isNew) return;
     const queues = saga.steps && lists(saga.steps, name);
-    if (queues !== false) this.queued.push({ name, value });
+    if (queues !== false) this.queued.push(letter);
     if (queues !== true && !this.plain.has(name)) this.plain.set(name, value);
   }
 
@@ -71,6 +71,12 @@ export class Mailbox {
   sort(steps: readonly Declared[]): void {
     this.queued = this.queued.filter(({ name }) => lists(steps, name));
     for (const { name } of this.queued) this.plain.delete(name);
+  }
+
+  /** Forgets the ids of the signals that its ended saga has never taken, and returns those that a successor gets. */
+  close(saga: Addressee): Letter[] {
+    this.ids = this.ids.filter((id) => !this.queued.some((one) => one.id === id));
+    return this.queued.filter((one) => mayHaveSuccessor(saga, one));
   }
 
   /** The result that a signal gives to `wait`, if one has come. */

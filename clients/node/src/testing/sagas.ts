@@ -3,7 +3,7 @@
 import { randomUUID } from "node:crypto";
 import { setImmediate } from "node:timers/promises";
 import type { Exchange } from "../cluster/exchange";
-import { type Answer, Refused } from "../errors";
+import { type Answer, Conflict, Refused } from "../errors";
 import { keyOf, word, written } from "../sagas/data";
 import type { Release } from "../sagas/release";
 import type { Signal } from "../sagas/signals";
@@ -72,19 +72,29 @@ export class FakeSagas implements World {
     this.changed();
   }
 
-  /** Refuses a signal of a transaction that could not arrive now. The transaction starts the sagas in `starting`. */
-  checkSignal({ saga: name, fields }: Signal, starting: Set<string>): void {
+  /**
+   * Refuses a signal of a transaction that could not arrive now. The transaction starts the sagas in `starting`.
+   * Returns the check that its commit makes.
+   */
+  checkSignal({ saga: name, fields }: Signal, starting: Set<string>): () => void {
     const letter: Letter = JSON.parse(document(fields));
     const saga = starting.has(name) ? this.create(name, null) : this.addressee(name, letter);
     saga.mailbox.check(letter, saga);
     if (saga !== this.all.get(name)) starting.add(name);
+    return () => {
+      this.settle();
+      try {
+        saga.mailbox.check(letter, saga, true);
+      } catch {
+        throw new Conflict(`${name} no longer takes the signal ${letter.name}`);
+      }
+    };
   }
 
-  signal({ saga: name, fields }: Signal): void {
+  /** A signal that was accepted earlier arrives even if no wait can take it any more. */
+  signal({ saga: name, fields }: Signal, isAccepted = false): void {
     const letter: Letter = JSON.parse(document(fields));
-    const saga = this.addressee(name, letter);
-    saga.mailbox.put(letter, saga);
-    if (saga !== this.all.get(name)) this.keep(saga);
+    this.post(this.addressee(name, letter), letter, isAccepted);
     this.changed();
   }
 
@@ -173,9 +183,20 @@ export class FakeSagas implements World {
     if (start && !this.has(name)) return this.create(name, start.input ?? null);
     const saga = this.find(name);
     if (!saga.hasEnded || !mayHaveSuccessor(saga, letter) || saga.mailbox.ids.includes(id)) return saga;
+    return this.successor(saga, letter);
+  }
+
+  private successor({ name, mailbox }: Course, { start }: Letter): Course {
     const successor = this.create(name, start?.input ?? null);
-    successor.mailbox.ids.push(...saga.mailbox.ids);
+    successor.mailbox.ids.push(...mailbox.ids);
     return successor;
+  }
+
+  /** The signal for which a saga was started never starts another. */
+  private post(saga: Course, letter: Letter, isAccepted: boolean): void {
+    const isNew = saga !== this.all.get(saga.name);
+    saga.mailbox.put(isNew ? { ...letter, start: undefined } : letter, saga, isAccepted);
+    if (isNew) this.keep(saga);
   }
 
   private find(name: string): Course {
@@ -198,6 +219,11 @@ export class FakeSagas implements World {
 
   private close(saga: Course): void {
     this.open.delete(saga);
+    const carried = saga.mailbox.close(saga);
+    if (carried.length) {
+      const successor = this.successor(saga, carried[0]);
+      for (const letter of carried) this.post(successor, letter, true);
+    }
     const { kind, input } = saga.history();
     if (!kind || this.histories.has(saga)) return;
     this.histories.add(this.add(`${kind}/${saga.name.split("/")[0]}-${randomUUID().replaceAll("-", "")}`, input));

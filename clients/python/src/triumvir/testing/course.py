@@ -105,6 +105,16 @@ class Course:
         successor._inbox.ids.extend(self._inbox.ids)
         return successor
 
+    def carry_over(self, now: float) -> Course | None:
+        """At its end: the successor for the signals of `signal_or_start` that are still queued."""
+        carried = [one for one in self._inbox.queue if self._may_have_successor(one)]
+        if not carried or not (successor := self.successor(carried[0], now)):
+            return None
+        successor.follow()
+        for signal in carried[0]._replace(start=None), *carried[1:]:
+            successor.receive(signal)
+        return successor
+
     def follow(self) -> None:
         """A worker has declared a plan."""
         if not self._steps and (plan := self.plans.winner()):
@@ -187,14 +197,15 @@ class Course:
             if not self._stuck:
                 tries.retry(self._current(), now, is_undo=self._back)
 
-    def check_signal(self, signal: Signal) -> None:
+    def check_signal(self, signal: Signal, *, is_accepted: bool = False) -> None:
+        """One that was accepted earlier has its place in the queue."""
         plain, queued = signal_names(self._steps)
         name, inbox = signal.name, self._inbox
         if signal.id in inbox.ids:
             return
         if not self._steps and self.plans.lack_wait(name):
             refuse(self.name, "it has no wait of this name")
-        if (name in queued or not self._steps) and self.ended is None and inbox.is_full_for(signal):
+        if (name in queued or not self._steps) and self.ended is None and not is_accepted and inbox.is_full_for(signal):
             refuse(self.name, "its queue of signals is full", NOT_NOW)
         if name in inbox.plain:
             return
@@ -260,6 +271,7 @@ class Course:
         if not (step := self._current()):
             if self._back or self._is_final():
                 self.ended = now
+                self._inbox.forget_queued()
             return False
         if self._back and not step.get("undo"):
             self._path.undone += 1

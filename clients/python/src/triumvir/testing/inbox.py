@@ -28,6 +28,11 @@ class Inbox:
         self.plain = {name: value for name, value in self.plain.items() if name in plain}
         self.queue = [one for one in self.queue if one.name in queued]
 
+    def forget_queued(self) -> None:
+        """At the saga's end, a signal that was never taken stops counting as a repeat."""
+        left = {one.id for one in self.queue}
+        self.ids = deque((id for id in self.ids if id not in left), QUEUED_MAX)
+
     def take(self, wait: Document) -> str | None:
         """The result that a signal gives to this step, if one has come."""
         if "signals" not in wait:

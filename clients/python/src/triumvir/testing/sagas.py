@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
-from ..errors import Conflict
+from ..errors import Conflict, Refused
 from ..ids import new_id
 from ..sagas.base import END_WAIT
 from ..sagas.data import ENCODER, Signal
@@ -89,6 +89,8 @@ class Sagas:
             course.check_signal(signal)
             if new:
                 self._start(new, txn)
+                # The signal for which a saga was started never starts another.
+                signal = signal._replace(start=None)
             if txn:
                 self._signals.setdefault(txn, []).append((course, signal))
             else:
@@ -157,7 +159,13 @@ class Sagas:
             return self._schedules.of(kind)
 
     def admit(self, transaction: Branches) -> None:
-        """Refuses an attempt that must not commit."""
+        """Refuses a transaction or an attempt that must not commit."""
+        with self._now():
+            for receiver, signal in self._signals.get(transaction.id, ()):
+                try:
+                    receiver.check_signal(signal, is_accepted=True)
+                except Refused:
+                    raise Conflict(f"{receiver.name}: it no longer takes the signal {signal.name}") from None
         if not transaction._state.step_millis:
             return
         report = report_of(transaction)
@@ -181,7 +189,7 @@ class Sagas:
             for started in self._take_starts(transaction.id):
                 self._add(started)
             for receiver, signal in self._signals.pop(transaction.id, ()):
-                receiver.receive(signal)
+                self._arrive(receiver, signal, now)
             children = self._committing.pop(transaction.id, [])
             if course := self._attempted(transaction.id):
                 course.commit(report_of(transaction), children, now)
@@ -224,6 +232,17 @@ class Sagas:
                     key = f"{course.name.partition('/')[0]}-{uuid.uuid4().hex}"
                     self._add(history := self._new(f"{kind}/{key}", course.history(now), now))
                     history.is_history = True
+                if successor := course.carry_over(now):
+                    self._add(successor)
+
+    def _arrive(self, receiver: Course, signal: Signal, now: float) -> None:
+        """The receiver may have ended while the databases committed."""
+        if signal.start is not None:
+            receiver = self._all[receiver.name]
+            if successor := receiver.successor(signal, now):
+                self._add(successor)
+                receiver, signal = successor, signal._replace(start=None)
+        receiver.receive(signal)
 
     def _new(self, name: str, input: str, now: float, parent: Course | None = None) -> Course:
         return Course(name, input, self._plans[name.partition("/")[0]], now, parent)
