@@ -40,16 +40,15 @@ async def checkout(step: AsyncStep, orders: psycopg.AsyncConnection[Any]) -> Non
 
 
 async def change(key: str, item: str, more: int) -> bool:
-    """Returns whether the cart has accepted the change."""
+    """Returns whether the cart has accepted the change. One that is queued behind a checkout opens the next cart."""
     request = str(uuid.uuid4())
     saga = await cart.signal_or_start(key, "change", [request, item, more], id=request)
-    while True:
+    for _ in range(1000):
         found = await saga.describe()
         if request in (answers := dict(found.results.get("update", {}).get("answers", []))):
             return bool(answers[request])
-        if found.state == "done":
-            raise LookupError("the cart is closed")
         await asyncio.sleep(0.05)
+    raise TimeoutError("no answer was seen, but the change may still count")
 
 
 async def main(key: str) -> None:
