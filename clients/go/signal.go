@@ -9,7 +9,7 @@ import (
 )
 
 // With these codes, the cluster says that a saga does not take a signal.
-var notTaken = []string{"TV0063", "TV0064", "TV0067"}
+var notTaken = []string{"TV0063", "TV0064", "TV0065"}
 
 // A Signal is for a [Wait] with its name, or for a [WaitAny] that lists it.
 type Signal struct {
@@ -76,7 +76,7 @@ func (s *Saga) SignalOrStart(ctx context.Context, key string, signal Signal, inp
 // Signal sends a signal if and only if the transaction commits. A [Local] step needs an [Outbox] for that.
 //
 // In a step, the cluster checks it at once, unless the step has a start or a SignalOrStart for that saga. If the saga
-// does not take it, the error is a [RefusedError] with the Code TV0063, TV0064 or TV0067, and the step can still commit.
+// does not take it, the error is a [RefusedError] with the Code TV0063, TV0064 or TV0065, and the step can still commit.
 func (t *Transaction) Signal(ctx context.Context, saga *SagaHandle, signal Signal) error {
 	encoded, err := signal.withID().encode()
 	if err != nil || t.defersSignalFor(saga) {

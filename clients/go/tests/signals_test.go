@@ -61,7 +61,7 @@ func TestAStepHandlesTheRefusalOfItsSignal(t *testing.T) {
 			return nil, a.Signal(ctx, must(kind.Start(ctx, "new", nil)), adding(4))
 		}}
 		w.reaches(w.start(w.kind(send, begin), "1"), "done")
-		equal(t, codes.all(), []string{"TV0064 TV0063 TV0067"})
+		equal(t, codes.all(), []string{"TV0064 TV0063 TV0065"})
 		equal(t, w.queued(waiting, 7)[4:], []string{"1", "2", "3"})
 		equal(t, w.queued(kind.Handle("new"), 1), []string{"4"})
 	})
@@ -79,7 +79,7 @@ func TestAStepDoesNotCommitWhileItsSignalIsInDoubt(t *testing.T) {
 		case p.call != "signals" || failures.Load() > 1:
 			return status, body
 		case failures.Load() == 1 && sent.Add(1) > 1:
-			return 429, `{"code": "TV0067", "retry": "no"}`
+			return 429, `{"code": "TV0065", "retry": "no"}`
 		}
 		return 502, ""
 	})
@@ -113,7 +113,7 @@ func TestASignalStartsASuccessor(t *testing.T) {
 		equal(t, codeOf(errorOf(cart.Handle("2").Describe(w.ctx))), "TV0063")
 
 		must(saga.Cancel(w.ctx))
-		equal(t, codeOf(errorOf(cart.SignalOrStart(w.ctx, "1", adding(nil), nil))), "TV0067")
+		equal(t, codeOf(errorOf(cart.SignalOrStart(w.ctx, "1", adding(nil), nil))), "TV0065")
 		mayUndo.Store(true)
 		w.reaches(saga, "undone")
 		equal(t, codeOf(errorOf(saga.Send(w.ctx, adding(nil)))), "TV0064")

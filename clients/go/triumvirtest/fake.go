@@ -239,7 +239,7 @@ func (f *fakeCluster) Hold(b *branch.Branch, end func(commit bool) error) error 
 const (
 	codeUnknownSaga  = "TV0063"
 	codeSagaConflict = "TV0064"
-	codeNotNow       = "TV0067"
+	codeNotNow       = "TV0065"
 )
 
 func refused(format string, args ...any) error { return refusedWith("", format, args...) }

@@ -189,7 +189,7 @@ function declare() {
     for (const one of [receiver, sender]) working(test, one);
     await described(waiting, ({ state }) => state === "waiting");
     for (let times = 0; times < 4; times++) await waiting.signal("add", large);
-    assert.deepEqual((await results(sender.start(1))).send, ["TV0064", "TV0063", "TV0067"]);
+    assert.deepEqual((await results(sender.start(1))).send, ["TV0064", "TV0063", "TV0065"]);
     assert.deepEqual((await queued(waiting, 8)).slice(4), [1, 2, 3, 4]);
     assert.deepEqual(await queued(receiver.handle("new"), 1), [5]);
   });
@@ -209,7 +209,7 @@ function declare() {
     await assert.rejects(cart.handle(2).describe(), { code: "TV0063" });
 
     await saga.cancel();
-    await assert.rejects(cart.signalOrStart(1, "add").finally(mayUndo.open), { code: "TV0067" });
+    await assert.rejects(cart.signalOrStart(1, "add").finally(mayUndo.open), { code: "TV0065" });
     assert.equal(await ending(saga), "undone");
     for (const wrong of [() => saga.signal("add"), () => cart.signalOrStart(1, "gate"), () => cart.start(1, 2)]) {
       await assert.rejects(wrong, { code: "TV0064" });
@@ -608,7 +608,7 @@ describe("paths behind a gateway", { concurrency: true }, () => {
     async function lose(last, forward) {
       const answer = await forward();
       if (last !== "signals" || failures > 1) return answer;
-      return failures && sent++ ? [429, { code: "TV0067", retry: "no" }] : [502, "down"];
+      return failures && sent++ ? [429, { code: "TV0065", retry: "no" }] : [502, "down"];
     }
     const own = await shop.behindGateway(test, lose, { patience: 2000 });
     const receiver = await kind("doubted").start(1);

@@ -115,5 +115,5 @@ def test_relayed_signals_start_their_saga_and_fill_its_queue(triumvir_fake):
     assert (found.input, found.queued) == ("first", [QueuedSignal("add", 1), QueuedSignal("add", 3)])
     for _ in range(254):
         cart.handle(1).signal("add")
-    with pytest.raises(Refused, match="TV0067"):
+    with pytest.raises(Refused, match="TV0065"):
         cart.handle(1).signal("add")

@@ -234,7 +234,7 @@ async def test_a_step_catches_the_refusal_of_its_signal_and_commits(flow):
     sender.step("a", send, attempts=2, pause=0.001)
     async with sender.working():
         found = await sender.reaches(saga := await sender.start(), "done")
-    assert (found.results["a"], written(saga)) == (["TV0064", "TV0063", "TV0067"], ["a"])
+    assert (found.results["a"], written(saga)) == (["TV0064", "TV0063", "TV0065"], ["a"])
     assert (await queued(flow, waiting, 5))[4:] == [1]
 
 
@@ -298,7 +298,7 @@ async def test_a_step_does_not_commit_while_its_signal_is_in_doubt(flow, triumvi
             return answer
         attempts.append("lost")
         is_refused = attempts[-3:] == [1, "lost", "lost"]
-        return (429, {"code": "TV0067", "retry": "no"}) if is_refused else (502, {})
+        return (429, {"code": "TV0065", "retry": "no"}) if is_refused else (502, {})
 
     def send(step):
         attempts.append(step.failures if step.failures < 2 else "answered")
@@ -332,7 +332,7 @@ async def test_a_queued_signal_starts_a_successor_once_its_saga_has_ended(flow):
         with refused("TV0063"):
             cart.handle(2).describe()
     saga.cancel()
-    with refused("TV0067"):
+    with refused("TV0065"):
         cart.signal_or_start(1, "add")
     async with flow.working():
         assert saga.wait(LONG) == "undone"

@@ -17,7 +17,7 @@ pub use worker::{Code as StepCode, TIMEOUT_DEFAULT, Worker, claimant};
 #[doc(hidden)]
 pub use {
     flow::{schedule_name, signal_id, then},
-    triumvir_protocol::sagas::TOOK_EFFECT,
+    triumvir_protocol::sagas::{Refusal, TOOK_EFFECT},
     view::{ChildView, QueuedView, ScheduleView},
     worker::Limit,
 };

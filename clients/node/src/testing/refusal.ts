@@ -1,6 +1,6 @@
 import { type Answer, Refused } from "../errors";
 
-export const [UNKNOWN_SAGA, CONFLICT, NOT_NOW] = [{ code: "TV0063" }, { code: "TV0064" }, { code: "TV0067" }];
+export const [UNKNOWN_SAGA, CONFLICT, NOT_NOW] = [{ code: "TV0063" }, { code: "TV0064" }, { code: "TV0065" }];
 
 /** Refuses a request as a cluster does. */
 export function refuse(message: string, answer: Answer = {}): never {

@@ -50,7 +50,7 @@ impl Sagas<'_> {
     /// # Errors
     ///
     /// [`Code::SagaConflict`](crate::Code::SagaConflict) if the saga has no such wait, or if that is over.
-    /// [`Code::SignalTooEarly`](crate::Code::SignalTooEarly) if its queue is full.
+    /// [`Code::TooManySagas`](crate::Code::TooManySagas) if its queue is full.
     pub async fn signal(
         self,
         name: &str,

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use futures::future::join_all;
 use triumvir_client::{Code, Failure, SagaSignal, State as TxnState};
 use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
+use triumvir_wire::sagas::Refusal;
 
 use super::Relay;
 use crate::batches::Batch;
@@ -21,6 +22,14 @@ const OF_THE_ROW: [Code; 4] = [
     Code::SagaConflict,
     Code::UnknownSaga,
 ];
+
+/// Whether this one saga cannot take a signal yet.
+fn is_too_early(failure: &Failure) -> bool {
+    let reasons = [Refusal::QueueFull, Refusal::Ending];
+    reasons
+        .iter()
+        .any(|why| failure.detail.ends_with(&why.to_string()))
+}
 
 impl<T: Table> Relay<T> {
     /// Makes the calls of the first `rows`. Returns whether none of them is still ready.
@@ -144,7 +153,7 @@ impl<T: Table> Relay<T> {
         for ((row, _), answer) in calls.iter().zip(answers) {
             match answer {
                 Ok(_) => done.push(*row),
-                Err(failure) if failure.code == Code::SignalTooEarly => self.held.postpone(row),
+                Err(failure) if is_too_early(&failure) => self.held.postpone(row),
                 Err(failure) if OF_THE_ROW.contains(&failure.code) => {
                     self.held.refuse(row, &failure.detail);
                 }

@@ -345,16 +345,13 @@ table! {
     /// The request does not fit where the saga is.
     SagaConflict = "TV0064", FailedPrecondition, NotApplied, stop,
         "the saga's state does not allow this", "`triumvir saga show` says where the saga is";
-    /// A limit on open sagas is reached.
+    /// A limit on open sagas is reached, or a saga cannot take a signal yet.
     TooManySagas = "TV0065", ResourceExhausted, NotApplied, stop,
-        "too many sagas are open",
-        "start the saga later. Find those that do not end with `triumvir saga list`, or raise `sagas_max`";
+        "a limit on sagas is reached",
+        "start or signal the saga later. Find those that do not end with `triumvir saga list`, or raise `sagas_max`";
     /// The leader was lost during a change of a saga.
     SagaUnanswered = "TV0066", DeadlineExceeded, Unknown, repeat,
         "it is not known whether the saga was changed", "retry the call: it is idempotent";
-    /// The saga's queue is full, or the signal is for its successor.
-    SignalTooEarly = "TV0067", ResourceExhausted, NotApplied, stop,
-        "the saga cannot take the signal now", "send the signal later. `triumvir saga show` says where the saga is";
 }
 
 impl Code {

@@ -22,7 +22,7 @@ End = Literal["done", "undone"]
 # How long one request waits for a saga's end. With the replica's own 10 seconds, it is below ANSWER_TIMEOUT.
 END_WAIT = 4.0
 # With these codes, the cluster says that a saga does not take a signal.
-NOT_TAKEN = ("TV0063", "TV0064", "TV0067")
+NOT_TAKEN = ("TV0063", "TV0064", "TV0065")
 
 
 class BaseSaga(Generic[C]):

@@ -7,7 +7,7 @@ from typing import NoReturn
 from ..errors import Refused
 from ..sagas.data import DATA_MAX
 
-TOO_LARGE, MALFORMED, UNKNOWN, CONFLICT, NOT_NOW = "TV0011", "TV0012", "TV0063", "TV0064", "TV0067"
+TOO_LARGE, MALFORMED, UNKNOWN, CONFLICT, NOT_NOW = "TV0011", "TV0012", "TV0063", "TV0064", "TV0065"
 NO_ROOM = f"input, results and signals have {DATA_MAX} bytes together at most"
 
 

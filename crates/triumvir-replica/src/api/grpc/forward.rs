@@ -229,9 +229,7 @@ fn retry_or_fail(failure: Failure, maybe_accepted: bool) -> Result<bool, Failure
         // Another transaction has the id: this one was never applied and never will be.
         Code::IdInUse => Err(failure),
         // The log says where the saga is now, whatever an earlier leader has done.
-        Code::UnknownSaga | Code::SagaConflict | Code::TooManySagas | Code::SignalTooEarly => {
-            Err(failure)
-        }
+        Code::UnknownSaga | Code::SagaConflict | Code::TooManySagas => Err(failure),
         // An earlier leader may have committed it before the horizon passed its id.
         Code::IdExpired if maybe_accepted => {
             Err(Failure::new(Code::OutcomeUnknown, failure.detail))

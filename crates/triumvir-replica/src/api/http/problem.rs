@@ -97,7 +97,7 @@ impl From<Failure> for Problem {
             }
             Code::NotPermitted => (StatusCode::FORBIDDEN, Retry::No),
             Code::SagaConflict => (StatusCode::CONFLICT, Retry::No),
-            Code::TooManySagas | Code::SignalTooEarly => (StatusCode::TOO_MANY_REQUESTS, Retry::No),
+            Code::TooManySagas => (StatusCode::TOO_MANY_REQUESTS, Retry::No),
             Code::UnknownParticipant | Code::UnknownSaga => (StatusCode::NOT_FOUND, Retry::No),
             Code::PayloadTooLarge | Code::RequestTooLarge => {
                 (StatusCode::PAYLOAD_TOO_LARGE, Retry::No)

@@ -65,7 +65,7 @@ pub(super) fn failure(what: &dyn Display, refusal: Refusal) -> Failure {
         // The service retries the call.
         Refusal::Undecided => Code::SagaUnanswered,
         Refusal::TooLarge => Code::RequestTooLarge,
-        Refusal::QueueFull | Refusal::Ending => Code::SignalTooEarly,
+        Refusal::QueueFull | Refusal::Ending => Code::TooManySagas,
         _ => Code::SagaConflict,
     };
     Failure::new(code, format!("{what}: {refusal}"))

@@ -93,7 +93,7 @@ public final class Saga {
     /**
      * Sends a signal with options. If it is {@linkplain Signal#inTransaction part of the transaction}, and this method
      * throws, that can only roll back. But a step can still commit if the saga does not take a signal without
-     * {@link Signal#orStart}: the exception then has the code TV0063, TV0064 or TV0067.
+     * {@link Signal#orStart}: the exception then has the code TV0063, TV0064 or TV0065.
      *
      * @throws IllegalStateException if it is to be part of a transaction, and the thread has none
      */

@@ -135,7 +135,7 @@ class SagaSignalsTest extends SagaScenario {
         };
         Saga sender = work(triumvir.saga("sender" + number).lease(LONG).step("only", send).timeout(LONG).attempts(1));
 
-        assertThat(run(sender, "1").results()).containsEntry("only", List.of("TV0064", "TV0063", "TV0067"));
+        assertThat(run(sender, "1").results()).containsEntry("only", List.of("TV0064", "TV0063", "TV0065"));
     }
 
     @Test
@@ -146,7 +146,7 @@ class SagaSignalsTest extends SagaScenario {
             Gateway.Answer answer = gateway.forward(request);
             return switch (sent.getAndIncrement()) {
                 case 0 -> Gateway.BAD_GATEWAY;
-                case 1 -> new Gateway.Answer(429, "{\"code\": \"TV0067\", \"retry\": \"no\"}");
+                case 1 -> new Gateway.Answer(429, "{\"code\": \"TV0065\", \"retry\": \"no\"}");
                 default -> answer;
             };
         });

@@ -24,7 +24,7 @@ public final class SagaCalls {
 
     static final String MALFORMED = "TV0012";
 
-    private static final Set<String> NOT_TAKEN = Set.of(UNKNOWN_SAGA, "TV0064", "TV0067");
+    private static final Set<String> NOT_TAKEN = Set.of(UNKNOWN_SAGA, "TV0064", "TV0065");
     private static final Pattern WORD = Pattern.compile("\\w[\\w.-]{0,63}");
     private static final int KEY_BYTES_MAX = 200;
 
