@@ -11,7 +11,7 @@ import { word, written } from "./data";
 
 const ID_MAX = 200;
 // With these codes, the cluster says that a saga does not take a signal.
-const NOT_TAKEN = /^TV006[347]$/;
+const NOT_TAKEN = /^TV006[345]$/;
 const SIGNAL = "a signal";
 
 /** The options of a signal. */
