@@ -9,6 +9,7 @@ pub(crate) mod deploy;
 pub(crate) mod drain;
 mod health;
 mod kubernetes;
+mod logins;
 mod membership;
 mod recovery;
 pub(crate) mod reference;

@@ -8,6 +8,7 @@ mod interfaces;
 mod journals;
 mod programs;
 mod recorded;
+mod revocations;
 mod sagas;
 mod servers;
 mod upgrade;

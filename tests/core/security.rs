@@ -69,6 +69,7 @@ async fn every_method_refuses_the_wrong_roles() -> anyhow::Result<()> {
             (Role::Participant, "orders"),
             (Role::Client, "web"),
             (Role::Operator, "alice"),
+            (Role::Viewer, "vera"),
         ] {
             let channel = channel(&system, &process, role, name)?;
             for method in methods()? {

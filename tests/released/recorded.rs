@@ -22,6 +22,7 @@ pub(super) enum Network {
     Journals = 6,
     Backups = 7,
     Flows = 8,
+    Revocations = 9,
 }
 
 /// A cluster of which no process runs yet. Only one can run in a network at a time.

@@ -105,6 +105,9 @@ pub(crate) enum Command {
     /// Make, renew and check the certificates of an encrypted cluster
     #[command(subcommand)]
     Cert(command::cert::CertCommand),
+    /// Show who you are to the cluster, and revoke people, applications and certificates
+    #[command(subcommand)]
+    Access(command::access::AccessCommand),
     /// Write the state, logs and metrics of all processes into one file, to find the cause of a problem
     #[command(after_help = command::support_bundle::HELP)]
     SupportBundle(command::support_bundle::Args),

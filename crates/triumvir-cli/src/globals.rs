@@ -15,28 +15,50 @@ pub(crate) const REPLICAS: &str = "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403"
 
 /// The global options that a command refuses. Its help does not list them.
 const REFUSED: &[(&[&str], &[&str])] = &[
-    (&["server"], &["replicas", "timeout"]),
-    (&["demo"], &["replicas", "timeout", "tls"]),
-    (&["dev"], &["replicas", "timeout", "tls"]),
-    (&["conformance"], &["replicas", "timeout", "tls"]),
-    (&["health"], &["replicas", "timeout", "tls"]),
-    (&["completions"], &["replicas", "timeout", "tls"]),
-    (&["backup", "inspect"], &["replicas", "timeout", "tls"]),
-    (&["backup", "restore"], &["replicas", "timeout", "tls"]),
-    (&["cert", "init"], &["timeout", "tls"]),
-    (&["cert", "issue"], &["replicas", "timeout", "tls"]),
-    (&["cert", "renew"], &["replicas", "timeout", "tls"]),
-    (&["cert", "show"], &["replicas", "timeout", "tls"]),
-    (&["participant", "kv"], &["timeout"]),
-    (&["participant", "postgres"], &["timeout"]),
-    (&["participant", "mariadb"], &["timeout"]),
-    (&["participant", "kafka"], &["timeout"]),
-    (&["participant", "activemq"], &["timeout"]),
-    (&["participant", "nats"], &["timeout"]),
-    (&["participant", "rabbitmq"], &["timeout"]),
-    (&["participant", "redis"], &["timeout"]),
-    (&["participant", "webhook"], &["timeout"]),
-    (&["participant", "service"], &["timeout"]),
+    (&["server"], &["replicas", "timeout", "token_file"]),
+    (&["demo"], &["replicas", "timeout", "tls", "token_file"]),
+    (&["dev"], &["replicas", "timeout", "tls", "token_file"]),
+    (
+        &["conformance"],
+        &["replicas", "timeout", "tls", "token_file"],
+    ),
+    (&["health"], &["replicas", "timeout", "tls", "token_file"]),
+    (
+        &["completions"],
+        &["replicas", "timeout", "tls", "token_file"],
+    ),
+    (
+        &["backup", "inspect"],
+        &["replicas", "timeout", "tls", "token_file"],
+    ),
+    (
+        &["backup", "restore"],
+        &["replicas", "timeout", "tls", "token_file"],
+    ),
+    (&["cert", "init"], &["timeout", "tls", "token_file"]),
+    (
+        &["cert", "issue"],
+        &["replicas", "timeout", "tls", "token_file"],
+    ),
+    (
+        &["cert", "renew"],
+        &["replicas", "timeout", "tls", "token_file"],
+    ),
+    (
+        &["cert", "show"],
+        &["replicas", "timeout", "tls", "token_file"],
+    ),
+    (&["participant", "kv"], &["timeout", "token_file"]),
+    (&["participant", "postgres"], &["timeout", "token_file"]),
+    (&["participant", "mariadb"], &["timeout", "token_file"]),
+    (&["participant", "kafka"], &["timeout", "token_file"]),
+    (&["participant", "activemq"], &["timeout", "token_file"]),
+    (&["participant", "nats"], &["timeout", "token_file"]),
+    (&["participant", "rabbitmq"], &["timeout", "token_file"]),
+    (&["participant", "redis"], &["timeout", "token_file"]),
+    (&["participant", "webhook"], &["timeout", "token_file"]),
+    (&["participant", "service"], &["timeout", "token_file"]),
+    (&["chaos"], &["token_file"]),
 ];
 
 /// The global options.
@@ -74,7 +96,7 @@ pub(crate) struct Globals {
         hide_env_values = true
     )]
     pub(crate) timeout: Duration,
-    /// The directory with your certificate, if the cluster is encrypted: ca.crt, tls.crt and tls.key
+    /// The directory with your certificate, if the cluster is encrypted: ca.crt, tls.crt and tls.key. Or with ca.crt and token
     #[arg(
         long,
         global = true,
@@ -83,19 +105,35 @@ pub(crate) struct Globals {
         hide_env_values = true
     )]
     pub(crate) tls: Option<String>,
+    /// A file with your token, in place of a certificate. It is read again for each call. Of --tls, only ca.crt is used then
+    #[arg(
+        long,
+        global = true,
+        value_name = "FILE",
+        env = "TRIUMVIR_TOKEN_FILE",
+        hide_env_values = true
+    )]
+    pub(crate) token_file: Option<String>,
 }
 
 impl Globals {
-    /// Who the user is to the cluster, as `--tls` says.
+    /// Who the user is to the cluster, as `--tls` and `--token-file` say.
     ///
     /// # Errors
     ///
     /// The certificate in `--tls` cannot be used.
     pub(crate) fn credentials(&self) -> Result<Credentials, Failure> {
-        match self.tls.as_deref() {
-            // Orchestrators write "not set" as an empty variable.
-            None | Some("") => Ok(Credentials::default()),
-            Some(folder) => Credentials::of_operator(folder.as_ref()).map_err(unusable_certificate),
+        // Orchestrators write "not set" as an empty variable.
+        let set = |value: &Option<String>| value.clone().filter(|value| !value.is_empty());
+        match (set(&self.tls), set(&self.token_file)) {
+            (None, None) => Ok(Credentials::default()),
+            (Some(folder), None) => {
+                Credentials::of_operator(folder.as_ref()).map_err(unusable_certificate)
+            }
+            (Some(folder), Some(file)) => Credentials::with_token(folder, file)
+                .map_err(|error| Failure::usage(error.to_string())),
+            (None, Some(_)) => Err(Failure::usage("a token is sent only over TLS")
+                .next("name the directory with the cluster's ca.crt with --tls")),
         }
     }
 

@@ -145,6 +145,7 @@ async fn run(cli: Cli, output: &Output) -> anyhow::Result<ExitCode> {
         }
         Command::Backup(backup) => run_backup(backup, globals, output).await,
         Command::Journal(journal) => command::journal::run(journal, globals, output).await,
+        Command::Access(access) => command::access::run(&access, globals, output).await,
         Command::Cert(cert) => command::cert::run(&cert, output),
         Command::Conformance(args) => triumvir_conformance::run(&args, output).await,
         Command::Demo(args) => demo::run(&args, output).await,
@@ -165,6 +166,11 @@ async fn run(cli: Cli, output: &Output) -> anyhow::Result<ExitCode> {
         Command::Chaos(mut args) => {
             dev::chaos::host_databases(&mut args, output).await;
             let (replicas, credentials) = (globals.replicas(), globals.credentials()?);
+            if credentials.have_token() {
+                return Err(
+                    Failure::usage("`triumvir chaos` needs an operator's certificate").into(),
+                );
+            }
             chaos::run(&args, replicas, credentials, globals.timeout, output).await
         }
         Command::Console(args) => {

@@ -123,15 +123,17 @@ pub(crate) fn check_globals(matches: &ArgMatches) -> Result<(), clap::Error> {
         None => (vec![name], sub),
     };
     let (command, refused) = match name {
-        "bench" | "chaos" if path.len() == 1 && sub.get_flag("local") => {
-            (format!("{name} --local"), &["replicas", "tls"][..])
-        }
+        "bench" | "chaos" if path.len() == 1 && sub.get_flag("local") => (
+            format!("{name} --local"),
+            &["replicas", "tls", "token_file"][..],
+        ),
         _ => (path.join(" "), globals::refused(&path)),
     };
     let given = |name: &&&str| sub.value_source(name) == Some(ValueSource::CommandLine);
     match refused.iter().find(given) {
         None => Ok(()),
         Some(flag) => {
+            let flag = flag.replace('_', "-");
             let message = format!("`triumvir {command}` does not accept --{flag}\n");
             Err(clap::Error::raw(ErrorKind::ArgumentConflict, message))
         }

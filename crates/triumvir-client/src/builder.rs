@@ -54,7 +54,7 @@ impl ClientBuilder {
     }
 
     /// Encrypts the connections, and proves to the cluster who this client is. Read the credentials
-    /// with [`Credentials::load`]. Default: clear text.
+    /// with [`Credentials::load`] or [`Credentials::with_token`]. Default: clear text.
     pub fn credentials(mut self, credentials: Credentials) -> Self {
         self.credentials = credentials;
         self

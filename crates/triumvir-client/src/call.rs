@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder};
 use tokio::time::{Instant, sleep_until, timeout_at};
-use tonic::transport::Channel;
 use tonic::{Response, Status};
+use triumvir_transport::Link;
 use triumvir_wire::status::{CODE_METADATA, LEADER_METADATA};
 use triumvir_wire::{Applied, Code, Failure};
 
@@ -54,7 +54,7 @@ pub(crate) async fn call<T, F>(
     replicas: &Replicas,
     deadline: Instant,
     on_timeout: Code,
-    send: impl Fn(Channel, Duration) -> F,
+    send: impl Fn(Link, Duration) -> F,
 ) -> Result<T, CallError>
 where
     F: Future<Output = Result<Response<T>, Status>>,

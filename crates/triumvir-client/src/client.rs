@@ -5,17 +5,16 @@ use std::time::Duration;
 
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout};
-use tonic::transport::Channel;
 use tonic::{Response, Status};
 use triumvir_protocol::TxnId;
-use triumvir_transport::{Expected, Role};
+use triumvir_transport::{Expected, Link, Role};
 use triumvir_wire::v1::chaos_client::ChaosClient;
 use triumvir_wire::v1::participants_client::ParticipantsClient;
 use triumvir_wire::v1::support_client::SupportClient;
 use triumvir_wire::{Code, Failure, ids, limits, v1};
 
 use crate::call::call;
-use crate::replicas::{Dialing, Replicas};
+use crate::replicas::Replicas;
 use crate::stub::{timed, transactions, unreadable};
 use crate::{BuildError, ClientBuilder, KvReader, OutcomeReport, Transaction, Watch};
 
@@ -351,12 +350,22 @@ impl Client {
     }
 
     /// A connection to any process of the cluster.
-    fn process(&self, address: &str) -> Result<Channel, Failure> {
-        let dialing = Dialing {
-            expected: Expected::anybody(),
-            ..self.replicas.dialing().clone()
-        };
-        let process = Replicas::new(&[address.to_owned()], dialing);
+    fn process(&self, address: &str) -> Result<Link, Failure> {
+        self.link(address, Expected::anybody())
+    }
+
+    /// A connection to the participant `name` at `address`.
+    ///
+    /// # Errors
+    ///
+    /// The address is not valid.
+    #[doc(hidden)]
+    pub fn participant_link(&self, name: &str, address: &str) -> Result<Link, Failure> {
+        self.link(address, Expected::named(Role::Participant, name))
+    }
+
+    fn link(&self, address: &str, expected: Expected) -> Result<Link, Failure> {
+        let process = self.replicas.process(address, expected);
         let process =
             process.map_err(|error| Failure::new(Code::BadSettings, error.to_string()))?;
         Ok(process.current().channel)
@@ -368,11 +377,8 @@ impl Client {
     ///
     /// The address is not valid.
     pub fn kv(&self, address: impl Into<String>) -> Result<KvReader, BuildError> {
-        let dialing = Dialing {
-            expected: Expected::any(Role::Participant),
-            ..self.replicas.dialing().clone()
-        };
-        let replicas = Replicas::new(&[address.into()], dialing)?;
+        let expected = Expected::any(Role::Participant);
+        let replicas = self.replicas.process(&address.into(), expected)?;
         Ok(KvReader::new(replicas, self.timeout))
     }
 

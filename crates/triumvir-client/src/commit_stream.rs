@@ -9,8 +9,8 @@ use std::time::Duration;
 use prost::Message as _;
 use tokio::sync::mpsc::error::SendError;
 use tokio::sync::{mpsc, oneshot};
-use tonic::transport::Channel;
 use tonic::{Response, Status, Streaming};
+use triumvir_transport::Link;
 use triumvir_wire::limits::FRAME_COMMITS_MAX;
 use triumvir_wire::status::LEADER_METADATA;
 use triumvir_wire::v1::numbered_answer::Result as Answered;
@@ -48,7 +48,7 @@ impl CommitStream {
     /// replica. Needs a tokio runtime.
     pub(crate) async fn commit(
         &self,
-        channel: Channel,
+        channel: Link,
         request: v1::CommitRequest,
         time: Duration,
     ) -> Answer {
@@ -69,7 +69,7 @@ impl CommitStream {
         answered.await.unwrap_or_else(|_| Err(lost()))
     }
 
-    fn sender(&self, channel: Channel) -> mpsc::Sender<Waiting> {
+    fn sender(&self, channel: Link) -> mpsc::Sender<Waiting> {
         let mut known = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(sender) = known.as_ref().filter(|sender| !sender.is_closed()) {
             return sender.clone();
@@ -88,7 +88,7 @@ struct Stream {
 }
 
 impl Stream {
-    async fn run(mut self, channel: Channel, mut waiting: mpsc::Receiver<Waiting>) {
+    async fn run(mut self, channel: Link, mut waiting: mpsc::Receiver<Waiting>) {
         let broken = match self.exchange(channel, &mut waiting).await {
             Ok(()) => return,
             Err(status) => status,
@@ -108,7 +108,7 @@ impl Stream {
     /// are answered.
     async fn exchange(
         &mut self,
-        channel: Channel,
+        channel: Link,
         waiting: &mut mpsc::Receiver<Waiting>,
     ) -> Result<(), Status> {
         let mut gathered = Vec::new();

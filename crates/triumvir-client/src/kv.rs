@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use tokio::time::{Instant, timeout_at};
-use tonic::transport::Channel;
 use triumvir_protocol::TxnId;
+use triumvir_transport::Link;
 use triumvir_wire::v1::key_value_client::KeyValueClient;
 use triumvir_wire::{Applied, Code, Failure, ids, limits, v1};
 
@@ -202,7 +202,7 @@ fn entries(
     })
 }
 
-fn key_values(channel: Channel) -> KeyValueClient<Channel> {
+fn key_values(channel: Link) -> KeyValueClient<Link> {
     KeyValueClient::new(channel).max_decoding_message_size(limits::RESPONSE_BYTES_MAX)
 }
 

@@ -29,6 +29,7 @@
 //! The library stores nothing on disk. An application that must know the outcome after its own
 //! crash stores the id before it commits: see [`Transaction::id`].
 
+mod access;
 mod backup;
 mod builder;
 mod call;
@@ -86,6 +87,8 @@ pub use value::Value;
 pub use watch::{Watch, WatchEvent};
 
 pub use triumvir_protocol::{Mode, NoReason, TxnId};
+#[doc(hidden)]
+pub use triumvir_transport::Link;
 pub use triumvir_transport::{Credentials, CredentialsError};
 pub use triumvir_wire::document::branch::Branch;
 pub use triumvir_wire::document::prepared::statement as prepare_statement;

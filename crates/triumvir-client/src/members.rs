@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use tonic::transport::Channel;
 use tonic::{Response, Status};
+use triumvir_transport::Link;
 use triumvir_wire::v1::cluster_client::ClusterClient;
 use triumvir_wire::{Code, Failure, v1};
 
@@ -88,7 +88,7 @@ impl Client {
 
     async fn change_members<F>(
         &self,
-        send: impl Fn(Channel, Duration) -> F,
+        send: impl Fn(Link, Duration) -> F,
     ) -> Result<v1::MembersResponse, Failure>
     where
         F: Future<Output = Result<Response<v1::MembersResponse>, Status>>,

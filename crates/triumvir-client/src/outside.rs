@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
+use triumvir_transport::Link;
 use triumvir_wire::v1::outside_client::OutsideClient;
 use triumvir_wire::{Applied, Code, Failure, limits, v1};
 
@@ -126,4 +126,4 @@ impl Outside<'_> {
     }
 }
 
-type Stub = OutsideClient<Channel>;
+type Stub = OutsideClient<Link>;

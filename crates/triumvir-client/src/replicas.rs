@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
-use tonic::transport::Channel;
-use triumvir_transport::{Credentials, Expected, Target, Timeouts};
+use triumvir_transport::{Credentials, Expected, Link, Target, Timeouts};
 use triumvir_wire::{Address, Code, Failure};
 
 use crate::BuildError;
@@ -39,6 +38,8 @@ pub(crate) struct Replicas {
     known: Mutex<Known>,
     /// Set when the search for a replica that answers has ended. `None` if the client makes none.
     probed: Option<OnceCell<()>>,
+    /// The process to which the replicas relay all calls: its address, and who must answer there.
+    relay: Option<(String, Expected)>,
     pub(crate) ids: Ids,
     pub(crate) suspects: Suspects,
 }
@@ -58,7 +59,7 @@ struct Entry {
     address: String,
     target: Target,
     /// Created at the first use, because a channel needs a tokio runtime.
-    channel: Option<Channel>,
+    channel: Option<Link>,
     commits: Arc<CommitStream>,
     silence: Arc<Silence>,
     avoid_until: Option<Instant>,
@@ -71,7 +72,7 @@ pub(crate) struct Replica {
     /// The address as the caller or another replica wrote it.
     pub(crate) given: String,
     pub(crate) address: String,
-    pub(crate) channel: Channel,
+    pub(crate) channel: Link,
     pub(crate) commits: Arc<CommitStream>,
     pub(crate) silence: Arc<Silence>,
 }
@@ -92,6 +93,7 @@ impl Replicas {
             dialing,
             known,
             probed: None,
+            relay: None,
             ids,
             suspects: Suspects::default(),
         })
@@ -101,6 +103,25 @@ impl Replicas {
     pub(crate) fn probing(self, probe: bool) -> Self {
         let probed = (probe && self.count() > 1).then(OnceCell::new);
         Self { probed, ..self }
+    }
+
+    /// The way to the process at `address`: straight, or for a token through these replicas.
+    pub(crate) fn process(&self, address: &str, expected: Expected) -> Result<Self, BuildError> {
+        let dialing = Dialing {
+            expected: expected.clone(),
+            ..self.dialing.clone()
+        };
+        let straight = Self::new(&[address.to_owned()], dialing)?;
+        let known = self.lock();
+        let is_replica = known.entries.iter().any(|entry| entry.given == address);
+        if !self.have_token() || is_replica {
+            return Ok(straight);
+        }
+        let replicas: Vec<_> = known.entries.iter().map(|one| one.given.clone()).collect();
+        let mut relayed = Self::new(&replicas, self.dialing.clone())?;
+        relayed.lock().preferred = known.preferred;
+        relayed.relay = Some((address.to_owned(), expected));
+        Ok(relayed)
     }
 
     /// Before the first call, looks for a replica that answers, if the client is made so.
@@ -116,15 +137,15 @@ impl Replicas {
         self.lock().preferred = replica.at;
     }
 
-    pub(crate) fn dialing(&self) -> &Dialing {
-        &self.dialing
+    pub(crate) fn have_token(&self) -> bool {
+        self.dialing.credentials.have_token()
     }
 
     /// The replica to call next. Needs a tokio runtime.
     pub(crate) fn current(&self) -> Replica {
         let mut known = self.lock();
         let at = known.preferred;
-        known.replica(at)
+        known.replica(at, self.relay.as_ref())
     }
 
     /// How many addresses the client knows.
@@ -136,7 +157,7 @@ impl Replicas {
     pub(crate) fn all(&self) -> Vec<Replica> {
         let mut known = self.lock();
         (0..known.entries.len())
-            .map(|at| known.replica(at))
+            .map(|at| known.replica(at, self.relay.as_ref()))
             .collect()
     }
 
@@ -190,9 +211,12 @@ impl Replicas {
 }
 
 impl Known {
-    fn replica(&mut self, at: usize) -> Replica {
+    fn replica(&mut self, at: usize, relay: Option<&(String, Expected)>) -> Replica {
         let entry = &mut self.entries[at];
-        let channel = entry.channel.get_or_insert_with(|| entry.target.channel());
+        let channel = entry.channel.get_or_insert_with(|| match relay {
+            Some((address, expected)) => entry.target.link().relayed_to(address, expected),
+            None => entry.target.link(),
+        });
         Replica {
             at,
             given: entry.given.clone(),

@@ -12,9 +12,9 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 use triumvir_protocol::TxnId;
+use triumvir_transport::Link;
 use triumvir_wire::sagas::WAIT_MAX;
 use triumvir_wire::v1::sagas_client::SagasClient;
 use triumvir_wire::v1::{self, SagaDescription};
@@ -28,7 +28,7 @@ use crate::Client;
 use crate::call::{CallError, call};
 use crate::stub::timed;
 
-type Stub = SagasClient<Channel>;
+type Stub = SagasClient<Link>;
 
 /// The calls about sagas. A saga's name is `KIND/KEY`. Inputs, signals and results are JSON: a `serde_json::Value`, or its
 /// text. Each call is idempotent, and is retried until the client's timeout.

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use tonic::Request;
-use tonic::transport::Channel;
+use triumvir_transport::Link;
 use triumvir_wire::v1::transactions_client::TransactionsClient;
 use triumvir_wire::{Code, Failure, WireError, limits};
 
 /// The stub of the `Transactions` service.
-pub(crate) fn transactions(channel: Channel) -> TransactionsClient<Channel> {
+pub(crate) fn transactions(channel: Link) -> TransactionsClient<Link> {
     TransactionsClient::new(channel).max_decoding_message_size(limits::RESPONSE_BYTES_MAX)
 }
 

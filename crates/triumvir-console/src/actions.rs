@@ -167,6 +167,16 @@ impl Action {
         refused: Option<(NotDone, &Entered)>,
     ) -> askama::Result<String> {
         let (mut card, form) = match self {
+            _ if source.may_only_look() => {
+                let card = Card::new(Tone::None, "Only an operator can do this");
+                (
+                    card.says(
+                        "",
+                        "As a viewer, you can see everything here, and change nothing.",
+                    ),
+                    None,
+                )
+            }
             Self::Abort(txn) => abort(look, *txn),
             Self::Settle(participant, txn) => settle::page(source, participant, *txn).await,
             Self::Drain(name) => drain(look, name),
@@ -188,7 +198,7 @@ impl Action {
             Self::Outbox(_) => "Outboxes",
             _ => "Waiting",
         };
-        let mut frame = Frame::new(look, base, page, &source.credentials);
+        let mut frame = Frame::new(look, base, page, source);
         frame.title.clone_from(&card.heading);
         frame.live = false;
         Page {
@@ -242,7 +252,7 @@ impl Action {
                 let participant =
                     participant.ok_or_else(|| format!("there is no participant {name}"))?;
                 let channel = source.participant(name, &participant.address)?;
-                let by = source.credentials.identity();
+                let by = source.person();
                 let request = v1::SettleRequest {
                     txn: ids::txn_bytes(*txn),
                     decision: decision.into(),
@@ -259,8 +269,13 @@ impl Action {
             Self::Outbox(repair) => repair.act(source, look, entered).await,
             Self::Drain(name) | Self::Resume(name) => {
                 let drained = matches!(self, Self::Drain(_));
-                client.drain_participant(name, drained).await?;
-                Ok(())
+                match client.drain_participant(name, drained).await? {
+                    true => Ok(()),
+                    false => Err(format!(
+                        "the cluster cannot record this for {name} below feature level 2"
+                    )
+                    .into()),
+                }
             }
             Self::Remove(name) => {
                 if entered.typed.trim() != name.trim() {
@@ -444,7 +459,7 @@ fn instead_of_removal(look: &Look, name: &str) -> Card {
 /// The page for a path that does not exist.
 pub(crate) fn missing(source: &Source, look: &Look, base: &str) -> askama::Result<String> {
     let card = Card::new(cards::Tone::None, "There is no such page");
-    let mut frame = Frame::new(look, base, "", &source.credentials);
+    let mut frame = Frame::new(look, base, "", source);
     frame.title.clone_from(&card.heading);
     frame.live = false;
     Page {

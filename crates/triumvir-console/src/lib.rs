@@ -1,5 +1,5 @@
 //! The command `triumvir console`: serves pages on the operator's own machine, which show what waits, what fails, and what
-//! to do.
+//! to do. The replicas serve the same pages behind a login.
 //!
 //! | module | task |
 //! |---|---|
@@ -11,18 +11,24 @@
 //! | `cards` | says in sentences what is wrong, and what to do |
 //! | `pages` | the pages; their HTML is in `templates` |
 //! | `actions` | the pages before an action, and the actions |
-//! | `server` | serves all this, to nobody else |
+//! | `site` | answers the requests of one person |
+//! | `server` | serves that on the operator's machine, to nobody else |
+//! | `hosted` | serves that in a replica, to those who have logged in |
 
 pub mod command;
 
 mod actions;
 mod browser;
 mod cards;
+mod hosted;
 mod look;
 mod pages;
 mod prepared_work;
 mod server;
+mod site;
 mod source;
 mod words;
 
+#[doc(hidden)]
+pub use hosted::hosted;
 pub use server::Console;

@@ -14,7 +14,7 @@ mod transaction;
 mod waiting;
 
 use askama::Template;
-use triumvir_client::{Credentials, TxnId};
+use triumvir_client::TxnId;
 use triumvir_findings::{Fitness, fitness};
 use triumvir_wire::v1::SagaKind;
 
@@ -56,6 +56,8 @@ pub(crate) struct Frame {
     pub(crate) clock: String,
     /// Who is looking.
     pub(crate) by: String,
+    /// Whether that person can log out.
+    pub(crate) logged_in: bool,
     /// Whether the page follows the cluster.
     pub(crate) live: bool,
     /// The text in the search field.
@@ -63,18 +65,9 @@ pub(crate) struct Frame {
 }
 
 impl Frame {
-    pub(crate) fn new(
-        look: &Look,
-        base: &str,
-        page: &'static str,
-        credentials: &Credentials,
-    ) -> Self {
-        let by = match credentials.identity() {
-            Some(identity) => format!(
-                "You are {}, with the certificate of an {}",
-                identity.name(),
-                identity.role()
-            ),
+    pub(crate) fn new(look: &Look, base: &str, page: &'static str, source: &Source) -> Self {
+        let by = match source.person() {
+            Some(person) => format!("You are {}, with the role {}", person.name(), person.role()),
             None => "Connections to this cluster are not encrypted".to_owned(),
         };
         Self {
@@ -89,6 +82,7 @@ impl Frame {
             more_wait: look.more_wait,
             clock: clock(look.at),
             by,
+            logged_in: source.is_hosted(),
             live: true,
             searched: String::new(),
         }
@@ -156,7 +150,7 @@ impl Page {
         look: &Look,
         base: &str,
     ) -> askama::Result<String> {
-        let frame = |page| Frame::new(look, base, page, &source.credentials);
+        let frame = |page| Frame::new(look, base, page, source);
         match self {
             Self::Overview => Overview::new(look, frame("Overview")).render(),
             Self::Commits => commits::page(source, look, frame("Commits")).await,

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
-use tonic::transport::Channel;
 use triumvir_client::{Code, Failure};
+use triumvir_transport::Link;
 use triumvir_wire::limits::RESPONSE_BYTES_MAX;
 use triumvir_wire::v1::prepared_work_client::PreparedWorkClient;
 use triumvir_wire::v1::{ListPreparedRequest, PreparedTransaction};
@@ -37,7 +37,7 @@ impl PreparedWork {
     pub(crate) async fn ask(
         &self,
         participant: &str,
-        connect: impl FnOnce() -> Result<Channel, Failure>,
+        connect: impl FnOnce() -> Result<Link, Failure>,
     ) -> Answer {
         let mut asked = lock(&self.0).remove(participant).unwrap_or_default();
         let mut question = match asked.question.take() {
@@ -60,7 +60,7 @@ impl PreparedWork {
     }
 }
 
-async fn list(participant: Channel) -> Answer {
+async fn list(participant: Link) -> Answer {
     let request = request(ListPreparedRequest { waiting: true }, ANSWER_TIME_MAX);
     let participant = PreparedWorkClient::new(participant);
     let mut participant = participant.max_decoding_message_size(RESPONSE_BYTES_MAX);

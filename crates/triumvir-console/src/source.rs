@@ -1,14 +1,13 @@
-//! Asks the cluster, with the operator's certificate.
+//! Asks the cluster, with the rights of one person.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use futures::future::join_all;
-use tonic::transport::Channel;
 use triumvir_client::{Client, Credentials, Failure};
 use triumvir_terminal::outbox::Holder;
-use triumvir_transport::{Expected, Role, Timeouts};
+use triumvir_transport::{Identity, Link, Role};
 use triumvir_wire::v1::PreparedTransaction;
 
 use crate::look::{Look, Participant, SagaCounts};
@@ -22,14 +21,16 @@ const LISTED: u32 = 1_000;
 /// The cluster.
 #[derive(Debug)]
 pub(crate) struct Source {
-    pub(crate) credentials: Credentials,
+    credentials: Credentials,
+    /// Who is looking. Unset if connections are not encrypted.
+    person: OnceLock<Identity>,
     /// Whether somebody starts processes again that have ended.
     supervised: bool,
     /// The time that an operator allows for an action.
     timeout: Duration,
     asked: Mutex<Asked>,
     /// A connection to each participant, by address.
-    participants: Mutex<BTreeMap<String, Channel>>,
+    participants: Mutex<BTreeMap<String, Link>>,
     work: PreparedWork,
 }
 
@@ -57,6 +58,10 @@ impl Source {
         Ok(Self {
             supervised,
             timeout,
+            person: credentials
+                .identity()
+                .map(OnceLock::from)
+                .unwrap_or_default(),
             credentials,
             asked: Mutex::new(Asked {
                 addresses: replicas.into_iter().collect(),
@@ -65,6 +70,31 @@ impl Source {
             participants: Mutex::default(),
             work: PreparedWork::default(),
         })
+    }
+
+    /// Asks the cluster who the bearer of a token is.
+    pub(crate) async fn introduce(&self) -> Result<(), Failure> {
+        if self.credentials.have_token()
+            && let Ok(person) = self.patient_client().who_am_i().await?.identity.parse()
+        {
+            self.person.get_or_init(|| person);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn person(&self) -> Option<&Identity> {
+        self.person.get()
+    }
+
+    pub(crate) fn may_only_look(&self) -> bool {
+        self.person()
+            .is_some_and(|person| person.role() == Role::Viewer)
+    }
+
+    /// Whether a replica serves the pages to a person who has logged in.
+    pub(crate) fn is_hosted(&self) -> bool {
+        !self.credentials.have_token()
+            && self.person().is_some_and(|person| person.token().is_some())
     }
 
     /// For reads.
@@ -124,22 +154,16 @@ impl Source {
     }
 
     /// The calls of a participant for operators.
-    pub(crate) fn participant(&self, name: &str, address: &str) -> Result<Channel, Failure> {
+    pub(crate) fn participant(&self, name: &str, address: &str) -> Result<Link, Failure> {
+        // The replica that relays calls may be lost.
+        if self.credentials.have_token() {
+            return self.client().participant_link(name, address);
+        }
         let mut known = lock(&self.participants);
         if let Some(channel) = known.get(address) {
             return Ok(channel.clone());
         }
-        let expected = Expected::named(Role::Participant, name);
-        let target = self
-            .credentials
-            .target(address, expected, Timeouts::default());
-        let target = target.map_err(|error| {
-            Failure::new(
-                triumvir_client::Code::Unreachable,
-                format!("{address}: {error}"),
-            )
-        })?;
-        let channel = target.channel();
+        let channel = self.client().participant_link(name, address)?;
         known.insert(address.to_owned(), channel.clone());
         Ok(channel)
     }

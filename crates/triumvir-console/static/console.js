@@ -25,6 +25,8 @@ source.onmessage = event => {
 source.onerror = () => {
   document.getElementById("main").classList.add("gone");
   document.getElementById("now").textContent = "This page is old: does the console still run?";
+  // The server has answered, and refuses: the session has ended. A new page logs in again, or says why not.
+  if (source.readyState === EventSource.CLOSED) setTimeout(() => location.reload(), 2000);
 };
 
 // Changes only what differs, so that the keyboard's place and selected text stay.

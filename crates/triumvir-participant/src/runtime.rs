@@ -207,6 +207,9 @@ impl Parts {
     ) -> Result<Self, StartError> {
         let (tidy, term) = recover(&directory, &*resource).await?;
         let credentials = config.credentials()?;
+        if directory.rows.is_none() {
+            credentials.keep_revocations_in(&config.data);
+        }
         let (listener, local) = bind(config.listen).await?;
         let advertise = config
             .advertise
@@ -401,13 +404,13 @@ impl Parts {
         tracing::info!(name = context.config.name, %id, listen = %local, "serving");
         watch(&context, tasks);
         let incoming = context.credentials.accept(listener, Protocol::Http2);
-        let name = context.config.name.clone();
+        let (name, gate) = (context.config.name.clone(), context.credentials.gate());
         let peers = PeerService::server(id, context, hub);
         let token = stop.clone();
         // The server is not in `tasks`, so that its connections can still close after the tasks
         // have ended.
         let server = tracker.spawn(async move {
-            server::serve(&name, services, peers, incoming, token, CLOSE_MAX).await
+            server::serve((&name, gate), services, peers, incoming, token, CLOSE_MAX).await
         });
         tasks.spawn(async move { server.await.unwrap_or_else(|_| RunError::Serve(None)) });
     }

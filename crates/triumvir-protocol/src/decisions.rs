@@ -9,6 +9,7 @@ mod losses;
 mod lost;
 mod outside;
 mod registry;
+mod revocations;
 mod saga_attempts;
 mod saga_doubts;
 mod saga_family;
@@ -26,6 +27,7 @@ pub use losses::{Loss, Losses};
 pub use lost::Past;
 pub use outside::{ClaimStep, Note, Outside, OutsideResource, Verdict};
 pub use registry::{Registration, RegistrationRefused};
+pub use revocations::{Revocation, Revocations, Revoked};
 
 use crate::sagas::Sagas;
 use crate::{
@@ -58,6 +60,7 @@ pub struct Decisions {
     audit: VecDeque<AuditEntry>,
     failed: VecDeque<Failed>,
     drains: BTreeMap<Arc<str>, Drain>,
+    revocations: Revocations,
     losses: Losses,
     past: Past,
     outside: Outside,
@@ -160,8 +163,7 @@ impl Decisions {
             Record::End { txn, outcome } => self.apply_end(txn, outcome),
             Record::Horizon(horizon) => self.apply_horizon(horizon),
             Record::Activate { replica, nonce } => {
-                self.epoch = Epoch(index);
-                self.leader = Some(replica);
+                (self.epoch, self.leader) = (Epoch(index), Some(replica));
                 Effect::Activated {
                     epoch: self.epoch,
                     replica,
@@ -209,6 +211,8 @@ impl Decisions {
             Record::Confirmed(numbers) => self.apply_confirmed(&numbers),
             Record::Outside(record) => self.apply_outside(record),
             Record::Saga(now, record) => self.apply_saga(now, record),
+            Record::Revoke(word) => self.apply_revocation(*word, true),
+            Record::Allow(word) => self.apply_revocation(*word, false),
         }
     }
 

@@ -96,6 +96,8 @@ pub use decisions::{
     LogMark, Loss, Losses, Note, Open, Outside, OutsideResource, Past, RecordState, Registration,
     RegistrationRefused, Stretch, Verdict,
 };
+#[doc(hidden)]
+pub use decisions::{Revocation, Revocations, Revoked};
 pub use horizon::{Horizon, HorizonNotice};
 pub use id::{DiskId, Epoch, Incarnation, ParticipantId, ReplicaId, TxnId};
 pub use message::{Answer, Inquiry, NoReason, Request};

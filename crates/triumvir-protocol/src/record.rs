@@ -129,6 +129,12 @@ pub enum Record {
     Outside(OutsideRecord),
     /// A change of sagas, with the cluster's time in milliseconds since the Unix epoch.
     Saga(u64, SagaRecord),
+    /// An operator shuts out a caller or a certificate. No rule depends on this record: each process refuses the calls.
+    #[doc(hidden)]
+    Revoke(Box<crate::Revocation>),
+    /// An operator takes that back.
+    #[doc(hidden)]
+    Allow(Box<crate::Revocation>),
 }
 
 /// A transaction that has failed, and why.

@@ -7,7 +7,8 @@
 //! `time`, `config`.
 //!
 //! Rules for this crate: only `triumvir-protocol` decides transactions, only `triumvir-replication` uses
-//! openraft, and this crate itself writes nothing to disk except the identity of the data folder.
+//! openraft, and this crate itself writes nothing to disk except the identity of the data folder. The
+//! transport keeps a copy of the revocations there.
 
 mod api;
 mod backup;
@@ -16,6 +17,7 @@ mod error;
 #[cfg(feature = "failpoints")]
 mod failpoint;
 mod listeners;
+mod logins;
 mod members;
 mod named_ids;
 mod observe;
@@ -33,10 +35,14 @@ pub use backup::restore as recovery;
 pub use config::{Config, InitialCluster, InitialClusterError, RaftSettings};
 pub use error::ReplicaError;
 pub use listeners::Listeners;
+#[doc(hidden)]
+pub use logins::Logins;
 pub use members::auto_id::find_id;
 pub use observe::metrics::{install as install_recorder, metrics_text, recorder};
 #[doc(hidden)]
 pub use owner::Observer;
+#[doc(hidden)]
+pub use run::run_with_logins;
 pub use run::{run, run_on};
 pub use shutdown::Shutdown;
 #[doc(hidden)]

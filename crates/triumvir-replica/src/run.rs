@@ -36,7 +36,7 @@ use crate::state::peer_channels::PeerChannels;
 use crate::state::start_counters::Starts;
 use crate::state::view::View;
 use crate::time::clock::ClusterClock;
-use crate::{Config, Listeners, ReplicaError, Shutdown};
+use crate::{Config, Listeners, Logins, ReplicaError, Shutdown};
 
 /// How many messages may wait for the owner. Senders wait while the queue is full.
 const INBOX_MAX: usize = 8192;
@@ -55,9 +55,23 @@ const CHECK_EVERY: Duration = Duration::from_millis(500);
 ///
 /// [`ReplicaError`] if the replica could not start or had to stop.
 pub async fn run(config: Config, services: Routes, shutdown: Shutdown) -> Result<(), ReplicaError> {
+    run_with_logins(config, services, Logins::default(), shutdown).await
+}
+
+/// Like [`run`], and also accepts callers without a certificate.
+///
+/// # Errors
+///
+/// As for [`run`].
+pub async fn run_with_logins(
+    config: Config,
+    services: Routes,
+    logins: Logins,
+    shutdown: Shutdown,
+) -> Result<(), ReplicaError> {
     config.check()?;
     let listeners = Listeners::bind(&config).await?;
-    run_on(config, listeners, services, shutdown).await
+    run_on_disk(config, listeners, (services, logins), shutdown).await
 }
 
 /// Like [`run`], on sockets that are bound already. The listen addresses in `config` are ignored.
@@ -69,6 +83,15 @@ pub fn run_on(
     config: Config,
     listeners: Listeners,
     services: Routes,
+    shutdown: Shutdown,
+) -> BoxFuture<'static, Result<(), ReplicaError>> {
+    run_on_disk(config, listeners, (services, Logins::default()), shutdown)
+}
+
+fn run_on_disk(
+    config: Config,
+    listeners: Listeners,
+    services: (Routes, Logins),
     shutdown: Shutdown,
 ) -> BoxFuture<'static, Result<(), ReplicaError>> {
     Box::pin(async move {
@@ -87,7 +110,7 @@ pub(crate) async fn run_with(
     config: Config,
     open: impl FnOnce(&Config) -> Result<Database, OpenError> + Send + 'static,
     listeners: Listeners,
-    services: Routes,
+    services: (Routes, Logins),
     shutdown: Shutdown,
     observer: Option<Observer>,
 ) -> Result<(), ReplicaError> {
@@ -96,6 +119,7 @@ pub(crate) async fn run_with(
     let handle = metrics::install();
     metrics::open_max(config.open_max);
     let (database, disk, had_state, starts) = claim(&config, open).await?;
+    credentials.keep_revocations_in(&config.data);
     let writer = Writer::start(&database, Limits::default());
     let starts = Starts::new(config.replica, starts, writer.clone());
     let (failed, mut write_failed) = oneshot::channel();
@@ -186,6 +210,7 @@ impl Replica {
             view,
             outcomes: outcomes.clone(),
             last_commit,
+            revocations: credentials.gate().revocations().clone(),
             observer,
         };
         let memory = MemoryBudget::new(config.memory_budget_bytes);
@@ -197,8 +222,10 @@ impl Replica {
             channels,
             shutdown.clone(),
         );
+        let channels = || PeerChannels::new(credentials.clone(), config.raft.connect_timeout);
         let shared = Arc::new(Shared {
-            peer_channels: PeerChannels::new(credentials.clone(), config.raft.connect_timeout),
+            peer_channels: channels(),
+            relay_channels: channels(),
             credentials,
             memory,
             calls: TaskTracker::new(),
@@ -222,26 +249,28 @@ impl Replica {
         });
         // Tokio's cooperative budget is not needed: the owner bounds its rounds and yields between them.
         let owner = tokio::spawn(tokio::task::unconstrained(owner.run()));
-        let (servers, ending) = (JoinSet::new(), CancellationToken::new());
-        (
-            Self {
-                shared,
-                owner,
-                servers,
-                ending,
-                shutdown,
-            },
-            machine,
-        )
+        let replica = Self {
+            shared,
+            owner,
+            servers: JoinSet::new(),
+            ending: CancellationToken::new(),
+            shutdown,
+        };
+        (replica, machine)
     }
 
     /// Starts the servers of both ports.
     fn serve(
         &mut self,
         listeners: Listeners,
-        services: Routes,
+        (services, logins): (Routes, Logins),
         metrics: Option<metrics_exporter_prometheus::PrometheusHandle>,
     ) -> Replication {
+        if let Some(tokens) = logins.tokens {
+            self.shared.credentials.accept_tokens(tokens.clone());
+            let ending = self.ending.clone();
+            tokio::spawn(async move { ending.run_until_cancelled(tokens.refresh()).await });
+        }
         let replication = Replication::new();
         let grpc = grpc::serve(
             self.shared.clone(),
@@ -255,7 +284,7 @@ impl Replica {
             let routes = http::metrics_routes(self.shared.clone(), metrics.clone());
             self.serve_http(Credentials::default(), listener, routes);
         }
-        let routes = http::routes(self.shared.clone(), metrics);
+        let routes = http::routes(self.shared.clone(), metrics).merge(logins.pages);
         self.serve_http(self.shared.credentials.clone(), listeners.http, routes);
         replication
     }

@@ -7,7 +7,7 @@ use triumvir_storage::Database;
 
 use crate::owner::Observer;
 use crate::run::run_with;
-use crate::{Config, Listeners, ReplicaError, Shutdown};
+use crate::{Config, Listeners, Logins, ReplicaError, Shutdown};
 
 /// Like [`run`], with a database that is open already, for simulations.
 #[doc(hidden)]
@@ -21,7 +21,7 @@ pub fn run_in_simulation(
     Box::pin(async move {
         let listeners = Listeners::bind(&config).await?;
         let open = move |_: &_| Ok(database);
-        let services = Routes::default();
+        let services = (Routes::default(), Logins::default());
         run_with(config, open, listeners, services, shutdown, Some(observer)).await
     })
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tonic::transport::Channel;
+use triumvir_client::Link;
 use triumvir_wire::Failure;
 use triumvir_wire::limits::RESPONSE_BYTES_MAX;
 use triumvir_wire::v1::outbox_client::OutboxClient;
@@ -14,14 +14,14 @@ use crate::view;
 #[doc(hidden)]
 #[derive(Debug)]
 pub struct Holder {
-    client: OutboxClient<Channel>,
+    client: OutboxClient<Link>,
     timeout: Duration,
 }
 
 impl Holder {
     /// `timeout` is that of each call.
     #[must_use]
-    pub fn new(channel: Channel, timeout: Duration) -> Self {
+    pub fn new(channel: Link, timeout: Duration) -> Self {
         let client = OutboxClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
         Self { client, timeout }
     }

@@ -208,13 +208,14 @@ async fn secure(
     let Some(loaded) = credentials.current() else {
         return Ok(None);
     };
-    let tls = loaded.acceptor(protocol).accept(tcp).await?;
+    let tokens = credentials.gate().tokens.is_some();
+    let tls = loaded.acceptor(protocol, tokens).accept(tcp).await?;
     let chain = tls.get_ref().1.peer_certificates();
     let chain = chain.unwrap_or_default().to_vec();
     let caller = Caller::new(chain.first(), loaded.identity.cluster());
     if let (Caller::Known { identity, .. }, Some(refusals)) = (&caller, credentials.refusals()) {
         refusals.accepted(identity, end(&chain[0]));
     }
-    let trust = Trust::new(credentials.clone(), loaded, chain);
+    let trust = Trust::new(credentials.clone(), loaded, chain, &caller);
     Ok(Some(Stream::encrypted(tls, caller, trust)))
 }

@@ -6,10 +6,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use metrics::{describe_gauge, gauge};
+use tonic::codegen::http::{HeaderMap, HeaderValue, header};
 
+use crate::bearer::{Bearer, TOKEN};
 use crate::files::{CERTIFICATE, Contents, Loaded};
+use crate::permissions::CALLER_METADATA;
 use crate::refusals::{Refusals, RefusedCaller};
-use crate::{CredentialsError, Identity, Role};
+use crate::{CredentialsError, Gate, Identity, Revocations, Role, Tokens};
 
 /// How often the files are compared with those in use, by default.
 pub const TLS_CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -19,7 +22,15 @@ pub const TLS_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 ///
 /// The default is clear text: nobody is checked, and everybody may do everything.
 #[derive(Clone, Default)]
-pub struct Credentials(Option<Arc<Folder>>);
+pub struct Credentials(Option<Arc<Folder>>, Option<Arc<PerCall>>);
+
+/// What says with each call who makes it.
+enum PerCall {
+    /// A token. There is no certificate then.
+    Token(Bearer),
+    /// The person for whom a replica calls, and that person's URI.
+    Behalf(Identity, HeaderValue),
+}
 
 struct Folder {
     path: PathBuf,
@@ -33,29 +44,37 @@ struct Current {
     loaded: Arc<Loaded>,
     compared: Instant,
     interval: Duration,
+    gate: Gate,
 }
 
 impl Credentials {
-    /// Reads `ca.crt`, `tls.crt` and `tls.key` in `folder`.
+    /// Reads `ca.crt`, `tls.crt` and `tls.key` in `folder`. If it has a file `token` and no `tls.crt`, this is
+    /// [`Self::with_token`] for that file.
     ///
     /// # Errors
     ///
     /// A file is missing, or other processes would refuse the certificate.
     pub fn load(folder: impl Into<PathBuf>) -> Result<Self, CredentialsError> {
         let path = folder.into();
-        let loaded = Arc::new(Loaded::new(&path, Contents::read(&path)?)?);
-        let current = Mutex::new(Current {
-            loaded,
-            compared: Instant::now(),
-            interval: TLS_CHECK_INTERVAL,
-        });
-        let optional = false;
-        Ok(Self(Some(Arc::new(Folder {
-            path,
-            optional,
-            current,
-            refusals: Refusals::default(),
-        }))))
+        if !path.join(CERTIFICATE).exists() && path.join(TOKEN).exists() {
+            return Self::with_token(&path, path.join(TOKEN));
+        }
+        let folder = Folder::load(path)?;
+        Ok(Self(Some(Arc::new(folder)), None))
+    }
+
+    /// The credentials of a client, a viewer or an operator without a certificate. Each call sends the token that is in
+    /// `token_file` at that moment. The replicas' certificates must be from the `ca.crt` in `folder`.
+    ///
+    /// # Errors
+    ///
+    /// One of the two files is missing, or has other content.
+    pub fn with_token(
+        folder: impl Into<PathBuf>,
+        token_file: impl Into<PathBuf>,
+    ) -> Result<Self, CredentialsError> {
+        let bearer = Bearer::new(folder.into(), token_file.into())?;
+        Ok(Self(None, Some(Arc::new(PerCall::Token(bearer)))))
     }
 
     /// The credentials of a person. `folder` can also be the folder of `triumvir cert init`: then the first
@@ -85,8 +104,7 @@ impl Credentials {
             return Ok(Self::default());
         };
         let folder = &own_folder(folder, role, name);
-        let Self(loaded) = Self::load(folder)?;
-        let mut loaded = loaded.expect("it was just loaded");
+        let mut loaded = Folder::load(folder.clone())?;
         let found = loaded.current().identity.clone();
         let is_own = name.is_none_or(|name| found.name() == name);
         if !found.is_in(cluster) || found.role() != role || !is_own {
@@ -97,10 +115,67 @@ impl Credentials {
                 wanted: format!("{role} {name} of cluster {cluster}"),
             });
         }
-        if let Some(folder) = Arc::get_mut(&mut loaded) {
-            folder.optional = tls_optional;
+        loaded.optional = tls_optional;
+        Ok(Self(Some(Arc::new(loaded)), None))
+    }
+
+    /// From now on, the process also accepts callers with a token.
+    #[doc(hidden)]
+    pub fn accept_tokens(&self, tokens: Arc<dyn Tokens>) {
+        if let Some(folder) = &self.0 {
+            folder.lock().gate.tokens = Some(tokens);
         }
-        Ok(Self(Some(loaded)))
+    }
+
+    /// What checks the callers of this process.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn gate(&self) -> Gate {
+        let gate = self.0.as_ref().map(|folder| folder.lock().gate.clone());
+        gate.unwrap_or_default()
+    }
+
+    /// Reads the revocations that the data directory has, and stores new ones there.
+    #[doc(hidden)]
+    pub fn keep_revocations_in(&self, data: &Path) {
+        if self.0.is_some() {
+            self.gate().revocations.keep_in(data);
+        }
+    }
+
+    /// The credentials with which this replica calls for `person`. The calls have only that person's rights.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn on_behalf_of(&self, person: Identity) -> Self {
+        // Every process refuses an empty name.
+        let uri = person.to_string().parse();
+        let uri = uri.unwrap_or(HeaderValue::from_static(""));
+        Self(self.0.clone(), Some(Arc::new(PerCall::Behalf(person, uri))))
+    }
+
+    /// Whether calls send a token. They go only to replicas, which relay those for other processes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn have_token(&self) -> bool {
+        self.bearer().is_some()
+    }
+
+    pub(crate) fn bearer(&self) -> Option<&Bearer> {
+        match self.1.as_deref()? {
+            PerCall::Token(bearer) => Some(bearer),
+            PerCall::Behalf(..) => None,
+        }
+    }
+
+    /// Says in the headers of a call who makes it, unless the connection does.
+    pub(crate) fn introduce(&self, headers: &mut HeaderMap) {
+        match self.1.as_deref() {
+            Some(PerCall::Token(bearer)) => {
+                headers.insert(header::AUTHORIZATION, bearer.authorization())
+            }
+            Some(PerCall::Behalf(_, uri)) => headers.insert(CALLER_METADATA, uri.clone()),
+            None => None,
+        };
     }
 
     /// Sets how often the files are checked for changes, and open connections against them.
@@ -120,13 +195,16 @@ impl Credentials {
     /// Whether connections are encrypted.
     #[must_use]
     pub fn are_encrypted(&self) -> bool {
-        self.0.is_some()
+        self.0.is_some() || self.have_token()
     }
 
-    /// Who this process is, if its connections are encrypted.
+    /// Who this process is, if it has a certificate.
     #[must_use]
     pub fn identity(&self) -> Option<Identity> {
-        self.current().map(|loaded| loaded.identity.clone())
+        match self.1.as_deref() {
+            Some(PerCall::Behalf(person, _)) => Some(person.clone()),
+            _ => self.current().map(|loaded| loaded.identity.clone()),
+        }
     }
 
     /// When the certificate in use ends.
@@ -190,6 +268,26 @@ fn own_folder(folder: &Path, role: Role, name: Option<&str>) -> PathBuf {
 }
 
 impl Folder {
+    fn load(path: PathBuf) -> Result<Self, CredentialsError> {
+        let loaded = Arc::new(Loaded::new(&path, Contents::read(&path)?)?);
+        let gate = Gate {
+            tokens: None,
+            revocations: Revocations::of(loaded.identity.cluster()),
+        };
+        let current = Mutex::new(Current {
+            loaded,
+            compared: Instant::now(),
+            interval: TLS_CHECK_INTERVAL,
+            gate,
+        });
+        Ok(Self {
+            path,
+            optional: false,
+            current,
+            refusals: Refusals::default(),
+        })
+    }
+
     fn lock(&self) -> MutexGuard<'_, Current> {
         self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -234,8 +332,9 @@ impl Folder {
 
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.0 {
-            Some(folder) => f.debug_tuple("Credentials").field(&folder.path).finish(),
+        let path = self.0.as_ref().map(|folder| &folder.path);
+        match path.or(self.bearer().map(|bearer| &bearer.folder)) {
+            Some(path) => f.debug_tuple("Credentials").field(path).finish(),
             None => f.write_str("Credentials(clear text)"),
         }
     }

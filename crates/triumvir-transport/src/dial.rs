@@ -7,9 +7,12 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
+use rustls::AlertDescription;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, BufReader};
 use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 use tonic::codegen::Service;
 use tonic::codegen::http::Uri;
 use tonic::transport::{Channel, Endpoint, Error};
@@ -18,13 +21,14 @@ use triumvir_wire::Failure;
 use triumvir_wire::status::Untrusted;
 
 use crate::accept::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES};
+use crate::bearer::Bearer;
 use crate::files::Loaded;
 use crate::greeting::{FIRST_BYTES, Unwelcome, greeted};
 use crate::partition::Partitionable;
 use crate::socket::connect_simulated;
 use crate::stream::{Caller, Io, Stream};
 use crate::trust::Trust;
-use crate::{Credentials, Identity, Role};
+use crate::{Credentials, Identity, Link, Role};
 
 /// How long the other side may take for the TLS handshake and its first data.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(3);
@@ -35,7 +39,7 @@ type BoxError = Box<dyn std::error::Error + Send + Sync>;
 const TCP_KEEPALIVE: Duration = Duration::from_secs(10);
 
 /// Who must answer at an address.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Expected {
     /// `None`: any process of the cluster.
     role: Option<Role>,
@@ -63,6 +67,10 @@ impl Expected {
     pub fn named(role: Role, name: impl ToString) -> Self {
         let (role, name) = (Some(role), Some(name.to_string().into()));
         Self { role, name }
+    }
+
+    pub(crate) fn name(&self) -> Option<&str> {
+        self.name.as_deref()
     }
 
     fn check(&self, found: &Identity, cluster: &str) -> Result<(), String> {
@@ -162,6 +170,13 @@ impl Target {
         self.endpoint.connect_with_connector_lazy(connector)
     }
 
+    /// Like [`Self::channel`], for credentials that may have a token.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn link(&self) -> Link {
+        Link::new(self.channel(), self.connector.credentials.clone())
+    }
+
     /// Opens a connection on which no request is sent yet, for tests.
     ///
     /// # Errors
@@ -240,10 +255,11 @@ impl Connector {
         };
         let tcp = Partitionable::new(tcp, address);
         let greeted = async {
-            match self.credentials.current() {
-                Some(loaded) => self.secure(uri, tcp, &loaded).await,
+            match (self.credentials.current(), self.credentials.bearer()) {
+                (Some(loaded), _) => self.secure(uri, tcp, &loaded).await,
+                (None, Some(bearer)) => secure_for_token(uri, tcp, bearer).await,
                 // A small buffer, since it is used only for the first bytes.
-                None => greet(BufReader::with_capacity(FIRST_BYTES, tcp)).await,
+                (None, None) => greet(BufReader::with_capacity(FIRST_BYTES, tcp)).await,
             }
         };
         let late = |_| "the process has accepted the connection, but does not answer";
@@ -256,34 +272,52 @@ impl Connector {
         tcp: Partitionable<Box<dyn Io>>,
         loaded: &Arc<Loaded>,
     ) -> Result<Box<dyn Io>, Insecure> {
-        let host = uri.host().unwrap_or_default();
-        let host = host
-            .trim_start_matches('[')
-            .trim_end_matches(']')
-            .to_owned();
-        // The name is sent only for proxies that choose the server by it. Who answers is checked below.
-        let name = ServerName::try_from(host)
-            .unwrap_or_else(|_| ServerName::try_from("triumvir").expect("it is a valid name"));
-        let tls = loaded
-            .connector
-            .connect(name, tcp)
-            .await
-            .map_err(insecure)?;
+        let (tls, found) = handshake(uri, tcp, &loaded.connector).await?;
+        let cluster = loaded.identity.cluster();
+        self.expected
+            .check(&found, cluster)
+            .map_err(Insecure::Refused)?;
         let chain = tls.get_ref().1.peer_certificates();
         let chain = chain.unwrap_or_default().to_vec();
-        let certificate = chain
-            .first()
-            .ok_or_else(|| Insecure::Refused("the other side sent no certificate".to_owned()))?;
-        let found =
-            Identity::of(certificate).map_err(|error| Insecure::Refused(error.to_string()))?;
-        self.expected
-            .check(&found, loaded.identity.cluster())
-            .map_err(Insecure::Refused)?;
-        let other = Caller::new(Some(certificate), loaded.identity.cluster());
-        let trust = Trust::new(self.credentials.clone(), loaded.clone(), chain);
+        let other = Caller::new(chain.first(), cluster);
+        let standing = self.credentials.gate().check(&other);
+        standing.map_err(|failure| Insecure::Refused(failure.detail))?;
+        let trust = Trust::new(self.credentials.clone(), loaded.clone(), chain, &other);
         let stream = greet(tls).await?;
         Ok(Box::new(Stream::encrypted(stream, other, trust)))
     }
+}
+
+/// Only a replica may get a token.
+async fn secure_for_token(
+    uri: &Uri,
+    tcp: Partitionable<Box<dyn Io>>,
+    bearer: &Bearer,
+) -> Result<Box<dyn Io>, Insecure> {
+    let connector = bearer.connector();
+    let connector = connector.map_err(|error| Insecure::Refused(error.to_string()))?;
+    let (tls, found) = handshake(uri, tcp, &connector).await?;
+    let replica = Expected::any(Role::Replica).check(&found, found.cluster());
+    replica.map_err(Insecure::Refused)?;
+    greet(tls).await
+}
+
+/// Also returns who answers.
+async fn handshake<T: Io>(
+    uri: &Uri,
+    tcp: T,
+    connector: &TlsConnector,
+) -> Result<(TlsStream<T>, Identity), Insecure> {
+    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+    // The name is sent only for proxies that choose the server by it. The caller checks who answers.
+    let name = ServerName::try_from(host.to_owned())
+        .unwrap_or_else(|_| ServerName::try_from("triumvir").expect("it is a valid name"));
+    let tls = connector.connect(name, tcp).await.map_err(insecure)?;
+    let certificate = tls.get_ref().1.peer_certificates().and_then(<[_]>::first);
+    let certificate = certificate
+        .ok_or_else(|| Insecure::Refused("the other side sent no certificate".to_owned()))?;
+    let found = Identity::of(certificate).map_err(|error| Insecure::Refused(error.to_string()))?;
+    Ok((tls, found))
 }
 
 /// Why there is no connection that both sides accept.
@@ -342,6 +376,10 @@ fn is_lost(error: &std::io::Error) -> bool {
 /// The error in words that help to find the cause.
 fn reason(error: &std::io::Error) -> String {
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(rustls::Error::AlertReceived(AlertDescription::CertificateRequired)) => {
+            "the other side accepts only certificates: its settings name no issuer of tokens"
+                .to_owned()
+        }
         Some(rustls::Error::AlertReceived(alert)) => {
             format!("the other side refuses this process's certificate ({alert:?})")
         }

@@ -7,14 +7,15 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
+use rustls::client::{Resumption, WantsClientCert, verify_server_cert_signed_by_trust_anchor};
 use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{
-    ClientConfig, DigitallySignedStruct, RootCertStore, ServerConfig, SignatureScheme, version,
+    ClientConfig, ConfigBuilder, DigitallySignedStruct, RootCertStore, ServerConfig,
+    SignatureScheme, version,
 };
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
@@ -80,12 +81,18 @@ pub(crate) struct Contents([Vec<u8>; 3]);
 
 impl Contents {
     pub(crate) fn read(folder: &Path) -> Result<Self, CredentialsError> {
-        let read = |name| {
-            let path = folder.join(name);
-            std::fs::read(&path).map_err(|source| CredentialsError::Read { path, source })
-        };
+        let read = |name| read(folder.join(name));
         Ok(Self([read(AUTHORITY)?, read(CERTIFICATE)?, read(KEY)?]))
     }
+}
+
+pub(crate) fn read(path: PathBuf) -> Result<Vec<u8>, CredentialsError> {
+    std::fs::read(&path).map_err(|source| CredentialsError::Read { path, source })
+}
+
+/// A text without the byte order mark that some editors add.
+pub(crate) fn without_mark(text: &[u8]) -> &[u8] {
+    text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)
 }
 
 /// The usable content of a folder.
@@ -97,8 +104,8 @@ pub(crate) struct Loaded {
     pub(crate) connector: TlsConnector,
     /// Checks who calls.
     clients: Arc<dyn ClientCertVerifier>,
-    http2: TlsAcceptor,
-    http1: TlsAcceptor,
+    /// One that demands a certificate, and one for a process that also accepts tokens.
+    servers: [ServerConfig; 2],
 }
 
 impl Loaded {
@@ -112,11 +119,7 @@ impl Loaded {
             folder: folder.to_owned(),
             source,
         };
-        let mut roots = RootCertStore::empty();
-        for root in certificates(authority).map_err(|reason| useless(AUTHORITY, reason))? {
-            roots.add(root).map_err(unusable)?;
-        }
-        let roots = Arc::new(roots);
+        let roots = roots(folder, authority)?;
         let chain = certificates(certificate).map_err(|reason| useless(CERTIFICATE, reason))?;
         let identity = Identity::of(&chain[0]).map_err(|source| CredentialsError::Identity {
             path: folder.join(CERTIFICATE),
@@ -140,36 +143,26 @@ impl Loaded {
             .verify(&chain[0], &chain[1..], now)
             .map_err(unusable)?;
 
-        let versions = [&version::TLS13];
-        let mut server = ServerConfig::builder_with_provider(provider.clone())
-            .with_protocol_versions(&versions)
-            .map_err(unusable)?
-            .with_client_cert_verifier(Arc::new(Naming(clients.clone())))
-            .with_single_cert(chain.clone(), key.clone_key())
-            .map_err(unusable)?;
-        // A resumed connection would keep the certificate of an earlier one.
-        server.send_tls13_tickets = 0;
-        let mut client = ClientConfig::builder_with_provider(provider)
-            .with_protocol_versions(&versions)
-            .map_err(unusable)?
-            .dangerous()
-            .with_custom_certificate_verifier(servers)
-            .with_client_auth_cert(chain.clone(), key)
-            .map_err(unusable)?;
-        client.resumption = Resumption::disabled();
-        client.alpn_protocols = vec![Protocol::Http2.alpn()];
-        let acceptor = |protocol: Protocol| {
-            let mut config = server.clone();
-            config.alpn_protocols = vec![protocol.alpn()];
-            TlsAcceptor::from(Arc::new(config))
+        let server = |demands| {
+            let mut server = ServerConfig::builder_with_provider(provider.clone())
+                .with_protocol_versions(&[&version::TLS13])?
+                .with_client_cert_verifier(Arc::new(Naming(clients.clone(), demands)))
+                .with_single_cert(chain.clone(), key.clone_key())?;
+            // A resumed connection would keep the certificate of an earlier one.
+            server.send_tls13_tickets = 0;
+            Ok(server)
         };
+        let accepting = [
+            server(true).map_err(unusable)?,
+            server(false).map_err(unusable)?,
+        ];
+        let client = client(servers).and_then(|one| one.with_client_auth_cert(chain.clone(), key));
         Ok(Self {
             identity,
             ends: end(&chain[0]),
-            connector: TlsConnector::from(Arc::new(client)),
+            connector: connector(client.map_err(unusable)?),
             clients,
-            http2: acceptor(Protocol::Http2),
-            http1: acceptor(Protocol::Http1),
+            servers: accepting,
             contents,
         })
     }
@@ -184,12 +177,58 @@ impl Loaded {
             .map(drop)
     }
 
-    pub(crate) fn acceptor(&self, protocol: Protocol) -> &TlsAcceptor {
-        match protocol {
-            Protocol::Http2 => &self.http2,
-            Protocol::Http1 => &self.http1,
-        }
+    /// With `tokens`, it also accepts callers without a certificate.
+    pub(crate) fn acceptor(&self, protocol: Protocol, tokens: bool) -> TlsAcceptor {
+        let mut config = self.servers[usize::from(tokens)].clone();
+        config.alpn_protocols = vec![protocol.alpn()];
+        TlsAcceptor::from(Arc::new(config))
     }
+}
+
+/// Connects without a certificate, and trusts the `ca.crt` in `folder`.
+pub(crate) fn anonymous_connector(folder: &Path) -> Result<TlsConnector, CredentialsError> {
+    let servers = AnyHost {
+        roots: roots(folder, &read(folder.join(AUTHORITY))?)?,
+        provider: Arc::new(provider()),
+    };
+    let client = client(Arc::new(servers)).map_err(|source| CredentialsError::Unusable {
+        folder: folder.to_owned(),
+        source,
+    })?;
+    Ok(connector(client.with_no_client_auth()))
+}
+
+fn roots(folder: &Path, pem: &[u8]) -> Result<Arc<RootCertStore>, CredentialsError> {
+    let found = certificates(pem).map_err(|reason| CredentialsError::Content {
+        path: folder.join(AUTHORITY),
+        reason,
+    })?;
+    let mut roots = RootCertStore::empty();
+    for root in found {
+        roots
+            .add(root)
+            .map_err(|source| CredentialsError::Unusable {
+                folder: folder.to_owned(),
+                source,
+            })?;
+    }
+    Ok(Arc::new(roots))
+}
+
+fn client(
+    servers: Arc<AnyHost>,
+) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, rustls::Error> {
+    let builder = ClientConfig::builder_with_provider(servers.provider.clone());
+    let builder = builder.with_protocol_versions(&[&version::TLS13])?;
+    Ok(builder
+        .dangerous()
+        .with_custom_certificate_verifier(servers))
+}
+
+fn connector(mut client: ClientConfig) -> TlsConnector {
+    client.resumption = Resumption::disabled();
+    client.alpn_protocols = vec![Protocol::Http2.alpn()];
+    TlsConnector::from(Arc::new(client))
 }
 
 /// The provider of cryptography. rustls prefers aws-lc-rs because it also has a key exchange that resists
@@ -201,7 +240,8 @@ fn provider() -> CryptoProvider {
 
 /// The certificates in a PEM file. There is at least one.
 fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
-    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
+    let certificates: Result<Vec<_>, _> =
+        CertificateDer::pem_slice_iter(without_mark(pem)).collect();
     match certificates {
         Ok(certificates) if certificates.is_empty() => Err("it has no certificate".to_owned()),
         Ok(certificates) => Ok(certificates),

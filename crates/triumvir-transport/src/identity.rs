@@ -1,12 +1,25 @@
 //! Who a process is. Its certificate says so in one URI: `spiffe://CLUSTER/ROLE/NAME`. For a client, the
 //! names of participants may follow, each after a slash. The client may then use only these.
+//!
+//! The bearer of a token has such a URI, too. Its `NAME` is `NAME;ISSUER;SUBJECT`, with percent-encoding, and without the
+//! subject if that is the name. No certificate can have this form.
 
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use rustls::pki_types::CertificateDer;
 use triumvir_wire::{Code, Failure};
+
+/// What is encoded in the name and the subject of a token.
+const ENCODED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'.')
+    .remove(b'-')
+    .remove(b'_')
+    .remove(b'@')
+    .remove(b':')
+    .remove(b'+');
 
 /// What a process does in the cluster. Permissions depend on it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -19,15 +32,19 @@ pub enum Role {
     Client,
     /// A person who runs the cluster, or a program that does it for them.
     Operator,
+    /// A person or a program that sees what an operator sees, and changes nothing.
+    #[doc(hidden)]
+    Viewer,
 }
 
 impl Role {
     /// Every role.
-    pub const ALL: [Self; 4] = [
+    pub const ALL: [Self; 5] = [
         Self::Replica,
         Self::Participant,
         Self::Client,
         Self::Operator,
+        Self::Viewer,
     ];
 
     /// The word for it in a certificate.
@@ -38,7 +55,15 @@ impl Role {
             Self::Participant => "participant",
             Self::Client => "client",
             Self::Operator => "operator",
+            Self::Viewer => "viewer",
         }
+    }
+
+    /// Whether this is the role of a process of the cluster. Those always have certificates.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_process(self) -> bool {
+        matches!(self, Self::Replica | Self::Participant)
     }
 }
 
@@ -48,7 +73,7 @@ impl fmt::Display for Role {
     }
 }
 
-/// The owner of a certificate. Clones are cheap.
+/// The owner of a certificate or a token. Clones are cheap.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Identity {
     cluster: Arc<str>,
@@ -56,6 +81,8 @@ pub struct Identity {
     name: Arc<str>,
     /// The participants that a client may use. Empty: all.
     participants: Arc<[Box<str>]>,
+    /// Of a token: the name of its issuer in the settings, and its subject.
+    token: Option<Arc<(Box<str>, Box<str>)>>,
 }
 
 /// A text or a certificate that names no identity.
@@ -74,7 +101,7 @@ pub enum IdentityError {
     Participants(Role),
     /// The URI has another form.
     #[error(
-        "{0:?} is not of the form spiffe://CLUSTER/ROLE/NAME, with a ROLE that is replica, participant, client or operator"
+        "{0:?} is not of the form spiffe://CLUSTER/ROLE/NAME, with a ROLE that is replica, participant, client, viewer or operator"
     )]
     Uri(String),
     /// The certificate has none or several URIs.
@@ -104,7 +131,57 @@ impl Identity {
             role,
             name: name.into(),
             participants: Arc::default(),
+            token: None,
         })
+    }
+
+    /// The bearer of a token from `issuer`. `name` is for people, and `subject` never changes. Both may be any text.
+    ///
+    /// # Errors
+    ///
+    /// The role is that of a process, or the name of the cluster or the issuer cannot be in a URI.
+    #[doc(hidden)]
+    pub fn of_token(
+        cluster: &str,
+        role: Role,
+        name: &str,
+        (issuer, subject): (&str, &str),
+    ) -> Result<Self, IdentityError> {
+        if role.is_process() {
+            return Err(IdentityError::Name(name.to_owned()));
+        }
+        Ok(Self {
+            name: name.into(),
+            token: Some(Arc::new((issuer.into(), subject.into()))),
+            ..Self::new(cluster, role, issuer)?
+        })
+    }
+
+    /// Of a token: the name of its issuer, and its subject.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn token(&self) -> Option<(&str, &str)> {
+        self.token.as_ref().map(|token| (&*token.0, &*token.1))
+    }
+
+    /// `uri` in the form of a certificate, which participants of every version can read. It keeps the limits.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn plain(uri: &Arc<str>) -> Arc<str> {
+        let bearer = uri.contains(';').then(|| uri.parse::<Self>().ok());
+        let Some(bearer) = bearer.flatten() else {
+            return uri.clone();
+        };
+        let is_other = |sign: char| !u8::try_from(sign).is_ok_and(is_plain);
+        let name = bearer.name.replace(is_other, "_").into();
+        let token = None;
+        Self {
+            name,
+            token,
+            ..bearer
+        }
+        .to_string()
+        .into()
     }
 
     /// The same client, but it may use only these participants. An empty list changes nothing.
@@ -137,6 +214,7 @@ impl Identity {
             webpki::EndEntityCert::try_from(certificate).map_err(IdentityError::Certificate)?;
         let uris: Vec<_> = certificate.valid_uri_names().collect();
         match uris[..] {
+            [uri] if uri.contains(';') => Err(IdentityError::Uri(uri.to_owned())),
             [uri] => uri.parse(),
             _ => Err(IdentityError::Count(uris.len())),
         }
@@ -178,9 +256,7 @@ impl Identity {
             return Ok(());
         }
         let (name, allowed) = (&self.name, self.participants.join(", "));
-        let detail = format!(
-            "the certificate of client {name} does not allow {participant}, only {allowed}"
-        );
+        let detail = format!("client {name} may not use {participant}, only {allowed}");
         Err(Failure::new(Code::NotPermitted, detail))
     }
 
@@ -199,8 +275,15 @@ impl fmt::Display for Identity {
             role,
             name,
             participants,
+            ..
         } = self;
-        write!(f, "spiffe://{cluster}/{role}/{name}")?;
+        let encoded = |text| utf8_percent_encode(text, ENCODED);
+        write!(f, "spiffe://{cluster}/{role}/{}", encoded(name))?;
+        match self.token() {
+            None => {}
+            Some((issuer, subject)) if subject == &**name => write!(f, ";{issuer}")?,
+            Some((issuer, subject)) => write!(f, ";{issuer};{}", encoded(subject))?,
+        }
         participants
             .iter()
             .try_for_each(|name| write!(f, "/{name}"))
@@ -218,17 +301,29 @@ impl FromStr for Identity {
             return Err(wrong());
         };
         let role = Role::ALL.into_iter().find(|known| known.as_str() == *role);
-        Self::new(cluster, role.ok_or_else(wrong)?, name)?.limited_to(participants)
+        let role = role.ok_or_else(wrong)?;
+        let decoded = |text| percent_decode_str(text).decode_utf8().map_err(|_| wrong());
+        let identity = match name.split_once(';') {
+            None => Self::new(cluster, role, name)?,
+            Some((name, token)) => {
+                let (issuer, subject) = token.split_once(';').unwrap_or((token, name));
+                Self::of_token(cluster, role, &decoded(name)?, (issuer, &decoded(subject)?))?
+            }
+        };
+        identity.limited_to(participants)
     }
 }
 
 /// Whether `name` can be a part of the URI.
 fn check_name(name: &str) -> Result<(), IdentityError> {
-    let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
-    match !name.is_empty() && name.bytes().all(allowed) {
+    match !name.is_empty() && name.bytes().all(is_plain) {
         true => Ok(()),
         false => Err(IdentityError::Name(name.to_owned())),
     }
+}
+
+fn is_plain(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || b".-_".contains(&byte)
 }
 
 #[cfg(test)]
@@ -243,6 +338,8 @@ mod tests {
             "spiffe://my-shop.example/client/web_2",
             "spiffe://shop/operator/alice",
             "spiffe://shop/client/web/orders/stock",
+            "spiffe://shop/viewer/alice@example.com;company;7f3a",
+            "spiffe://shop/client/system:serviceaccount:shop:web;kubernetes/orders",
         ] {
             assert_eq!(uri.parse::<Identity>().unwrap().to_string(), uri);
         }
@@ -261,6 +358,19 @@ mod tests {
     }
 
     #[test]
+    fn the_name_in_a_token_cannot_add_limits_or_change_its_subject() {
+        let (name, subject) = ("ève/stock;other;root%2F\n", "auth0|1/payments");
+        let bearer = Identity::of_token("shop", Role::Client, name, ("company", subject));
+        let bearer = bearer.unwrap().limited_to(&["orders"]).unwrap();
+        let uri: Arc<str> = bearer.to_string().into();
+        assert_eq!(uri.parse::<Identity>().unwrap(), bearer);
+        assert_eq!(
+            &*Identity::plain(&uri),
+            "spiffe://shop/client/_ve_stock_other_root_2F_/orders"
+        );
+    }
+
+    #[test]
     fn other_uris_are_refused() {
         for uri in [
             "",
@@ -270,6 +380,8 @@ mod tests {
             "spiffe://shop/replica/one",
             "spiffe://shop/replica/01",
             "spiffe://shop/admin/alice",
+            "spiffe://shop/replica/1;company",
+            "spiffe://shop/participant/orders;company",
             "spiffe:///client/web",
             "spiffe://shop/client/",
             "spiffe://shop/client/a b",

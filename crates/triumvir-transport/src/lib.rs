@@ -5,18 +5,26 @@
 //! connections are encrypted. [`Credentials::target`] dials, and [`Credentials::accept`] accepts.
 //! Both check the certificate of the other side. An accepted connection knows its [`Caller`], and
 //! [`Permissions`] compares each call with one table.
+//!
+//! A caller without a certificate sends a token with each call. The `Gate` of a process checks tokens, and refuses
+//! callers that are revoked.
 
 mod accept;
+mod bearer;
 mod credentials;
 mod dial;
 mod exposure;
 mod files;
+mod gate;
 mod greeting;
 mod identity;
 mod idle_timeout;
+mod link;
 mod partition;
 mod permissions;
 mod refusals;
+mod revocations;
+mod serial;
 mod socket;
 mod stream;
 mod trust;
@@ -26,13 +34,21 @@ pub use credentials::{Credentials, TLS_CHECK_INTERVAL};
 pub use dial::{Expected, Target, Timeouts};
 pub use exposure::{Exposed, refuse_exposure};
 pub use files::CredentialsError;
+#[doc(hidden)]
+pub use gate::{Gate, NotAdmitted, Tokens};
 pub use identity::{Identity, IdentityError, Role};
 pub use idle_timeout::{Connection, HTTP_IDLE_TIMEOUT};
+#[doc(hidden)]
+pub use link::{Link, RELAY_METADATA};
 pub use permissions::{Origin, Permissions, allowed, caller, check};
 pub use refusals::RefusedCaller;
+#[doc(hidden)]
+pub use revocations::Revocations;
+#[doc(hidden)]
+pub use serial::Serial;
 pub use socket::{Listener, probe};
 #[doc(hidden)]
 pub use socket::{SimulatedNetwork, SimulatedStream, simulate};
-#[doc(hidden)]
-pub use stream::Io;
 pub use stream::{Caller, Stream};
+#[doc(hidden)]
+pub use stream::{Io, Proof};

@@ -157,10 +157,15 @@ pub(crate) async fn naming<T>(handshake: impl Future<Output = T>) -> (T, Option<
 }
 
 /// Checks callers as the inner verifier does, and notes whom it refuses: rustls hands out only accepted certificates.
+/// The second field says whether a caller must have one.
 #[derive(Debug)]
-pub(crate) struct Naming(pub(crate) Arc<dyn ClientCertVerifier>);
+pub(crate) struct Naming(pub(crate) Arc<dyn ClientCertVerifier>, pub(crate) bool);
 
 impl ClientCertVerifier for Naming {
+    fn client_auth_mandatory(&self) -> bool {
+        self.1
+    }
+
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         self.0.root_hint_subjects()
     }

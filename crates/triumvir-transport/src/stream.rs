@@ -4,36 +4,96 @@ use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::SystemTime;
 
 use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio_util::sync::CancellationToken;
 use tonic::codegen::http::HeaderValue;
 use tonic::transport::server::Connected;
 
-use crate::Identity;
 use crate::trust::Trust;
+use crate::{Identity, Serial};
 
-/// Who has opened a connection.
+/// Who has opened a connection, or makes a call.
 #[derive(Clone, Debug)]
 pub enum Caller {
     /// Unknown: the connection is not encrypted. Only a port that accepts clear text has such callers.
     ClearText,
-    /// The owner of a certificate from the authority of this cluster.
+    /// The owner of a certificate from the authority of this cluster, or of a valid token.
     Known {
         /// The owner.
         identity: Identity,
         /// The owner's URI, as sent in metadata.
         uri: HeaderValue,
+        /// How it has shown that.
+        #[doc(hidden)]
+        proof: Proof,
     },
+    /// Somebody on an encrypted connection without a certificate. Each of its calls needs a token.
+    #[doc(hidden)]
+    Anonymous,
     /// The owner of a certificate that names no identity in this cluster, and why. It may do nothing.
     Stranger(Arc<str>),
 }
 
+/// How a caller has shown who it is.
+#[derive(Clone, Debug)]
+pub enum Proof {
+    /// With the certificate that has this number.
+    Certificate(Serial),
+    /// With a token.
+    Token {
+        /// When it is no longer accepted.
+        ends: SystemTime,
+        /// Cancelled when the issuer no longer has the key that has signed it.
+        withdrawn: CancellationToken,
+    },
+    /// A replica vouches for it, and names no certificate.
+    Vouched,
+}
+
+impl Proof {
+    pub(crate) fn certificate(&self) -> Option<&Serial> {
+        match self {
+            Self::Certificate(serial) => Some(serial),
+            Self::Token { .. } | Self::Vouched => None,
+        }
+    }
+}
+
 impl Caller {
+    /// The caller who has shown that it is `identity`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn known(identity: Identity, proof: Proof) -> Self {
+        match HeaderValue::from_str(&identity.to_string()) {
+            Ok(uri) => Self::Known {
+                identity,
+                uri,
+                proof,
+            },
+            Err(error) => Self::Stranger(error.to_string().into()),
+        }
+    }
+
+    /// Whether the caller has sent a token to this process.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_token(&self) -> bool {
+        matches!(
+            self,
+            Self::Known {
+                proof: Proof::Token { .. },
+                ..
+            }
+        )
+    }
+
     /// The caller with this `certificate`, at a process of `cluster`.
     pub(crate) fn new(certificate: Option<&CertificateDer<'_>>, cluster: &str) -> Self {
         let Some(certificate) = certificate else {
-            return Self::Stranger("the caller sent no certificate".into());
+            return Self::Anonymous;
         };
         let identity = match Identity::of(certificate) {
             Ok(identity) => identity,
@@ -43,9 +103,9 @@ impl Caller {
             let why = format!("{identity} belongs to another cluster, this process to {cluster}");
             return Self::Stranger(why.into());
         }
-        match HeaderValue::from_str(&identity.to_string()) {
-            Ok(uri) => Self::Known { identity, uri },
-            Err(error) => Self::Stranger(error.to_string().into()),
+        match Serial::of(certificate) {
+            Some(serial) => Self::known(identity, Proof::Certificate(serial)),
+            None => Self::Stranger("the certificate has no usable serial number".into()),
         }
     }
 }
@@ -72,11 +132,11 @@ impl Stream {
     }
 
     /// An encrypted connection with `caller`, whose certificate is in `trust`.
-    pub(crate) fn encrypted(io: impl Io + 'static, caller: Caller, trust: Trust) -> Self {
+    pub(crate) fn encrypted(io: impl Io + 'static, caller: Caller, trust: Option<Trust>) -> Self {
         Self {
             io: Box::new(io),
             caller,
-            trust: Some(trust),
+            trust,
         }
     }
 

@@ -9,8 +9,8 @@ use std::time::{Duration, SystemTime};
 use rustls::pki_types::CertificateDer;
 use tokio::time::{Instant, Sleep, sleep};
 
-use crate::Credentials;
 use crate::files::{Loaded, end};
+use crate::{Caller, Credentials};
 
 /// The shortest pause, since a certificate is still accepted in the second in which it ends.
 const CHECK_AGAIN: Duration = Duration::from_secs(1);
@@ -21,29 +21,33 @@ pub(crate) struct Trust {
     accepted_by: Arc<Loaded>,
     /// The certificate, followed by those between it and the authority.
     chain: Vec<CertificateDer<'static>>,
+    owner: Caller,
     end: SystemTime,
     next: Pin<Box<Sleep>>,
 }
 
 impl Trust {
+    /// `None` if there is no certificate.
     pub(crate) fn new(
         credentials: Credentials,
         accepted_by: Arc<Loaded>,
         chain: Vec<CertificateDer<'static>>,
-    ) -> Self {
-        let end = chain.first().map_or_else(SystemTime::now, end);
+        owner: &Caller,
+    ) -> Option<Self> {
+        let end = end(chain.first()?);
         let mut this = Self {
             credentials,
             accepted_by,
             chain,
+            owner: owner.clone(),
             end,
             next: Box::pin(sleep(Duration::ZERO)),
         };
         this.wait();
-        this
+        Some(this)
     }
 
-    /// Waits until the certificate has ended, or its authority is no longer trusted. Returns why.
+    /// Waits until the certificate has ended or is revoked, or its authority is no longer trusted. Returns why.
     pub(crate) fn poll_lost(&mut self, context: &mut Context<'_>) -> Poll<io::Error> {
         loop {
             ready!(self.next.as_mut().poll(context));
@@ -55,13 +59,18 @@ impl Trust {
         }
     }
 
-    fn check(&mut self) -> Result<(), rustls::Error> {
+    fn check(&mut self) -> Result<(), String> {
+        // Each call is refused already. The end of the connection makes the other side use its new certificate.
+        let standing = self.credentials.gate().check(&self.owner);
+        standing.map_err(|failure| failure.detail)?;
         let current = self.credentials.current();
         let current = current.unwrap_or_else(|| self.accepted_by.clone());
         if self.end > SystemTime::now() && Arc::ptr_eq(&current, &self.accepted_by) {
             return Ok(());
         }
-        current.check(&self.chain)?;
+        current
+            .check(&self.chain)
+            .map_err(|error| error.to_string())?;
         self.accepted_by = current;
         Ok(())
     }

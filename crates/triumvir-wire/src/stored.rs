@@ -13,6 +13,7 @@ mod decisions;
 mod losses;
 mod outside;
 mod records;
+mod revocations;
 mod saga;
 mod saga_records;
 mod sagas;

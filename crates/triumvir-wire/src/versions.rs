@@ -58,7 +58,7 @@ impl From<Versions> for v1::VersionRange {
 /// level is raised, each replica can go back to the version before.
 #[must_use]
 pub fn feature_level_max() -> u32 {
-    FLOW_LEVEL + u32::from(is_successor())
+    REVOCATION_LEVEL + u32::from(is_successor())
 }
 
 /// The feature level since which the log has records of failed transactions.
@@ -92,6 +92,10 @@ pub const PLAN_LEVEL: u32 = 8;
 /// The feature level since which sagas choose their path, queue signals, have children and schedules, and wait on disk.
 #[doc(hidden)]
 pub const FLOW_LEVEL: u32 = 9;
+
+/// The feature level since which the log says which callers and certificates are revoked.
+#[doc(hidden)]
+pub const REVOCATION_LEVEL: u32 = 10;
 
 /// Whether this process plays the next version of itself: one protocol version and one feature level more.
 /// Process tests upgrade a cluster to it.

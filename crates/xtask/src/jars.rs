@@ -1,4 +1,4 @@
-//! Fetches the brokers that run on Java. `tests/brokers/jars/NAME.xml` is a project of Maven, and `target/jars/NAME` gets its
+//! Fetches the servers that run on Java. `tests/brokers/jars/NAME.xml` is a project of Maven, and `target/jars/NAME` gets its
 //! dependencies.
 
 use std::process::Command;
@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use crate::process::{self, root};
 
 /// Those that every run of the tests needs.
-const USUAL: [&str; 3] = ["kafka", "artemis", "classic"];
+const USUAL: [&str; 4] = ["kafka", "artemis", "classic", "keycloak"];
 
 /// Maven's plugin that fetches jars.
 pub(crate) const PLUGIN: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1";

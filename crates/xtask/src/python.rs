@@ -4,7 +4,7 @@ use crate::process::{self, root};
 use crate::tools;
 
 /// What is checked beside the package.
-const OTHERS: [&str; 10] = [
+const OTHERS: [&str; 11] = [
     "../../docs/examples/python/client",
     "../../docs/examples/python/django_tests",
     "../../docs/examples/python/fastapi",
@@ -14,6 +14,7 @@ const OTHERS: [&str; 10] = [
     "../../tests/clients/careless",
     "../../tests/clients/languages",
     "../../tests/brokers/receiving",
+    "../../tests/operations/logins",
     "../../tests/released/634e3262",
 ];
 

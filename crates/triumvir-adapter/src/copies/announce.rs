@@ -204,6 +204,9 @@ impl<S: JournalServer> Copy<S> {
                     continue;
                 };
                 let mut answer = answer.into_inner();
+                if let Some(list) = &answer.revocations {
+                    self.credentials.gate().revocations().learn(list);
+                }
                 contact.hear(&address, &mut answer);
                 self.notes.send_if_modified(|notes| {
                     notes.is_drained = contact.is_drained.get();

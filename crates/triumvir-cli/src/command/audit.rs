@@ -14,12 +14,13 @@ use crate::view;
 
 pub(crate) const HELP: &str = "\
 Lists who has added, promoted and removed replicas, who has added, replaced and removed
-participants, who has aborted or settled transactions by hand, and who has changed sagas. The
-newest entry is the last one. The cluster keeps the last 1,000.
+participants, who has aborted or settled transactions by hand, who has changed sagas, and who
+has revoked whom. The newest entry is the last one. The cluster keeps the last 1,000.
 
-BY is the identity in the caller's certificate. A participant is added or replaced by the
-process that starts with its certificate. Without certificates, the cluster does not know
-who calls, and does not record aborts, because applications also abort transactions.
+BY is the identity in the caller's certificate. For a token, it ends with NAME;ISSUER;SUBJECT.
+A participant is added or replaced by the process that starts with its certificate. Without
+certificates, the cluster does not know who calls, and does not record aborts, because
+applications also abort transactions.
 
 An action on a saga is listed only if it was accepted. The cluster records each other action
 before it begins, so that one may have been refused.

@@ -45,6 +45,7 @@ Roles:
   replica      one of the processes that coordinate transactions; the name is its id
   participant  a process that holds data; the name is its name in transactions
   client       an application: it commits transactions and reads
+  viewer       sees what an operator sees, and changes nothing
   operator     runs the cluster, and may do everything else, too
 
 Examples:
@@ -454,7 +455,7 @@ fn ends_soon(folder: &Path) -> bool {
 
 fn role(text: &str) -> Result<Role, String> {
     let found = Role::ALL.into_iter().find(|role| role.as_str() == text);
-    found.ok_or_else(|| "expected replica, participant, client or operator".to_owned())
+    found.ok_or_else(|| "expected replica, participant, client, viewer or operator".to_owned())
 }
 
 fn failure(error: impl Into<anyhow::Error>) -> anyhow::Error {

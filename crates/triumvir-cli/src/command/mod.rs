@@ -1,5 +1,6 @@
 //! The commands that call a cluster, and those that run a replica or a participant.
 
+pub(crate) mod access;
 pub(crate) mod acknowledge;
 pub(crate) mod audit;
 pub(crate) mod backup;
@@ -21,6 +22,7 @@ pub(crate) mod journal;
 pub(crate) mod kv;
 mod kv_folder;
 pub(crate) mod list;
+mod logins;
 pub(crate) mod lookup;
 pub(crate) mod members;
 mod moment;

@@ -9,9 +9,8 @@ use clap::ValueEnum;
 use futures::future::join_all;
 use serde::Serialize;
 use tokio::time::timeout;
-use tonic::transport::Channel;
 use triumvir_client::{Client, TxnId};
-use triumvir_transport::{Expected, Role, Timeouts};
+use triumvir_transport::{Expected, Link, Role, Timeouts};
 use triumvir_wire::v1::prepared_work_client::PreparedWorkClient;
 use triumvir_wire::{ids, v1};
 
@@ -144,7 +143,7 @@ pub(crate) async fn orphans(
 /// # Errors
 ///
 /// The participant cannot be reached.
-async fn rows(participant: Channel, globals: &Globals) -> anyhow::Result<Vec<Row>> {
+async fn rows(participant: Link, globals: &Globals) -> anyhow::Result<Vec<Row>> {
     let mut client = PreparedWorkClient::new(participant)
         .max_decoding_message_size(triumvir_wire::limits::RESPONSE_BYTES_MAX);
     let request = timed(v1::ListPreparedRequest { waiting: true }, globals);
@@ -325,23 +324,32 @@ pub(crate) async fn settle(
 }
 
 /// Connects to a participant.
-pub(super) async fn connect(name: &str, globals: &Globals) -> anyhow::Result<Channel> {
+pub(super) async fn connect(name: &str, globals: &Globals) -> anyhow::Result<Link> {
     let address = super::kv::address(&super::client(globals)?, name).await?;
     connect_at(name, &address, globals).await
 }
 
-async fn connect_at(name: &str, address: &str, globals: &Globals) -> anyhow::Result<Channel> {
+async fn connect_at(name: &str, address: &str, globals: &Globals) -> anyhow::Result<Link> {
     let timeouts = Timeouts {
         connect: globals.timeout,
         ..Timeouts::default()
     };
     let expected = Expected::named(Role::Participant, name);
-    let target = globals.credentials()?.target(address, expected, timeouts)?;
+    let credentials = globals.credentials()?;
+    if credentials.have_token() {
+        let client = super::client(globals)?;
+        // This finds a replica that answers.
+        client.who_am_i().await.map_err(Failure::from)?;
+        return Ok(client
+            .participant_link(name, address)
+            .map_err(Failure::from)?);
+    }
+    let target = credentials.target(address, expected, timeouts)?;
     let channel = target.connect().await.map_err(|failure| {
         let message = format!("cannot connect to {name}: {}", failure.detail);
         Failure::coded(Exit::Unreachable, failure.code, message)
     })?;
-    Ok(channel)
+    Ok(channel.into())
 }
 
 /// A request that ends after `--timeout`.

@@ -8,6 +8,7 @@ use std::process::ExitCode;
 
 use serde::{Deserialize, Serialize};
 use tonic::service::Routes;
+use triumvir_login::{ConsoleSettings, IssuerSettings};
 use triumvir_replica::{Config, InitialCluster, ReplicaError, Shutdown};
 use triumvir_transport::Exposed;
 use triumvir_wire::Address;
@@ -50,7 +51,9 @@ Applications can also use HTTP with JSON. The interface is described at /v1/open
 on the HTTP port, and the metrics are at /metrics. By default the HTTP port is the gRPC
 port plus 100, and accepts connections only from this machine.
 
-If other machines connect, use --tls. See docs/run/security.md.
+If other machines connect, use --tls. See docs/run/security.md. With the tables
+[issuer.NAME] and [console] of the configuration file, the replica also accepts tokens,
+and serves the console. See docs/run/tokens.md.
 
 After SIGTERM or SIGINT the replica hands its databases over, finishes running transactions
 and stops. A second signal stops it at once.";
@@ -63,6 +66,7 @@ impl Process for Server {
     type Config = Config;
     type Extra = ServerExtra;
     const KEYS: &'static [&'static [Key]] = &[KEYS, hosted::KEYS];
+    const TABLES: &'static [&'static str] = &["issuer", "console"];
 }
 
 /// The settings in addition to those of the replica itself.
@@ -74,6 +78,8 @@ pub(crate) struct ServerExtra {
     database: BTreeMap<String, Database>,
     outbox: hosted::Outboxes,
     adapters: Adapters,
+    issuer: BTreeMap<String, IssuerSettings>,
+    console: Option<ConsoleSettings>,
 }
 
 impl Default for ServerExtra {
@@ -85,6 +91,8 @@ impl Default for ServerExtra {
             database: BTreeMap::new(),
             outbox: BTreeMap::new(),
             adapters: Adapters::default(),
+            issuer: BTreeMap::new(),
+            console: None,
         }
     }
 }
@@ -177,6 +185,11 @@ pub(crate) async fn run(settings: &Settings<Server>, output: &Output) -> anyhow:
         return Err(effective.refusal(&reason).into());
     }
     let extra = &effective.extra;
+    let logins = super::logins::check(
+        &effective.config,
+        extra.issuer.clone(),
+        extra.console.clone(),
+    )?;
     let (log, log_format) = (extra.log.clone(), extra.log_format);
     LogSettings { log, log_format }.install()?;
     let (signals, support) = (Signals::new()?, effective.support()?);
@@ -199,7 +212,8 @@ pub(crate) async fn run(settings: &Settings<Server>, output: &Output) -> anyhow:
             () = shutdown.draining() => return Ok(Exit::Ok.into()),
         };
     }
-    triumvir_replica::run(config, services, shutdown)
+    let logins = logins.serve(&config)?;
+    triumvir_replica::run_with_logins(config, services, logins, shutdown)
         .await
         .map_err(failure)?;
     Ok(Exit::Ok.into())

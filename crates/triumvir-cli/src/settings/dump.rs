@@ -99,6 +99,16 @@ impl<P: Process> Effective<P> {
                 self.dump_database(&mut sections, (key.path, name), table)?;
             }
         }
+        let extra = serde_json::to_value(&self.extra)?;
+        for name in P::TABLES {
+            if extra[name]
+                .as_object()
+                .is_some_and(|table| !table.is_empty())
+            {
+                let table = serde_json::json!({ *name: extra[name] });
+                write!(sections, "\n{}", toml::to_string(&table)?)?;
+            }
+        }
         Ok(plain + &sections)
     }
 

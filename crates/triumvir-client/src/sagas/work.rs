@@ -13,11 +13,13 @@ use crate::Client;
 
 /// How long a claim waits.
 const CLAIM_WAIT: Duration = Duration::from_secs(20);
+/// The pause after a token was refused.
+const TOKEN_WAIT: Duration = Duration::from_secs(3);
 
 impl Sagas<'_> {
     /// Runs one attempt after the other, and commits each with the result of `work`. Spawn as many workers as you need.
-    /// It outlasts outages, and returns only if the cluster refuses the plan or the certificate. You may drop it at any time.
-    /// The future of `work` is dropped when the cluster has taken its attempt back.
+    /// It outlasts outages, and returns only if the cluster refuses the plan or the certificate. If its token is refused, it
+    /// waits for a new one. You may drop it at any time. The future of `work` is dropped when the cluster has taken its attempt back.
     pub async fn work<F>(self, plan: &SagaPlan, mut work: impl FnMut(StepAttempt) -> F) -> Failure
     where
         F: Future<Output = Result<Value, StepError>>,
@@ -30,6 +32,7 @@ impl Sagas<'_> {
                     tracing::warn!(%failure, "cannot claim a step");
                     continue;
                 }
+                Err(failure) if self.waits_for_token(&failure).await => continue,
                 Err(failure) => return failure,
             };
             if claimed.notice != notice && !claimed.notice.is_empty() {
@@ -40,10 +43,21 @@ impl Sagas<'_> {
             while let Some(wire) = next {
                 next = match self.read_attempt(wire).await {
                     Ok(step) => self.perform(plan, &step, work(step.clone())).await,
+                    Err(failure) if self.waits_for_token(&failure).await => None,
                     Err(failure) => return failure,
                 };
             }
         }
+    }
+
+    /// Pauses if a new token may end this failure.
+    async fn waits_for_token(self, failure: &Failure) -> bool {
+        let waits = failure.code == Code::NotPermitted && self.0.replicas().have_token();
+        if waits {
+            tracing::warn!(%failure, "cannot claim a step with this token");
+            sleep(TOKEN_WAIT).await;
+        }
+        waits
     }
 
     /// Returns the attempt at the saga's next step, if this worker has got it.

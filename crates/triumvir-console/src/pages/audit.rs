@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use askama::Template;
+use triumvir_transport::{Identity, Role};
 use triumvir_wire::v1::AuditEntry;
 
 use super::Frame;
@@ -22,7 +23,7 @@ struct Page {
 struct Entry {
     at: String,
     who: String,
-    /// Empty for an operator.
+    /// Empty for an operator with a certificate.
     role: String,
     action: String,
 }
@@ -65,12 +66,24 @@ fn at(entry: &AuditEntry) -> SystemTime {
     UNIX_EPOCH + Duration::from_millis(entry.at_millis)
 }
 
-/// The name in the URI of a certificate, and the role if it is no operator.
+/// The name in a caller's URI. Also the role if it is no operator, and the issuer and the subject of a token: people can
+/// often choose their names.
 fn who(by: &str) -> (String, String) {
-    let mut words = by.rsplit('/');
-    match (words.next(), words.next()) {
-        (Some(name), Some("operator")) => (name.to_owned(), String::new()),
-        (Some(name), Some(role)) if !name.is_empty() => (name.to_owned(), role.to_owned()),
-        _ => ("somebody without a certificate".to_owned(), String::new()),
-    }
+    let Ok(caller) = by.parse::<Identity>() else {
+        let name = if by.is_empty() {
+            "somebody without a certificate"
+        } else {
+            by
+        };
+        return (name.to_owned(), String::new());
+    };
+    let role = (caller.role() != Role::Operator).then(|| caller.role().to_string());
+    let token = caller
+        .token()
+        .map(|(issuer, subject)| match subject == caller.name() {
+            true => format!("at {issuer}"),
+            false => format!("{subject} at {issuer}"),
+        });
+    let notes: Vec<_> = role.into_iter().chain(token).collect();
+    (caller.name().to_owned(), notes.join(", "))
 }

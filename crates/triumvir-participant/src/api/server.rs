@@ -11,7 +11,7 @@ use tonic::service::RoutesBuilder;
 use tonic_health::ServingStatus;
 use tonic_health::pb::health_server::HealthServer;
 use tonic_health::server::{HealthReporter, HealthService};
-use triumvir_transport::{Connection, Permissions, Stream};
+use triumvir_transport::{Connection, Gate, Permissions, Stream};
 use triumvir_wire::v1::maintenance_server::MaintenanceServer;
 use triumvir_wire::v1::peers_server::PeersServer;
 use triumvir_wire::v1::prepared_work_server::PreparedWorkServer;
@@ -85,7 +85,7 @@ fn service_name<S: NamedService>(_: &S) -> &'static str {
 /// Serves until `stop` is cancelled. Then waits until all connections are closed, but no longer
 /// than `close_max`.
 pub(crate) async fn serve(
-    name: &str,
+    (name, gate): (&str, Gate),
     services: Services,
     peers: PeersServer<PeerService>,
     incoming: BoxStream<'static, io::Result<Connection<Stream>>>,
@@ -99,7 +99,7 @@ pub(crate) async fn serve(
     } = services;
     routes.add_service(WithErrorCodes::new(peers));
     names.push(<PeersServer<PeerService> as NamedService>::NAME);
-    let permissions = Permissions::of_participant(name, names.clone());
+    let permissions = Permissions::of_participant(name, names.clone()).behind(gate);
     for name in names {
         health
             .set_service_status(name, ServingStatus::Serving)

@@ -126,3 +126,16 @@ pub(crate) struct Context {
     /// How applications recognise the store. Empty if they cannot.
     pub(crate) identity: watch::Sender<String>,
 }
+
+impl Context {
+    /// Takes what is new in a directory from a replica.
+    pub(crate) fn learn(&self, mut directory: v1::Directory) {
+        if let Some(list) = directory.revocations.take() {
+            self.credentials.gate().revocations().learn(&list);
+        }
+        if let Some(replicas) = directory.replicas.take() {
+            self.replicas.refresh(replicas);
+        }
+        self.peer_addresses.refresh(directory);
+    }
+}

@@ -106,11 +106,8 @@ async fn register_once(
     {
         return Err(RunError::OtherId { stored, given: id });
     }
-    if let Some(mut directory) = response.directory {
-        if let Some(replicas) = directory.replicas.take() {
-            context.replicas.refresh(replicas);
-        }
-        context.peer_addresses.refresh(directory);
+    if let Some(directory) = response.directory {
+        context.learn(directory);
     }
     let since = response.name_since_millis;
     let since = before

@@ -124,7 +124,7 @@ mod tests {
             };
             addresses.refresh(v1::Directory {
                 entries: vec![entry],
-                replicas: None,
+                ..v1::Directory::default()
             });
             assert_eq!(addresses.addresses(peer), [expected]);
         }

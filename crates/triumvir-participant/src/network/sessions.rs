@@ -364,12 +364,9 @@ async fn take(
     (replica, since, address): (ReplicaId, Horizon, &str),
     frame: v1::CoordinatorFrame,
 ) -> Result<(), End> {
-    if let Some(mut directory) = frame.directory {
+    if let Some(directory) = frame.directory {
         obey_drain_order(context, &directory).await?;
-        if let Some(replicas) = directory.replicas.take() {
-            context.replicas.refresh(replicas);
-        }
-        context.peer_addresses.refresh(directory);
+        context.learn(directory);
     }
     let horizon = frame.horizon.map(TryInto::try_into).transpose();
     let horizon = horizon.map_err(|error: triumvir_wire::WireError| End::Refused(error.into()))?;

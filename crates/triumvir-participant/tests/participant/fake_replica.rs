@@ -223,7 +223,7 @@ impl State {
             });
         v1::Directory {
             entries: entries.collect(),
-            replicas: None,
+            ..v1::Directory::default()
         }
     }
 }

@@ -40,6 +40,9 @@ pub enum Effect {
     Audited(AuditEntry),
     /// A participant must refuse new transactions, or accept them again.
     Drain(Arc<str>),
+    /// The list of revocations has a new version.
+    #[doc(hidden)]
+    Revocations,
     /// The cluster has its id now.
     Founded(ClusterId),
     /// The log lacks what this participant has seen of it: the cluster has gone back, and must stop.

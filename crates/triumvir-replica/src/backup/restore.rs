@@ -311,6 +311,10 @@ impl LastState {
         // Its random part tells two restores of the same time apart.
         let bound = Horizon(TxnId::from_u128(Uuid::new_v7(time).as_u128()));
         self.decisions.restore_after_loss(bound);
+        // Participants may know later ones, and must refuse only those that the new cluster lists.
+        let mut revocations = self.decisions.revocations().clone();
+        revocations.version = now.max(revocations.version + 1);
+        self.decisions = std::mem::take(&mut self.decisions).with_revocations(revocations);
         let action = format!(
             "restore the cluster as replica {} from {} ({})",
             new.replica,

@@ -84,7 +84,7 @@ pub(crate) async fn status_for(shared: &Shared, caller: &Origin) -> Option<v1::S
     let mut status = status(shared).await?;
     if caller
         .identity()
-        .is_some_and(|caller| caller.role() != Role::Operator)
+        .is_some_and(|caller| !matches!(caller.role(), Role::Operator | Role::Viewer))
     {
         status.findings.retain(|one| !is_for_operators(one));
     }

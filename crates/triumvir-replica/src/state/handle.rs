@@ -10,7 +10,7 @@ use triumvir_findings::Tracker;
 use triumvir_protocol::DiskId;
 use triumvir_replication::ReplicatedLog;
 use triumvir_transport::Credentials;
-use triumvir_wire::MemoryBudget;
+use triumvir_wire::{Code, Failure, MemoryBudget};
 
 use crate::state::health::Health;
 use crate::state::input::{Input, OutcomeEvent};
@@ -20,6 +20,9 @@ use crate::state::start_counters::Starts;
 use crate::state::view::View;
 use crate::time::clock::ClusterClock;
 use crate::{Config, Shutdown};
+
+/// How long a call waits for the feature level. A new cluster has it within this time.
+const LEVEL_WAIT: Duration = Duration::from_secs(3);
 
 /// Shared by every service.
 #[derive(Debug)]
@@ -47,6 +50,7 @@ pub(crate) struct Shared {
     pub(crate) last_commit: watch::Receiver<u64>,
     pub(crate) credentials: Credentials,
     pub(crate) peer_channels: PeerChannels,
+    pub(crate) relay_channels: PeerChannels,
     /// What waits in this process, in bytes.
     pub(crate) memory: MemoryBudget,
     /// Tracks unanswered calls. Each call holds a token, so that draining can wait for them.
@@ -93,6 +97,23 @@ impl Shared {
             true => Some(self.config.advertised()),
             false => self.address(leader),
         }
+    }
+
+    /// Waits until the cluster has the feature level that `what` need. `what` is a plural.
+    pub(crate) async fn await_level(&self, level: u32, what: &str) -> Result<(), Failure> {
+        if self.view.borrow().feature_level >= level {
+            return Ok(());
+        }
+        self.level_wanted.notify_one();
+        let mut view = self.view.clone();
+        let raised = view.wait_for(|view| view.feature_level >= level);
+        if let Ok(Ok(_)) = tokio::time::timeout(LEVEL_WAIT, raised).await {
+            return Ok(());
+        }
+        let detail = format!(
+            "{what} need feature level {level}: all replicas must be upgraded, and answer once"
+        );
+        Err(Failure::new(Code::NoLeader, detail))
     }
 
     /// Sends a request to the owner. `None` if the owner has ended or drops the request, which it does when

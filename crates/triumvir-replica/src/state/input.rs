@@ -419,6 +419,8 @@ pub(crate) enum Input {
     ListAudit {
         reply: oneshot::Sender<Vec<AuditEntry>>,
     },
+    /// Whom operators have shut out.
+    ListRevocations(oneshot::Sender<v1::Revocations>),
     /// Tell what an application must know before it works in the participants' stores.
     Stores { reply: oneshot::Sender<Stores> },
     /// Describe one transaction.

@@ -1,7 +1,7 @@
 //! One gRPC channel to each other replica, for forwarded calls and for the calls `Identify` and `Join`.
-//! Raft has its own connections.
+//! Raft has its own connections. Relayed calls have such channels, too, to any process of the cluster.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const CHANNELS_MAX: usize = 64;
 pub(crate) struct PeerChannels {
     credentials: Credentials,
     connect_timeout: Duration,
-    kept: Mutex<BTreeMap<String, Channel>>,
+    kept: Mutex<HashMap<(String, Expected), Channel>>,
 }
 
 impl PeerChannels {
@@ -30,22 +30,30 @@ impl PeerChannels {
 
     /// The channel to `address`. It connects on first use and reconnects after a failure.
     pub(crate) fn to(&self, address: &str) -> Result<Channel, tonic::transport::Error> {
+        self.to_process(address, Expected::any(Role::Replica))
+    }
+
+    /// The same, if `expected` must answer there.
+    pub(crate) fn to_process(
+        &self,
+        address: &str,
+        expected: Expected,
+    ) -> Result<Channel, tonic::transport::Error> {
+        let key = (address.to_owned(), expected.clone());
         let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(channel) = kept.get(address) {
+        if let Some(channel) = kept.get(&key) {
             return Ok(channel.clone());
         }
         let timeouts = Timeouts {
             connect: self.connect_timeout,
             ..Timeouts::default()
         };
-        let target = self
-            .credentials
-            .target(address, Expected::any(Role::Replica), timeouts)?;
+        let target = self.credentials.target(address, expected, timeouts)?;
         let channel = target.channel();
         if kept.len() >= CHANNELS_MAX {
             kept.clear();
         }
-        kept.insert(address.to_owned(), channel.clone());
+        kept.insert(key, channel.clone());
         Ok(channel)
     }
 }

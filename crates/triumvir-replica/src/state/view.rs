@@ -51,7 +51,7 @@ impl Directory {
     pub(crate) fn of(
         decisions: &Decisions,
         version: u64,
-        replicas: Option<v1::ReplicaDirectory>,
+        (replicas, revocations): (Option<v1::ReplicaDirectory>, Option<v1::Revocations>),
         copies_of: impl Fn(&str) -> Vec<String>,
     ) -> Self {
         let participants = decisions.participants();
@@ -91,6 +91,7 @@ impl Directory {
             wire: v1::Directory {
                 entries: current.map(entry).collect(),
                 replicas,
+                revocations,
             },
         }
     }

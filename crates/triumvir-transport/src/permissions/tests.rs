@@ -1,15 +1,20 @@
 //! Walks every gRPC method, and checks the rules about forwarded calls.
 
+use futures::FutureExt as _;
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
+use tonic::body::Body;
+use tonic::codegen::http::{HeaderValue, Request};
+use tonic::metadata::MetadataMap;
 
 use super::*;
 
 fn known(uri: &str) -> Caller {
-    Caller::Known {
-        identity: uri.parse().unwrap(),
-        uri: HeaderValue::from_str(uri).unwrap(),
-    }
+    Caller::known(uri.parse().unwrap(), crate::Proof::Vouched)
+}
+
+fn admit(permissions: &Permissions, request: &mut Request<Body>) -> Result<Caller, NotAdmitted> {
+    permissions.admit(request).now_or_never().unwrap()
 }
 
 fn request(path: &str, caller: Option<Caller>, named: Option<&str>) -> Request<Body> {
@@ -93,7 +98,7 @@ fn what_is_not_in_the_table_is_refused() {
 fn clients_may_call_the_services_that_a_participant_adds() {
     let own = vec!["other.Service", "triumvir.v1.KeyValue"];
     let permissions = Permissions::of_participant("stock", own);
-    let call = |path, uri| permissions.admit(&mut request(path, Some(known(uri)), None));
+    let call = |path, uri| admit(&permissions, &mut request(path, Some(known(uri)), None));
     assert!(call("/other.Service/Get", "spiffe://shop/client/web").is_ok());
     assert!(call("/other.Service/Get", "spiffe://shop/participant/a").is_err());
     assert!(call("/other.Services/Get", "spiffe://shop/client/web").is_err());
@@ -118,8 +123,8 @@ fn only_a_replica_may_name_another_caller() {
     let (alice, web) = ("spiffe://shop/operator/alice", "spiffe://shop/client/web");
     let admit = |direct: &str, named| {
         let mut request = request(ADD, Some(known(direct)), named);
-        let admitted = Permissions::default().admit(&mut request);
-        admitted.map(|()| caller(&MetadataMap::from_headers(request.headers().clone())).unwrap())
+        let admitted = admit(&Permissions::default(), &mut request);
+        admitted.map(|_| caller(&MetadataMap::from_headers(request.headers().clone())).unwrap())
     };
     // A replica forwards the operator's call, but cannot make it for itself.
     assert_eq!(
@@ -144,6 +149,42 @@ fn only_a_replica_may_name_another_caller() {
 }
 
 #[test]
+fn a_call_is_relayed_only_for_the_bearer_of_a_token() {
+    let alice = Some(known("spiffe://shop/operator/alice"));
+    let mut request = request("/triumvir.v1.Cluster/AddMember", alice, None);
+    let to = HeaderValue::from_static("127.0.0.1:7402");
+    request.headers_mut().insert(crate::RELAY_METADATA, to);
+    admit(&Permissions::default(), &mut request).unwrap();
+    assert!(!request.headers().contains_key(crate::RELAY_METADATA));
+}
+
+#[test]
+fn the_leader_refuses_a_revoked_certificate_that_a_follower_has_accepted() {
+    use triumvir_wire::v1;
+    let gate = crate::Gate::default();
+    let kind = Some(v1::revoked::Kind::Certificate("A1".to_owned()));
+    let entries = vec![v1::Revocation {
+        revoked: Some(v1::Revoked { kind }),
+        ..Default::default()
+    }];
+    gate.revocations().learn(&v1::Revocations {
+        version: 1,
+        entries,
+    });
+    let leader = Permissions::default().behind(gate);
+    for (serial, admitted) in [("A1", false), ("B2", true)] {
+        let proof = crate::Proof::Certificate(serial.parse().unwrap());
+        let alice = Caller::known("spiffe://shop/operator/alice".parse().unwrap(), proof);
+        let follower = Some(known("spiffe://shop/replica/2"));
+        let mut request = request("/triumvir.v1.Cluster/AddMember", follower, None);
+        let mut metadata = MetadataMap::new();
+        Origin::from(&alice).forward(&mut metadata);
+        *request.headers_mut() = metadata.into_headers();
+        assert_eq!(admit(&leader, &mut request).is_ok(), admitted);
+    }
+}
+
+#[test]
 fn a_caller_in_clear_text_has_no_identity() {
     let named = Some("spiffe://shop/operator/alice");
     let mut request = request(
@@ -151,6 +192,6 @@ fn a_caller_in_clear_text_has_no_identity() {
         Some(Caller::ClearText),
         named,
     );
-    Permissions::default().admit(&mut request).unwrap();
+    admit(&Permissions::default(), &mut request).unwrap();
     assert!(request.headers().get(CALLER_METADATA).is_none());
 }

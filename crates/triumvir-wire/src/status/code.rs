@@ -296,10 +296,10 @@ table! {
     OtherName = "TV0052", FailedPrecondition, NotApplied, stop,
         "the data directory belongs to a participant with another name",
         "start the participant with the name that it had, or on an empty directory";
-    /// The certificate of the caller does not allow this call.
+    /// The certificate or the token of the caller does not allow this call.
     NotPermitted = "TV0053", PermissionDenied, NotApplied, stop,
         "the caller may not do this",
-        "use a certificate that allows it: `triumvir cert issue` makes one";
+        "use a certificate or a token that allows it: `triumvir access whoami` shows yours";
     /// The two processes do not accept each other's certificates, or one of them does not use TLS.
     Untrusted = "TV0054", Unauthenticated, NotApplied, repeat,
         "no trusted connection could be made",

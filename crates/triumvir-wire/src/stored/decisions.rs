@@ -79,6 +79,7 @@ pub fn encode_decisions(decisions: &Decisions) -> Vec<u8> {
         journals: journals_wire(decisions.journals().clone().into_iter()),
         outside: outside::state_wire(decisions.outside()),
         sagas: sagas::wire(decisions.sagas()),
+        revocations: (decisions.revocations().version > 0).then(|| decisions.revocations().into()),
     };
     stored.encode_to_vec()
 }
@@ -158,6 +159,7 @@ pub fn decode_decisions(bytes: impl Buf, rules: Rules) -> Result<Decisions, Stor
     let decisions = decisions.with_losses(losses::read(&stored.losses, &stored.acknowledged)?);
     let decisions = decisions.with_outside(outside::state(stored.outside.unwrap_or_default())?);
     let decisions = decisions.with_sagas(sagas::read(stored.sagas.unwrap_or_default())?);
+    let decisions = decisions.with_revocations(stored.revocations.unwrap_or_default().try_into()?);
     let Some(past) = stored.past else {
         return Ok(decisions);
     };

@@ -98,6 +98,8 @@ impl From<&Record> for v1::Record {
             Record::Confirmed(numbers) => (None, confirmed(numbers)),
             Record::Outside(record) => (None, Kind::Outside(record.into())),
             Record::Saga(now, record) => (None, Kind::Saga(saga_records::wire(*now, record))),
+            Record::Revoke(word) => (None, Kind::Revoke((&**word).into())),
+            Record::Allow(word) => (None, Kind::Allow((&**word).into())),
         };
         Self {
             txn: txn.map(ids::txn_bytes).unwrap_or_default(),
@@ -226,6 +228,8 @@ impl TryFrom<v1::Record> for Record {
             Kind::Confirmed(confirmed) => journals(&confirmed.journals),
             Kind::Outside(record) => Self::Outside(record.try_into()?),
             Kind::Saga(record) => saga_records::read(record)?,
+            Kind::Revoke(word) => Self::Revoke(Box::new(word.try_into()?)),
+            Kind::Allow(word) => Self::Allow(Box::new(word.try_into()?)),
         })
     }
 }

@@ -4,7 +4,7 @@
 use triumvir_protocol::{
     AbortReason, Accepted, AuditEntry, Ballot, Branch, BranchState, ClusterId, Decision, Decisions,
     Digest, DiskId, Effect, Failed, Horizon, Incarnation, Mode, NoReason, ParticipantId,
-    ParticipantKind, Record, Register, ReplicaId, Rules, Terms, TxnId,
+    ParticipantKind, Record, Register, ReplicaId, Revocation, Revoked, Rules, Terms, TxnId,
 };
 use triumvir_protocol::{Claim, Confirmation, OutsideRecord};
 use triumvir_wire::stored::{
@@ -309,6 +309,40 @@ fn damaged_bytes_never_panic() {
     }
 }
 
+/// Two revocations, of which one is taken back while the leader's clock goes backwards.
+fn level_10() -> (Vec<Record>, Decisions) {
+    let word = |revoked, at_millis| {
+        Box::new(Revocation {
+            revoked,
+            at_millis,
+            by: "spiffe://shop/operator/alice".into(),
+            because: "lost".into(),
+        })
+    };
+    let records = vec![
+        Record::Revoke(word(Revoked::Name("bob".into()), 2000)),
+        Record::Revoke(word(Revoked::Certificate("A1".into()), 3000)),
+        Record::Allow(word(Revoked::Name("bob".into()), 1000)),
+    ];
+    let mut state = Decisions::new(Rules::default());
+    for record in records.clone() {
+        state.apply(1, record);
+    }
+    (records, state)
+}
+
+#[test]
+fn revocations_are_read_back_and_their_version_only_rises() {
+    let (records, state) = level_10();
+    assert_eq!(decode_records(&*encode_records(&records)).unwrap(), records);
+    let read = decode_decisions(&*encode_decisions(&state), Rules::default()).unwrap();
+    assert_eq!(read, state);
+    assert_eq!(
+        (read.revocations().version, read.revocations().entries.len()),
+        (3001, 1)
+    );
+}
+
 /// One line for each stored value: its name, and its bytes as hexadecimal digits.
 const FORMAT: &str = include_str!("stored.txt");
 
@@ -339,6 +373,8 @@ fn the_formats_are_fixed() {
         format!("level-9 {}", hex(encode_records(&level_9().0))),
         format!("level-9-state {}", hex(encode_decisions(&level_9().1))),
         format!("level-9-shelf {}", hex(crate::sagas::shelved())),
+        format!("level-10 {}", hex(encode_records(&level_10().0))),
+        format!("level-10-state {}", hex(encode_decisions(&level_10().1))),
     ];
     lines.extend(
         branches()

@@ -16,6 +16,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("triumvir-storage", &["faults"]),
     ("triumvir-transport", &["faults", "wire"]),
     ("triumvir-certificates", &["transport"]),
+    ("triumvir-login", &["wire", "transport"]),
     (
         "triumvir-replication",
         &["protocol", "wire", "transport", "storage"],
@@ -119,7 +120,14 @@ const TABLE: &[(&str, &[&str])] = &[
     ),
     (
         "triumvir-console",
-        &["wire", "transport", "client", "terminal", "findings"],
+        &[
+            "wire",
+            "transport",
+            "client",
+            "terminal",
+            "findings",
+            "login",
+        ],
     ),
     (
         "triumvir-conformance",
@@ -158,6 +166,7 @@ const TABLE: &[(&str, &[&str])] = &[
             "conformance",
             "console",
             "findings",
+            "login",
         ],
     ),
     (

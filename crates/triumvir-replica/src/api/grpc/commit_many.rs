@@ -54,13 +54,14 @@ async fn answer(
     let mut in_progress = FuturesUnordered::new();
     let mut open = true;
     let mut refused = None;
+    let too_large = |detail| Status::from(Failure::new(Code::RequestTooLarge, detail));
     while open || !in_progress.is_empty() {
         tokio::select! {
             frame = frames.next(), if open && in_progress.len() < IN_PROGRESS_MAX => match frame {
                 Some(Ok(frame)) if frame.commits.len() > limits::FRAME_COMMITS_MAX => {
                     open = false;
                     let max = limits::FRAME_COMMITS_MAX;
-                    refused = Some(format!("a frame has more than {max} commits"));
+                    refused = Some(too_large(format!("a frame has more than {max} commits")));
                 }
                 Some(Ok(frame)) => {
                     let commits = frame.commits.into_iter();
@@ -68,9 +69,12 @@ async fn answer(
                 }
                 Some(Err(status)) => {
                     open = false;
-                    if status.code() == tonic::Code::OutOfRange {
-                        refused = Some(status.message().to_owned());
-                    }
+                    refused = match status.code() {
+                        tonic::Code::OutOfRange => Some(too_large(status.message().to_owned())),
+                        // The caller's token has ended, or it is revoked.
+                        tonic::Code::Unauthenticated => Some(status),
+                        _ => None,
+                    };
                 }
                 None => open = false,
             },
@@ -82,10 +86,9 @@ async fn answer(
             }
         }
     }
-    if let Some(detail) = refused {
-        let failure = Failure::new(Code::RequestTooLarge, detail);
+    if let Some(status) = refused {
         // An error here means that the client has closed the stream.
-        let _ = sender.send(Err(failure.into())).await;
+        let _ = sender.send(Err(status)).await;
     }
 }
 

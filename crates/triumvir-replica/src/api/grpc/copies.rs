@@ -60,6 +60,7 @@ impl Copies for CopiesService {
             // Raft's leader stays known at a replica that is cut off.
             has_leader: has_level && shared.health.borrow().no_leader().is_none(),
             replicas: view.directory.wire.replicas.clone(),
+            revocations: shared.credentials.gate().revocations().list(),
             ..heard.ok().flatten().unwrap_or_default()
         }))
     }

@@ -104,7 +104,7 @@ pub(super) async fn acknowledge(
 }
 
 /// Returns when `record` is applied. `None` if this replica does not lead.
-async fn propose(shared: &Shared, record: Record, by: &str, action: &str) -> Option<()> {
+pub(super) async fn propose(shared: &Shared, record: Record, by: &str, action: &str) -> Option<()> {
     let call = |reply| AuditedCall {
         record,
         by: by.to_owned(),

@@ -21,6 +21,10 @@ pub(super) async fn lost(
     request: v1::LostRequest,
 ) -> Result<v1::LostResponse, Failure> {
     let (action, text) = action(&request)?;
+    if !matches!(action, LostAction::List) {
+        call.origin
+            .check_may_change("decide a transaction, or close a restore")?;
+    }
     let (request, by, text) = (&request, &call.origin.uri().to_owned(), &text);
     let local = || async move {
         let call = |reply| {

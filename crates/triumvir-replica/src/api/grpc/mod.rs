@@ -1,6 +1,7 @@
 //! The gRPC services. They check requests, forward them to the leader, and give every error its code. They
 //! keep no state about transactions.
 
+mod access;
 mod answer;
 mod attendance;
 mod backup;
@@ -22,6 +23,7 @@ mod outside;
 mod participant_removal;
 mod participants;
 mod registration;
+mod relay;
 mod saga_schedules;
 mod saga_service;
 mod saga_signals;

@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 use triumvir_protocol::sagas::{SagaName, SagaRecord};
@@ -21,8 +21,6 @@ use crate::state::sagas::{Action, Answer, Change, SagaCall, permit};
 
 const LIST_DEFAULT: u32 = 100;
 const LIST_MAX: u32 = 1000;
-/// How long a call waits for the feature level. A new cluster has it within this time.
-const LEVEL_WAIT: Duration = Duration::from_secs(3);
 /// A wait ends so long before the call's deadline, because the owner looks at it only on ticks.
 const WAIT_MARGIN: Duration = Duration::from_millis(500);
 
@@ -180,6 +178,9 @@ impl TransactionsService {
             "" if !request.forget => "".into(),
             kind => sagas::word("a saga's kind", kind)?,
         };
+        if request.forget {
+            call.origin.check_may_change("withdraw plans")?;
+        }
         self.await_level(PLAN_LEVEL, "declared plans").await?;
         let text = format!("forget the plans of the sagas {kind} whose workers are gone");
         let forget = request.forget.then(|| action(&call, text));
@@ -295,21 +296,8 @@ impl TransactionsService {
         self.await_level(SAGA_LEVEL, "sagas").await
     }
 
-    /// `what` is a plural.
     pub(super) async fn await_level(&self, level: u32, what: &str) -> Result<(), Failure> {
-        if self.shared.view.borrow().feature_level >= level {
-            return Ok(());
-        }
-        self.shared.level_wanted.notify_one();
-        let mut view = self.shared.view.clone();
-        let raised = view.wait_for(|view| view.feature_level >= level);
-        if let Ok(Ok(_)) = timeout(LEVEL_WAIT, raised).await {
-            return Ok(());
-        }
-        let detail = format!(
-            "{what} need feature level {level}: all replicas must be upgraded, and answer once"
-        );
-        Err(Failure::new(Code::NoLeader, detail))
+        self.shared.await_level(level, what).await
     }
 }
 

@@ -5,12 +5,15 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
+use tower::layer::layer_fn;
 use tower::util::MapResponseLayer;
 use triumvir_replication::ReplicationService;
 use triumvir_transport::{Listener, Permissions, Protocol};
 use triumvir_wire::status::add_oversize_code;
+use triumvir_wire::v1::access_server::AccessServer;
 use triumvir_wire::v1::cluster_server::ClusterServer;
 use triumvir_wire::v1::copies_server::CopiesServer;
 use triumvir_wire::v1::journals_server::JournalsServer;
@@ -21,11 +24,13 @@ use triumvir_wire::v1::sagas_server::SagasServer;
 use triumvir_wire::v1::transactions_server::TransactionsServer;
 use triumvir_wire::{DESCRIPTORS, limits};
 
+use super::access::AccessService;
 use super::cluster::ClusterService;
 use super::copies::CopiesService;
 use super::deferred::DeferredService;
 use super::journals::JournalsService;
 use super::participants::ParticipantsService;
+use super::relay::Relay;
 use super::transactions::TransactionsService;
 use crate::ReplicaError;
 use crate::observe::health;
@@ -68,21 +73,25 @@ pub(crate) fn serve(
     let copies = CopiesServer::new(CopiesService::new(shared.clone()));
     let journals = JournalsServer::new(JournalsService::new(shared.clone()));
     let cluster = ClusterServer::new(ClusterService::new(shared.clone()));
+    let access = AccessServer::new(AccessService(shared.clone()));
+    let permissions = Permissions::default().behind(shared.credentials.gate());
+    let relaying = shared.clone();
+    let relay = layer_fn(move |service| Relay {
+        shared: relaying.clone(),
+        service,
+    });
     let incoming = shared.credentials.accept(listener, Protocol::Http2);
     let ending = ending.clone();
-    let credentials = shared.credentials.clone();
     Box::pin(async move {
         let reflection = reflection.map_err(|error| broken(error.into()))?;
-        let watched = ending.clone();
-        tokio::spawn(async move { watched.run_until_cancelled(credentials.watch()).await });
-        let watched = ending.clone();
-        tokio::spawn(async move {
-            watched
-                .run_until_cancelled(report_health(shared, health))
-                .await
-        });
+        let watching = join(
+            shared.credentials.clone().watch(),
+            report_health(shared, health),
+        );
+        tokio::spawn(ending.clone().run_until_cancelled_owned(watching));
         triumvir_transport::server()
-            .layer(Permissions::default())
+            .layer(permissions)
+            .layer(relay)
             .layer(MapResponseLayer::new(add_oversize_code))
             .add_routes(services)
             .add_service(health_service)
@@ -94,6 +103,7 @@ pub(crate) fn serve(
             .add_service(copies)
             .add_service(journals)
             .add_service(cluster)
+            .add_service(access)
             .add_service(replication)
             .serve_with_incoming_shutdown(incoming, async move { ending.cancelled().await })
             .await

@@ -199,6 +199,9 @@ impl TransactionsService {
         request: v1::OutcomeRequest,
     ) -> Result<v1::OutcomeResponse, Failure> {
         let (txn, decide) = (self.txn(&request.txn)?, request.decide);
+        if decide {
+            call.origin.check_may_change("abort a transaction")?;
+        }
         let shared = &*self.shared;
         // A follower can answer for an ended transaction from its own log.
         if shared.view.borrow().leading.is_none() {

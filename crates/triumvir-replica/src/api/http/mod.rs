@@ -7,6 +7,7 @@ mod cluster;
 mod holds;
 mod host;
 mod outside;
+mod permit;
 mod problem;
 mod requests;
 mod routes;

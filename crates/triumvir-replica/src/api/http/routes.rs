@@ -4,16 +4,15 @@
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::{ConnectInfo, MatchedPath, Request, State};
+use axum::extract::State;
 use axum::http::{StatusCode, header};
-use axum::middleware::{Next, from_fn, from_fn_with_state};
+use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, post, put};
 use metrics_exporter_prometheus::PrometheusHandle;
-use triumvir_transport::Origin;
 
-use super::problem::{self, Problem};
-use super::server::HttpCaller;
+use super::permit::permit;
+use super::problem;
 use super::transactions::{self, Api};
 use super::{claims, cluster, holds, host, outside, sagas, schedules, watch};
 use crate::observe::health;
@@ -30,10 +29,10 @@ struct Http {
 
 /// The routes of one replica.
 pub(crate) fn routes(shared: Arc<Shared>, metrics: Option<PrometheusHandle>) -> Router {
-    let hosts = host::Hosts::of(&shared.config);
+    let (hosts, gate) = (host::Hosts::of(&shared.config), shared.credentials.gate());
     metrics_routes(shared.clone(), metrics)
         .merge(api_routes(shared))
-        .route_layer(from_fn(permit))
+        .route_layer(from_fn_with_state(gate, permit))
         .route_layer(from_fn_with_state(hosts, host::check))
         .fallback(problem::not_found)
         .method_not_allowed_fallback(problem::method_not_allowed)
@@ -94,19 +93,6 @@ pub(crate) fn metrics_routes(shared: Arc<Shared>, metrics: Option<PrometheusHand
         .route("/livez", get(async || "alive\n"))
         .route("/readyz", get(ready))
         .with_state(Http { shared, metrics })
-}
-
-/// Refuses a request that the table of permissions does not allow, and tells the handler who has sent it.
-async fn permit(
-    path: MatchedPath,
-    ConnectInfo(HttpCaller(caller)): ConnectInfo<HttpCaller>,
-    mut request: Request,
-    next: Next,
-) -> Result<Response, Problem> {
-    let call = format!("{} {}", request.method(), path.as_str());
-    triumvir_transport::check(&call, Some(&caller))?;
-    request.extensions_mut().insert(Origin::from(&caller));
-    Ok(next.run(request).await)
 }
 
 async fn openapi() -> impl IntoResponse {

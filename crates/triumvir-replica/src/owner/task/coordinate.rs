@@ -56,7 +56,10 @@ impl Owner {
             );
             let awaited = commits && self.callers.await_applied(txn);
             let client = match &request {
-                Request::CanCommit { .. } => self.limited_clients.get(&txn).cloned(),
+                Request::CanCommit { .. } => self
+                    .limited_clients
+                    .get(&txn)
+                    .map(triumvir_transport::Identity::plain),
                 _ => None,
             };
             let outgoing = Outgoing {

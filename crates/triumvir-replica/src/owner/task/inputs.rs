@@ -48,9 +48,7 @@ impl Owner {
                 participant,
                 how,
                 reply,
-            } => parts
-                .heuristic_outcomes
-                .on_call(cx, txn, participant, how, reply),
+            } => (parts.heuristic_outcomes).on_call(cx, txn, participant, how, reply),
             Input::Register(call) => parts.registrations.on_call(cx, call),
             Input::DrainParticipant(call) => parts.drains.on_call(cx, call),
             Input::Lost(call) => self.on_lost(call),
@@ -58,6 +56,7 @@ impl Owner {
             Input::EndHold { id, reply } => _ = reply.send(parts.holds.on_end(cx, id)),
             Input::Audit { by, action, reply } => parts.audit.on_call(cx, &by, &action, reply),
             Input::Audited(call) => parts.audit.on_record(cx, *call),
+            Input::ListRevocations(reply) => drop(reply.send(cx.decisions.revocations().into())),
             Input::ListAudit { reply } => drop(reply.send(cx.decisions.audit().clone().into())),
             Input::Remove {
                 selector,
@@ -97,8 +96,7 @@ impl Owner {
             } => self.sessions.ended(participant, serial),
             Input::FeatureLevel { level } => self.on_feature_level(level),
             Input::Clock { steady_millis } => self.on_clock(steady_millis),
-            // This message only wakes the task, which checks for the shutdown signal at the end of each
-            // round.
+            // It only wakes the task, which checks for the shutdown signal at the end of each round.
             Input::Drain => {}
             Input::EndSessions => cx.sessions.close_all(Code::Draining, STOPPING),
         }

@@ -60,6 +60,7 @@ pub(crate) struct Channels {
     pub(crate) outcomes: broadcast::Sender<OutcomeEvent>,
     /// The position of the last commit that this replica has applied.
     pub(crate) last_commit: watch::Sender<u64>,
+    pub(crate) revocations: triumvir_transport::Revocations,
     pub(crate) observer: Option<Observer>,
 }
 

@@ -51,7 +51,7 @@ impl Owner {
                     self.depose("the state was replaced by a snapshot");
                 }
                 self.publish_last_commit();
-                self.renew_directory();
+                self.on_revocations();
                 for (participant, known) in self.decisions.participants() {
                     self.sessions.supersede(*participant, known.incarnation);
                 }
@@ -134,6 +134,7 @@ impl Owner {
             }
             Effect::Audited(entry) => self.parts.audit.on_applied(&entry),
             Effect::Drain(name) => self.on_drain(&name),
+            Effect::Revocations => self.on_revocations(),
             Effect::FeatureLevel(level) => {
                 tracing::info!(
                     level,
@@ -200,13 +201,21 @@ impl Owner {
         self.parts.drains.on_applied(name);
     }
 
+    /// Lets this process refuse those who are revoked, and tells the participants.
+    fn on_revocations(&mut self) {
+        let list = self.decisions.revocations().into();
+        self.channels.revocations.learn(&list);
+        self.renew_directory();
+        self.sessions.send_to_all();
+    }
+
     /// Builds a new version of the directory from the replicated state.
     fn renew_directory(&mut self) {
         let version = self.directory.version + 1;
         self.directory = Arc::new(Directory::of(
             &self.decisions,
             version,
-            self.replicas.clone(),
+            (self.replicas.clone(), self.channels.revocations.list()),
             |name| self.sessions.copies.addresses(name),
         ));
     }

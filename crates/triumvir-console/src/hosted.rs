@@ -1,0 +1,293 @@
+//! Serves the pages in a replica, to people who have logged in at an issuer.
+//!
+//! The replica asks the cluster on the person's behalf, so the table of permissions applies to every call, and the audit
+//! log has the person's name. The cookie counts only here, and never for the HTTP API.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant, SystemTime};
+
+use askama::Template;
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Query, Request, State};
+use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
+use axum::response::{AppendHeaders, IntoResponse as _, Redirect, Response};
+use axum::routing::{any, get};
+use futures::StreamExt as _;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Deserialize;
+use triumvir_client::Credentials;
+use triumvir_login::{BrowserLogin, Callback, Session};
+use triumvir_transport::{Caller, Identity, Proof, Role};
+
+use crate::cards::capital;
+use crate::site::{self, Site};
+use crate::source::{Source, lock};
+
+const BASE: &str = "/console";
+/// With this prefix, browsers let no other host set a cookie, not even one of the same domain.
+const SESSION: &str = "__Host-triumvir-session";
+/// Each attempt has its own cookie, because several tabs may log in at once.
+const ATTEMPT: &str = "__Host-triumvir-login-";
+/// A person's connections to the cluster are closed after this time without a request.
+const UNUSED: Duration = Duration::from_secs(300);
+/// A longer address would not fit into the cookie.
+const NEXT_MAX: usize = 2000;
+
+struct Hosted {
+    login: BrowserLogin,
+    /// The replica's own.
+    credentials: Credentials,
+    replicas: Vec<String>,
+    timeout: Duration,
+    sites: Mutex<HashMap<Identity, (Instant, Arc<Site>)>>,
+}
+
+#[derive(Template)]
+#[template(path = "notice.html")]
+struct Notice {
+    heading: &'static str,
+    text: String,
+    logout: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Wish {
+    next: String,
+}
+
+/// The routes for the HTTPS port of a replica with these `credentials`. `timeout` is the time for an action.
+pub fn hosted(
+    login: BrowserLogin,
+    credentials: Credentials,
+    replicas: Vec<String>,
+    timeout: Duration,
+) -> Router {
+    let hosted = Arc::new(Hosted {
+        login,
+        credentials,
+        replicas,
+        timeout,
+        sites: Mutex::default(),
+    });
+    let first = get(async || Redirect::to(&format!("{BASE}/")));
+    let answer = any(async |State(hosted): State<Arc<Hosted>>, request| {
+        site::restricted(hosted.answer(request).await)
+    });
+    Router::new()
+        .route("/", first.clone())
+        .route(BASE, first)
+        .route(&format!("{BASE}/"), answer.clone())
+        .route(&format!("{BASE}/{{*path}}"), answer)
+        .with_state(hosted)
+}
+
+impl Hosted {
+    async fn answer(&self, request: Request) -> Response {
+        let path = site::below(BASE, request.uri().path()).unwrap_or_default();
+        let (uri, headers) = (request.uri().clone(), request.headers().clone());
+        let reads = matches!(*request.method(), Method::GET | Method::HEAD);
+        if !reads && !self.is_own(&headers) {
+            let text = "the request does not come from a page of this console";
+            return notice(StatusCode::FORBIDDEN, "Nothing was done", text, None);
+        }
+        if let Some(file) = site::file(&path) {
+            return file;
+        }
+        let session = cookie(&headers, SESSION).and_then(|cookie| self.login.session(cookie));
+        match (reads, &*path, session) {
+            (true, "login", _) => self.begin(&uri).await,
+            (true, "callback", _) => self.finish(&uri, &headers).await,
+            (false, "logout", _) => self.log_out().await,
+            (_, path, Some(session)) => self.serve(session, path, request).await,
+            (true, _, None) if uri.query() != Some("live") => {
+                // The attempt's cookie must be of the host to which the issuer sends the browser back.
+                let next = uri.path_and_query().map_or("", |next| next.as_str());
+                let next = utf8_percent_encode(next, NON_ALPHANUMERIC);
+                Redirect::to(&format!("{}{BASE}/login?next={next}", self.login.origin()))
+                    .into_response()
+            }
+            (_, _, None) => notice(
+                StatusCode::FORBIDDEN,
+                "Nothing was done",
+                "your session has ended",
+                None,
+            ),
+        }
+    }
+
+    /// Browsers name the page's origin in every request that is not a GET. `SameSite` alone would trust the other hosts of
+    /// the company's domain.
+    fn is_own(&self, headers: &HeaderMap) -> bool {
+        headers
+            .get(header::ORIGIN)
+            .is_some_and(|origin| origin == self.login.origin())
+    }
+
+    async fn begin(&self, uri: &Uri) -> Response {
+        let Query(Wish { next }) = Query::try_from_uri(uri).unwrap_or_default();
+        let is_page = site::below(BASE, &next).is_some()
+            && next.len() < NEXT_MAX
+            && next.parse::<Uri>().is_ok();
+        let next = if is_page { next } else { format!("{BASE}/") };
+        match self.login.begin(next).await {
+            Ok(attempt) => {
+                let name = format!("{ATTEMPT}{}", attempt.state);
+                let kept = set_cookie(&name, &attempt.cookie, BrowserLogin::ATTEMPT_TIME);
+                (AppendHeaders([kept]), Redirect::to(&attempt.url)).into_response()
+            }
+            Err(why) => {
+                tracing::debug!(why, "a login to the console cannot begin");
+                let text = "the replica cannot reach the issuer, and its log says why. An operator with a certificate \
+                            can still run the command triumvir console";
+                notice(StatusCode::BAD_GATEWAY, "You cannot log in now", text, None)
+            }
+        }
+    }
+
+    async fn finish(&self, uri: &Uri, headers: &HeaderMap) -> Response {
+        let Query(callback) = Query::<Callback>::try_from_uri(uri).unwrap_or_default();
+        let name = format!("{ATTEMPT}{}", callback.state);
+        let attempt = cookie(headers, &name);
+        let spent = attempt.map(|_| set_cookie(&name, "", Duration::ZERO));
+        let finished = self
+            .login
+            .finish(attempt.unwrap_or_default(), &callback)
+            .await;
+        let admitted = finished.and_then(|(person, next)| {
+            self.check(&person)?;
+            tracing::info!(%person, "logged in to the console");
+            Ok((self.login.remember(&person)?, next))
+        });
+        match admitted {
+            Ok((session, next)) => {
+                let session = set_cookie(SESSION, &session, self.login.session_time());
+                let next = Redirect::to(&format!("{}{next}", self.login.origin()));
+                (AppendHeaders(spent.into_iter().chain([session])), next).into_response()
+            }
+            Err(why) => {
+                tracing::debug!(why, "refused a login to the console");
+                let logout = if attempt.is_some() {
+                    self.login.logout_url().await
+                } else {
+                    None
+                };
+                let page = notice(StatusCode::FORBIDDEN, "You are not logged in", &why, logout);
+                (AppendHeaders(spent), page).into_response()
+            }
+        }
+    }
+
+    fn check(&self, person: &Identity) -> Result<(), String> {
+        if !matches!(person.role(), Role::Operator | Role::Viewer) {
+            let (name, role) = (person.name(), person.role());
+            return Err(format!(
+                "the console is for operators and viewers, and {name} has the role {role}"
+            ));
+        }
+        let standing = self.credentials.gate().revocations().check(person, None);
+        standing.map_err(|failure| failure.detail)
+    }
+
+    async fn log_out(&self) -> Response {
+        let text = "while you are logged in at the issuer, the next login may need no password";
+        let page = notice(
+            StatusCode::OK,
+            "You are logged out",
+            text,
+            self.login.logout_url().await,
+        );
+        (
+            AppendHeaders([set_cookie(SESSION, "", Duration::ZERO)]),
+            page,
+        )
+            .into_response()
+    }
+
+    /// The updates of an open page end with the session, or with the person's revocation.
+    async fn serve(
+        &self,
+        Session { person, ends }: Session,
+        path: &str,
+        request: Request,
+    ) -> Response {
+        let site = match self.check(&person).and_then(|()| self.site(&person)) {
+            Ok(site) => site,
+            Err(why) => {
+                return notice(
+                    StatusCode::FORBIDDEN,
+                    "You cannot use the console",
+                    &why,
+                    None,
+                );
+            }
+        };
+        let is_live = request.uri().query() == Some("live");
+        let response = site.answer(path, request).await;
+        if !is_live {
+            return response;
+        }
+        let lost = self
+            .credentials
+            .gate()
+            .lost(Caller::known(person, Proof::Vouched));
+        let ended = tokio::time::timeout(
+            ends.duration_since(SystemTime::now()).unwrap_or_default(),
+            lost,
+        );
+        response.map(|body| Body::from_stream(body.into_data_stream().take_until(ended)))
+    }
+
+    fn site(&self, person: &Identity) -> Result<Arc<Site>, String> {
+        let mut sites = lock(&self.sites);
+        sites.retain(|_, (used, site)| used.elapsed() < UNUSED || Arc::strong_count(site) > 1);
+        let site = match sites.remove(person) {
+            Some((_, site)) => site,
+            None => {
+                let credentials = self.credentials.on_behalf_of(person.clone());
+                let source = Source::new(self.replicas.clone(), credentials, self.timeout, false);
+                Site::new(source.map_err(|error| error.to_string())?, BASE.to_owned())
+            }
+        };
+        sites.insert(person.clone(), (Instant::now(), site.clone()));
+        Ok(site)
+    }
+}
+
+fn notice(
+    status: StatusCode,
+    heading: &'static str,
+    text: &str,
+    logout: Option<String>,
+) -> Response {
+    let text = format!("{}.", capital(text));
+    site::html(
+        status,
+        Notice {
+            heading,
+            text,
+            logout,
+        }
+        .render(),
+    )
+}
+
+fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    // Other applications of the domain may have set cookies with any bytes.
+    let all = headers.get_all(header::COOKIE).iter();
+    let pairs = all.flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+    let mut pairs = pairs.filter_map(|pair| str::from_utf8(pair).ok()?.trim().split_once('='));
+    pairs
+        .find(|(found, _)| *found == name)
+        .map(|(_, value)| value)
+}
+
+/// `Lax` lets a link from an alert open a page, and lets the issuer send the browser back.
+fn set_cookie(name: &str, value: &str, time: Duration) -> (header::HeaderName, String) {
+    let seconds = time.as_secs();
+    let cookie =
+        format!("{name}={value}; Max-Age={seconds}; Path=/; Secure; HttpOnly; SameSite=Lax");
+    (header::SET_COOKIE, cookie)
+}

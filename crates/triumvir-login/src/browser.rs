@@ -1,0 +1,353 @@
+//! Logs a person in at an issuer: the authorization code flow of OpenID Connect, with PKCE. The issuer's tokens never
+//! reach the browser, and are forgotten after the login.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use reqwest::StatusCode;
+use ring::digest::{SHA256, digest};
+use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
+use triumvir_transport::Identity;
+use url::form_urlencoded::byte_serialize;
+
+use crate::issuer::Issuer;
+use crate::provider::{Metadata, Provider, answer};
+use crate::refusal::quoted;
+use crate::seal::Seal;
+use crate::settings::{https, text};
+use crate::{ConsoleSettings, Issuers};
+
+const SESSION_TIME_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
+/// How long the issuer's metadata is used, and the failure to get it. Anybody can begin a login.
+const METADATA_TIME: Duration = Duration::from_secs(60);
+const FAILURE_TIME: Duration = Duration::from_secs(2);
+
+type Discovered = Result<Arc<(Provider, Metadata)>, String>;
+
+/// The login of the console.
+#[derive(Debug)]
+pub struct BrowserLogin {
+    settings: ConsoleSettings,
+    origin: String,
+    issuer: Arc<Issuer>,
+    seal: Seal,
+    /// With the time until which it is used.
+    discovered: Mutex<Option<(Instant, Discovered)>>,
+}
+
+/// A login that has begun.
+#[derive(Debug)]
+pub struct Attempt {
+    /// Where the browser must go.
+    pub url: String,
+    /// What [`Callback::state`] will be.
+    pub state: String,
+    /// What the browser must keep until then.
+    pub cookie: String,
+}
+
+/// The content of [`Attempt::cookie`].
+#[derive(Serialize, Deserialize)]
+struct Secrets {
+    state: String,
+    nonce: String,
+    verifier: String,
+    next: String,
+}
+
+/// The query with which the issuer sends the browser back.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct Callback {
+    /// Names the attempt.
+    pub state: String,
+    code: String,
+    iss: Option<String>,
+    error: Option<String>,
+}
+
+/// A person who is logged in.
+#[derive(Debug)]
+pub struct Session {
+    /// Who it is.
+    pub person: Identity,
+    /// When the person must log in again.
+    pub ends: SystemTime,
+}
+
+impl BrowserLogin {
+    /// The path to which the issuer sends the browser back.
+    pub const CALLBACK: &str = "/console/callback";
+    /// How long a person may take at the issuer.
+    pub const ATTEMPT_TIME: Duration = Duration::from_secs(600);
+
+    /// The login at one of `issuers`, for the console of `cluster`.
+    ///
+    /// # Errors
+    ///
+    /// A setting is wrong, or a file cannot be used.
+    pub fn new(
+        settings: ConsoleSettings,
+        issuers: &Issuers,
+        cluster: &str,
+    ) -> Result<Self, String> {
+        let url = https("url", &settings.url)?;
+        if url.path() != "/" || url.query().is_some() {
+            return Err("url must have no path: the console is always at /console/".to_owned());
+        }
+        let issuer = issuers.all.get(&settings.issuer).cloned();
+        let issuer =
+            issuer.ok_or_else(|| format!("there is no table [issuer.{}]", settings.issuer))?;
+        if settings.client_id.is_empty() || settings.client_id == issuer.settings.audience {
+            return Err("client_id must differ from the issuer's audience, or ID tokens would pass as access tokens".to_owned());
+        }
+        if settings.session_time.is_zero() || settings.session_time > SESSION_TIME_MAX {
+            return Err("session_time must be between 1s and 7d".to_owned());
+        }
+        https("the issuer's url", &issuer.settings.url)?;
+        settings
+            .client_secret_file
+            .as_deref()
+            .map(text)
+            .transpose()?;
+        let origin = url.origin().ascii_serialization();
+        // New rules end the sessions that the old ones have allowed.
+        let context =
+            serde_json::json!([cluster, origin, issuer.settings.url, issuer.settings.rule]);
+        let seal = Seal {
+            key_file: settings.session_key_file.clone(),
+            context: context.to_string(),
+        };
+        seal.key()?;
+        Ok(Self {
+            settings,
+            origin,
+            issuer,
+            seal,
+            discovered: Mutex::default(),
+        })
+    }
+
+    /// The origin of the console's pages.
+    #[must_use]
+    pub fn origin(&self) -> &str {
+        &self.origin
+    }
+
+    /// How long a login lasts.
+    #[must_use]
+    pub fn session_time(&self) -> Duration {
+        self.settings.session_time
+    }
+
+    /// Begins a login. [`Self::finish`] returns `next`.
+    ///
+    /// # Errors
+    ///
+    /// The issuer does not answer.
+    pub async fn begin(&self, next: String) -> Result<Attempt, String> {
+        let (_, metadata) = &*self.discover().await?;
+        let random = || URL_SAFE_NO_PAD.encode(rand::random::<[u8; 32]>());
+        let secrets = Secrets {
+            state: random(),
+            nonce: random(),
+            verifier: random(),
+            next,
+        };
+        let challenge = URL_SAFE_NO_PAD.encode(digest(&SHA256, secrets.verifier.as_bytes()));
+        let others = self
+            .settings
+            .scopes
+            .iter()
+            .map(String::as_str)
+            .filter(|one| *one != "openid");
+        let scopes: Vec<_> = ["openid"].into_iter().chain(others).collect();
+        let mut url = https("authorization_endpoint", &metadata.authorization_endpoint)?;
+        url.query_pairs_mut().extend_pairs([
+            ("response_type", "code"),
+            ("client_id", &self.settings.client_id),
+            ("redirect_uri", &self.redirect_uri()),
+            ("scope", &scopes.join(" ")),
+            ("state", &secrets.state),
+            ("nonce", &secrets.nonce),
+            ("code_challenge", &challenge),
+            ("code_challenge_method", "S256"),
+        ]);
+        Ok(Attempt {
+            url: url.into(),
+            cookie: self.seal.close("attempt", &secrets, Self::ATTEMPT_TIME)?,
+            state: secrets.state,
+        })
+    }
+
+    /// Ends the login that this browser has begun with `cookie`. Returns the person, and `next`.
+    ///
+    /// # Errors
+    ///
+    /// Why the person is not logged in, for that person.
+    pub async fn finish(
+        &self,
+        cookie: &str,
+        callback: &Callback,
+    ) -> Result<(Identity, String), String> {
+        let secrets = self
+            .seal
+            .open::<Secrets>("attempt", cookie)
+            .map(|(_, secrets)| secrets);
+        let secrets = secrets.filter(|secrets| secrets.state == callback.state);
+        let secrets =
+            secrets.ok_or("this login was not begun in this browser, or it has taken too long")?;
+        let discovered = self.discover().await;
+        let (provider, metadata) =
+            &*discovered.map_err(|_| "the replica cannot reach the issuer")?;
+        // RFC 9207.
+        let is_own = match &callback.iss {
+            Some(named) => *named == self.issuer.settings.url,
+            None => !metadata.authorization_response_iss_parameter_supported,
+        };
+        if !is_own {
+            return Err("the answer is not from the configured issuer".to_owned());
+        }
+        if let Some(error) = &callback.error {
+            return Err(format!(
+                "the issuer has refused the login with {}",
+                quoted(error)
+            ));
+        }
+        let token = self
+            .redeem(provider, metadata, &callback.code, &secrets.verifier)
+            .await?;
+        let client = &*self.settings.client_id;
+        let (claims, _) = self
+            .issuer
+            .verify(&token, client)
+            .await
+            .map_err(|refusal| refusal.why)?;
+        let is_for_console = match claims.get("azp") {
+            Some(party) => party == client,
+            None => claims["aud"].as_array().is_none_or(|all| all.len() == 1),
+        };
+        if !is_for_console
+            || claims
+                .get("nonce")
+                .is_none_or(|nonce| *nonce != *secrets.nonce)
+        {
+            return Err("the ID token belongs to another login".to_owned());
+        }
+        let person = self
+            .issuer
+            .identity(&claims)
+            .map_err(|refusal| refusal.why)?;
+        Ok((person, secrets.next))
+    }
+
+    /// Exchanges a code for the ID token.
+    async fn redeem(
+        &self,
+        provider: &Provider,
+        metadata: &Metadata,
+        code: &str,
+        verifier: &str,
+    ) -> Result<String, String> {
+        let (client, redirect) = (&*self.settings.client_id, self.redirect_uri());
+        let mut request = provider.client.post(https(
+            "the issuer's token_endpoint",
+            &metadata.token_endpoint,
+        )?);
+        let mut form = vec![
+            ("grant_type", "authorization_code"),
+            ("code", code),
+            ("redirect_uri", &redirect),
+            ("code_verifier", verifier),
+        ];
+        let secret = self
+            .settings
+            .client_secret_file
+            .as_deref()
+            .map(text)
+            .transpose()?;
+        let methods = metadata.token_endpoint_auth_methods_supported.as_ref();
+        let takes_basic =
+            methods.is_none_or(|all| all.iter().any(|one| one == "client_secret_basic"));
+        let encoded = |text: &str| byte_serialize(text.as_bytes()).collect::<String>();
+        match &secret {
+            Some(secret) if takes_basic => {
+                request = request.basic_auth(encoded(client), Some(encoded(secret)))
+            }
+            Some(secret) => form.extend([("client_id", client), ("client_secret", secret)]),
+            None => form.push(("client_id", client)),
+        }
+        let answered = answer(request.form(&form)).await;
+        let (status, body) =
+            answered.map_err(|why| format!("the issuer does not answer: {why}"))?;
+        let body = body.unwrap_or_default();
+        match (status, body["id_token"].as_str(), body["error"].as_str()) {
+            (StatusCode::OK, Some(token), _) => Ok(token.to_owned()),
+            (_, _, Some(error)) => Err(format!(
+                "the issuer has refused the console's request with {}",
+                quoted(error)
+            )),
+            _ => Err(format!(
+                "the issuer has answered {status}, without an ID token"
+            )),
+        }
+    }
+
+    /// The cookie that keeps `person` logged in.
+    ///
+    /// # Errors
+    ///
+    /// The key cannot be read.
+    pub fn remember(&self, person: &Identity) -> Result<String, String> {
+        self.seal
+            .close("session", &person.to_string(), self.settings.session_time)
+    }
+
+    /// The session in a cookie, unless it has ended.
+    #[must_use]
+    pub fn session(&self, cookie: &str) -> Option<Session> {
+        let (ends, person) = self.seal.open::<String>("session", cookie)?;
+        let person = person.parse().ok()?;
+        Some(Session { person, ends })
+    }
+
+    /// Where a person logs out at the issuer, if it answers and has such a page.
+    pub async fn logout_url(&self) -> Option<String> {
+        let (_, metadata) = &*self.discover().await.ok()?;
+        let mut url = https("", metadata.end_session_endpoint.as_ref()?).ok()?;
+        url.query_pairs_mut()
+            .append_pair("client_id", &self.settings.client_id);
+        Some(url.into())
+    }
+
+    async fn discover(&self) -> Discovered {
+        let mut known = self.discovered.lock().await;
+        if let Some((_, found)) = known.as_ref().filter(|(until, _)| *until > Instant::now()) {
+            return found.clone();
+        }
+        let asked = async {
+            let provider = Provider::load(&self.issuer.settings).await?;
+            let metadata = provider.metadata().await?;
+            https("authorization_endpoint", &metadata.authorization_endpoint)?;
+            Ok(Arc::new((provider, metadata)))
+        };
+        let found: Discovered = asked.await;
+        if let Err(why) = &found {
+            tracing::warn!(why, "nobody can log in to the console");
+        }
+        let time = if found.is_ok() {
+            METADATA_TIME
+        } else {
+            FAILURE_TIME
+        };
+        *known = Some((Instant::now() + time, found.clone()));
+        found
+    }
+
+    fn redirect_uri(&self) -> String {
+        format!("{}{}", self.origin, Self::CALLBACK)
+    }
+}

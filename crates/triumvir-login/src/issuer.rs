@@ -1,0 +1,140 @@
+//! Verifies the tokens of one issuer.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use jsonwebtoken::errors::{Error, ErrorKind};
+use jsonwebtoken::{AlgorithmFamily, Header, Validation};
+use triumvir_transport::{Identity, Proof, Role};
+
+use crate::IssuerSettings;
+use crate::keys::Keys;
+use crate::refusal::{Reason, Refusal, quoted};
+use crate::rules::{self, Claims};
+
+/// By how much the clocks of the issuer and a replica may differ.
+const LEEWAY: Duration = Duration::from_secs(30);
+/// Tokens have a few kilobytes.
+const TOKEN_BYTES_MAX: usize = 64 << 10;
+/// A token for longer is verified again after this time.
+const TRUST_MAX: Duration = Duration::from_secs(24 * 3600);
+
+#[derive(Debug)]
+pub(crate) struct Issuer {
+    name: String,
+    cluster: String,
+    pub(crate) settings: Arc<IssuerSettings>,
+    pub(crate) keys: Keys,
+}
+
+impl Issuer {
+    pub(crate) fn new(
+        name: &str,
+        settings: IssuerSettings,
+        cluster: &str,
+        data: &Path,
+    ) -> Result<Self, String> {
+        Identity::new(cluster, Role::Client, name)
+            .map_err(|_| "use only letters, digits, '.', '-' and '_' in the name")?;
+        settings.check()?;
+        let settings = Arc::new(settings);
+        let copy = data.join(format!("issuer-{name}.json"));
+        Ok(Self {
+            name: name.to_owned(),
+            cluster: cluster.to_owned(),
+            keys: Keys::new(name, settings.clone(), copy)?,
+            settings,
+        })
+    }
+
+    /// Checks the signature, the issuer, the audience and the time.
+    pub(crate) async fn verify(
+        &self,
+        token: &str,
+        audience: &str,
+    ) -> Result<(Claims, Proof), Refusal> {
+        let header = header(token)?;
+        let mut validation = Validation::new(header.alg);
+        validation.set_required_spec_claims(&["iss", "aud", "sub", "exp"]);
+        validation.set_issuer(&[&self.settings.url]);
+        validation.set_audience(&[audience]);
+        (validation.leeway, validation.validate_nbf) = (LEEWAY.as_secs(), true);
+        for key in self.keys.fitting(&header).await? {
+            let claims: Claims = match jsonwebtoken::decode(token, &key.decoding, &validation) {
+                Ok(decoded) => decoded.claims,
+                Err(error) if matches!(error.kind(), ErrorKind::InvalidSignature) => continue,
+                Err(error) => return Err(explain(&error, audience)),
+            };
+            let (ends, withdrawn) = (end(&claims)?, key.withdrawn.clone());
+            return Ok((claims, Proof::Token { ends, withdrawn }));
+        }
+        Err(Reason::Signature.because("the signature of the token is not valid"))
+    }
+
+    pub(crate) fn identity(&self, claims: &Claims) -> Result<Identity, Refusal> {
+        rules::identity((&self.name, &self.settings), &self.cluster, claims)
+    }
+}
+
+/// The header of a token that is signed with a private key, and is no JWT for another purpose, such as a logout.
+pub(crate) fn header(token: &str) -> Result<Header, Refusal> {
+    if token.len() > TOKEN_BYTES_MAX {
+        return Err(Reason::Malformed.because("the token is too long"));
+    }
+    if token.ends_with('.') {
+        return Err(Reason::Signature.because("the token is not signed"));
+    }
+    let unreadable = |_| {
+        Reason::Malformed
+            .because("the token is not a JWT that is signed with a supported algorithm")
+    };
+    let header = jsonwebtoken::decode_header(token).map_err(unreadable)?;
+    if header.alg.family() == AlgorithmFamily::Hmac {
+        let why =
+            "the token is signed with a shared secret; only RSA, ECDSA and EdDSA are accepted";
+        return Err(Reason::Signature.because(why));
+    }
+    let kind = header.typ.as_deref().unwrap_or("JWT").to_ascii_lowercase();
+    match kind.trim_start_matches("application/") {
+        "jwt" | "at+jwt" | "jose" => Ok(header),
+        _ => Err(Reason::Foreign.because(format!(
+            "a token of the type {} is no access token",
+            quoted(&kind)
+        ))),
+    }
+}
+
+/// When a verified token is no longer accepted.
+fn end(claims: &Claims) -> Result<SystemTime, Refusal> {
+    let now = SystemTime::now();
+    let seconds = claims.get("exp").and_then(serde_json::Value::as_f64);
+    let since_1970 = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+    let ends =
+        since_1970.and_then(|time| SystemTime::UNIX_EPOCH.checked_add(time.checked_add(LEEWAY)?));
+    match ends {
+        Some(ends) if ends > now => Ok(ends.min(now + TRUST_MAX)),
+        Some(_) => Err(Reason::Time.because("the token has expired")),
+        None => Err(Reason::Malformed.because("the token has no usable claim exp")),
+    }
+}
+
+fn explain(error: &Error, audience: &str) -> Refusal {
+    match error.kind() {
+        ErrorKind::ExpiredSignature => Reason::Time.because("the token has expired"),
+        ErrorKind::ImmatureSignature => Reason::Time.because(
+            "the token is not valid yet: compare the clocks of the issuer and the replica",
+        ),
+        ErrorKind::InvalidIssuer => Reason::Foreign.because("the token is from another issuer"),
+        ErrorKind::InvalidAudience => {
+            Reason::Foreign.because(format!("the token is not for the audience {audience:?}"))
+        }
+        ErrorKind::MissingRequiredClaim(claim) if claim == "aud" => Reason::Foreign.because(
+            format!("the token has no audience; it must be for {audience:?}"),
+        ),
+        ErrorKind::MissingRequiredClaim(claim) | ErrorKind::InvalidClaimFormat(claim) => {
+            Reason::Malformed.because(format!("the token has no usable claim {claim}"))
+        }
+        _ => Reason::Malformed.because("the token is not a valid JWT"),
+    }
+}

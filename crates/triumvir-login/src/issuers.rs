@@ -1,0 +1,149 @@
+//! Finds the issuer of a token, and remembers the tokens that are verified.
+
+use std::collections::{BTreeMap, HashMap};
+use std::fmt;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::SystemTime;
+
+use futures::future::{BoxFuture, join_all};
+use jsonwebtoken::dangerous::insecure_decode_claims;
+use triumvir_transport::{Caller, NotAdmitted, Proof, Tokens};
+
+use crate::IssuerSettings;
+use crate::issuer::{self, Issuer};
+use crate::refusal::{Reason, Refusal, quoted};
+use crate::rules::Claims;
+
+/// The size of the tokens that are remembered. Some ten thousand fit.
+const REMEMBERED_BYTES_MAX: usize = 16 << 20;
+
+/// The issuers whose tokens a replica accepts.
+pub struct Issuers {
+    pub(crate) all: BTreeMap<String, Arc<Issuer>>,
+    verified: Mutex<Verified>,
+}
+
+#[derive(Default)]
+struct Verified {
+    callers: HashMap<Box<str>, Caller>,
+    bytes: usize,
+}
+
+impl Issuers {
+    /// The issuers of a replica of `cluster`, which keeps a copy of their keys in its directory `data`.
+    ///
+    /// # Errors
+    ///
+    /// A setting is wrong, or a file cannot be used. An issuer that does not answer is no error.
+    pub fn new(
+        settings: BTreeMap<String, IssuerSettings>,
+        cluster: &str,
+        data: &Path,
+    ) -> Result<Self, String> {
+        crate::signatures::install();
+        let mut all = BTreeMap::<String, Arc<Issuer>>::new();
+        for (name, settings) in settings {
+            if let Some((other, _)) = all
+                .iter()
+                .find(|(_, other)| other.settings.url == settings.url)
+            {
+                return Err(format!("the issuers {other} and {name} have the same url"));
+            }
+            let issuer = Issuer::new(&name, settings, cluster, data);
+            let issuer = issuer.map_err(|why| format!("issuer {name}: {why}"))?;
+            all.insert(name, Arc::new(issuer));
+        }
+        let verified = Mutex::default();
+        Ok(Self { all, verified })
+    }
+
+    async fn bearer(&self, token: &str) -> Result<Caller, Refusal> {
+        issuer::header(token)?;
+        // This only chooses the keys. The claim is compared again after the signature.
+        let unverified = insecure_decode_claims::<Claims>(token);
+        let unverified =
+            unverified.map_err(|_| Reason::Malformed.because("the token is not a valid JWT"))?;
+        let named = unverified
+            .get("iss")
+            .and_then(|url| url.as_str())
+            .unwrap_or_default();
+        let Some(issuer) = self
+            .all
+            .values()
+            .find(|issuer| issuer.settings.url == named)
+        else {
+            let why = format!(
+                "the cluster accepts no tokens of the issuer {}",
+                quoted(named)
+            );
+            return Err(Reason::Foreign.because(why));
+        };
+        let (claims, proof) = issuer.verify(token, &issuer.settings.audience).await?;
+        if claims.contains_key("cnf") {
+            let why = "the token is bound to a key, and the cluster accepts only bearer tokens";
+            return Err(Reason::Foreign.because(why));
+        }
+        Ok(Caller::known(issuer.identity(&claims)?, proof))
+    }
+
+    fn verified(&self) -> MutexGuard<'_, Verified> {
+        self.verified.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Verified {
+    fn get(&self, token: &str) -> Option<Caller> {
+        self.callers
+            .get(token)
+            .filter(|caller| is_valid(caller))
+            .cloned()
+    }
+
+    fn insert(&mut self, token: &str, caller: Caller) {
+        if self.bytes > REMEMBERED_BYTES_MAX {
+            // Those in use are verified once more.
+            *self = Self::default();
+        }
+        self.bytes += token.len();
+        self.callers.insert(token.into(), caller);
+    }
+}
+
+fn is_valid(caller: &Caller) -> bool {
+    matches!(caller, Caller::Known { proof: Proof::Token { ends, withdrawn }, .. }
+        if *ends > SystemTime::now() && !withdrawn.is_cancelled())
+}
+
+impl Tokens for Issuers {
+    fn verify<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<Caller, NotAdmitted>> {
+        Box::pin(async move {
+            if let Some(caller) = self.verified().get(token) {
+                return Ok(caller);
+            }
+            let caller = self
+                .bearer(token)
+                .await
+                .inspect_err(|refusal| refusal.reason.count(1))?;
+            self.verified().insert(token, caller.clone());
+            Ok(caller)
+        })
+    }
+
+    fn refresh(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            // Alerts see the first change only of a metric that exists.
+            for reason in Reason::ALL {
+                reason.count(0);
+            }
+            join_all(self.all.values().map(|issuer| issuer.keys.refresh())).await;
+        })
+    }
+}
+
+/// Without the tokens.
+impl fmt::Debug for Issuers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.all.keys()).finish()
+    }
+}

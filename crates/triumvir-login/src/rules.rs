@@ -1,0 +1,222 @@
+//! Makes an identity of the claims of a verified token.
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use triumvir_transport::{Identity, Role};
+
+use crate::IssuerSettings;
+use crate::refusal::{Reason, Refusal};
+
+pub(crate) type Claims = Map<String, Value>;
+
+/// OpenID Connect allows no longer subject.
+const SUBJECT_MAX: usize = 255;
+/// With this, a name and a subject usually fit into an entry of the audit log.
+const NAME_MAX: usize = 128;
+/// Where a name for people is, unless the settings say so. Without one, the subject is the name.
+const NAME_CLAIMS: [&str; 2] = ["preferred_username", "email"];
+
+/// Gives a role to the tokens that have all these claims.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Rule {
+    claims: Claims,
+    role: String,
+    /// As in the certificate of a limited client.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    limits: Option<Vec<String>>,
+}
+
+impl Rule {
+    pub(crate) fn check(&self) -> Result<(), String> {
+        check_claims(&self.claims)?;
+        if self.limits.as_ref().is_some_and(Vec::is_empty) {
+            return Err("limits is empty: leave it out to allow everything".to_owned());
+        }
+        self.identity("cluster", "name", ("issuer", "subject"))
+            .map(drop)
+    }
+
+    fn identity(&self, cluster: &str, name: &str, token: (&str, &str)) -> Result<Identity, String> {
+        let role = Role::ALL
+            .into_iter()
+            .find(|role| role.as_str() == self.role);
+        let role = role.filter(|role| !role.is_process());
+        let role = role.ok_or("role must be client, viewer or operator")?;
+        if role != Role::Client && self.limits.is_some() {
+            return Err("only a client can have limits".to_owned());
+        }
+        let limits: Vec<_> = self.limits.iter().flatten().map(String::as_str).collect();
+        let identity = Identity::of_token(cluster, role, name, token);
+        let limited = identity.and_then(|identity| identity.limited_to(&limits));
+        limited.map_err(|error| error.to_string())
+    }
+}
+
+fn check_claims(wanted: &Claims) -> Result<(), String> {
+    if wanted.is_empty() {
+        return Err("claims is empty, so everybody at the issuer would get the role".to_owned());
+    }
+    wanted.iter().try_for_each(|(name, value)| match value {
+        Value::Object(inner) => check_claims(inner),
+        Value::Array(_) | Value::Null => Err(format!(
+            "the claim {name} must have one value: write a rule for each"
+        )),
+        _ => Ok(()),
+    })
+}
+
+/// Who the bearer of a token with these claims is in `cluster`.
+pub(crate) fn identity(
+    (issuer, settings): (&str, &IssuerSettings),
+    cluster: &str,
+    claims: &Claims,
+) -> Result<Identity, Refusal> {
+    let text = |claim: &str, most: usize| {
+        let text = find(claims, claim)?.as_str()?;
+        ((1..=most).contains(&text.len()) && !text.contains(char::is_control)).then_some(text)
+    };
+    let mut subjects = settings.subject_claim.as_deref().into_iter().chain(["sub"]);
+    let subject = subjects.find_map(|claim| text(claim, SUBJECT_MAX));
+    let subject =
+        subject.ok_or_else(|| Reason::Malformed.because("the token has no usable claim sub"))?;
+    let name = match &settings.name_claim {
+        Some(claim) => text(claim, NAME_MAX),
+        None => NAME_CLAIMS.iter().find_map(|claim| text(claim, NAME_MAX)),
+    };
+    let name = name.unwrap_or(subject);
+    let Some(rule) = settings
+        .rule
+        .iter()
+        .find(|rule| has_all(claims, "", &rule.claims))
+    else {
+        let mut why = format!("no rule of the issuer {issuer} gives a role to {name}");
+        let wants_email = settings
+            .rule
+            .iter()
+            .any(|rule| rule.claims.contains_key("email"));
+        if wants_email && claims.contains_key("email") && !is_verified(claims) {
+            why.push_str("; an address counts only with the claim email_verified");
+        }
+        return Err(Reason::NoRole.because(why));
+    };
+    let identity = rule.identity(cluster, name, (issuer, subject));
+    identity.map_err(|why| Reason::Malformed.because(why))
+}
+
+/// TOML makes tables of a key with dots, unless it is quoted. `before` is the path of `wanted` in such tables.
+fn has_all(claims: &Claims, before: &str, wanted: &Claims) -> bool {
+    wanted.iter().all(|(name, wanted)| {
+        let path = format!("{before}{name}");
+        match (wanted, find(claims, &path)) {
+            (Value::Object(inner), _) => has_all(claims, &format!("{path}."), inner),
+            // Many issuers let people enter any address.
+            _ if path == "email" && !is_verified(claims) => false,
+            (_, Some(Value::Array(all))) => all.contains(wanted),
+            (_, Some(Value::String(all))) if path == "scope" || path == "scp" => {
+                all.split(' ').any(|one| wanted == one)
+            }
+            (_, found) => found == Some(wanted),
+        }
+    })
+}
+
+fn is_verified(claims: &Claims) -> bool {
+    claims
+        .get("email_verified")
+        .is_some_and(|verified| verified == true || verified == "true")
+}
+
+/// The claim at `path`. Its dots separate names, or are part of one, as in `kubernetes.io.namespace`.
+fn find<'a>(claims: &'a Claims, path: &str) -> Option<&'a Value> {
+    claims.get(path).or_else(|| {
+        path.match_indices('.')
+            .find_map(|(at, _)| find(claims.get(&path[..at])?.as_object()?, &path[at + 1..]))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn matches(rule: &str, claims: &Value) -> bool {
+        let rule: Rule =
+            toml::from_str(&format!("role = 'viewer'\nclaims = {{ {rule} }}")).unwrap();
+        rule.check().unwrap();
+        has_all(claims.as_object().unwrap(), "", &rule.claims)
+    }
+
+    #[test]
+    fn a_rule_finds_claims_in_lists_scopes_and_objects() {
+        let claims = json!({
+            "groups": ["dba", "staff"], "scope": "read write", "team": "shop dba",
+            "realm_access": { "roles": ["admin"] }, "kubernetes.io": { "namespace": "shop" },
+            "https://example.com/roles": ["ops"],
+        });
+        for rule in [
+            "groups = 'dba', scope = 'write'",
+            "realm_access.roles = 'admin'",
+            "'realm_access.roles' = 'admin'",
+            "kubernetes.io.namespace = 'shop'",
+            "'https://example.com/roles' = 'ops'",
+        ] {
+            assert!(matches(rule, &claims), "{rule}");
+        }
+        for rule in [
+            "groups = 'db'",
+            "groups = 'dba', scope = 'admin'",
+            "team = 'dba'",
+            "other = 'dba'",
+        ] {
+            assert!(!matches(rule, &claims), "{rule}");
+        }
+    }
+
+    #[test]
+    fn an_address_counts_only_if_the_issuer_has_verified_it() {
+        let rule = "email = 'alice@example.com'";
+        let with = |verified| json!({ "email": "alice@example.com", "email_verified": verified });
+        assert!(matches(rule, &with(json!(true))));
+        assert!(!matches(rule, &with(json!(false))));
+        assert!(!matches(rule, &json!({ "email": "alice@example.com" })));
+    }
+
+    #[test]
+    fn the_tokens_of_two_applications_have_one_subject_if_the_settings_name_its_claim() {
+        let settings = "url = 'a'\naudience = 'b'\nsubject_claim = 'oid'\nrule = [{ claims = { tid = 't' }, role = 'viewer' }]";
+        let settings: IssuerSettings = toml::from_str(settings).unwrap();
+        for claims in [
+            json!({"tid": "t", "sub": "pairwise", "oid": "7"}),
+            json!({"tid": "t", "sub": "7"}),
+        ] {
+            let found = identity(("entra", &settings), "shop", claims.as_object().unwrap());
+            assert_eq!(found.unwrap().token(), Some(("entra", "7")));
+        }
+    }
+
+    #[test]
+    fn a_rule_that_would_allow_more_than_it_says_is_refused() {
+        for (rule, word) in [
+            ("claims = {}\nrole = 'operator'", "everybody"),
+            ("claims = { a = {} }\nrole = 'operator'", "everybody"),
+            ("claims = { a = ['b'] }\nrole = 'operator'", "one value"),
+            (
+                "claims = { a = 'b' }\nrole = 'replica'",
+                "client, viewer or operator",
+            ),
+            (
+                "claims = { a = 'b' }\nrole = 'client'\nlimits = []",
+                "empty",
+            ),
+            (
+                "claims = { a = 'b' }\nrole = 'viewer'\nlimits = ['c']",
+                "only a client",
+            ),
+        ] {
+            let why = toml::from_str::<Rule>(rule).unwrap().check().unwrap_err();
+            assert!(why.contains(word), "{rule}: {why}");
+        }
+    }
+}

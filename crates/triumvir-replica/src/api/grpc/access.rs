@@ -1,0 +1,168 @@
+//! The gRPC service `Access`: who a caller is, and the revocations.
+
+use std::sync::Arc;
+
+use tonic::{Request, Response, Status};
+use triumvir_protocol::{Record, Revocation, Revoked};
+use triumvir_transport::{Origin, Serial};
+use triumvir_wire::v1::access_client::AccessClient;
+use triumvir_wire::v1::access_server::Access;
+use triumvir_wire::versions::REVOCATION_LEVEL;
+use triumvir_wire::{Code, Failure, v1};
+
+use super::forward::{Call, Leader, status};
+use super::losses::propose;
+use crate::state::handle::Shared;
+use crate::state::input::Input;
+
+/// Every participant gets the whole list with each change.
+const REVOCATIONS_MAX: usize = 1000;
+
+/// The service `Access` of one replica.
+#[derive(Clone, Debug)]
+pub(super) struct AccessService(pub(super) Arc<Shared>);
+
+impl AccessService {
+    fn call<T>(&self, request: &Request<T>, unanswered: Code) -> Call {
+        Call::new(request.metadata(), self.0.config.call_timeout, unanswered)
+    }
+
+    fn answer<T>(&self, answer: Result<T, Failure>) -> Result<Response<T>, Status> {
+        answer
+            .map(Response::new)
+            .map_err(|failure| status(&self.0, failure))
+    }
+
+    async fn change(
+        &self,
+        call: Call,
+        request: v1::RevokeRequest,
+    ) -> Result<v1::RevokeResponse, Failure> {
+        let shared = &*self.0;
+        if !shared.credentials.are_encrypted() {
+            let detail = "without certificates, the cluster does not know who calls, so it can revoke nobody";
+            return Err(Failure::new(Code::Malformed, detail));
+        }
+        let revoked = checked(request.revoked.clone().unwrap_or_default().try_into()?)?;
+        if !request.allow && is_own(&call.origin, &revoked) {
+            let detail = "you would shut yourself out: let another operator revoke this";
+            return Err(Failure::new(Code::Malformed, detail));
+        }
+        shared.await_level(REVOCATION_LEVEL, "revocations").await?;
+        let local = || self.change_here(&call.origin, &revoked, &request);
+        let remote = |leader: Leader| {
+            let forwarded = leader.request(request.clone());
+            let mut client = AccessClient::new(leader.channel);
+            async move { client.revoke(forwarded).await.map(Response::into_inner) }
+        };
+        call.at_leader(shared, local, remote).await
+    }
+
+    /// `None` if this replica has stopped leading.
+    async fn change_here(
+        &self,
+        by: &Origin,
+        revoked: &Revoked,
+        request: &v1::RevokeRequest,
+    ) -> Option<Result<v1::RevokeResponse, Failure>> {
+        let (shared, wire) = (&*self.0, Some(revoked.into()));
+        let known = shared.ask(Input::ListRevocations).await?.entries;
+        let was_revoked = known.iter().any(|one| one.revoked == wire);
+        if !request.allow && !was_revoked && known.len() >= REVOCATIONS_MAX {
+            let detail = format!(
+                "there are {REVOCATIONS_MAX} revocations: first allow those whose certificates and tokens have expired"
+            );
+            return Some(Err(Failure::new(Code::Malformed, detail)));
+        }
+        let word = Box::new(Revocation {
+            revoked: revoked.clone(),
+            at_millis: shared.clock.millis(),
+            by: Record::cut(by.uri()).into(),
+            because: Record::cut(request.because.trim()).into(),
+        });
+        let what = match revoked {
+            Revoked::Name(name) => name.to_string(),
+            Revoked::Certificate(serial) => format!("the certificate {serial}"),
+        };
+        let what = format!("{what}: {}", word.because);
+        let (record, action) = match request.allow {
+            true => (Record::Allow(word), format!("allow {what}")),
+            false => (Record::Revoke(word), format!("revoke {what}")),
+        };
+        propose(shared, record, by.uri(), action.trim_end_matches(": ")).await?;
+        Some(Ok(v1::RevokeResponse { was_revoked }))
+    }
+}
+
+/// `revoked` in the spelling with which callers are compared.
+fn checked(revoked: Revoked) -> Result<Revoked, Failure> {
+    let malformed = |detail| Failure::new(Code::Malformed, detail);
+    match revoked {
+        Revoked::Certificate(serial) => {
+            let serial: Serial = serial.parse().map_err(malformed)?;
+            Ok(Revoked::Certificate(serial.as_str().into()))
+        }
+        Revoked::Name(name)
+            if name.is_empty()
+                || name.len() > Record::NAME_MAX
+                || name.contains(char::is_control) =>
+        {
+            let most = Record::NAME_MAX;
+            Err(malformed(format!(
+                "a name has 1 to {most} bytes, and no control characters"
+            )))
+        }
+        name @ Revoked::Name(_) => Ok(name),
+    }
+}
+
+fn is_own(caller: &Origin, revoked: &Revoked) -> bool {
+    match revoked {
+        Revoked::Name(name) => caller.identity().is_some_and(|own| {
+            own.name() == &**name || own.token().is_some_and(|(_, subject)| subject == &**name)
+        }),
+        Revoked::Certificate(serial) => caller
+            .certificate()
+            .is_some_and(|own| own.as_str() == &**serial),
+    }
+}
+
+#[tonic::async_trait]
+impl Access for AccessService {
+    async fn who_am_i(
+        &self,
+        request: Request<v1::WhoAmIRequest>,
+    ) -> Result<Response<v1::WhoAmIResponse>, Status> {
+        let origin = Origin::of(request.metadata());
+        let certificate = origin.certificate().map(|serial| serial.to_string());
+        Ok(Response::new(v1::WhoAmIResponse {
+            identity: origin.uri().to_owned(),
+            certificate: certificate.unwrap_or_default(),
+        }))
+    }
+
+    async fn revoke(
+        &self,
+        request: Request<v1::RevokeRequest>,
+    ) -> Result<Response<v1::RevokeResponse>, Status> {
+        let call = self.call(&request, Code::NoAnswer);
+        self.answer(self.change(call, request.into_inner()).await)
+    }
+
+    async fn list_revocations(
+        &self,
+        request: Request<v1::ListRevocationsRequest>,
+    ) -> Result<Response<v1::Revocations>, Status> {
+        let (shared, call) = (&*self.0, self.call(&request, Code::NoAnswer));
+        let local = || async { shared.ask(Input::ListRevocations).await.map(Ok) };
+        let remote = |leader: Leader| async move {
+            let forwarded = leader.request(v1::ListRevocationsRequest {});
+            let mut client = AccessClient::new(leader.channel);
+            client
+                .list_revocations(forwarded)
+                .await
+                .map(Response::into_inner)
+        };
+        self.answer(call.at_leader(shared, local, remote).await)
+    }
+}

@@ -1,0 +1,191 @@
+//! What this process knows of its cluster's revocations. The replicated log has them, and replicas tell participants.
+//! A process with a data directory keeps a copy there, because it accepts calls before it has heard from anybody.
+
+use std::collections::{BTreeMap, HashSet};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use prost::Message as _;
+use tokio::sync::watch;
+use triumvir_wire::v1::revoked::Kind;
+use triumvir_wire::{Code, Failure, v1};
+
+use crate::{Identity, Serial};
+
+/// The copy in a data directory: a message `Revocations`.
+const FILE: &str = "revocations";
+
+/// The revocations of one cluster. Clones share their state.
+#[derive(Clone, Debug, Default)]
+pub struct Revocations(Arc<Known>);
+
+#[derive(Debug, Default)]
+struct Known {
+    list: watch::Sender<List>,
+    /// Where the copies are. Its lock also keeps two versions from overtaking each other.
+    directories: Mutex<Vec<PathBuf>>,
+}
+
+#[derive(Debug, Default)]
+struct List {
+    wire: v1::Revocations,
+    names: HashSet<String>,
+    certificates: HashSet<String>,
+}
+
+impl Revocations {
+    /// Those of `cluster`. A replica and the adapters in its process share them, and so do all terms of an adapter.
+    pub(crate) fn of(cluster: &str) -> Self {
+        static ALL: Mutex<BTreeMap<String, Revocations>> = Mutex::new(BTreeMap::new());
+        let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
+        all.entry(cluster.to_ascii_lowercase()).or_default().clone()
+    }
+
+    /// Learns from the copy in `directory`, and keeps it current from now on.
+    pub fn keep_in(&self, directory: &Path) {
+        let path = directory.join(FILE);
+        let read = std::fs::read(&path);
+        match read.and_then(|bytes| Ok(v1::Revocations::decode(&*bytes)?)) {
+            Ok(list) => self.learn(&list),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => {
+                let path = path.display();
+                tracing::warn!(%path, %error, "no revocations are known until the cluster sends them");
+            }
+        }
+        let directories = self.0.directories.lock();
+        let mut directories = directories.unwrap_or_else(PoisonError::into_inner);
+        if !directories.iter().any(|known| known == directory) {
+            directories.push(directory.to_owned());
+        }
+    }
+
+    /// Takes `list` if it is newer than the known one. Operators change it rarely, so this may block for the copy.
+    pub fn learn(&self, list: &v1::Revocations) {
+        let directories = self.0.directories.lock();
+        let directories = directories.unwrap_or_else(PoisonError::into_inner);
+        if list.version <= self.0.list.borrow().wire.version {
+            return;
+        }
+        let list = List::new(list);
+        let bytes = list.wire.encode_to_vec();
+        self.0.list.send_replace(list);
+        for directory in directories.iter() {
+            if let Err(error) = write(directory, &bytes) {
+                let directory = directory.display();
+                tracing::warn!(%directory, %error, "the revocations cannot be stored");
+            }
+        }
+    }
+
+    /// The list for participants. `None` if nobody was ever revoked.
+    #[must_use]
+    pub fn list(&self) -> Option<v1::Revocations> {
+        let list = self.0.list.borrow();
+        (list.wire.version > 0).then(|| list.wire.clone())
+    }
+
+    /// Checks a caller, and the certificate that it has presented.
+    ///
+    /// # Errors
+    ///
+    /// One of them is revoked.
+    pub fn check(&self, caller: &Identity, certificate: Option<&Serial>) -> Result<(), Failure> {
+        let list = self.0.list.borrow();
+        let subject = caller.token().map(|(_, subject)| subject);
+        let mut names = [caller.name()].into_iter().chain(subject);
+        let name = names.find(|name| !caller.role().is_process() && list.names.contains(*name));
+        let serial = certificate.filter(|serial| list.certificates.contains(serial.as_str()));
+        let detail = match (name, serial) {
+            (None, None) => return Ok(()),
+            (Some(name), _) => format!("an operator has revoked {name}"),
+            (_, Some(serial)) => {
+                format!("an operator has revoked the certificate {serial} of {caller}")
+            }
+        };
+        Err(Failure::new(Code::NotPermitted, detail))
+    }
+
+    /// Waits until [`Self::check`] fails.
+    pub(crate) async fn revoked(&self, caller: &Identity, certificate: Option<&Serial>) -> Failure {
+        let mut changes = self.0.list.subscribe();
+        loop {
+            if let Err(failure) = self.check(caller, certificate) {
+                return failure;
+            }
+            // `self` has the sender.
+            let _ = changes.changed().await;
+        }
+    }
+}
+
+impl List {
+    /// Leaves out who has revoked whom, and why.
+    fn new(full: &v1::Revocations) -> Self {
+        let mut list = Self::default();
+        list.wire.version = full.version;
+        for revoked in full.entries.iter().filter_map(|one| one.revoked.clone()) {
+            match revoked.kind.clone() {
+                Some(Kind::Name(name)) => list.names.insert(name),
+                Some(Kind::Certificate(serial)) => list.certificates.insert(serial),
+                None => continue,
+            };
+            list.wire.entries.push(v1::Revocation {
+                revoked: Some(revoked),
+                ..v1::Revocation::default()
+            });
+        }
+        list
+    }
+}
+
+fn write(directory: &Path, bytes: &[u8]) -> io::Result<()> {
+    let (path, new) = (directory.join(FILE), directory.join("revocations.new"));
+    let mut file = std::fs::File::create(&new)?;
+    file.write_all(bytes)?;
+    file.sync_all()?;
+    std::fs::rename(new, path)?;
+    std::fs::File::open(directory)?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn list(version: u64, kind: Kind) -> v1::Revocations {
+        let entries = vec![v1::Revocation {
+            revoked: Some(v1::Revoked { kind: Some(kind) }),
+            because: "a secret".to_owned(),
+            ..v1::Revocation::default()
+        }];
+        v1::Revocations { version, entries }
+    }
+
+    #[test]
+    fn a_name_shuts_out_people_and_applications_but_no_process() {
+        let revocations = Revocations::default();
+        revocations.learn(&list(1, Kind::Name("orders".to_owned())));
+        let refuses = |uri: &str| revocations.check(&uri.parse().unwrap(), None).is_err();
+        assert!(refuses("spiffe://shop/client/orders"));
+        assert!(refuses("spiffe://shop/viewer/orders;company;7f3a"));
+        assert!(refuses("spiffe://shop/operator/renamed;company;orders"));
+        assert!(!refuses("spiffe://shop/participant/orders"));
+        assert!(!refuses("spiffe://shop/client/web/orders"));
+    }
+
+    #[test]
+    fn the_newest_list_survives_a_restart_without_its_reasons() {
+        let directory = tempfile::tempdir().unwrap();
+        let before = Revocations::default();
+        before.keep_in(directory.path());
+        before.learn(&list(7, Kind::Certificate("A1".to_owned())));
+        let after = Revocations::default();
+        after.keep_in(directory.path());
+        after.learn(&list(6, Kind::Certificate("B2".to_owned())));
+        let replica = "spiffe://shop/replica/1".parse().unwrap();
+        let refuses = |serial: &str| after.check(&replica, serial.parse().ok().as_ref()).is_err();
+        assert!(refuses("A1") && !refuses("B2"));
+        assert_eq!(after.list().unwrap().entries[0].because, "");
+    }
+}
