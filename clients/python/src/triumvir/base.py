@@ -40,6 +40,7 @@ class Client:
         replicas: Sequence[str] | None = None,
         credentials: str | os.PathLike[str] | None = None,
         *,
+        token_file: str | os.PathLike[str] | None = None,
         databases: Mapping[str, Any] | None = None,
         retry_on: Sequence[type[Exception]] = (),
         patience: float = 60.0,
@@ -48,15 +49,17 @@ class Client:
 
         - `replicas`: the HTTP addresses of all replicas. By default those in the environment variable
           `TRIUMVIR_REPLICAS`, or those of `triumvir dev`.
-        - `credentials`: the directory with the certificate of this application, if the cluster is encrypted. By
-          default the one in `TRIUMVIR_CREDENTIALS`.
+        - `credentials`: the directory with the certificate or the token of this application, if the cluster is
+          encrypted. By default the one in `TRIUMVIR_CREDENTIALS`.
+        - `token_file`: a file with a token, which is sent in place of a certificate. By default the one in
+          `TRIUMVIR_TOKEN_FILE`.
         - `databases`: by participant, where `at` takes its connection from: a pool, an engine or a sessionmaker of
           SQLAlchemy, or a function that connects.
         - `retry_on`: errors after which `transact` does the work again, in addition to deadlocks, lock timeouts and
           lost connections.
         - `patience`: for how many seconds a call that fails is repeated.
         """
-        self._cluster = Cluster(replicas, patience, Connections(Credentials(credentials)))
+        self._cluster = Cluster(replicas, patience, Connections(Credentials(credentials, token_file, replicas)))
         self._sagas = Requests(self._cluster)
         self._databases = {checked_name(name): sources.register(name, one) for name, one in (databases or {}).items()}
         self._retry_on = tuple(retry_on)

@@ -5,6 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+# The code with which the cluster refuses a caller: its token has expired, it is revoked, or it lacks a permission.
+DENIED = "TV0053"
+
 
 class Error(Exception):
     """The base of all errors of this package."""

@@ -109,6 +109,12 @@ def configured() -> str:
     return older() or os.environ.get("TRIUMVIR_REPLICAS") or DEFAULT
 
 
+def in_clear_text(given: Sequence[str] | None) -> str | None:
+    """The first address that has `http://`."""
+    text = configured() if given is None else given if isinstance(given, str) else ",".join(given)
+    return next((one for one in map(str.strip, text.split(",")) if one.startswith("http://")), None)
+
+
 def older() -> str | None:
     """The variable `REPLICAS`, unless the application has its own of this name."""
     text = os.environ.get("REPLICAS")

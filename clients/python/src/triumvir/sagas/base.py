@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+import logging
 import math
 import time
 from collections.abc import Sequence
 from typing import Any, Generic, Literal, TypeVar
 
 from ..base import Client
-from ..errors import Refused, Terminated, Unavailable, Unknown
-from ..steps import Steps
+from ..errors import DENIED, Refused, Terminated, Unavailable, Unknown
+from ..steps import Pause, Steps
 from ..transaction import Branches
 from .data import KEEP, Duration, Key, Signal, saga_name, seconds, signal_id, word, written
 from .description import SagaDescription, Schedule, described, scheduled
@@ -19,8 +20,12 @@ from .requests import Requests
 C = TypeVar("C", bound=Client)
 End = Literal["done", "undone"]
 
+log = logging.getLogger("triumvir")
+
 # How long one request waits for a saga's end. With the replica's own 10 seconds, it is below ANSWER_TIMEOUT.
 END_WAIT = 4.0
+# How long it pauses while the cluster refuses the caller.
+DENIED_PAUSE = 0.5
 # With these codes, the cluster says that a saga does not take a signal.
 NOT_TAKEN = ("TV0063", "TV0064", "TV0065")
 
@@ -152,13 +157,24 @@ class BaseHandle(Generic[C]):
 
     def _wait(self, timeout: Duration | None) -> Steps[End]:
         left = math.inf if timeout is None else max(0, seconds(timeout))
-        until = time.monotonic() + left
+        until, was_accepted, is_denied = time.monotonic() + left, False, False
         while True:
             try:
                 saga = described((yield from self._requests.describe(self.name, min(left, END_WAIT), left)))
             except Unavailable as error:
                 # That error would say that nothing is committed.
                 raise TimeoutError(f"the state of {self.name} is unknown: {error}") from None
+            except Refused as error:
+                if error.code != DENIED or not was_accepted:
+                    raise
+                if not is_denied:
+                    log.warning("the wait for %s goes on, and needs new credentials: %s", self.name, error)
+                if (left := until - time.monotonic()) <= 0:
+                    raise TimeoutError(f"the state of {self.name} is unknown: {error}") from None
+                yield Pause(min(left, DENIED_PAUSE))
+                left, is_denied = max(0, until - time.monotonic()), True
+                continue
+            was_accepted, is_denied = True, False
             if saga.state == "done" or saga.state == "undone":
                 return saga.state
             if saga.state == "terminated":

@@ -8,7 +8,7 @@ import time
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from ..errors import Error, Interrupted, Unavailable
+from ..errors import DENIED, Error, Interrupted, Refused, Unavailable
 from ..steps import Steps
 from .choice import too_old
 from .data import KEEP, incurable, written
@@ -32,6 +32,7 @@ class Heartbeats:
         self._sent, self._timeout = -math.inf, attempt.state.step_millis / 1000
         # The latest progress, until the cluster has answered a heartbeat with it.
         self._unsent: str | None = None
+        self._was_denied = False
         attempt.state.before_abort = self._flush
 
     def beat(self, progress: object) -> Steps[None]:
@@ -54,6 +55,14 @@ class Heartbeats:
             answer = yield from self._requests.heartbeat(attempt.kind, attempt.transaction.id, progress)
         except Unavailable as error:
             log.warning("%s: a heartbeat has not reached the cluster: %s", attempt, error)
+            return
+        except Refused as error:
+            if error.code != DENIED:
+                raise
+            # As in an outage, the function goes on: new credentials may come in time.
+            if not self._was_denied:
+                log.warning("%s: the cluster refuses its heartbeats: %s", attempt, error)
+            self._was_denied = True
             return
         finally:
             # While the cluster is slow, the function must still get its time.

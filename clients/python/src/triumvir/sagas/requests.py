@@ -7,9 +7,9 @@ import re
 from typing import Any
 from urllib.parse import quote
 
-from ..errors import Refused
+from ..errors import DENIED, Refused, Unknown
 from ..exchange import Cluster
-from ..sending import RENEW_TIMEOUT, Call, Exchange, explain
+from ..sending import CHANGING, RENEW_TIMEOUT, Call, Exchange, explain
 from ..steps import Steps
 from .data import Signal
 from .release import TOO_OLD
@@ -78,6 +78,9 @@ class Requests:
 
     def _ask(self, exchange: Exchange) -> Steps[Document]:
         status, answer = yield from self._cluster.send(exchange)
+        if answer.get("code") == DENIED and exchange.in_doubt and exchange.call in CHANGING:
+            # It says nothing about an earlier try.
+            raise Unknown(f"the change may be made, and the call can be retried: {explain(answer)}", answer)
         if status != 200:
             is_older = UNKNOWN_TO_OLDER.search(answer.get("detail") or "")
             refused = Refused(f"{TOO_OLD.format('this request')}: " * bool(is_older) + explain(answer), answer)

@@ -14,6 +14,8 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from types import TracebackType
 
+from ..credentials import TOKEN_VARIABLE
+
 # Where to look for free ports.
 PORTS = range(21000, 21900)
 # `triumvir dev` uses these ports above the first one. The last three are for HTTP.
@@ -23,11 +25,35 @@ DATABASES = ("postgres", "mysql", "mariadb")
 DRAIN_SECONDS = 30
 
 
+class WithoutToken:
+    """Unsets the variable until the last of the blocks has ended."""
+
+    def __init__(self) -> None:
+        self._blocks = 0
+        self._hidden: dict[str, str] = {}
+
+    def __enter__(self) -> None:
+        self._blocks += 1
+        if value := os.environ.pop(TOKEN_VARIABLE, None):
+            self._hidden[TOKEN_VARIABLE] = value
+
+    def __exit__(self, *_: object) -> None:
+        self._blocks -= 1
+        if not self._blocks:
+            os.environ.update(self._hidden)
+            self._hidden.clear()
+
+
+without_token = WithoutToken()
+
+
 class LocalCluster:
     """A cluster with three replicas, which ends with the `with` block.
 
     `participants` are as for `triumvir dev`: `{"orders": "postgres://localhost/orders", "stock": "kv"}`.
     `outboxes` has, by database, the destinations to which its outbox is relayed: `{"orders": ["saga.order"]}`.
+
+    It has no TLS and takes no token, so `TRIUMVIR_TOKEN_FILE` is unset in this process while it runs.
     """
 
     def __init__(self, participants: Mapping[str, str], outboxes: Mapping[str, Sequence[str]] | None = None) -> None:
@@ -38,6 +64,7 @@ class LocalCluster:
 
     def __enter__(self) -> LocalCluster:
         with ExitStack() as block:
+            block.enter_context(without_token)
             folder = Path(block.enter_context(tempfile.TemporaryDirectory(prefix="triumvir-")))
             port = block.enter_context(leased_ports())
             command = [program(), "dev", "--port", str(port), "--data", str(folder / "data")]
