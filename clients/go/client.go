@@ -21,7 +21,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -39,9 +38,12 @@ type Config struct {
 	// dev`. If the variable has the gRPC ports, the client tries the ports 100 above. The older name REPLICAS wins
 	// if it has such addresses.
 	Replicas []string
-	// Credentials is the directory with ca.crt, tls.crt and tls.key for mTLS. The default is TRIUMVIR_CREDENTIALS, or
-	// CREDENTIALS if that names a directory with ca.crt.
+	// Credentials is the directory with ca.crt, and either tls.crt and tls.key for mTLS, or a file named token. The
+	// default is TRIUMVIR_CREDENTIALS, or CREDENTIALS if that names a directory with ca.crt.
 	Credentials string
+	// TokenFile has a token, which is sent in place of a certificate, always over TLS. Of Credentials, only ca.crt is
+	// used then, and without them the machine's CAs. The default is TRIUMVIR_TOKEN_FILE.
+	TokenFile string
 	// Patience is the retry deadline, for the work and for each request. The default is a minute.
 	Patience time.Duration
 	// RetryOn names more errors after which the work is retried.
@@ -77,14 +79,14 @@ func New(config Config) (c *Client, err error) {
 	}
 	config.Patience = cmp.Or(config.Patience, time.Minute)
 	if config.Transport == nil {
-		credentials := cmp.Or(config.Credentials, os.Getenv("TRIUMVIR_CREDENTIALS"), olderCredentials())
-		if config.Transport, err = newTransport(credentials); err != nil {
+		warn := func(err error) { c.log().Warn("triumvir: keeping the last usable credentials", "error", err) }
+		if config.Transport, err = newTransport(credentialsOf(config), warn); err != nil {
 			return nil, err
 		}
 	}
 	c = &Client{config: config, hedge: tuning.Hedge}
-	if c.fake, _ = config.Transport.(branch.Fake); c.fake == nil && config.Credentials != "" && c.transport() == nil {
-		return nil, errors.New("triumvir: Credentials have no effect on your own Transport")
+	if c.fake, _ = config.Transport.(branch.Fake); c.fake == nil && config.Credentials+config.TokenFile != "" && c.transport() == nil {
+		return nil, errors.New("triumvir: Credentials and TokenFile have no effect on your own Transport")
 	}
 	if c.drivers, err = driversOf(config.Databases); err != nil {
 		return nil, err
@@ -92,13 +94,16 @@ func New(config Config) (c *Client, err error) {
 	if c.replicas, err = newReplicas(config.Replicas); err != nil {
 		return nil, err
 	}
+	if own := c.transport(); own != nil && own.credentials.token != "" && c.replicas.inClearText != "" {
+		return nil, fmt.Errorf("triumvir: replicas: %s: a token is never sent in clear text, so leave out http://", c.replicas.inClearText)
+	}
 	return c, nil
 }
 
 // Close closes the idle connections to the cluster. The next call opens new ones.
 func (c *Client) Close() {
 	if own := c.transport(); own != nil {
-		own.CloseIdleConnections()
+		own.closeIdle()
 	}
 }
 

@@ -92,6 +92,12 @@ func (e *UnknownError) Error() string {
 // Is matches [ErrUnknown].
 func (e *UnknownError) Is(target error) bool { return target == ErrUnknown }
 
+// isDenied reports whether the cluster refuses the caller. New credentials may end that.
+func isDenied(err error) bool {
+	refused := as[*RefusedError](err)
+	return refused != nil && refused.Code == codeDenied
+}
+
 func refusedf(format string, args ...any) *RefusedError {
 	text := fmt.Sprintf(format, args...)
 	return &RefusedError{Reason: text, message: text}

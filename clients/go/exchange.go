@@ -22,6 +22,8 @@ const (
 	codeDown = "TV0057"
 	// The code of a request that a replica does not understand.
 	codeMalformed = "TV0012"
+	// The code of a caller whose token has expired, who is revoked, or who lacks a permission.
+	codeDenied = "TV0053"
 )
 
 type call int

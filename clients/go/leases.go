@@ -2,6 +2,7 @@ package triumvir
 
 import (
 	"context"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -17,8 +18,9 @@ const (
 
 // leases has the attempts of a worker that have not ended, by their ids.
 type leases struct {
-	mu   sync.Mutex
-	held map[string]lease
+	mu     sync.Mutex
+	held   map[string]lease
+	warned time.Time
 }
 
 type lease struct {
@@ -81,6 +83,17 @@ func (l *leases) renew(ctx context.Context, s *Saga, every time.Duration) {
 	}
 }
 
+// levelOf warns of refused credentials now and then: a worker whose slots are all busy sends no claim.
+func (l *leases) levelOf(err error) slog.Level {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !isDenied(err) || time.Since(l.warned) < warnEvery {
+		return slog.LevelDebug
+	}
+	l.warned = time.Now()
+	return slog.LevelWarn
+}
+
 func (l *leases) send(ctx context.Context, s *Saga, ids []string) {
 	ctx, cancel := context.WithTimeout(ctx, renewTimeout)
 	defer cancel()
@@ -88,7 +101,7 @@ func (l *leases) send(ctx context.Context, s *Saga, ids []string) {
 	var answer struct{ Lost []string }
 	e := &exchange{call: callRenew, path: "/v1/claims/" + s.kind + "/renew", body: body, patience: renewTimeout}
 	if err := s.client.fetch(ctx, e, &answer); err != nil {
-		s.client.log().DebugContext(ctx, "triumvir: a renewal has failed", "kind", s.kind, "error", err)
+		s.client.log().Log(ctx, l.levelOf(err), "triumvir: a renewal has failed", "kind", s.kind, "error", err)
 	}
 	for _, id := range answer.Lost {
 		l.lose(id)

@@ -68,7 +68,7 @@ func (a *Attempt) Progress(into any) error {
 
 // Heartbeat gives a [Call] its whole Timeout again, and stores its progress unless that is nil. At most one is sent in
 // a second, or in a quarter of the timeout, and the others are dropped. A call that fails first sends its last
-// progress. It is no error if the cluster is unreachable.
+// progress. It is no error if the cluster is unreachable, or refuses the worker's credentials.
 //
 // Let its error end the function. That is [ErrCancelled] if the saga is to be undone or the worker is stopping, and
 // [ErrLost] if the attempt was taken back.
@@ -139,7 +139,7 @@ func (r *run) beat(ctx context.Context) error {
 	}
 	r.pulse.endTurn(sent, time.Duration(answer.TimeoutMillis)*time.Millisecond, answer.Cancelled)
 	switch {
-	case errors.Is(err, ErrRefused):
+	case errors.Is(err, ErrRefused) && !isDenied(err): // The renewal of the lease logs that one.
 		return err
 	case err != nil:
 		r.log(ctx, slog.LevelDebug, "triumvir: a heartbeat has failed", "error", err)

@@ -28,6 +28,8 @@ type replicas struct {
 	given []string
 	// The same with higher ports, if they come from the variable that the command line reads, too.
 	above []string
+	// An address that was given with http://, if there is one.
+	inClearText string
 
 	mu          sync.Mutex
 	isAbove     bool
@@ -57,6 +59,9 @@ func parseReplicas(text string, isShared bool) (*replicas, error) {
 		}
 		if port < 1 || port > 65535 {
 			return nil, fmt.Errorf("triumvir: replicas: %q: an address is HOST:PORT, such as 127.0.0.1:7501", address)
+		}
+		if strings.HasPrefix(match[0], "http://") {
+			r.inClearText = match[0]
 		}
 		if address = fmt.Sprintf("%s:%d", match[1], port); slices.Contains(r.given, address) {
 			continue

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"math"
 	"net/url"
 	"regexp"
@@ -116,10 +117,22 @@ func (h *SagaHandle) Describe(ctx context.Context) (SagaDescription, error) {
 }
 
 // Wait returns "done" or "undone". It waits until ctx ends, also through an outage, or while the saga is stuck.
+// Once the cluster has answered, it also outlasts an expired token or a revocation.
 // If an operator ends the saga, it returns "terminated" and [ErrTerminated].
 func (h *SagaHandle) Wait(ctx context.Context) (string, error) {
-	for {
+	var pause backoff
+	for wasAccepted := false; ; wasAccepted = true {
 		saga, err := h.describe(ctx, endWait, math.MaxInt64)
+		if wasAccepted && isDenied(err) {
+			if pause == (backoff{}) {
+				h.client.log().WarnContext(ctx, "triumvir: a wait goes on, and needs new credentials", "error", err)
+			}
+			if pause.wait(ctx); ctx.Err() != nil {
+				return "", fmt.Errorf("%w, after: %v", ctx.Err(), err)
+			}
+			continue
+		}
+		pause = backoff{}
 		if saga.State == "terminated" {
 			err = ErrTerminated
 		}
@@ -159,7 +172,7 @@ func (c *Client) fetch(ctx context.Context, e *exchange, into any) error {
 	if err != nil {
 		return err
 	}
-	if a.status == 403 {
+	if isDenial(a.status) {
 		// It says nothing about an earlier request.
 		return e.unlessInDoubt(a.refusal())
 	}

@@ -31,6 +31,8 @@ const (
 var isDatabase = regexp.MustCompile("^(postgres|mysql|mariadb)").MatchString
 
 // A LocalCluster is `triumvir dev` on free ports, with a temporary directory. It needs sh and triumvir in PATH.
+//
+// It has no TLS and takes no token, so TRIUMVIR_TOKEN_FILE is unset in this process until it is closed.
 type LocalCluster struct {
 	Replicas []string // the HTTP addresses, for triumvir.Config
 
@@ -40,6 +42,7 @@ type LocalCluster struct {
 	databases []string
 	dev       *exec.Cmd
 	input     io.Closer
+	showToken func()
 }
 
 // StartLocalCluster returns when the cluster is ready. The participants are as for `triumvir dev`, such as
@@ -51,7 +54,7 @@ func StartLocalCluster(ctx context.Context, participants map[string]string) (*Lo
 // StartLocalClusterWithOutboxes is [StartLocalCluster] for a cluster that relays the table triumvir_outbox. The
 // outboxes have the destinations of each database, such as {"orders": {"events", "saga.order"}}.
 func StartLocalClusterWithOutboxes(ctx context.Context, participants map[string]string, outboxes map[string][]string) (*LocalCluster, error) {
-	c := &LocalCluster{}
+	c := &LocalCluster{showToken: hideToken()}
 	if err := c.start(ctx, participants, outboxes); err != nil {
 		return nil, errors.Join(fmt.Errorf("triumvirtest: the cluster does not start: %w", err), c.Close())
 	}
@@ -142,6 +145,9 @@ func (c *LocalCluster) Close() (err error) {
 	}
 	if c.lease != nil {
 		c.lease.Close()
+	}
+	if c.showToken != nil {
+		c.showToken()
 	}
 	return errors.Join(err, os.RemoveAll(c.directory))
 }
