@@ -35,8 +35,16 @@ export interface Options<D = Databases> {
    * variable `TRIUMVIR_REPLICAS`, or else the addresses of `triumvir dev`.
    */
   replicas?: readonly string[] | string;
-  /** For mTLS: the directory with `ca.crt`, `tls.crt` and `tls.key`. Default: `TRIUMVIR_CREDENTIALS`. */
+  /**
+   * The directory with `ca.crt`, and either `tls.crt` and `tls.key` for mTLS, or a file named `token`. Default:
+   * `TRIUMVIR_CREDENTIALS`.
+   */
   credentials?: string;
+  /**
+   * A file with a token, which is sent in place of a certificate, always over TLS. Of `credentials`, only `ca.crt` is
+   * used then, and without them the CAs that Node.js trusts. Default: `TRIUMVIR_TOKEN_FILE`.
+   */
+  tokenFile?: string;
   /** For how many milliseconds the work, and each request to the cluster, is retried. Default: 60,000. */
   patience?: number;
   /** Returns `true` for further errors after which `transact` retries the work. */
@@ -66,7 +74,7 @@ export class Triumvir<D = Databases> {
   private readonly retryOn: Options["retryOn"];
 
   constructor(options: Options<D> = {}) {
-    checkOptions(options, "databases", "replicas", "credentials", "patience", "retryOn", "logger");
+    checkOptions(options, "databases", "replicas", "credentials", "tokenFile", "patience", "retryOn", "logger");
     if (options.retryOn) checkFunction(options.retryOn);
     this.registry = checkedRegistry(options.databases ?? {});
     this.own = new Cluster(options);

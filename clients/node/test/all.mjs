@@ -27,4 +27,5 @@ if (!isMysql) await import("./relay.mjs");
 
 // These use no database.
 if (!isMysql) await import("./paths.mjs");
+if (!isMysql) await import("./tokens.mjs");
 if (!isMysql) await Promise.all(["client", "transport", "answers", "fake-sagas"].map((name) => import(`./${name}.mjs`)));

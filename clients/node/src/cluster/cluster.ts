@@ -12,7 +12,7 @@ import type { Signal } from "../sagas/signals";
 import type { State } from "../state";
 import { document } from "../values";
 import { Clock } from "./clock";
-import { DOWN, type Exchange, explain, type Logger, mayBeApplied, type Outcome, send } from "./exchange";
+import { DENIED, DOWN, type Exchange, explain, type Logger, mayBeApplied, type Outcome, send } from "./exchange";
 import { Replicas } from "./replicas";
 import { traceContext } from "./trace";
 import { Transport } from "./transport";
@@ -71,13 +71,13 @@ export class Cluster {
   clock?: Clock;
   private readonly logger: Logger;
 
-  constructor({ replicas, credentials, patience = 60_000, logger = console }: Options) {
+  constructor({ replicas, credentials, tokenFile, patience = 60_000, logger = console }: Options) {
     if (typeof patience !== "number" || !(patience >= 0)) {
       throw new TypeError(`patience is a number of milliseconds: ${shown(patience)}`);
     }
     checkFunction(logger?.warn);
     this.replicas = new Replicas(replicas);
-    this.transport = new Transport(credentials);
+    this.transport = new Transport({ credentials, tokenFile }, this.replicas, (message) => this.warn(message));
     this.patience = patience;
     this.logger = logger;
   }
@@ -207,6 +207,11 @@ export class Cluster {
   async ask(exchange: Exchange): Promise<Answer> {
     const { status, answer } = await send(this, exchange);
     if (status === 200) return answer;
+    const changes = exchange.call === "change" || (exchange.call === "schedule" && exchange.method !== "GET");
+    if (answer.code === DENIED && changes && exchange.inDoubt) {
+      // It says nothing about an earlier try.
+      throw new Unknown(`the change may be made, so retry the call: ${explain(answer)}`, "", answer);
+    }
     const isTooNew = BELOW_LEVEL_9.some((pattern) => pattern.test(String(answer.detail)));
     const message = isTooNew ? `${needsLevel("this request")} (${answer.detail})` : explain(answer);
     const refusal = new Refused(message, { answer });

@@ -19,6 +19,8 @@ export interface Logger {
 
 /** The code for a participant that is down. */
 export const DOWN = "TV0057";
+/** The code for a caller whose token has expired, who is revoked, or who lacks a permission. */
+export const DENIED = "TV0053";
 // By call, a field that tells the answer of a replica from that of a gateway. Each error has `retry`.
 const SIGNS = {
   begin: "participants",

@@ -24,11 +24,15 @@ export class Replicas {
   /** The environment is read at the first use: modules often make their client before it is complete. */
   get all(): string[] {
     if (this.known) return this.known;
-    const { REPLICAS: older, TRIUMVIR_REPLICAS: shared } = process.env;
-    // The application may have a variable of that name.
-    if (older?.split(",").every(address)) return (this.known = addresses(older));
+    const [older, shared] = [olderVariable(), process.env.TRIUMVIR_REPLICAS];
+    if (older) return (this.known = addresses(older));
     if (shared) this.other = addresses(shared, HTTP_ABOVE);
     return (this.known = addresses(shared || DEFAULT));
+  }
+
+  /** The first address that has `http://`. */
+  inClearText(): string | undefined {
+    return /http:\/\/[^,\s]*/i.exec(String(this.given ?? olderVariable() ?? process.env.TRIUMVIR_REPLICAS))?.[0];
   }
 
   /** The replica to ask first. */
@@ -99,6 +103,12 @@ export class Replicas {
   private isAvoided(replica: string): boolean {
     return performance.now() - (this.silent.get(replica) ?? -AVOIDED) < AVOIDED;
   }
+}
+
+/** The application may have its own variable of that name. */
+function olderVariable(): string | undefined {
+  const { REPLICAS: older } = process.env;
+  return older?.split(",").every(address) ? older : undefined;
 }
 
 function from(all: string[], first: number): string[] {

@@ -1,18 +1,19 @@
 // Sends requests to replicas.
 
-import { existsSync, readFileSync } from "node:fs";
 import http from "node:http";
 import https from "node:https";
 import type { Socket } from "node:net";
-import { join } from "node:path";
-import tls from "node:tls";
+import type { SecureContext } from "node:tls";
 import { outside } from "../context";
-import { shown } from "../errors";
 import { ignore, onAbort } from "../waiting";
+import { type Access, Credentials, type Settings } from "./credentials";
+import type { Replicas } from "./replicas";
 
 // How long a replica may take to accept a connection, and to answer: it gives up after 10 seconds itself.
 const CONNECT_TIMEOUT = 3000;
 const ANSWER_TIMEOUT = 15_000;
+// With these statuses, a server refuses the caller.
+const DENIALS = [401, 403];
 
 export interface Request {
   method: string;
@@ -30,55 +31,79 @@ export interface Silence {
 
 export type Reply = { status: number; text: string } | Silence;
 
-/** Reads the certificates for each connection: they are replaced while programs run. */
-class SecureAgent extends https.Agent {
-  constructor(private readonly directory: string) {
-    super({ keepAlive: true, maxCachedSessions: 0 });
-  }
-
-  override createConnection(options: https.RequestOptions) {
-    return tls.connect({
-      ...(options as tls.ConnectionOptions),
-      path: undefined,
-      secureContext: certificates(this.directory),
-    });
-  }
-}
-
+/** Its fields are private also at run time: the sockets lead to the headers of their requests. */
 export class Transport {
-  private agent?: http.Agent;
+  readonly #open: () => Credentials;
+  #credentials?: Credentials;
+  /** All connections of the agent were made with this context. */
+  #pool?: { agent: http.Agent; context?: SecureContext };
   /** By replica, the connections that are established. */
-  private readonly sockets = new Map<string, Set<Socket>>();
+  readonly #sockets = new Map<string, Set<Socket>>();
 
-  constructor(private readonly credentials?: string) {
-    const directory = directoryOf(credentials);
-    if (directory) certificates(directory);
+  constructor(settings: Settings, replicas: Replicas, warn: (message: string) => void) {
+    this.#open = () => {
+      const credentials = new Credentials(settings, warn);
+      const address = credentials.current().token && replicas.inClearText();
+      if (!address) return credentials;
+      throw new TypeError(`replicas: ${address}: a token is never sent in clear text, so leave out http://`);
+    };
+    // A client is often made before a test's cluster or fake, which need no token.
+    if (settings.tokenFile || !process.env.TRIUMVIR_TOKEN_FILE) this.#open();
   }
 
   isConnected(replica: string): boolean {
-    return Boolean(this.sockets.get(replica)?.size);
+    return Boolean(this.#sockets.get(replica)?.size);
   }
 
-  /** Its socket does not keep the process alive, because nobody may be waiting for the reply. */
+  /**
+   * Its socket does not keep the process alive, because nobody may be waiting for the reply. It throws as long as the
+   * credentials have never been usable.
+   */
   send(replica: string, request: Request): Promise<Reply> {
-    const reply = outside(() => new Promise<Reply>((resolve) => this.start(replica, request, resolve)));
-    return reply.catch((error) => ({ reason: error.message, wasSent: false }));
+    // The environment is read at the first use.
+    const credentials = (this.#credentials ??= this.#open());
+    const used = credentials.current();
+    return this.sendOnce(replica, request, used).then((reply) => {
+      if (!("status" in reply && DENIALS.includes(reply.status))) return reply;
+      const fresh = credentials.current({ atOnce: true });
+      const hasChanged = fresh.context !== used.context || fresh.token !== used.token;
+      return hasChanged && isNotApplied(reply.text) ? this.sendOnce(replica, request, fresh) : reply;
+    });
   }
 
   close(): void {
-    this.agent?.destroy();
-    this.sockets.clear();
+    this.#pool?.agent.destroy();
+    this.#sockets.forEach((all) => all.forEach((socket) => socket.destroy()));
+    this.#sockets.clear();
+  }
+
+  private sendOnce(replica: string, request: Request, access: Access): Promise<Reply> {
+    const reply = outside(() => new Promise<Reply>((resolve) => this.start(replica, request, access, resolve)));
+    return reply.catch((error) => ({ reason: error.message, wasSent: false }));
+  }
+
+  /** The connections with earlier certificates close as soon as they are idle. */
+  private agentFor({ context, token }: Access): http.Agent {
+    const old = this.#pool;
+    if (old && old.context === context) return old.agent;
+    if (old) {
+      old.agent.maxFreeSockets = 0;
+      for (const idle of Object.values(old.agent.freeSockets)) idle?.forEach((socket) => socket.destroy());
+    }
+    // No variable of the environment lets a token go to a server that is not verified.
+    const secure = { secureContext: context, maxCachedSessions: 0, ...(token && { rejectUnauthorized: true }) };
+    const agent = context ? new https.Agent({ keepAlive: true, ...secure }) : new http.Agent({ keepAlive: true });
+    this.#pool = { agent, context };
+    return agent;
   }
 
   private start(
     replica: string,
     { method, path, body, headers, signal }: Request,
+    access: Access,
     resolve: (reply: Reply) => void,
   ): void {
-    // The environment is read at the first use.
-    const directory = this.agent ? undefined : directoryOf(this.credentials);
-    const agent = (this.agent ??= directory ? new SecureAgent(directory) : new http.Agent({ keepAlive: true }));
-    const isSecure = agent instanceof SecureAgent;
+    const [agent, isSecure] = [this.agentFor(access), Boolean(access.context)];
     const colon = replica.lastIndexOf(":");
     const request = (isSecure ? https : http).request({
       agent,
@@ -86,7 +111,12 @@ export class Transport {
       port: Number(replica.slice(colon + 1)),
       method,
       path,
-      headers: { ...headers, "content-type": "application/json", "content-length": Buffer.byteLength(body) },
+      headers: {
+        ...headers,
+        ...(access.token && { authorization: `Bearer ${access.token}` }),
+        "content-type": "application/json",
+        "content-length": Buffer.byteLength(body),
+      },
     });
     let [wasSent, forget] = [false, ignore];
     const end = (reply: Reply) => {
@@ -112,6 +142,8 @@ export class Transport {
       });
     });
     request.on("response", (response) => {
+      // The replica may close the connection, because it has not read the body. That would put the next request in doubt.
+      if (DENIALS.includes(response.statusCode ?? 0)) request.shouldKeepAlive = false;
       let text = "";
       response.setEncoding("utf8").on("data", (more) => (text += more));
       response.on("end", () => end({ status: response.statusCode ?? 0, text }));
@@ -122,23 +154,17 @@ export class Transport {
   }
 
   private count(replica: string, socket: Socket): void {
-    const all = this.sockets.get(replica) ?? new Set();
-    this.sockets.set(replica, all.add(socket));
+    const all = this.#sockets.get(replica) ?? new Set();
+    this.#sockets.set(replica, all.add(socket));
     socket.once("close", () => all.delete(socket));
   }
 }
 
-function directoryOf(given?: string): string | undefined {
-  const { TRIUMVIR_CREDENTIALS: ours, CREDENTIALS: older } = process.env;
-  // The application may have a variable of that name, with a secret.
-  return given || ours || (older && existsSync(join(older, "ca.crt")) ? older : undefined);
-}
-
-function certificates(directory: string): tls.SecureContext {
+/** Only a replica says so. A gateway may have forwarded the request that it refuses. */
+function isNotApplied(text: string): boolean {
   try {
-    const [ca, cert, key] = ["ca.crt", "tls.crt", "tls.key"].map((name) => readFileSync(join(directory, name)));
-    return tls.createSecureContext({ ca, cert, key });
-  } catch (error) {
-    throw new TypeError(`credentials: ${shown(error)}`);
+    return JSON.parse(text).applied === "not-applied";
+  } catch {
+    return false;
   }
 }

@@ -1,8 +1,8 @@
 import { checkOptions } from "../checks";
 import type { Triumvir } from "../client";
-import type { Exchange } from "../cluster/exchange";
-import { Terminated } from "../errors";
-import type { Abortable } from "../waiting";
+import { DENIED, type Exchange } from "../cluster/exchange";
+import { Refused, Terminated } from "../errors";
+import { type Abortable, Backoff } from "../waiting";
 import { sagaPath, word, written } from "./data";
 import { drawnId, signalFields, signalIn, type SignalOptions } from "./signals";
 
@@ -149,15 +149,22 @@ export class SagaHandle {
 
   /**
    * Waits for the saga's end, also through an outage of the cluster. A stuck saga has not ended. Rejects with
-   * `Terminated` if an operator has ended it.
+   * `Terminated` if an operator has ended it. Once the cluster has answered, the wait also outlasts an expired token or
+   * a revocation.
    */
   async wait(options: Abortable = {}): Promise<"done" | "undone"> {
     const path = `?wait=${END_WAIT}ms`;
-    for (;;) {
-      const { state, cause } = await this.ask(
-        { call: "describe", method: "GET", path, body: "", patience: Infinity, wait: END_WAIT },
-        options,
-      );
+    const exchange: Exchange = { call: "describe", method: "GET", path, body: "", patience: Infinity, wait: END_WAIT };
+    let backoff: Backoff | undefined;
+    for (let wasAccepted = false; ; wasAccepted = true) {
+      const saga = await this.ask(exchange, options).catch((error) => {
+        if (!(wasAccepted && error instanceof Refused && error.code === DENIED)) throw error;
+        if (!backoff) this.client.own.warn(`the wait for ${this.name} goes on, and needs new credentials: ${error}`);
+        return (backoff ??= new Backoff()).pause(options.signal);
+      });
+      if (!saga) continue;
+      const { state, cause } = saga;
+      backoff = undefined;
       if (state === "done" || state === "undone") return state;
       if (String(state) === "terminated") throw new Terminated(this.name, cause ?? undefined);
     }

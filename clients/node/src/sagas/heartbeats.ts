@@ -1,5 +1,6 @@
 // The heartbeats of one attempt at a call.
 
+import { DENIED } from "../cluster/exchange";
 import { outside } from "../context";
 import { type Answer, Refused, shown, TriumvirError } from "../errors";
 import type { State } from "../state";
@@ -87,7 +88,8 @@ export class Heartbeats {
         signal: AbortSignal.timeout(wait),
       });
     } catch (error) {
-      if (error instanceof Refused && error.answer?.code) throw error;
+      // Refused credentials are like an outage: new ones may come in time.
+      if (error instanceof Refused && error.code && error.code !== DENIED) throw error;
       if (this.warnings.isDue()) cluster.warn(`${saga}: a heartbeat has not reached the cluster: ${shown(error)}`);
     }
   }

@@ -19,7 +19,10 @@ const GUARD = 'exec 3<&0 2>"$0"; "$@" 3<&- </dev/null & { read _; kill $!; } <&3
 const portsFrom = (first: number) => [first, first + 1, first + 2];
 const addressesFrom = (first: number) => portsFrom(first).map((port) => `127.0.0.1:${port}`);
 
-/** A cluster with three replicas on this machine. It needs the binary `triumvir` in `PATH`. */
+/**
+ * A cluster with three replicas on this machine. It needs the binary `triumvir` in `PATH`. It has no TLS and takes no
+ * token, so `TRIUMVIR_TOKEN_FILE` is unset in this process while it runs.
+ */
 export class LocalCluster {
   private constructor(
     /** The HTTP addresses of the replicas. */
@@ -56,10 +59,24 @@ export class LocalCluster {
   }
 }
 
+const hidden = { clusters: 0, value: "" };
+
+/** Unsets the variable until all that have called this have called its result, too. */
+function hideToken(): () => void {
+  hidden.clusters++;
+  hidden.value = process.env.TRIUMVIR_TOKEN_FILE || hidden.value;
+  delete process.env.TRIUMVIR_TOKEN_FILE;
+  return () => {
+    if (--hidden.clusters || !hidden.value) return;
+    [process.env.TRIUMVIR_TOKEN_FILE, hidden.value] = [hidden.value, ""];
+  };
+}
+
 /** Resolves when the cluster is ready, with a function that stops it. */
 async function run(args: string[]): Promise<() => Promise<void>> {
   const directory = await mkdtemp(join(tmpdir(), "triumvir-"));
   const log = join(directory, "dev.log");
+  const showToken = hideToken();
   const dev = spawn("sh", ["-c", GUARD, log, "triumvir", "dev", "--data", join(directory, "data"), ...args], {
     // It remembers there which directory has last used a database. This one does not stay.
     env: { ...process.env, XDG_STATE_HOME: directory },
@@ -69,7 +86,7 @@ async function run(args: string[]): Promise<() => Promise<void>> {
   const exit = once(dev, "exit").then(ignore);
   const end = async () => {
     dev.stdin.destroy();
-    await exit;
+    await exit.finally(showToken);
     await rm(directory, { recursive: true, force: true, maxRetries: 3 });
   };
   // It prints its guide when the cluster is ready.

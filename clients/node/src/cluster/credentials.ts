@@ -1,0 +1,104 @@
+// The certificate or the token of the application. Both are replaced while programs run.
+
+import { existsSync, readFileSync, statSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { createSecureContext, type SecureContext } from "node:tls";
+import type { Options } from "../client";
+import { shown } from "../errors";
+
+// After so many milliseconds, the next request reads the files again.
+const READ_EVERY = 1000;
+const TOKEN_MAX = 65_536;
+
+export type Settings = Pick<Options, "credentials" | "tokenFile">;
+
+/** What one request uses. With a token, it always has a context. */
+export interface Access {
+  context?: SecureContext;
+  token?: string;
+}
+
+/** Its fields are private also at run time, so that no dump of a client shows a secret. */
+export class Credentials {
+  readonly #tlsFiles: string[] = [];
+  readonly #tokenFile?: string;
+  readonly #warn: (message: string) => void;
+  #contents?: Buffer[];
+  #access: Access = {};
+  #read = performance.now();
+  #complaint = "";
+
+  /** Throws unless the files are usable. */
+  constructor({ credentials, tokenFile }: Settings, warn: (message: string) => void) {
+    const [directory, named] = [directoryOf(credentials), tokenFile || process.env.TRIUMVIR_TOKEN_FILE];
+    this.#warn = warn;
+    // The program may change its working directory.
+    this.#tokenFile = named ? resolve(named) : undefined;
+    if (directory) {
+      const [ca, cert, key, token] = ["ca.crt", "tls.crt", "tls.key", "token"].map((name) => resolve(directory, name));
+      if (!named && existsSync(token) && !existsSync(cert) && !existsSync(key)) this.#tokenFile = token;
+      this.#tlsFiles = this.#tokenFile ? [ca] : [ca, cert, key];
+    }
+    if (directory || named) this.#access = { context: this.#readContext(), token: this.#readToken() };
+  }
+
+  /** What was last usable outlasts a writer that is not atomic. */
+  current({ atOnce = false } = {}): Access {
+    const now = performance.now();
+    if (!this.#access.context || (!atOnce && now - this.#read < READ_EVERY)) return this.#access;
+    this.#read = now;
+    const complaints: string[] = [];
+    const tried = <T>(read: () => T, last: T): T => {
+      try {
+        return read();
+      } catch (error) {
+        complaints.push((error as Error).message);
+        return last;
+      }
+    };
+    const { context, token } = this.#access;
+    this.#access = { context: tried(() => this.#readContext(), context), token: tried(() => this.#readToken(), token) };
+    const complaint = complaints.join("; ");
+    if (complaint && complaint !== this.#complaint) this.#warn(`keeping the last usable credentials: ${complaint}`);
+    this.#complaint = complaint;
+    return this.#access;
+  }
+
+  /** It stays the same object as long as the files do not change. */
+  #readContext(): SecureContext | undefined {
+    try {
+      const contents = this.#tlsFiles.map((file) => readFileSync(file));
+      if (this.#contents?.every((one, at) => one.equals(contents[at]))) return this.#access.context;
+      const empty = this.#tlsFiles.find((_, at) => !contents[at].length);
+      if (empty) throw new Error(`${empty} is empty`);
+      const [ca, cert, key] = contents;
+      const context = createSecureContext({ ca, cert, key });
+      this.#contents = contents;
+      return context;
+    } catch (error) {
+      throw new TypeError(`credentials: ${shown(error)}`);
+    }
+  }
+
+  #readToken(): string | undefined {
+    const file = this.#tokenFile;
+    if (!file) return undefined;
+    let token: string | undefined;
+    try {
+      // `trim` also removes a BOM.
+      if (statSync(file).size <= TOKEN_MAX) token = readFileSync(file, "utf8").trim();
+    } catch (error) {
+      const { code } = error as NodeJS.ErrnoException;
+      throw new TypeError(`token file: ${file} ${code === "ENOENT" ? "does not exist" : `cannot be read: ${code}`}`);
+    }
+    if (token === "") throw new TypeError(`token file: ${file} is empty`);
+    if (token && /^[!-~]+$/.test(token)) return token;
+    throw new TypeError(`token file: ${file} must have one token of at most 64 KiB, in ASCII without spaces`);
+  }
+}
+
+function directoryOf(given?: string): string | undefined {
+  const { TRIUMVIR_CREDENTIALS: ours, CREDENTIALS: older } = process.env;
+  // The application may have a variable of that name, with a secret.
+  return given || ours || (older && existsSync(join(older, "ca.crt")) ? older : undefined);
+}
