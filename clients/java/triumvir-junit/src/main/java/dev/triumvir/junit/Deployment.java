@@ -23,6 +23,8 @@ final class Deployment implements AutoCloseable {
     private static final int PROBE_TIMEOUT_MILLIS = 10_000;
     /** The distance of a replica's HTTP port from its gRPC port, as by default. */
     private static final int HTTP_ABOVE = 100;
+    /** With an address after it, the system property that tells triumvir-xa not to send TRIUMVIR_TOKEN_FILE there. */
+    private static final String MARK = "dev.triumvir.junit.replica.";
 
     private record Ports(int id, Port grpc, Port http, Port metrics) {}
 
@@ -56,6 +58,7 @@ final class Deployment implements AutoCloseable {
             reserved.addAll(pair);
             ports.add(new Ports(id, pair.get(0), pair.get(1), reserve()));
         }
+        addresses().forEach(address -> System.setProperty(MARK + address, "true"));
         String members =
                 ports.stream().map(own -> own.id() + "=" + own.grpc().address()).collect(joining(","));
         if (plan.tls()) {
@@ -208,6 +211,7 @@ final class Deployment implements AutoCloseable {
     public void close() {
         participants.values().forEach(Node::kill);
         replicas.forEach(Node::kill);
+        addresses().forEach(address -> System.clearProperty(MARK + address));
         reserved.forEach(Port::close);
         scratch.close();
     }

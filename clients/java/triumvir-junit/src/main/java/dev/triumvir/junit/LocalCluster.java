@@ -28,6 +28,7 @@ import org.junit.jupiter.api.extension.ExtensionContext;
  * share it among classes, call {@link #start()} yourself. Its processes and files never outlive the JVM.
  *
  * <p>The binary is the one that the variable {@code TRIUMVIR_BIN} names, or else {@code triumvir} in {@code PATH}.
+ * Its clients in this JVM ignore the variable {@code TRIUMVIR_TOKEN_FILE}, which is meant for another cluster.
  */
 public final class LocalCluster
         implements BeforeAllCallback, BeforeEachCallback, AfterEachCallback, AfterAllCallback, AutoCloseable {

@@ -105,14 +105,14 @@ final class JmsPool extends JmsPoolXAConnectionFactory implements ResourceNames.
         }
     }
 
-    /** A broker joins no transaction while the cluster is silent. Narayana only logs that reason. */
+    /** A broker joins no transaction while the cluster is silent or refuses it. Narayana only logs that reason. */
     private JMSException explained(JMSException error) {
         String trouble = triumvir.status().clusterError().orElse(null);
         if (trouble == null || !Narayana.isActive()) {
             return error;
         }
         Narayana.registry().setRollbackOnly();
-        String reason = name + " joins no transaction while the cluster is silent: " + trouble;
+        String reason = name + " joins no transaction while the cluster is silent or refuses it: " + trouble;
         JMSException explained = new JMSException(reason);
         explained.initCause(new TriumvirException(reason, null, Outcome.ROLLED_BACK, true, error));
         return explained;

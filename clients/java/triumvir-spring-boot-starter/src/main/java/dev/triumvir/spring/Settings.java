@@ -4,6 +4,7 @@ import static java.util.stream.Collectors.joining;
 
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Optional;
 import java.util.function.Supplier;
 import java.util.stream.Stream;
 import org.apache.commons.logging.Log;
@@ -20,10 +21,12 @@ import org.springframework.boot.context.properties.source.ConfigurationPropertyS
 import org.springframework.boot.context.properties.source.UnboundElementsSourceFilter;
 import org.springframework.core.env.Environment;
 import org.springframework.core.env.SystemEnvironmentPropertySource;
+import org.springframework.util.StringUtils;
 
 /** Reads and checks settings. Its errors name a setting, and never its value. */
 final class Settings {
     private static final Log LOG = LogFactory.getLog(Settings.class);
+    private static final String TOKEN_FILE = "triumvir.token-file";
 
     private Settings() {}
 
@@ -37,7 +40,10 @@ final class Settings {
                             + "127.0.0.1:7501,127.0.0.1:7502,127.0.0.1:7503. An application that only writes to "
                             + "the outbox needs none: set spring.jta.enabled to false.");
         }
-        warnIfTlsIsOverridden(environment);
+        warnIfOverridden(environment, "triumvir.tls", "TRIUMVIR_TLS", properties.tls());
+        if (StringUtils.hasText(properties.tokenFile())) {
+            warnIfOverridden(environment, TOKEN_FILE, "TRIUMVIR_TOKEN_FILE", properties.tokenFile());
+        }
         TriumvirProperties.Pool pool = properties.pool();
         atLeast(0, pool.minSize(), "pool.min-size");
         int least = Math.max(1, pool.minSize());
@@ -55,21 +61,36 @@ final class Settings {
         return properties;
     }
 
+    /** An empty environment variable is unset, although Spring would let it hide the setting. */
+    static Optional<String> tokenFile(TriumvirProperties properties, Environment environment) {
+        return Optional.ofNullable(properties.tokenFile())
+                .filter(StringUtils::hasText)
+                .or(() -> overridden(environment, TOKEN_FILE).map(setting -> resolved(environment, setting)))
+                .filter(StringUtils::hasText);
+    }
+
     /** Spring prefers an environment variable, which may be meant for the command line. */
-    private static void warnIfTlsIsOverridden(Environment environment) {
-        ConfigurationPropertyName name = ConfigurationPropertyName.of("triumvir.tls");
+    private static void warnIfOverridden(Environment environment, String name, String variable, String value) {
+        overridden(environment, name)
+                .filter(setting -> !resolved(environment, setting).equals(value))
+                .ifPresent(setting -> LOG.warn("The environment variable " + variable + " overrides " + name + " from "
+                        + setting.getOrigin() + ". Unset it if it is meant for the command line, which needs an "
+                        + "operator's credentials, and the application its own."));
+    }
+
+    /** The setting that an environment variable hides. */
+    private static Optional<ConfigurationProperty> overridden(Environment environment, String setting) {
+        ConfigurationPropertyName name = ConfigurationPropertyName.of(setting);
         List<ConfigurationProperty> found = new ArrayList<>();
         ConfigurationPropertySources.get(environment)
                 .forEach(source -> Stream.ofNullable(source.getConfigurationProperty(name)).forEach(found::add));
-        if (found.size() < 2
-                || !(found.get(0).getSource().getUnderlyingSource() instanceof SystemEnvironmentPropertySource)) {
-            return;
-        }
-        if (!environment.resolvePlaceholders(found.get(1).getValue().toString()).equals(found.get(0).getValue())) {
-            LOG.warn("The environment variable TRIUMVIR_TLS overrides " + name + " from " + found.get(1).getOrigin()
-                    + ". Unset it if it is meant for the command line, which needs an operator's certificate, and the "
-                    + "application its own.");
-        }
+        boolean isHidden = found.size() > 1
+                && found.get(0).getSource().getUnderlyingSource() instanceof SystemEnvironmentPropertySource;
+        return isHidden ? Optional.of(found.get(1)) : Optional.empty();
+    }
+
+    private static String resolved(Environment environment, ConfigurationProperty setting) {
+        return environment.resolvePlaceholders(setting.getValue().toString());
     }
 
     static String applicationName(Environment environment) {

@@ -65,6 +65,7 @@ public final class TriumvirAutoConfiguration {
             if (StringUtils.hasText(properties.tls())) {
                 builder.tls(Path.of(properties.tls()));
             }
+            Settings.tokenFile(properties, environment).map(Path::of).ifPresent(builder::tokenFile);
             if (StringUtils.hasText(properties.instanceName())) {
                 builder.instanceName(properties.instanceName());
             }

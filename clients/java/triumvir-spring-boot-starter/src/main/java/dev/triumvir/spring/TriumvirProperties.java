@@ -11,7 +11,8 @@ import org.springframework.boot.context.properties.bind.DefaultValue;
  * The settings below {@code triumvir}.
  *
  * @param replicas HTTP addresses of all replicas, as HOST:PORT. Required.
- * @param tls Directory with ca.crt, tls.crt and tls.key, for mTLS.
+ * @param tls Directory with ca.crt, and either tls.crt and tls.key for mTLS, or a file named token.
+ * @param tokenFile File with a token, which is sent in place of a certificate. Only ca.crt of triumvir.tls is used then.
  * @param instanceName Name of this instance in the console. Defaults to host name and process id.
  * @param commitTimeout How long a commit waits for the cluster before its outcome is unknown.
  * @param recovery Timing of recovery.
@@ -24,6 +25,7 @@ import org.springframework.boot.context.properties.bind.DefaultValue;
 public record TriumvirProperties(
         @DefaultValue List<String> replicas,
         String tls,
+        String tokenFile,
         String instanceName,
         @DefaultValue("10s") Duration commitTimeout,
         @DefaultValue Recovery recovery,
@@ -31,6 +33,24 @@ public record TriumvirProperties(
         @DefaultValue Pool pool,
         @DefaultValue Jms jms,
         @DefaultValue List<String> nonXaBeans) {
+
+    /** Binds the properties. */
+    @ConstructorBinding
+    public TriumvirProperties {}
+
+    /** The settings without a token file. */
+    public TriumvirProperties(
+            List<String> replicas,
+            String tls,
+            String instanceName,
+            Duration commitTimeout,
+            Recovery recovery,
+            Map<String, Database> datasources,
+            Pool pool,
+            Jms jms,
+            List<String> nonXaBeans) {
+        this(replicas, tls, null, instanceName, commitTimeout, recovery, datasources, pool, jms, nonXaBeans);
+    }
 
     /**
      * The timing of recovery.

@@ -53,6 +53,7 @@ class SetupTest {
             triumvir.replicas                  | tv1:port                             | tv1:port
             spring.application.name            | ''                                   | spring.application.name
             triumvir.tls                       | no-such-directory                    | no-such-directory
+            triumvir.token-file                | no-such-token                        | no-such-token does not exist
             triumvir.commit-timeout            | soon                                 | triumvir.commit-timeout
             triumvir.pool.max-size             | 0                                    | triumvir.pool.max-size
             triumvir.datasources.stock.pasword | s3cr3t                               | stock.pasword
@@ -82,6 +83,19 @@ class SetupTest {
         environment.getPropertySources().replace("file", new MapPropertySource("file", Map.of("triumvir.tls", "own")));
         assertThat(Settings.read(environment).tls()).isEqualTo("certs");
         assertThat(output.getAll()).contains("TRIUMVIR_TLS overrides triumvir.tls");
+    }
+
+    @ParameterizedTest
+    @CsvSource({"named, named", "'', own"})
+    void theVariableForATokenWinsUnlessItIsEmpty(String variable, String expected, CapturedOutput output) {
+        StandardEnvironment environment = new StandardEnvironment();
+        String variables = StandardEnvironment.SYSTEM_ENVIRONMENT_PROPERTY_SOURCE_NAME;
+        Map<String, Object> values = Map.of("TRIUMVIR_REPLICAS", "tv1:7501", "TRIUMVIR_TOKEN_FILE", variable);
+        environment.getPropertySources().replace(variables, new SystemEnvironmentPropertySource(variables, values));
+        environment.getPropertySources().addLast(new MapPropertySource("file", Map.of("triumvir.token-file", "own")));
+
+        assertThat(Settings.tokenFile(Settings.read(environment), environment)).contains(expected);
+        assertThat(output.getAll().contains("TRIUMVIR_TOKEN_FILE overrides")).isEqualTo(!variable.isEmpty());
     }
 
     static class Outsiders {

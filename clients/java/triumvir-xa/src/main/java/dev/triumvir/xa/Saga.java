@@ -27,6 +27,8 @@ import java.util.concurrent.TimeoutException;
  * <p>Calls to the cluster are idempotent. They throw {@link SagaException} if it refuses or does not answer.
  */
 public final class Saga {
+    private static final long DENIED_PAUSE_NANOS = TimeUnit.MILLISECONDS.toNanos(500);
+
     /** The code of a step, a call or a compensation. */
     @FunctionalInterface
     public interface Action {
@@ -143,7 +145,8 @@ public final class Saga {
     }
 
     /**
-     * Waits until a saga is done, undone or terminated, also through an outage of the cluster.
+     * Waits until a saga is done, undone or terminated, also through an outage of the cluster. Once the cluster has
+     * answered, the wait also outlasts an expired token or a revocation.
      *
      * @throws TimeoutException if no end was seen in time. The saga goes on
      * @throws IllegalStateException inside the transaction that starts the saga
@@ -152,6 +155,7 @@ public final class Saga {
         String path = path(key);
         long deadline = System.nanoTime() + Math.max(0, TimeUnit.NANOSECONDS.convert(timeout));
         String last;
+        boolean wasAccepted = false;
         do {
             try {
                 Json saga = calls.describe(
@@ -166,8 +170,12 @@ public final class Saga {
                     throw new IllegalStateException(status + ": commit its transaction before you wait for it");
                 }
                 last = status.toString();
+                wasAccepted = true;
             } catch (SagaException e) {
-                if (e.code().isPresent()) {
+                if (wasAccepted && SagaCalls.isDenied(e)) {
+                    // The thread that reads the cluster's clock logs the reason.
+                    TimeUnit.NANOSECONDS.sleep(Math.min(DENIED_PAUSE_NANOS, deadline - System.nanoTime()));
+                } else if (e.code().isPresent()) {
                     throw e;
                 }
                 last = "the saga's state is unknown: " + e.getMessage();

@@ -1,11 +1,12 @@
 package dev.triumvir.xa;
 
 import dev.triumvir.xa.internal.cluster.Cluster;
+import dev.triumvir.xa.internal.cluster.Credentials;
 import dev.triumvir.xa.internal.cluster.Ids;
 import dev.triumvir.xa.internal.cluster.Messages;
 import dev.triumvir.xa.internal.cluster.Parts;
 import dev.triumvir.xa.internal.cluster.Replicas;
-import dev.triumvir.xa.internal.cluster.Tls;
+import dev.triumvir.xa.internal.cluster.Token;
 import dev.triumvir.xa.internal.commit.Coordinator;
 import dev.triumvir.xa.internal.commit.Front;
 import dev.triumvir.xa.internal.commit.Transaction;
@@ -249,6 +250,7 @@ public final class Triumvir implements AutoCloseable {
 
         private List<String> replicas = List.of();
         private Path tls;
+        private Path tokenFile;
         private String applicationName;
         private String instanceName;
         private Duration commitTimeout = Duration.ofSeconds(10);
@@ -276,11 +278,21 @@ public final class Triumvir implements AutoCloseable {
         }
 
         /**
-         * Turns on mTLS, unless the directory is null. It has {@code ca.crt}, {@code tls.crt} and {@code tls.key}, as
-         * {@code triumvir cert} writes them. New connections use renewed files.
+         * Turns on TLS, unless the directory is null. It has {@code ca.crt}, and either {@code tls.crt} and {@code
+         * tls.key}, as {@code triumvir cert} writes them, or a file named {@code token}. Requests use renewed files
+         * after a second.
          */
         public Builder tls(Path directory) {
             tls = directory;
+            return this;
+        }
+
+        /**
+         * A file with a token, which is sent in place of a certificate, always over TLS. Of {@link #tls}, only {@code
+         * ca.crt} is used then, and without it the JVM's CAs. Default, also for null: {@code TRIUMVIR_TOKEN_FILE}.
+         */
+        public Builder tokenFile(Path file) {
+            tokenFile = file;
             return this;
         }
 
@@ -349,8 +361,8 @@ public final class Triumvir implements AutoCloseable {
             if (applicationName == null || applicationName.isBlank()) {
                 throw new IllegalArgumentException("applicationName: set it, to the same name in all instances");
             }
-            var addresses =
-                    new Replicas(replicas, tls == null ? null : new Tls(tls), System.getenv("TRIUMVIR_REPLICAS"));
+            Path token = Token.file(tokenFile, System.getenv("TRIUMVIR_TOKEN_FILE"), replicas);
+            var addresses = new Replicas(replicas, new Credentials(tls, token), System.getenv("TRIUMVIR_REPLICAS"));
             String instance = instanceName == null || instanceName.isBlank() ? defaultInstanceName() : instanceName;
             var settings = new Settings(
                     applicationName,

@@ -7,6 +7,7 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import com.fasterxml.jackson.core.JsonFactory;
 import dev.triumvir.junit.internal.Await;
+import dev.triumvir.xa.internal.cluster.Credentials;
 import dev.triumvir.xa.internal.cluster.Replicas;
 import dev.triumvir.xa.internal.support.Proxies;
 import java.net.URL;
@@ -35,7 +36,7 @@ class SettingsTest extends Scenario {
             })
     void aWrongAddressIsRefused(String replicas) {
         assertThatIllegalArgumentException()
-                .isThrownBy(() -> new Replicas(List.of(replicas), null, null))
+                .isThrownBy(() -> new Replicas(List.of(replicas), new Credentials(null, null), null))
                 .withMessageStartingWith("replicas: ")
                 .withMessageNotContaining("hunter2");
     }

@@ -11,6 +11,7 @@ import static org.assertj.core.api.Assertions.assertThatIllegalArgumentException
 import dev.triumvir.junit.LocalCluster;
 import dev.triumvir.junit.internal.Await;
 import dev.triumvir.xa.internal.cluster.Cluster;
+import dev.triumvir.xa.internal.cluster.Credentials;
 import dev.triumvir.xa.internal.cluster.Replicas;
 import dev.triumvir.xa.internal.cluster.Tls;
 import dev.triumvir.xa.internal.support.Settings;
@@ -82,7 +83,7 @@ class TlsTest extends Scenario {
     void theCommandLinesVariableLeadsToTheHttpPorts(boolean hasTls) throws Exception {
         String http = (hasTls ? CLUSTER : Shared.cluster()).replicas();
         String grpc = "127.0.0.1:" + (Integer.parseInt(http.replaceFirst(".*:", "")) - 100);
-        Tls tls = hasTls ? new Tls(CLUSTER.tls()) : null;
+        var tls = new Credentials(hasTls ? CLUSTER.tls() : null, null);
         Settings settings = start(owner()).coordinator().settings;
 
         for (String variable : List.of(grpc, http)) {

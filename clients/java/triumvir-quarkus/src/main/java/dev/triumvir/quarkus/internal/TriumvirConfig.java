@@ -16,8 +16,11 @@ public interface TriumvirConfig {
     /** HTTP addresses of all replicas, as HOST:PORT. Required. */
     Optional<List<String>> replicas();
 
-    /** Directory with ca.crt, tls.crt and tls.key, for mTLS. */
+    /** Directory with ca.crt, and either tls.crt and tls.key for mTLS, or a file named token. */
     Optional<Path> tls();
+
+    /** File with a token, which is sent in place of a certificate. Defaults to TRIUMVIR_TOKEN_FILE. */
+    Optional<Path> tokenFile();
 
     /** The same in all instances. It is part of the names of their resources. */
     @WithDefault("${quarkus.application.name}")

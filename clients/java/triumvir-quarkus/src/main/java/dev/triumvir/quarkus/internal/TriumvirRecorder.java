@@ -53,6 +53,7 @@ public class TriumvirRecorder {
         return Triumvir.builder()
                 .replicas(config.replicas().get())
                 .tls(config.tls().orElse(null))
+                .tokenFile(config.tokenFile().orElse(null))
                 .applicationName(config.applicationName())
                 .instanceName(config.instanceName().orElse(null))
                 .commitTimeout(config.commitTimeout())

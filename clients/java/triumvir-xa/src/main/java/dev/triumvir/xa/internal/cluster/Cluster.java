@@ -47,6 +47,15 @@ public final class Cluster {
         }
     }
 
+    /** The cluster refuses the caller: its token has expired, it is revoked, or it lacks a permission. */
+    static final class Denied extends IOException {
+        private static final long serialVersionUID = 1;
+
+        private Denied(String message) {
+            super(message);
+        }
+    }
+
     private final Replicas replicas;
     private final Settings settings;
     private final AtomicReference<String> silence = new AtomicReference<>();
@@ -55,6 +64,7 @@ public final class Cluster {
 
     private volatile boolean isClosing;
     private volatile Runnable whenIdExpires = () -> {};
+    private volatile Runnable whenDenied = () -> {};
 
     public Cluster(Replicas replicas, Settings settings) {
         this.replicas = replicas;
@@ -162,6 +172,11 @@ public final class Cluster {
         whenIdExpires = task;
     }
 
+    /** The task runs when the cluster refuses the caller, except in {@link #describe}. */
+    public void whenDenied(Runnable task) {
+        whenDenied = task;
+    }
+
     /** Says that all branches of these transactions at the resource have ended. {@code otherwise} may be null. */
     public void confirm(String resource, List<String> ids, boolean absent, String otherwise) throws IOException {
         for (int from = 0; from < ids.size(); from += IDS_MAX) {
@@ -230,6 +245,9 @@ public final class Cluster {
         try {
             Response response = exchange.run(timeout, () -> isBackground && isClosing);
             answered();
+            if (response.isDenial()) {
+                whenDenied.run();
+            }
             return response;
         } catch (IOException e) {
             throw silent(e);
@@ -238,7 +256,8 @@ public final class Cluster {
 
     private static Json success(Response response) throws IOException {
         if (response.status() != 200) {
-            throw new IOException("the cluster refuses: " + Exchange.explain(response.document()));
+            String message = "the cluster refuses: " + Exchange.explain(response.document());
+            throw response.isDenial() ? new Denied(message) : new IOException(message);
         }
         return response.document();
     }

@@ -1,5 +1,6 @@
 package dev.triumvir.xa.internal.cluster;
 
+import dev.triumvir.xa.internal.cluster.Credentials.Access;
 import dev.triumvir.xa.internal.cluster.HttpConnection.Response;
 import dev.triumvir.xa.internal.cluster.Replicas.Replica;
 import dev.triumvir.xa.internal.support.Log;
@@ -118,10 +119,11 @@ final class Exchange {
     void offer(Duration timeout) throws IOException {
         int millis = (int) Math.max(1, timeout.toMillis() / SHARES);
         Replica replica = replicas.current();
-        HttpConnection connection = replica.borrow(millis);
+        Access access = replicas.credentials().current();
+        HttpConnection connection = replica.borrow(access.tls(), millis);
         boolean isAccepted = false;
         try {
-            isAccepted = connection.send(method, path, body, null, millis).status() < 300;
+            isAccepted = connection.send(method, path, body, null, access.token(), millis).status() < 300;
         } finally {
             if (isAccepted) {
                 replica.giveBack(connection);
@@ -132,15 +134,23 @@ final class Exchange {
         }
     }
 
+    /** After a refusal of the caller, it sends the request once more if the credentials have changed. */
     private Response attempt(Replica replica, int timeoutMillis) throws IOException {
-        HttpConnection connection = replica.borrow(timeoutMillis);
+        Access used = replicas.credentials().current();
+        Response response = attempt(replica, used, timeoutMillis);
+        Access fresh = response.isDenial() ? replicas.credentials().reread() : used;
+        return fresh.equals(used) ? response : attempt(replica, fresh, timeoutMillis);
+    }
+
+    private Response attempt(Replica replica, Access access, int timeoutMillis) throws IOException {
+        HttpConnection connection = replica.borrow(access.tls(), timeoutMillis);
         wasInDoubt = isInDoubt;
         // A replica that crashes, or a gateway with an answer of its own, may have forwarded the request.
         isInDoubt = true;
         Response response;
         try {
             String target = waitMillis == 0 ? path : path + "?wait=" + waitMillis + "ms";
-            response = connection.send(method, target, body, traceparent, timeoutMillis + waitMillis);
+            response = connection.send(method, target, body, traceparent, access.token(), timeoutMillis + waitMillis);
         } finally {
             replica.giveBack(connection);
         }

@@ -12,6 +12,7 @@ import java.net.Socket;
 import java.net.SocketTimeoutException;
 import java.util.Arrays;
 import java.util.Locale;
+import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 
@@ -29,7 +30,12 @@ final class HttpConnection {
     private static final int BUFFERED_MAX = 8 << 10;
 
     /** The document is null if the body is no JSON object. */
-    record Response(int status, Json document) {}
+    record Response(int status, Json document) {
+        /** Whether the server refuses the caller. */
+        boolean isDenial() {
+            return status == 401 || status == 403;
+        }
+    }
 
     /** Nothing has accepted the connection. */
     static final class Unreachable extends IOException {
@@ -41,6 +47,7 @@ final class HttpConnection {
     }
 
     private final String authority;
+    private final Tls tls;
     private final Socket plain = new Socket();
     private final Socket socket;
     private final InputStream in;
@@ -51,6 +58,7 @@ final class HttpConnection {
     private long lastUsed;
 
     HttpConnection(String host, int port, Tls tls, int timeoutMillis) throws IOException {
+        this.tls = tls;
         authority = (host.contains(":") ? "[" + host + "]" : host) + ":" + port;
         try {
             plain.connect(new InetSocketAddress(host, port), timeoutMillis);
@@ -67,21 +75,28 @@ final class HttpConnection {
         }
     }
 
-    /** The body and the traceparent may be null. */
-    Response send(String method, String path, byte[] body, String traceparent, int timeoutMillis) throws IOException {
+    /** The body, the traceparent and the token may be null. */
+    Response send(String method, String path, byte[] body, String traceparent, String token, int timeoutMillis)
+            throws IOException {
         isReusable = false;
         socket.setSoTimeout(timeoutMillis);
-        write(request(method, path, body, traceparent), timeoutMillis);
+        write(request(method, path, body, traceparent, token), timeoutMillis);
         try {
             Response response = read();
             while (response.status() < 200) {
                 response = read();
             }
             lastUsed = System.nanoTime();
+            // The replica may close it, because it has not read the body. That would put the next request in doubt.
+            isReusable &= !response.isDenial();
             return response;
         } catch (NumberFormatException | IndexOutOfBoundsException e) {
             throw new IOException("the answer is not HTTP/1.1", e);
         }
+    }
+
+    boolean uses(Tls other) {
+        return Objects.equals(tls, other);
     }
 
     boolean isReusable() {
@@ -108,9 +123,12 @@ final class HttpConnection {
         Log.quietly(plain::close);
     }
 
-    private byte[] request(String method, String path, byte[] body, String traceparent) {
+    private byte[] request(String method, String path, byte[] body, String traceparent, String token) {
         var head = new StringBuilder(256).append(method).append(' ').append(path);
         head.append(" HTTP/1.1\r\nhost: ").append(authority);
+        if (token != null) {
+            head.append("\r\nauthorization: Bearer ").append(token);
+        }
         if (traceparent != null) {
             head.append("\r\ntraceparent: ").append(traceparent);
         }

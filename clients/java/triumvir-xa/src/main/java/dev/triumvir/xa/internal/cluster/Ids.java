@@ -26,18 +26,21 @@ public final class Ids {
     private static final Pattern CLUSTER_ID = Pattern.compile("[0-9a-f]{8}.*");
     private static final Duration INTERVAL = Duration.ofSeconds(10);
     private static final Duration INTERVAL_AFTER_FAILURE = Duration.ofMillis(200);
+    private static final Duration INTERVAL_WHILE_DENIED = Duration.ofMillis(500);
 
     private record Reading(String cluster, long millis, long nanos) {}
 
     private final SecureRandom random = new SecureRandom();
     private final Cluster cluster;
     private final CountDownLatch firstReading = new CountDownLatch(1);
-    /** Open after the first reading, and after a stop without one. */
+    /** Open after the first reading, after its refusal, and after a stop without one. */
     private final CountDownLatch start = new CountDownLatch(1);
     private final Worker worker = new Worker("clock", this::step, start::countDown);
     private final long startDeadline;
     private volatile Reading reading = new Reading(NO_CLUSTER, System.currentTimeMillis(), System.nanoTime());
     private volatile String error = "the cluster has not answered yet";
+    /** Whether the cluster has refused the last reading, which it allows to every caller that it accepts. */
+    private volatile boolean isDenied;
 
     public Ids(Cluster cluster, Settings settings) {
         this.cluster = cluster;
@@ -78,7 +81,7 @@ public final class Ids {
 
     /** Why no transaction can be prepared now. */
     public Optional<String> trouble() {
-        return cluster.silence().or(() -> Optional.ofNullable(firstReading.getCount() > 0 ? error : null));
+        return cluster.silence().or(() -> Optional.ofNullable(isDenied || firstReading.getCount() > 0 ? error : null));
     }
 
     /** A UUID of version 7. */
@@ -113,7 +116,19 @@ public final class Ids {
     private Duration step() {
         try {
             read();
+            if (isDenied) {
+                isDenied = false;
+                Log.info("the cluster accepts this instance again");
+            }
             return INTERVAL;
+        } catch (Cluster.Denied e) {
+            error = e.getMessage();
+            if (!isDenied) {
+                isDenied = true;
+                Log.warn("this instance needs new credentials, and keeps trying: " + error);
+            }
+            start.countDown();
+            return INTERVAL_WHILE_DENIED;
         } catch (IOException e) {
             error = e.getMessage();
             return INTERVAL_AFTER_FAILURE;

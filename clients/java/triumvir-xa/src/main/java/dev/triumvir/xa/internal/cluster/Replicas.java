@@ -30,7 +30,7 @@ public final class Replicas {
     /** The other reading of the addresses. Empty unless the command line has them, too, which needs the gRPC ports. */
     private final List<Replica> above;
 
-    private final Tls tls;
+    private final Credentials credentials;
     private final AtomicReference<Replica> current;
     /** Those that are asked. Until the first answer, these may be both readings. */
     private volatile List<Replica> asked;
@@ -38,12 +38,12 @@ public final class Replicas {
     private volatile boolean hasAnswered;
     private volatile boolean isClosed;
 
-    /** Without mTLS, {@code tls} is null. {@code shared} is the value of {@code TRIUMVIR_REPLICAS}, or null. */
-    public Replicas(List<String> addresses, Tls tls, String shared) {
+    /** {@code shared} is the value of {@code TRIUMVIR_REPLICAS}, or null. */
+    public Replicas(List<String> addresses, Credentials credentials, String shared) {
         if (addresses.isEmpty()) {
             throw new IllegalArgumentException("replicas: name the HTTP addresses of all replicas, such as tv1:7501");
         }
-        this.tls = tls;
+        this.credentials = credentials;
         given = addresses.stream().map(this::parse).toList();
         boolean isShared = String.join(",", addresses)
                 .replaceAll("\\s", "")
@@ -57,7 +57,7 @@ public final class Replicas {
     }
 
     private Replicas(Replicas other) {
-        tls = other.tls;
+        credentials = other.credentials;
         given = other.given.stream().map(one -> new Replica(one.host, one.port)).toList();
         above = other.above.stream().map(one -> new Replica(one.host, one.port)).toList();
         asked = given;
@@ -77,10 +77,18 @@ public final class Replicas {
             throw new IllegalArgumentException(
                     "replicas: '" + shown + "': an address is only HOST:PORT, such as 127.0.0.1:7501");
         }
-        if (tls == null && "https://".equals(parts.group(1))) {
+        if (!credentials.hasTls() && "https://".equals(parts.group(1))) {
             throw new IllegalArgumentException("replicas: " + address + " needs the setting tls");
         }
+        if (credentials.hasToken() && "http://".equals(parts.group(1))) {
+            throw new IllegalArgumentException(
+                    "replicas: " + address + ": a token is never sent in clear text, so leave out http://");
+        }
         return new Replica(parts.group(2) == null ? parts.group(3) : parts.group(2), port);
+    }
+
+    Credentials credentials() {
+        return credentials;
     }
 
     public int count() {
@@ -171,11 +179,11 @@ public final class Replicas {
             this.port = port;
         }
 
-        /** If this fails, nothing was sent. */
-        HttpConnection borrow(int timeoutMillis) throws IOException {
+        /** If this fails, nothing was sent. Connections that were made with other certificates are closed. */
+        HttpConnection borrow(Tls tls, int timeoutMillis) throws IOException {
             for (HttpConnection one = idle.pollFirst(); one != null; one = idle.pollFirst()) {
                 long millis = one.idleMillis();
-                if (millis < CHECKED_AFTER_MILLIS || (millis < IDLE_MILLIS_MAX && !one.isStale())) {
+                if (one.uses(tls) && (millis < CHECKED_AFTER_MILLIS || (millis < IDLE_MILLIS_MAX && !one.isStale()))) {
                     return one;
                 }
                 one.close();

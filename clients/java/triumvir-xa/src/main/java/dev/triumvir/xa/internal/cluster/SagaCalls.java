@@ -24,6 +24,7 @@ public final class SagaCalls {
 
     static final String MALFORMED = "TV0012";
 
+    private static final String DENIED = "TV0053";
     private static final Set<String> NOT_TAKEN = Set.of(UNKNOWN_SAGA, "TV0064", "TV0065");
     private static final Pattern WORD = Pattern.compile("\\w[\\w.-]{0,63}");
     private static final int KEY_BYTES_MAX = 200;
@@ -58,6 +59,11 @@ public final class SagaCalls {
     /** Whether the error says that a saga does not take a signal, and that no earlier try has delivered it. */
     public static boolean isNotTaken(Throwable error) {
         return error instanceof SagaException e && !e.isInDoubt() && NOT_TAKEN.contains(e.code().orElse(""));
+    }
+
+    /** Whether the cluster refuses the caller. New credentials may end that. */
+    public static boolean isDenied(SagaException error) {
+        return error.code().filter(DENIED::equals).isPresent();
     }
 
     /** The path of a saga. */

@@ -11,7 +11,6 @@ import java.nio.ByteBuffer;
 import java.nio.file.Files;
 import java.nio.file.NoSuchFileException;
 import java.nio.file.Path;
-import java.nio.file.attribute.FileTime;
 import java.security.GeneralSecurityException;
 import java.security.KeyFactory;
 import java.security.KeyStore;
@@ -27,40 +26,47 @@ import java.util.Base64;
 import java.util.List;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
+import javax.net.ssl.KeyManager;
 import javax.net.ssl.KeyManagerFactory;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLParameters;
 import javax.net.ssl.SSLSocket;
 import javax.net.ssl.SSLSocketFactory;
+import javax.net.ssl.TrustManager;
 import javax.net.ssl.TrustManagerFactory;
 
-/** mTLS from a directory with ca.crt, tls.crt and tls.key. New connections use renewed files. */
+/** TLS with what ca.crt, tls.crt and tls.key of a directory had at one time. */
 public final class Tls {
     private static final Pattern KEY = Pattern.compile("-----BEGIN (RSA |EC )?PRIVATE KEY-----([^-]+)-----END");
     /** The key store exists only in memory. */
     private static final char[] NO_PASSWORD = {};
 
     private final Path directory;
-    private List<FileTime> loaded;
-    private SSLSocketFactory factory;
+    private final boolean hasCertificate;
+    private final List<String> contents;
+    private final SSLSocketFactory factory;
 
+    /** For mTLS. */
     public Tls(Path directory) {
+        this(directory, true);
+    }
+
+    /** Without a certificate, the directory needs only ca.crt. If it is null then, the JVM's CAs are trusted. */
+    Tls(Path directory, boolean hasCertificate) {
         this.directory = directory;
+        this.hasCertificate = hasCertificate;
         try {
-            loaded = modified();
+            // First, so that a change during the load is seen later.
+            contents = read();
             factory = load();
         } catch (IOException | GeneralSecurityException | IllegalArgumentException e) {
-            String reason = e instanceof NoSuchFileException ? e.getMessage() + " is missing" : Log.describe(e);
-            throw new IllegalArgumentException(
-                    "tls: " + directory + " must have ca.crt, tls.crt and tls.key, as `triumvir cert` writes them: "
-                            + reason,
-                    e);
+            throw unusable(e);
         }
     }
 
     /** Does the handshake, and checks the replica's host name. */
     public Socket secure(Socket plain, String host, int port) throws IOException {
-        var socket = (SSLSocket) current().createSocket(plain, host, port, true);
+        var socket = (SSLSocket) factory.createSocket(plain, host, port, true);
         SSLParameters parameters = socket.getSSLParameters();
         parameters.setEndpointIdentificationAlgorithm("HTTPS");
         socket.setSSLParameters(parameters);
@@ -68,44 +74,59 @@ public final class Tls {
         return socket;
     }
 
-    private synchronized SSLSocketFactory current() {
+    /** This object, unless the files have changed. */
+    Tls renewed() {
         try {
-            List<FileTime> now = modified();
-            if (!now.equals(loaded)) {
-                factory = load();
-                loaded = now;
-            }
-        } catch (IOException | GeneralSecurityException | IllegalArgumentException e) {
-            Log.warn("keeping the old certificate, because " + directory + " cannot be used: " + Log.describe(e));
+            return read().equals(contents) ? this : new Tls(directory, hasCertificate);
+        } catch (IOException e) {
+            throw unusable(e);
         }
-        return factory;
     }
 
-    private List<FileTime> modified() throws IOException {
-        var times = new ArrayList<FileTime>();
-        for (String file : List.of("ca.crt", "tls.crt", "tls.key")) {
-            times.add(Files.getLastModifiedTime(directory.resolve(file)));
+    private IllegalArgumentException unusable(Exception e) {
+        String reason = e instanceof NoSuchFileException ? e.getMessage() + " is missing" : Log.describe(e);
+        String needed = hasCertificate ? "ca.crt, tls.crt and tls.key, as `triumvir cert` writes them" : "ca.crt";
+        return new IllegalArgumentException(
+                directory == null
+                        ? "tls: the JVM's CAs cannot be used: " + reason
+                        : "tls: " + directory + " must have " + needed + ": " + reason,
+                e);
+    }
+
+    private List<String> read() throws IOException {
+        var texts = new ArrayList<String>();
+        if (directory != null) {
+            for (String file : hasCertificate ? List.of("ca.crt", "tls.crt", "tls.key") : List.of("ca.crt")) {
+                texts.add(Files.readString(directory.resolve(file), ISO_8859_1));
+            }
         }
-        return times;
+        return texts;
     }
 
     private SSLSocketFactory load() throws IOException, GeneralSecurityException {
+        // Unlike the default context, this one presents no certificate of javax.net.ssl.keyStore.
+        SSLContext context = SSLContext.getInstance("TLS");
+        context.init(hasCertificate ? keyManagers() : null, directory == null ? null : trustManagers(), null);
+        return context.getSocketFactory();
+    }
+
+    private TrustManager[] trustManagers() throws IOException, GeneralSecurityException {
         KeyStore authorities = emptyStore();
         for (Certificate authority : certificates("ca.crt")) {
             authorities.setCertificateEntry("ca-" + authorities.size(), authority);
         }
         var trust = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
         trust.init(authorities);
+        return trust.getTrustManagers();
+    }
 
+    private KeyManager[] keyManagers() throws IOException, GeneralSecurityException {
         Certificate[] chain = certificates("tls.crt");
         KeyStore own = emptyStore();
         own.setKeyEntry("own", key(chain[0].getPublicKey()), NO_PASSWORD, chain);
         var keys = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
         keys.init(own, NO_PASSWORD);
-
-        SSLContext context = SSLContext.getInstance("TLS");
-        context.init(keys.getKeyManagers(), trust.getTrustManagers(), null);
-        return context.getSocketFactory();
+        return keys.getKeyManagers();
     }
 
     private static KeyStore emptyStore() throws IOException, GeneralSecurityException {

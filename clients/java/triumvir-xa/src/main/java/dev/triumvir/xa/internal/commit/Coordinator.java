@@ -63,6 +63,8 @@ public final class Coordinator {
         ids = new Ids(cluster, settings);
         // After a restore, the time for new ids has jumped ahead.
         cluster.whenIdExpires(() -> Log.quietly(ids::read));
+        // Only the reading of the clock tells refused credentials from the lack of one permission.
+        cluster.whenDenied(ids.worker()::wake);
         confirmations = new Confirmations(cluster);
         sagaCalls = new SagaCalls(replicas, settings);
         ids.worker().start();

@@ -56,8 +56,8 @@ public final class Member extends Front {
             String trouble = coordinator.ids.trouble().orElse(null);
             if (trouble != null) {
                 String reason =
-                        this + " joins no transaction while the cluster is silent, because each rollback would count"
-                                + " as a delivery: " + trouble;
+                        this + " joins no transaction while the cluster is silent or refuses it, because each rollback"
+                                + " would count as a delivery: " + trouble;
                 throw Failures.refusal(XAException.XAER_RMFAIL, reason, true);
             }
         }

@@ -3,6 +3,7 @@ package dev.triumvir.xa.internal.saga;
 import dev.triumvir.xa.AttemptStoppedException;
 import dev.triumvir.xa.SagaException;
 import dev.triumvir.xa.internal.cluster.Json;
+import dev.triumvir.xa.internal.cluster.SagaCalls;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.concurrent.TimeUnit;
@@ -86,8 +87,8 @@ public final class Heartbeats {
                 cancelled = reason;
             }
         } catch (SagaException e) {
-            // The renewal of the lease logs an outage.
-            if (e.code().isPresent()) {
+            // The renewal of the lease logs an outage, and refused credentials.
+            if (e.code().isPresent() && !SagaCalls.isDenied(e)) {
                 throw e;
             }
         }
