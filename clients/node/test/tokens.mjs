@@ -31,7 +31,8 @@ const { publicKey, privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256
 function token(seconds = 3600) {
   const exp = Math.floor(Date.now() / 1000) + seconds;
   const claims = { iss: "https://issuer.test", aud: "triumvir", sub: "web", exp, jti: randomUUID() };
-  const parts = [{ alg: "ES256", kid: "1" }, claims].map((one) => Buffer.from(JSON.stringify(one)).toString("base64url"));
+  const encoded = (part) => Buffer.from(JSON.stringify(part)).toString("base64url");
+  const parts = [{ alg: "ES256", kid: "1" }, claims].map(encoded);
   const signature = sign("sha256", Buffer.from(parts.join(".")), { key: privateKey, dsaEncoding: "ieee-p1363" });
   return [...parts, signature.toString("base64url")].join(".");
 }

@@ -142,7 +142,7 @@ export class Transport {
       });
     });
     request.on("response", (response) => {
-      // The replica may close the connection, because it has not read the body. That would put the next request in doubt.
+      // The replica may close it, because it has not read the body. That would put the next request in doubt.
       if (DENIALS.includes(response.statusCode ?? 0)) request.shouldKeepAlive = false;
       let text = "";
       response.setEncoding("utf8").on("data", (more) => (text += more));

@@ -12,7 +12,7 @@ import org.springframework.boot.context.properties.bind.DefaultValue;
  *
  * @param replicas HTTP addresses of all replicas, as HOST:PORT. Required.
  * @param tls Directory with ca.crt, and either tls.crt and tls.key for mTLS, or a file named token.
- * @param tokenFile File with a token, which is sent in place of a certificate. Only ca.crt of triumvir.tls is used then.
+ * @param tokenFile File with a token, which is sent in place of a certificate. Then triumvir.tls needs only ca.crt.
  * @param instanceName Name of this instance in the console. Defaults to host name and process id.
  * @param commitTimeout How long a commit waits for the cluster before its outcome is unknown.
  * @param recovery Timing of recovery.

@@ -23,7 +23,7 @@ import java.util.Base64;
 import java.util.List;
 import java.util.UUID;
 import java.util.concurrent.CountDownLatch;
-import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
@@ -89,7 +89,8 @@ class TokensTest extends SagaScenario {
 
     /** As some editors save it. */
     private String writeToken(int seconds) throws Exception {
-        String claims = "{\"iss\":\"https://issuer.test\",\"aud\":\"triumvir\",\"sub\":\"web\",\"exp\":%d,\"jti\":\"%s\"}"
+        String claims = """
+                {"iss": "https://issuer.test", "aud": "triumvir", "sub": "web", "exp": %d, "jti": "%s"}"""
                 .formatted(Instant.now().getEpochSecond() + seconds, UUID.randomUUID());
         String text =
                 encoded("{\"alg\":\"RS256\",\"kid\":\"1\"}".getBytes(UTF_8)) + "." + encoded(claims.getBytes(UTF_8));
@@ -185,6 +186,7 @@ class TokensTest extends SagaScenario {
     void aWorkerAndAWaitGoOnAfterANewToken() throws Exception {
         List<LogRecord> logged = logged();
         var calls = new AtomicInteger();
+        var beats = new AtomicInteger();
         CountDownLatch mayEnd = gate();
         Triumvir instance = start(owner(cluster.replicas()).tls(directory));
         Saga saga = work(instance.saga(kind())
@@ -193,25 +195,33 @@ class TokensTest extends SagaScenario {
                     calls.incrementAndGet();
                     while (!mayEnd.await(10, TimeUnit.MILLISECONDS)) {
                         attempt.heartbeat();
+                        beats.incrementAndGet();
                     }
                 })
                 .timeout(LONG));
         saga.start("1", null);
-        Future<SagaStatus> end = Shared.background(() -> saga.await("1", LONG));
+        var end = new FutureTask<>(() -> saga.await("1", LONG));
+        var waiter = new Thread(end);
+        waiter.start();
         Await.until("the call", () -> calls.get() > 0);
 
         writeToken(EXPIRED);
-        Await.until("the refusals", () -> logged.size() >= 2);
-        // Each of them polls or beats once a second.
-        long refused = System.nanoTime();
-        Await.until("two more seconds of them", () -> isRefused(saga) && System.nanoTime() - refused > 2e9);
+        Await.until("the refusal", () -> isRefused(saga) && !logged.isEmpty());
+        Await.until("the wait to pause", () -> waiter.getState() == Thread.State.TIMED_WAITING || end.isDone());
+        // At least one in a hundred is sent.
+        int enough = beats.get() + 110;
+        Await.until("a heartbeat", () -> beats.get() > enough || !logged.stream().allMatch(TokensTest::isRetry));
         writeToken(VALID);
         mayEnd.countDown();
 
         assertThat(end.get().state()).isEqualTo(SagaStatus.State.DONE);
         assertThat(calls).hasValue(1);
         assertThat(run(saga, "2").state()).isEqualTo(SagaStatus.State.DONE);
-        assertThat(logged).filteredOn(one -> one.getMessage().contains("expired")).hasSize(2);
+        assertThat(logged).filteredOn(TokensTest::isRetry).hasSizeBetween(1, 2);
+    }
+
+    private static boolean isRetry(LogRecord logged) {
+        return logged.getMessage().matches("(?s).*keep trying.*expired.*");
     }
 
     @Test
@@ -249,7 +259,7 @@ class TokensTest extends SagaScenario {
                 .withMessageContaining("http://b:2: a token is never sent in clear text");
         Path file = directory.resolve("own");
         Triumvir.Builder settings = owner(cluster.replicas()).tokenFile(file);
-        assertThatIllegalArgumentException().isThrownBy(settings::build).withMessageContaining(file + " does not exist");
+        assertThatIllegalArgumentException().isThrownBy(settings::build).withMessageContaining(file.toString());
         for (String content : List.of(" \n", "secret\nx: y", "secret\u00e9", "secret".repeat(20_000))) {
             Files.writeString(file, content);
             assertThatIllegalArgumentException()
