@@ -49,6 +49,8 @@ final class Claims {
 
     /** The cluster's answer, which has no {@code id} if nothing is due. Empty after an error, which it logs. */
     Optional<Json> send(String text, BooleanSupplier isStopped) {
+        // A claim that was accepted before a failure says nothing about its end.
+        boolean wasFailing = failure.get() != null;
         Json answer;
         try {
             answer = ask(text, isStopped);
@@ -59,7 +61,7 @@ final class Claims {
             }
             return Optional.empty();
         }
-        if (failure.getAndSet(null) != null) {
+        if (wasFailing && failure.getAndSet(null) != null) {
             Log.info("the workers of " + kind + " can claim again");
         }
         tell(answer.text("notice"));
