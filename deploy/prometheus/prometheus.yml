@@ -1,5 +1,6 @@
 # The targets are those of deploy/compose.yaml. Elsewhere, write the names of your machines. Keep the names of the jobs,
 # because alerts.yml uses them. docs/run/metrics.md explains the ports, which need no certificate.
+# With several clusters, give each an entry in the static_configs of both jobs, with `labels: { triumvir_cluster: NAME }`.
 global:
   scrape_interval: 5s
   evaluation_interval: 5s

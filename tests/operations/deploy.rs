@@ -9,7 +9,7 @@ use anyhow::{Context as _, ensure};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 use triumvir_client::{add, draw_txn, put};
-use triumvir_testkit::{Nats, get};
+use triumvir_testkit::{Nats, PortLease, get};
 use triumvir_tests::{PARTICIPANTS, Setup, Shop, System, path, python, run};
 use triumvir_transport::Role;
 
@@ -33,6 +33,37 @@ fn promtool(words: &[&str], file: &str) -> anyhow::Result<()> {
 fn alerts_fire_only_in_trouble() -> anyhow::Result<()> {
     promtool(&["test", "rules"], "tests/operations/deploy/alerts.yml")?;
     promtool(&["check", "config"], "deploy/prometheus/prometheus.yml")
+}
+
+/// Proves: with several clusters in one Prometheus, each alert names its cluster, and none raises or hides one of another.
+#[test]
+fn alerts_tell_clusters_apart() -> anyhow::Result<()> {
+    let line = python("tests/operations/deploy/clusters.py")?;
+    let mut test = Command::new(&line[0]);
+    let status = test.arg(&line[1]).arg(path(ALERTS)).status()?;
+    ensure!(status.success(), "{test:?}");
+    Ok(())
+}
+
+/// Proves: Prometheus accepts the query of each panel, and it reads only the metrics of the chosen cluster.
+#[test]
+fn every_panel_shows_one_cluster() -> anyhow::Result<()> {
+    let dashboard: serde_json::Value = serde_json::from_str(&read(DASHBOARD)?)?;
+    let panels = dashboard["panels"].as_array().context("no panels")?;
+    let targets = panels.iter().flat_map(|panel| panel["targets"].as_array());
+    let mut rules = Vec::new();
+    for query in targets.flatten().flat_map(|target| target["expr"].as_str()) {
+        let names = words(query).filter(|word| *word == "up" || is_metric(word));
+        let chosen = query.matches("{triumvir_cluster=\"$cluster\"").count();
+        ensure!(chosen > 0 && chosen == names.count(), "{query}");
+        let query = query.replace("$__rate_interval", "1m");
+        rules.push(serde_json::json!({"record": format!("panel:n{}", rules.len()), "expr": query}));
+    }
+    ensure!(rules.len() > 40, "found only {rules:?}");
+    let file = tempfile::NamedTempFile::new()?;
+    let groups = serde_json::json!({"groups": [{"name": "panels", "rules": rules}]});
+    std::fs::write(&file, groups.to_string())?;
+    promtool(&["check", "rules"], &file.path().to_string_lossy())
 }
 
 /// Proves: docs/run/alerts.md has a section for each alert, which links it, and tests/operations/deploy/alerts.yml a test.
@@ -90,18 +121,22 @@ fn kubernetes_manifests_fit_their_schemas() -> anyhow::Result<()> {
     Ok(())
 }
 
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+}
+
+fn is_metric(word: &str) -> bool {
+    word.starts_with("triumvir_") && word != "triumvir_cluster"
+}
+
 /// The names of our metrics in a text.
 fn metrics(text: &str) -> BTreeSet<String> {
-    let in_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    let names = text.split(|c| !in_name(c));
-    names
-        .filter(|name| name.starts_with("triumvir_"))
-        .map(str::to_owned)
-        .collect()
+    let names = words(text).filter(|word| is_metric(word));
+    names.map(str::to_owned).collect()
 }
 
 /// A shop whose replicas host `stock`, with an outbox for `events`.
-async fn shop_with_outbox(setup: Setup) -> anyhow::Result<Shop> {
+async fn shop_with_outbox(setup: Setup, config: &Path) -> anyhow::Result<Shop> {
     let server = Shop::server(&[]).await?;
     let table = run(&["outbox", "table", "postgres"]).await?.stdout;
     let table: serde_json::Value = serde_json::from_str(&table)?;
@@ -109,7 +144,12 @@ async fn shop_with_outbox(setup: Setup) -> anyhow::Result<Shop> {
     server.psql("stock", &["set role app", table]).await?;
     let setup = setup.databases(Shop::urls(&server)).hosted(&["stock"]);
     let cluster = setup
-        .replicas_with(&["--outbox", "stock=events"])
+        .replicas_with(&[
+            "--outbox",
+            "stock=events",
+            "--config",
+            &config.to_string_lossy(),
+        ])
         .cluster()?;
     cluster.issue(Role::Client, "stock-outbox")?;
     let system = System::of(cluster)?;
@@ -130,8 +170,16 @@ async fn every_metric_of_alerts_and_dashboard_exists() -> anyhow::Result<()> {
     wanted.extend(metrics(&dashboard["panels"].to_string()));
     ensure!(wanted.len() > 15, "found only {wanted:?}");
     let broker = Nats::start().await?;
+    // An issuer that is down.
+    let (config, port) = (tempfile::NamedTempFile::new()?, PortLease::take()?);
+    let issuer = format!(
+        "[issuer.company]\nurl = 'https://{}'\naudience = 'triumvir'\n\
+         rule = [{{ claims = {{ groups = 'dba' }}, role = 'viewer' }}]\n",
+        port.address()
+    );
+    std::fs::write(&config, issuer)?;
     let setup = Setup::new().database("events", broker.url());
-    let mut shop = shop_with_outbox(setup).await?;
+    let mut shop = shop_with_outbox(setup, config.path()).await?;
     let txn = draw_txn();
     shop.prepare_both(txn).await?;
     shop.commit(txn).await?;

@@ -539,3 +539,34 @@ tests:
             exp_annotations:
               summary: 'Prepared work has kept rows of orders locked for 6m 0s'
               runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirpreparedtoolong
+
+  - name: one replica cannot reach an issuer, and another issuer was down for ten minutes
+    interval: 15s
+    input_series:
+      - { series: 'triumvir_issuer_up{instance="tv1", issuer="company"}', values: '1x84' }
+      - { series: 'triumvir_issuer_up{instance="tv2", issuer="company"}', values: '1x8 0x76' }
+      - { series: 'triumvir_issuer_up{instance="tv1", issuer="pods"}', values: '0x40 1x10 0x33' }
+    alert_rule_test:
+      - eval_time: 16m
+        alertname: TriumvirIssuerDown
+        exp_alerts: []
+      - eval_time: 20m
+        alertname: TriumvirIssuerDown
+        exp_alerts:
+          - exp_labels: { severity: ticket, issuer: company }
+            exp_annotations:
+              summary: 'A replica cannot get the keys of the issuer company; tokens with a key that it does not know fail'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirissuerdown
+
+  - name: the replicas vanish from the targets
+    interval: 15s
+    input_series:
+      - { series: 'up{job="triumvir-replica", instance="tv1"}', values: '1x8 stale' }
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: TriumvirTargetMissing
+        exp_alerts:
+          - exp_labels: { severity: ticket }
+            exp_annotations:
+              summary: 'The cluster has replicas or participants that are not among the targets of Prometheus'
+              runbook_url: file:///usr/share/doc/triumvir/alerts.md#triumvirtargetmissing

@@ -7,6 +7,9 @@ use super::read;
 
 const RULES: &str = "deploy/prometheus/alerts.yml";
 
+/// Every summary begins with this.
+const CLUSTER: &str = "{{ with $labels.triumvir_cluster }}{{ . }}: {{ end }}";
+
 const INTRODUCTION: &str = "# Alert rules
 
 This page has the condition of each rule in [alerts.yml](../../deploy/prometheus/alerts.yml). If an alert has fired, read
@@ -35,6 +38,7 @@ fn section(rule: &str) -> Option<String> {
         format!("when this has held for {time}")
     });
     let summary = line("summary: ")?.trim_matches('"');
+    let summary = summary.strip_prefix(CLUSTER)?;
     let summary = sentence(&summary.replace("{{", "`{{").replace("}}", "}}`"));
     Some(format!(
         "## Rule {name}\n\n{summary} [What to do](../run/alerts.md#{}).\n\nIt has the severity `{severity}`, and fires {when}:\n\n{}",
