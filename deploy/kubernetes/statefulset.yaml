@@ -82,7 +82,8 @@ spec:
             httpGet: { path: /readyz, port: metrics }
             periodSeconds: 5
           resources:
-            requests: { cpu: 500m, memory: 512Mi }
+            # With a million outcomes, which is its default limit, a replica peaks at 770 MB.
+            requests: { cpu: 500m, memory: 1Gi }
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
