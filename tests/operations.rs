@@ -8,6 +8,7 @@ mod containers;
 pub(crate) mod deploy;
 pub(crate) mod drain;
 mod health;
+mod helm;
 mod kubernetes;
 mod logins;
 mod membership;

@@ -1,6 +1,7 @@
 //! The manifests in deploy/kubernetes, on a real API server.
 
 mod api_server;
+mod chart;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

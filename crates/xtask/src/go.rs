@@ -1,5 +1,6 @@
 //! Builds and checks the package for Go, and the programs that use it. All builds have `-race`, so they share one cache.
 
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context as _, ensure};
@@ -34,6 +35,17 @@ pub(crate) fn build() -> anyhow::Result<()> {
         "work",
     ]);
     process::run(&mut go).context("this needs the version of Go that clients/go/go.work names")
+}
+
+/// Downloads `MODULE@VERSION`, unless Go has it. Returns its directory.
+pub(crate) fn download(module: &str) -> anyhow::Result<PathBuf> {
+    let mut go = process::command("go");
+    let output = go.args(["mod", "download", "-json", module]).output();
+    let output = output.context("cannot start go")?;
+    ensure!(output.status.success(), "{go:?}: {output:?}");
+    let answer: serde_json::Value = serde_json::from_slice(&output.stdout)?;
+    let directory = answer["Dir"].as_str().context("go names no directory")?;
+    Ok(directory.into())
 }
 
 pub(crate) fn check() -> anyhow::Result<()> {

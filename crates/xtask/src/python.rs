@@ -4,7 +4,7 @@ use crate::process::{self, root};
 use crate::tools;
 
 /// What is checked beside the package.
-const OTHERS: [&str; 11] = [
+const OTHERS: [&str; 13] = [
     "../../docs/examples/python/client",
     "../../docs/examples/python/django_tests",
     "../../docs/examples/python/fastapi",
@@ -15,6 +15,8 @@ const OTHERS: [&str; 11] = [
     "../../tests/clients/languages",
     "../../tests/brokers/receiving",
     "../../tests/operations/logins",
+    "../../tests/operations/deploy/clusters.py",
+    "../../tests/operations/kubernetes/chart",
     "../../tests/released/634e3262",
 ];
 

@@ -60,6 +60,29 @@ pub(crate) fn kubernetes() -> anyhow::Result<PathBuf> {
     conda(&["kubernetes-server=1.34", "kubernetes-client=1.34", "etcd"])
 }
 
+/// The variables for the tests of the Helm chart, which also need an earlier Helm, and the definitions of the custom
+/// resources that the chart renders.
+pub(crate) fn for_chart() -> anyhow::Result<[(&'static str, OsString); 2]> {
+    if !Path::new("/usr/sbin/ip").exists() || !Path::new("/usr/bin/openssl").exists() {
+        tools::install(&["iproute2", "openssl"])?;
+    }
+    let certificates = crate::go::download("github.com/cert-manager/cert-manager@v1.19.1")?;
+    let monitoring =
+        crate::go::download("github.com/prometheus-operator/prometheus-operator@v0.86.1")?;
+    let monitoring = monitoring.join("example/prometheus-operator-crd");
+    let definitions = std::env::join_paths([
+        certificates.join("deploy/crds/cert-manager.io_certificates.yaml"),
+        certificates.join("deploy/crds/cert-manager.io_issuers.yaml"),
+        monitoring.join("monitoring.coreos.com_prometheusrules.yaml"),
+        monitoring.join("monitoring.coreos.com_servicemonitors.yaml"),
+    ])?;
+    let helm = conda(&["kubernetes-helm=3"])?.join("helm");
+    Ok([
+        ("TRIUMVIR_TEST_DEFINITIONS", definitions),
+        ("TRIUMVIR_TEST_HELM_3", helm.into()),
+    ])
+}
+
 /// Extracts packages of a Debian release in target/, with all libraries that they need. Returns a folder with their
 /// programs.
 fn extract(release: &str, packages: &str) -> anyhow::Result<PathBuf> {

@@ -13,8 +13,8 @@ use crate::steps::Steps;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Run only the tests whose name contains this text, long ones too. Those with containers: `containers`. The
-    /// one with an API server: `kubernetes::`. Those of the Java packages: `clients/java`
+    /// Run only the tests whose name contains this text, long ones too. Those with containers: `containers`. Those
+    /// with an API server: `kubernetes::`. Those of the Java packages: `clients/java`
     filter: Option<String>,
     /// Run everything that a commit must pass: also lints, all adapters, all packages, the model and 100 seeds
     #[arg(long, conflicts_with_all = ["filter", "servers", "long"])]

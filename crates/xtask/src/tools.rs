@@ -77,10 +77,16 @@ pub(crate) fn prepare() -> anyhow::Result<()> {
     // The package with MariaDB's plugins would install a service.
     extract("mariadb", "usr/lib/mysql/plugin", &["mariadb-server"])?;
     conda(&["valkey-server"])?;
+    helm()?;
     jars::fetch_all()?;
     python()?;
     crate::go::build()?;
     crate::node::build()
+}
+
+/// Installs Helm, unless it is there. Returns the program's path.
+pub(crate) fn helm() -> anyhow::Result<PathBuf> {
+    Ok(conda(&["kubernetes-helm"])?.join("helm"))
 }
 
 /// Finds a subcommand of cargo, such as `cargo-nextest`, or installs it in target/. Returns its path.

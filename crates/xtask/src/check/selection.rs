@@ -52,7 +52,7 @@ const ROWS: &[(&str, &[&str])] = &[
     ("tests/released/helpers/", &["test(/^databases::postgres::frameworks::/)"]),
     ("tests/main_job.rs", &["binary(=main_job)"]),
     ("benches/", &["package(=triumvir-benches) | test(/^clients::patterns::/)"]),
-    ("deploy/", &["test(/^operations::(deploy|kubernetes|recovery)::/) | test(/^(brokers|databases::postgres)::example::/)"]),
+    ("deploy/", &["test(/^operations::(deploy|helm|kubernetes|recovery)::/) | test(/^(brokers|databases::postgres)::example::/)"]),
 
     ("docs/examples/README.md", &[]),
     ("docs/examples/", &[EXAMPLES, JAVA]),

@@ -13,7 +13,7 @@ use crate::{build, chaos_mutants, interfaces, simulate, upgrade};
 /// The tests of PostgreSQL use the server in the directory that this variable names.
 const POSTGRES: &str = "TRIUMVIR_TEST_POSTGRES";
 
-/// The test of the manifests uses the programs in the directory that this variable names.
+/// The tests of the manifests and the chart use the programs in the directory that this variable names.
 const KUBERNETES: &str = "TRIUMVIR_TEST_KUBERNETES";
 
 /// If this variable is set, the suites of the databases give each adapter a process and a data directory of its own.
@@ -65,7 +65,9 @@ pub(super) fn kubernetes(suite: &Suite, steps: &mut Steps) {
     let mut tests = suite.of(sets::KUBERNETES);
     tests.args(["--profile", "long"]);
     match servers::kubernetes() {
-        Ok(programs) => steps.run("Kubernetes", || run(tests.env(KUBERNETES, programs))),
+        Ok(programs) => steps.run("Kubernetes", || {
+            run(tests.env(KUBERNETES, programs).envs(servers::for_chart()?))
+        }),
         Err(error) => steps.not_run("Kubernetes", &format!("{error:#}")),
     }
 }

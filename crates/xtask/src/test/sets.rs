@@ -40,6 +40,8 @@ const SLOW: &[&str] = &[
     "^databases::postgres::frameworks::",
     "^core::http::the_server_matches_its_openapi_description$",
     "^operations::console::(pages_fit_|a_participant_that_is_away|what_can_be_repaired|ten_thousand_|outboxes::|outside::|commits::a_transaction_is_found)",
+    // This repeats the cases of the alerts with the rules of two releases.
+    "^operations::helm::each_release_alerts_",
     // This starts Redis, a cluster and a worker of Celery.
     "^clients::python::celery_",
     // These wait for long timeouts of the product, or for many of them.

@@ -1,0 +1,38 @@
+{{- with .Values.console.ingress }}
+{{- if .enabled }}
+{{- $name := include "triumvir.name" $ }}
+{{- $host := (urlParse $.Values.console.url).hostname }}
+{{- $annotations := dict "nginx.ingress.kubernetes.io/backend-protocol" "HTTPS" }}
+{{- with .caSecret }}
+{{- $_ := merge $annotations (dict
+  "nginx.ingress.kubernetes.io/proxy-ssl-secret" (printf "%s/%s" $.Release.Namespace .)
+  "nginx.ingress.kubernetes.io/proxy-ssl-verify" "on"
+  "nginx.ingress.kubernetes.io/proxy-ssl-name" (printf "%s.%s.svc" $name $.Release.Namespace)) }}
+{{- end }}
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  {{- include "triumvir.metadata" (list $ $name) | nindent 2 }}
+  annotations:
+    {{- merge $annotations .annotations | toYaml | nindent 4 }}
+spec:
+  {{- with .className }}
+  ingressClassName: {{ quote . }}
+  {{- end }}
+  tls:
+    - hosts: [{{ quote $host }}]
+      {{- with .tlsSecret }}
+      secretName: {{ quote . }}
+      {{- end }}
+  rules:
+    - host: {{ quote $host }}
+      http:
+        paths:
+          - path: /console
+            pathType: Prefix
+            backend:
+              service:
+                name: {{ $name }}
+                port: { name: https }
+{{- end }}
+{{- end }}

@@ -1,0 +1,322 @@
+"""Takes the chart through a cluster's life. It must be the first process of new network, mount and PID namespaces."""
+
+import base64
+import http.client
+import json
+import secrets
+import socket
+import ssl
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+from control import Json, run, wait
+from node import ZONES
+from pod import BINARY, Pod
+from shop import ROOT, Shop, nats, sql
+
+CA = "shop-triumvir-ca.crt"
+WEB = [{"secret": {"name": "shop-triumvir-client-web"}}]
+INSERT = ("--sql", "insert into rows values (1)")
+PUBLISH = ("--at", "events", "--publish", "orders.created", "--data", "1")
+
+
+def refusal(action: Callable[[], object]) -> str:
+    try:
+        action()
+    except RuntimeError as error:
+        return str(error)
+    raise AssertionError("this should have failed")
+
+
+def replicas(shop: Shop) -> dict[str, Pod]:
+    """The pods that run, by the id of their replica."""
+    return {pod.metadata["labels"]["triumvir/replica"]: pod for pod in shop.nodes.running("shop-triumvir-rep").values()}
+
+
+def commit_everywhere(shop: Shop) -> None:
+    """Through a hosted database, one apart, a store and a broker, and through the outboxes of both databases."""
+
+    def counts() -> list[int]:
+        rows = [int(sql(database, "select count(*) from rows")) for database in ("orders", "stock")]
+        return [*rows, nats("STREAM.INFO.events", {})["state"]["messages"]]
+
+    def are_up() -> bool:
+        participants = shop.status()["participants"]
+        return len(participants) == 4 and all(one["session"] for one in participants)
+
+    wait("the participants", are_up)
+    orders, stock, messages = counts()
+    shop.operate("commit", "--at", "orders", *INSERT, "--at", "stock", *INSERT, "--at", "My_cache", "put:a=b", *PUBLISH)
+    part = json.dumps({"publish": [{"to": "orders.relayed", "data": 1}]})
+    for database in ("orders", "stock"):
+        sql(database, f"insert into triumvir_outbox (at, part) values ('events', '{part}')")
+    wait("the rows and the messages", lambda: counts() == [orders + 1, stock + 1, messages + 3])
+
+
+def install(shop: Shop) -> None:
+    shop.set_urls("first")
+    other_ca = Path("apiserver.crt").read_text()
+    shop.secret("login", {"ca.crt": other_ca, "client": "secret\n", "session": secrets.token_hex(32)})
+    shop.upgrade("--wait")
+    assert [pod.ready for pod in replicas(shop).values()] == [True] * 3
+    assert [ZONES[replicas(shop)[number].spec["nodeName"]] for number in "123"] == ["north", "south", "west"]
+    commit_everywhere(shop)
+    shop.call(WEB, "commit", "--at", "orders", *INSERT, *PUBLISH)
+    assert "not-permitted" in refusal(lambda: shop.call(WEB, "commit", "--at", "My_cache", "put:a=c"))
+
+
+def each_pod_holds_only_its_own_keys(shop: Shop) -> None:
+    keys = {path.read_bytes(): path.stem.removeprefix("shop-triumvir-") for path in Path().glob("shop-triumvir-*.key")}
+    for number, pod in replicas(shop).items():
+        files = [path.read_bytes() for path in (pod.directory / "volumes").rglob("*") if path.is_file()]
+        held = {keys[file] for file in files if b"PRIVATE KEY" in file}
+        assert held == {f"replica-{number}", "participant-orders", "client-orders-outbox"}, held
+
+
+def tokens_of_service_accounts_work(shop: Shop) -> None:
+    def credentials(audience: str = "triumvir") -> list[Json]:
+        ca = {"name": "login-ca", "items": [{"key": "ca.crt", "path": "ca.crt"}]}
+        return [{"serviceAccountToken": {"audience": audience, "path": "token"}}, {"configMap": ca}]
+
+    shop.kubectl("create", "configmap", "login-ca", f"--from-file=ca.crt={CA}")
+    for account in ("web", "admin"):
+        shop.kubectl("create", "serviceaccount", account)
+    commit = ("commit", "--at", "orders", *INSERT, *PUBLISH)
+    before = int(sql("orders", "select count(*) from rows"))
+    shop.call(credentials(), *commit, account="web")
+    assert "TV0053" in refusal(lambda: shop.call(credentials(), *commit))
+    assert "TV0053" in refusal(lambda: shop.call(credentials("other"), *commit, account="web"))
+    assert "TV0053" in refusal(lambda: shop.call(credentials(), "cluster", "audit", account="web"))
+    shop.call(credentials(), "outbox", "status", "orders", account="admin")
+    assert int(sql("orders", "select count(*) from rows")) == before + 1
+
+
+def the_console_answers_an_ingress(shop: Shop) -> None:
+    """As a controller calls it: with TLS, by the service's name, and without a certificate of its own."""
+    (rule,) = shop.control.all("ingresses", "networking.k8s.io")["shop-triumvir"]["spec"]["rules"]
+    (path,) = rule["http"]["paths"]
+    (port,) = shop.control.all("services")[path["backend"]["service"]["name"]]["spec"]["ports"]
+    for number, name in enumerate([rule["host"], "shop-triumvir.shop.svc", "shop-triumvir-c.shop.svc"], 1):
+        plain = socket.create_connection((replicas(shop)[str(number)].ip, port["targetPort"]))
+        connection = http.client.HTTPConnection(rule["host"])
+        connection.sock = ssl.create_default_context(cafile=CA).wrap_socket(plain, server_hostname=name)
+        connection.request("GET", f"{path['path']}/")
+        answer = connection.getresponse()
+        page = answer.read().decode()
+        # The issuer does not exist, so nobody can log in.
+        assert answer.status != 404 and "text/html" in answer.headers["content-type"], (answer.status, page)
+
+
+def a_new_password_restarts_nothing(shop: Shop) -> None:
+    before = {name: pod.process for name, pod in shop.nodes.running("shop-").items()}
+    sql("postgres", "alter role app password 'second'")
+    shop.set_urls("second")
+    changed = sql("postgres", "select now()")
+    sql("postgres", "select pg_terminate_backend(pid) from pg_stat_activity where usename = 'app'")
+    logins = "select count(distinct client_addr) from pg_stat_activity"
+    logins += f" where usename = 'app' and backend_start > '{changed}'"
+    wait("three replicas and three copies to log in", lambda: sql("postgres", logins) == "6")
+    wait("no findings", lambda: not shop.status()["findings"])
+    commit_everywhere(shop)
+    assert before == {name: pod.process for name, pod in shop.nodes.running("shop-").items()}
+
+
+def an_upgrade_restarts_one_at_a_time(shop: Shop) -> None:
+    before, shop.nodes.most_unready = replicas(shop), 0
+    shop.upgrade("--wait")
+    assert replicas(shop) == before
+    shop.upgrade("--wait", "--set=settings.retention=2h")
+    assert all(pod.ready and pod is not before[number] for number, pod in replicas(shop).items())
+    assert shop.nodes.most_unready == 1, shop.nodes.most_unready
+    commit_everywhere(shop)
+
+
+def a_bad_upgrade_stops_and_is_rolled_back(shop: Shop) -> None:
+    before, shop.nodes.most_unready = replicas(shop), 0
+    assert "rollout" in refusal(lambda: shop.upgrade("--set=settings.retension=2h,rollout.timeoutSeconds=25"))
+    log = [pod for pod in shop.nodes.history.values() if "rollout" in pod.name][-1].log()
+    assert "It waited for shop-triumvir-replica-1-0" in log, log
+    commit_everywhere(shop)
+    shop.helm("rollback", "shop", "--wait", "--timeout=10m")
+    after = replicas(shop)
+    assert after["1"].ready and (after["2"], after["3"]) == (before["2"], before["3"])
+    assert shop.nodes.most_unready == 1, shop.nodes.most_unready
+
+
+def a_rollback_begins_with_the_broken_replica(shop: Shop) -> None:
+    """The first replica takes the upgrade, and no node has the zone of the second."""
+    before, shop.nodes.most_unready = replicas(shop), 0
+    refusal(lambda: shop.upgrade("--set=settings.retention=3h,replicas.b.zone=east,rollout.timeoutSeconds=45"))
+    assert replicas(shop).keys() == {"1", "3"} and replicas(shop)["1"] is not before["1"]
+    eviction = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": before["3"].name}})
+    evict = ("create", f"--raw=/api/v1/namespaces/shop/pods/{before['3'].name}/eviction", "--filename=-")
+    assert "disruption budget" in refusal(lambda: shop.kubectl(*evict, stdin=eviction))
+    shop.helm("rollback", "shop", "--timeout=10m")
+    assert len(replicas(shop)) == 3 and replicas(shop)["3"] is before["3"]
+    assert shop.nodes.most_unready == 1, shop.nodes.most_unready
+
+
+def members(shop: Shop, *args: str) -> None:
+    """As through a forwarded port: it reaches one replica, which does not lead if it need not, and knows no names."""
+    roles = {one["role"]: str(one["replica"]) for one in shop.status()["replicas"]}
+    Path("alice").mkdir(exist_ok=True)
+    for name, content in shop.control.all("secrets")["shop-triumvir-operator-alice"]["data"].items():
+        Path("alice", name).write_bytes(base64.b64decode(content))
+    address = replicas(shop)[roles.get("follower") or roles["leader"]].ip
+    run(BINARY, "cluster", *args, "--tls=alice", f"--replicas={address}:7401", "--timeout=60s")
+
+
+def wait_ready(shop: Shop, number: int) -> None:
+    wait(f"replica {number}", lambda: (pod := replicas(shop).get(str(number))) and pod.ready)
+
+
+def add(shop: Shop, number: int, place: str) -> None:
+    members(shop, "add", f"{number}=shop-triumvir-{place}.shop.svc:7401")
+
+
+def voters(shop: Shop) -> set[int]:
+    return {one["replica"] for one in shop.status()["replicas"] if one["role"] in ("leader", "follower")}
+
+
+def replicas_are_replaced_and_added(shop: Shop) -> None:
+    before = replicas(shop)
+    members(shop, "remove", "1")
+    add(shop, 4, "a")
+    shop.upgrade("--reuse-values", "--set=replicas.a.id=4")
+    members(shop, "promote", "4")
+    add(shop, 5, "d")
+    shop.upgrade("--reuse-values", "--set=replicas.d.id=5,replicas.d.zone=west")
+    members(shop, "promote", "5")
+    assert voters(shop) == {2, 3, 4, 5}
+    assert (replicas(shop)["2"], replicas(shop)["3"]) == (before["2"], before["3"])
+    assert "data-shop-triumvir-replica-1-0" in shop.control.all("persistentvolumeclaims")
+    each_pod_holds_only_its_own_keys(shop)
+    commit_everywhere(shop)
+
+
+def restore(shop: Shop, source: str, first: int) -> None:
+    ids = f"--set=replicas.a.id={first},replicas.b.id={first + 1},replicas.c.id={first + 2}"
+    shop.upgrade(ids, f"--set=restore.from={source}", "--wait", "--wait-for-jobs")
+    wait("the former replicas to stop", lambda: not replicas(shop))
+    shop.upgrade(ids, "--no-hooks")
+    wait_ready(shop, first)
+    for number, place in ((first + 1, "b"), (first + 2, "c")):
+        add(shop, number, place)
+        wait_ready(shop, number)
+        members(shop, "promote", str(number))
+    assert voters(shop) == {first, first + 1, first + 2}
+    commit_everywhere(shop)
+    shop.operate("backup", "close", "--because", "this is a test")
+
+
+def a_backup_is_restored(shop: Shop) -> None:
+    txn = json.loads(shop.operate("commit", "--output=json", "--at", "My_cache", "put:a=b"))["txn"]
+    shop.kubectl("create", "job", "now", "--from=cronjob/shop-triumvir-backup")
+    shop.kubectl("wait", "job/now", "--for=condition=Complete", "--timeout=3m")
+    restore(shop, "backup", 11)
+    assert "committed" in shop.operate("outcome", txn)
+
+
+def a_surviving_volume_is_restored(shop: Shop) -> None:
+    txn = json.loads(shop.operate("commit", "--output=json", "--at", "My_cache", "put:a=b"))["txn"]
+    restore(shop, "data-shop-triumvir-replica-12-0", 21)
+    assert "committed" in shop.operate("outcome", txn)
+
+
+def nothing_is_restored(shop: Shop) -> None:
+    restore(shop, "nothing", 101)
+
+
+def selects(selector: Json, pod: Pod) -> bool:
+    return bool(selector["matchLabels"].items() <= pod.metadata["labels"].items())
+
+
+def the_policies_open_the_ports_in_use(shop: Shop) -> None:
+    policies = [one["spec"] for one in shop.control.all("networkpolicies", "networking.k8s.io").values()]
+
+    def open_ports(pod: Pod, caller: Pod | None) -> set[int]:
+        rules = [rule for policy in policies if selects(policy["podSelector"], pod) for rule in policy["ingress"]]
+        if caller is not None:
+            rules = [
+                r for r in rules if any(selects(p["podSelector"], caller) for p in r["from"] if "podSelector" in p)
+            ]
+        return {port["port"] for rule in rules for port in rule["ports"]}
+
+    pods = [*replicas(shop).values(), *shop.nodes.running("shop-triumvir-participant").values()]
+    assert len(pods) == 7
+    for pod in pods:
+        declared = {port["containerPort"] for port in pod.container["ports"]}
+        assert pod.sockets()[0] == open_ports(pod, None) == declared, (pod.name, pod.sockets())
+    callers = {pod.ip: pod for pod in list(shop.nodes.history.values())}
+    seen = [(callers[peer], pod, port) for peer, pod, port in shop.nodes.connections if peer in callers]
+    for caller, pod, port in seen:
+        assert port in open_ports(pod, caller), f"{caller.name} has called {pod.name} at {port}"
+    assert 7401 in {port for _, _, port in seen}
+
+
+def a_second_release_has_its_own_secrets(shop: Shop) -> None:
+    """Its first installation has a wrong setting, so the upgrade finds no replica that works."""
+    before = replicas(shop)
+    hosts = ",".join(f"{number}=other-triumvir-{place}.shop.svc" for number, place in enumerate("abc", 1))
+    run(BINARY, "cert", "init", "certs", "--cluster=other.shop", "--operators=backup", f"--replicas={hosts}")
+    for directory in Path("certs").glob("*/"):
+        if directory.is_dir():
+            shop.kubectl("create", "secret", "generic", f"other-triumvir-{directory.name}", f"--from-file={directory}")
+    other = ("other", ROOT / "deploy/helm/triumvir", "--set=image.repository=triumvir,spread.zones=required", "--timeout=10m")
+    refusal(lambda: shop.helm("install", *other, "--set=settings.retension=2h,rollout.timeoutSeconds=10"))
+    shop.helm("upgrade", *other, "--wait")
+    assert len({ZONES[pod.spec["nodeName"]] for pod in shop.nodes.running("other-triumvir-replica").values()}) == 3
+    operator = [{"secret": {"name": "other-triumvir-operator-backup"}}]
+    assert "3 of 3" in shop.call(operator, "cluster", "status", replicas="other-triumvir-b.shop.svc:7401")
+    shop.helm("uninstall", "other", "--wait")
+    assert len([name for name in shop.control.all("persistentvolumeclaims") if "other-" in name]) == 4
+    assert replicas(shop) == before
+    commit_everywhere(shop)
+
+
+def an_ingress_gets_no_key(shop: Shop) -> None:
+    shop.secret("with-key", {"ca.crt": "", "tls.key": base64.b64encode(b"key").decode()})
+    assert "has a key" in refusal(lambda: shop.upgrade("--set=console.ingress.caSecret=with-key"))
+
+
+LIVES = {
+    "use": [
+        each_pod_holds_only_its_own_keys,
+        tokens_of_service_accounts_work,
+        the_console_answers_an_ingress,
+        an_ingress_gets_no_key,
+        a_new_password_restarts_nothing,
+        the_policies_open_the_ports_in_use,
+        a_second_release_has_its_own_secrets,
+    ],
+    "upgrades": [
+        an_upgrade_restarts_one_at_a_time,
+        a_bad_upgrade_stops_and_is_rolled_back,
+        a_rollback_begins_with_the_broken_replica,
+    ],
+    "losses": [
+        replicas_are_replaced_and_added,
+        a_backup_is_restored,
+        a_surviving_volume_is_restored,
+        nothing_is_restored,
+    ],
+}
+
+
+def main() -> None:
+    shop = Shop()
+    try:
+        for step in [install, *LIVES[sys.argv[1]]]:
+            print(time.strftime("%X"), step.__name__, flush=True)
+            step(shop)
+    except Exception:
+        print(shop.kubectl("get", "pods,jobs,persistentvolumeclaims,events"))
+        for pod in list(shop.nodes.history.values()):
+            print(f"--- {pod.name}", *pod.log().splitlines()[-8:], sep="\n")
+        raise
+
+
+if __name__ == "__main__":
+    main()
