@@ -118,7 +118,8 @@ def a_new_password_restarts_nothing(shop: Shop) -> None:
     logins = "select count(distinct client_addr) from pg_stat_activity"
     logins += f" where usename = 'app' and backend_start > '{changed}'"
     wait("three replicas and three copies to log in", lambda: sql("postgres", logins) == "6")
-    wait("no findings", lambda: not shop.status()["findings"])
+    # `stock` has a single copy.
+    wait("no other finding", lambda: [one["kind"] for one in shop.status()["findings"]] == ["no-standby"])
     commit_everywhere(shop)
     assert before == {name: pod.process for name, pod in shop.nodes.running("shop-").items()}
 
@@ -244,11 +245,13 @@ def the_policies_open_the_ports_in_use(shop: Shop) -> None:
             ]
         return {port["port"] for rule in rules for port in rule["ports"]}
 
-    pods = [*replicas(shop).values(), *shop.nodes.running("shop-triumvir-participant").values()]
-    assert len(pods) == 7
-    for pod in pods:
-        declared = {port["containerPort"] for port in pod.container["ports"]}
-        assert pod.sockets()[0] == open_ports(pod, None) == declared, (pod.name, pod.sockets())
+    for pods in (replicas(shop).values(), shop.nodes.running("shop-triumvir-participant").values()):
+        # Only the holder listens on the port of an adapter.
+        in_use = {port for pod in pods for port in pod.sockets()[0]}
+        assert in_use
+        for pod in pods:
+            declared = {port["containerPort"] for port in pod.container["ports"]}
+            assert in_use == open_ports(pod, None) == declared, (pod.name, in_use)
     callers = {pod.ip: pod for pod in list(shop.nodes.history.values())}
     seen = [(callers[peer], pod, port) for peer, pod, port in shop.nodes.connections if peer in callers]
     for caller, pod, port in seen:
@@ -313,7 +316,7 @@ def main() -> None:
             step(shop)
     except Exception:
         print(shop.kubectl("get", "pods,jobs,persistentvolumeclaims,events"))
-        for pod in list(shop.nodes.history.values()):
+        for pod in list(shop.nodes.pods.values()):
             print(f"--- {pod.name}", *pod.log().splitlines()[-8:], sep="\n")
         raise
 

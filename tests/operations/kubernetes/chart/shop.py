@@ -26,7 +26,7 @@ def _start_postgres() -> None:
     user = ("setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups")
     run(*user, programs / "initdb", "--no-sync", "--auth=trust", "postgres")
     Path("postgres/pg_hba.conf").write_text("host all postgres all trust\nhost all app all scram-sha-256\n")
-    settings = [f"listen_addresses={HOST}", "unix_socket_directories=", "max_prepared_transactions=50", "fsync=off"]
+    settings = [f"listen_addresses={HOST}", "unix_socket_directories=", "max_prepared_transactions=50"]
     spawn(*user, programs / "postgres", "-D", "postgres", "-N", "300", *(f"--{one}" for one in settings))
     wait("PostgreSQL", lambda: succeeds(programs / "pg_isready", "-h", HOST))
     sql("postgres", "create role app login password 'first'")
