@@ -190,6 +190,12 @@ async fn every_metric_of_alerts_and_dashboard_exists() -> anyhow::Result<()> {
     };
     shop.system.client.outside().resolve(scan).await?;
     shop.system.client.sagas().start("order/1", 1).await?;
+    let stream = async_nats::jetstream::stream::Config::from("orders");
+    let streams = async_nats::jetstream::new(async_nats::connect(broker.url()).await?);
+    streams.create_stream(stream).await?;
+    let publish = "commit --at events --publish orders --data 1";
+    let published = shop.system.run(&Vec::from_iter(publish.split(' '))).await?;
+    ensure!(published.status == Some(0), "{published:?}");
     // A refused call, because refusals are counted from the first one on.
     let refused = shop.system.run(&["cluster", "promote", "9"]).await?;
     refused.expect_error(5, "TV0038", Some("not-applied"))?;

@@ -63,6 +63,7 @@ def install(shop: Shop) -> None:
     assert [pod.ready for pod in replicas(shop).values()] == [True] * 3
     assert [ZONES[replicas(shop)[number].spec["nodeName"]] for number in "123"] == ["north", "south", "west"]
     commit_everywhere(shop)
+    assert "3 of 3" in shop.call([{"secret": {"name": "shop-triumvir-replica-1"}}], "cluster", "status")
     shop.call(WEB, "commit", "--at", "orders", *INSERT, *PUBLISH)
     assert "not-permitted" in refusal(lambda: shop.call(WEB, "commit", "--at", "My_cache", "put:a=c"))
 
@@ -104,9 +105,8 @@ def the_console_answers_an_ingress(shop: Shop) -> None:
         connection.sock = ssl.create_default_context(cafile=CA).wrap_socket(plain, server_hostname=name)
         connection.request("GET", f"{path['path']}/")
         answer = connection.getresponse()
-        page = answer.read().decode()
-        # The issuer does not exist, so nobody can log in.
-        assert answer.status != 404 and "text/html" in answer.headers["content-type"], (answer.status, page)
+        # The issuer does not exist, so the login goes no further.
+        assert answer.getheader("location", "").startswith("https://console.test/console/login"), answer.headers
 
 
 def a_new_password_restarts_nothing(shop: Shop) -> None:
@@ -267,7 +267,12 @@ def a_second_release_has_its_own_secrets(shop: Shop) -> None:
     for directory in Path("certs").glob("*/"):
         if directory.is_dir():
             shop.kubectl("create", "secret", "generic", f"other-triumvir-{directory.name}", f"--from-file={directory}")
-    other = ("other", ROOT / "deploy/helm/triumvir", "--set=image.repository=triumvir,spread.zones=required", "--timeout=10m")
+    other = (
+        "other",
+        ROOT / "deploy/helm/triumvir",
+        "--set=image.repository=triumvir,spread.zones=required",
+        "--timeout=10m",
+    )
     refusal(lambda: shop.helm("install", *other, "--set=settings.retension=2h,rollout.timeoutSeconds=10"))
     shop.helm("upgrade", *other, "--wait")
     assert len({ZONES[pod.spec["nodeName"]] for pod in shop.nodes.running("other-triumvir-replica").values()}) == 3
