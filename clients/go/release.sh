@@ -1,24 +1,23 @@
 #!/bin/sh
-# Packs the module into DIRECTORY. Then installs it outside the checkout as docs/use/go.md says, from that archive and
-# from the repository's last commit, and commits a transaction there. `triumvir` must be in PATH.
+# Packs the module as ARCHIVE, a .tar.gz. Then installs it outside the checkout as docs/use/go.md says, from that
+# archive and from the repository's last commit, and commits a transaction there. Needs `triumvir` in PATH.
 set -eu
 
-mkdir -p "${1:?usage: release.sh DIRECTORY}"
-name=triumvir-go-0.1.0
-archive=$(realpath "$1")/$name.tar.gz
+archive=$(realpath "${1:?usage: release.sh ARCHIVE}")
+name=$(basename "$archive" .tar.gz)
 module=$(dirname "$(realpath "$0")")
 root=$(realpath "$module/../..")
 temporary=$(mktemp -d)
 trap 'rm -rf "$temporary"' EXIT
 cd "$temporary"
 
-cp -R "$module" $name
-rm -r $name/tests $name/release.sh $name/go.work*
-cp "$root/LICENSE" $name
+cp -R "$module" "$name"
+rm -r "$name/tests" "$name/release.sh" "$name"/go.work*
+cp "$root/LICENSE" "$name"
 # The archive lacks the other pages, so the links to them become plain text.
-sed -zE 's/\[([^]]+)\]\([^)]*\.md[^)]*\)/\1/g' "$root/docs/use/go.md" >$name/README.md
-tar --sort=name --owner=0 --group=0 --numeric-owner -czf "$archive" $name
-rm -r $name
+sed -zE 's/\[([^]]+)\]\([^)]*\.md[^)]*\)/\1/g' "$root/docs/use/go.md" >"$name/README.md"
+tar --sort=name --owner=0 --group=0 --numeric-owner -czf "$archive" "$name"
+rm -r "$name"
 tar -xzf "$archive"
 
 # Git reads only this repository.
@@ -38,4 +37,3 @@ for source in "$temporary/$name" "git.invalid/triumvir.git/clients/go@$(git -C "
     fi
     go run -race .
 done
-echo "$archive"

@@ -1,6 +1,7 @@
 <?xml version="1.0" encoding="UTF-8"?>
 <project xmlns="http://maven.apache.org/POM/4.0.0" xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"
-         xsi:schemaLocation="http://maven.apache.org/POM/4.0.0 https://maven.apache.org/xsd/maven-4.0.0.xsd">
+         xsi:schemaLocation="http://maven.apache.org/POM/4.0.0 https://maven.apache.org/xsd/maven-4.0.0.xsd"
+         child.project.url.inherit.append.path="false">
   <modelVersion>4.0.0</modelVersion>
 
   <groupId>dev.triumvir</groupId>
@@ -10,12 +11,25 @@
 
   <name>Triumvir for Java</name>
   <description>XA transactions with a Triumvir cluster as their log</description>
+  <url>https://example.com/triumvir</url>
   <licenses>
     <license>
       <name>Apache-2.0</name>
       <url>https://www.apache.org/licenses/LICENSE-2.0</url>
     </license>
   </licenses>
+  <developers>
+    <developer>
+      <name>The Triumvir developers</name>
+      <email>triumvir@example.com</email>
+    </developer>
+  </developers>
+  <scm child.scm.connection.inherit.append.path="false" child.scm.developerConnection.inherit.append.path="false"
+       child.scm.url.inherit.append.path="false">
+    <connection>scm:git:https://example.com/triumvir.git</connection>
+    <developerConnection>scm:git:ssh://git@example.com/triumvir.git</developerConnection>
+    <url>https://example.com/triumvir</url>
+  </scm>
 
   <modules>
     <module>triumvir-junit</module>

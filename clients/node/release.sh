@@ -1,10 +1,9 @@
 #!/bin/sh
-# Packs the package into DIRECTORY. Then installs it outside the checkout, from that archive and from a git URL, and
+# Packs the package as ARCHIVE. Then installs it outside the checkout, from that archive and from a git URL, and
 # commits a transaction with each. Needs `triumvir` in PATH.
 set -eu
 
-mkdir -p "${1:?usage: release.sh DIRECTORY}"
-directory=$(cd "$1" && pwd)
+archive=$(realpath "${1:?usage: release.sh ARCHIVE}")
 package=$(cd "$(dirname "$0")" && pwd)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -21,7 +20,8 @@ git add .
 git -c user.name=release -c user.email=release@localhost -c commit.gpgsign=false commit --quiet --message release
 cd "$copy"
 npm ci --ignore-scripts
-archive=$directory/$(npm pack --silent --pack-destination "$directory")
+packed=$(npm pack --silent --pack-destination "$work")
+mv "$work/$packed" "$archive"
 
 commit_after() {
     cd "$(mktemp -d "$work/project.XXXXXX")"

@@ -12,10 +12,6 @@
   <name>Triumvir for Quarkus: build steps</name>
   <description>The part of the extension that Quarkus runs when it builds an application</description>
 
-  <properties>
-    <maven.javadoc.skip>true</maven.javadoc.skip>
-  </properties>
-
   <dependencyManagement>
     <dependencies>
       <dependency>

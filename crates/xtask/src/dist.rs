@@ -1,11 +1,13 @@
 //! Builds the binary that is packed and measured. It needs no shared library, and has profile-guided optimisation: an
 //! instrumented build runs benchmarks, and its profile guides the final build.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Context as _;
+use serde_json::Value;
 
 use crate::process::{self, POSTGRES_LOAD, RELEASE, TRIUMVIR, cargo_command, root, rustc};
 use crate::tools;
@@ -29,7 +31,10 @@ pub(crate) fn run() -> anyhow::Result<()> {
 }
 
 /// Compiles OpenSSL and zlib into the program.
-const STATIC: [&str; 2] = ["--features", "triumvir-cli/static"];
+pub(crate) const STATIC: [&str; 2] = ["--features", "triumvir-cli/static"];
+
+/// What the program calls the directory with the sources of downloaded crates.
+pub(crate) const DEPENDENCIES: &str = "/dependencies";
 
 /// The cargo profile of what is shipped.
 pub(crate) const DIST: &str = "dist";
@@ -46,6 +51,8 @@ pub(crate) struct Build {
 impl Build {
     /// The build with this cargo profile. For [`DIST`], this first runs the benchmarks that guide it.
     pub(crate) fn of(profile: &str) -> anyhow::Result<Self> {
+        let needs = ["make", "g++", "perl", "pkg-config"];
+        tools::require(&needs.map(|program| (program, program)))?;
         match profile {
             DIST => guided(),
             other => Self::new(other, root().join("target/static"), None),
@@ -61,24 +68,25 @@ impl Build {
         })
     }
 
-    /// Makes `command`, which runs cargo, build in this way.
-    pub(crate) fn configure(&self, command: &mut Command) {
-        command.args(["--profile", &self.profile, "--target", &self.host]);
-        command.arg("--target-dir").arg(&self.target);
-        // With --target, build scripts and procedural macros do not get these flags.
-        let mut flags = vec!["-Ctarget-feature=+crt-static"];
-        flags.extend(self.flag.as_deref());
-        command.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
-        let strip = format!("CARGO_PROFILE_{}_STRIP", self.profile.to_uppercase());
-        command.env(strip, "symbols");
-    }
-
     /// Builds the program, and returns its path.
     pub(crate) fn run(&self) -> anyhow::Result<PathBuf> {
         let (package, binary) = TRIUMVIR;
         let mut command = cargo_command();
         command.args(["build", "--locked", "--package", package]);
-        self.configure(command.args(RELEASE).args(STATIC));
+        command.args(RELEASE).args(STATIC);
+        command.args(["--profile", &self.profile, "--target", &self.host]);
+        command.arg("--target-dir").arg(&self.target);
+        // A package that has settings of its own does not get this one from its profile.
+        let strip = format!(
+            "profile.{}.package.{package}.strip=\"symbols\"",
+            self.profile
+        );
+        command.args(["--config", &strip]);
+        // With --target, build scripts and procedural macros do not get these flags.
+        let mut flags = vec!["-Ctarget-feature=+crt-static".to_owned()];
+        flags.extend(self.flag.clone());
+        flags.extend(self.without_machine_paths()?);
+        command.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
         process::run(&mut command)?;
         let directory = match &*self.profile {
             "dev" => "debug",
@@ -86,6 +94,42 @@ impl Build {
         };
         Ok(self.target.join(&self.host).join(directory).join(binary))
     }
+
+    /// The messages of panics and logs name source files. These flags take this machine's directories out of them.
+    fn without_machine_paths(&self) -> anyhow::Result<Vec<String>> {
+        let mut downloads = BTreeSet::new();
+        for package in crates()?.iter().filter(|one| !one["source"].is_null()) {
+            downloads.extend(sources(package)?.parent().map(Path::to_owned));
+        }
+        // Of those that match, the last one counts.
+        let mut names = vec![
+            (root(), "triumvir"),
+            (self.target.clone(), "target"),
+            (rustc(&["--print", "sysroot"])?.into(), "/rust"),
+        ];
+        names.extend(downloads.into_iter().map(|path| (path, DEPENDENCIES)));
+        let flag =
+            |(path, name): (PathBuf, _)| format!("--remap-path-prefix={}={name}", path.display());
+        Ok(names.into_iter().map(flag).collect())
+    }
+}
+
+/// What `cargo metadata` says about all crates that the program can have. This downloads their sources.
+pub(crate) fn crates() -> anyhow::Result<Vec<Value>> {
+    let mut cargo = cargo_command();
+    cargo.args(["metadata", "--locked", "--format-version=1"]);
+    cargo.args(["--filter-platform", &rustc(&["--print", "host-tuple"])?]);
+    let metadata = process::output(cargo.args(RELEASE).args(STATIC))?;
+    let mut metadata: Value = serde_json::from_str(&metadata)?;
+    Ok(serde_json::from_value(metadata["packages"].take())?)
+}
+
+/// The directory with the sources of one of [`crates`].
+pub(crate) fn sources(package: &Value) -> anyhow::Result<&Path> {
+    let manifest = package["manifest_path"].as_str().map(Path::new);
+    manifest
+        .and_then(Path::parent)
+        .context("a crate has a manifest")
 }
 
 /// The build that uses the profile, which is renewed if the sources have changed.

@@ -9,9 +9,14 @@ use anyhow::Context as _;
 
 use crate::dist::Build;
 use crate::process::{self, root};
+use crate::release::Contents;
 
-/// The authorities that Debian trusts, for connections to services, brokers and databases elsewhere.
-const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
+/// The authorities that the image trusts, for connections to services, brokers and databases elsewhere.
+const AUTHORITIES: &str = "etc/ssl/certs/ca-certificates.crt";
+
+/// Those that come with Debian. The machine's own list also has those that its administrator has added.
+pub(crate) const PUBLIC_AUTHORITIES: &str = "/usr/share/ca-certificates/mozilla";
+const AUTHORITIES_LICENSE: &str = "/usr/share/doc/ca-certificates/copyright";
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -24,12 +29,14 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
+    let contents = Contents::read()?;
     let program = Build::of(&args.profile)?.run()?;
     let context = root().join("target/image");
     if context.exists() {
         fs::remove_dir_all(&context)?;
     }
     fill(&context.join("root"), &program)?;
+    contents.write_licenses(&context.join("root/licenses"))?;
     let mut build = Command::new("docker");
     build.args(["build", "--tag", &args.tag, "--file"]);
     build.arg(root().join("deploy/Dockerfile")).arg(&context);
@@ -37,16 +44,25 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
 }
 
 /// Makes the files of the image in `folder`.
-fn fill(folder: &Path, program: &Path) -> anyhow::Result<()> {
+pub(crate) fn fill(folder: &Path, program: &Path) -> anyhow::Result<()> {
     for empty in ["data", "certs"] {
         fs::create_dir_all(folder.join(empty))?;
     }
     fs::copy(program, folder.join("triumvir"))?;
-    let authorities = folder.join(&AUTHORITIES[1..]);
+    let public = fs::read_dir(PUBLIC_AUTHORITIES)
+        .with_context(|| format!("{PUBLIC_AUTHORITIES} is part of the package ca-certificates"))?;
+    let public = public.map(|file| fs::read_to_string(file?.path()));
+    let mut public = public.collect::<Result<Vec<_>, _>>()?;
+    public.sort();
+    fs::create_dir_all(folder.join("licenses"))?;
+    fs::copy(
+        AUTHORITIES_LICENSE,
+        folder.join("licenses/ca-certificates.txt"),
+    )
+    .context(AUTHORITIES_LICENSE)?;
+    let authorities = folder.join(AUTHORITIES);
     fs::create_dir_all(authorities.parent().context("it is in a folder")?)?;
-    fs::copy(AUTHORITIES, authorities)
-        .with_context(|| format!("{AUTHORITIES} is part of the package ca-certificates"))?;
-    Ok(())
+    Ok(fs::write(authorities, public.join("\n"))?)
 }
 
 #[cfg(test)]
@@ -58,7 +74,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let program = std::env::current_exe().unwrap();
         fill(folder.path(), &program).unwrap();
-        let authorities = fs::read_to_string(folder.path().join(&AUTHORITIES[1..])).unwrap();
+        let authorities = fs::read_to_string(folder.path().join(AUTHORITIES)).unwrap();
         assert!(authorities.contains("BEGIN CERTIFICATE"));
     }
 }

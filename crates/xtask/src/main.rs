@@ -68,7 +68,7 @@ enum Task {
     Dist,
     /// Build the container image, with the program as a static binary.
     Image(image::Args),
-    /// Pack an archive, a Debian package and the packages for Python, Go and Node.js of this version.
+    /// Pack all that is shipped into target/packages, and try each part outside the checkout. Publishes nothing.
     Release(release::Args),
     /// Compare with another system or with other patterns on this machine.
     #[command(subcommand)]

@@ -2,7 +2,7 @@
 
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, ensure};
 
@@ -83,6 +83,20 @@ pub(crate) fn run(command: &mut Command) -> anyhow::Result<()> {
         .with_context(|| format!("cannot start {line}"))?;
     ensure!(status.success(), "{line} failed: {status}");
     Ok(())
+}
+
+/// Runs a program, and returns its standard output. Fails if the program fails.
+pub(crate) fn output(command: &mut Command) -> anyhow::Result<String> {
+    let output = command.stderr(Stdio::inherit()).output();
+    let name = command.get_program().display();
+    let output = output.with_context(|| format!("cannot start {name}"))?;
+    let said = String::from_utf8(output.stdout)?;
+    ensure!(
+        output.status.success(),
+        "{said}{name} failed: {}",
+        output.status
+    );
+    Ok(said)
 }
 
 /// The output of the compiler with these arguments.

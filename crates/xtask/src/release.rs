@@ -1,183 +1,259 @@
-//! Packs a release: an archive for every Linux distribution, a Debian package, and the packages for Python, Go and Node.js.
+//! Packs a release into target/packages. docs/internals/releasing.md describes it. Each part has a module, which packs
+//! it, installs it outside the checkout, and runs its main job there.
+
+mod archive;
+mod bom;
+mod chart;
+mod clients;
+mod container;
+mod contents;
+mod debian;
+mod files;
+mod leaks;
+mod licenses;
+mod maven;
+mod native;
+mod program;
+mod versions;
+mod wheel;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
+use clap::ValueEnum;
 
-use crate::dist::Build;
-use crate::process::{self, project_files, root};
+pub(crate) use self::archive::check_archive;
+pub(crate) use self::contents::Contents;
+use crate::dist::{Build, DIST};
+use crate::process::{self, root};
+use crate::steps::Steps;
 use crate::{site, tools};
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+const CHECKSUMS: &str = "SHA256SUMS";
+
+/// These name the project's address or its maintainer, which the owner must choose.
+const METADATA: [&str; 2] = ["clients/java/pom.xml", "deploy/debian/control"];
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
+    /// Pack only these parts, and keep the others if they were packed with the same program.
+    #[arg(value_name = "PART")]
+    parts: Vec<Part>,
+    /// Pack this program instead of building one. `cargo xtask dist` builds it from this checkout.
+    #[arg(long, value_name = "FILE", conflicts_with = "profile")]
+    program: Option<PathBuf>,
     /// The cargo profile of the program. `release` and `dev` are built faster and run slower.
-    #[arg(long, default_value = "dist")]
+    #[arg(long, default_value = DIST)]
     profile: String,
 }
 
-/// The archive has these directories whole. It also has the program, the site, and each file to which the manual links.
-const ARCHIVE: [&str; 2] = ["docs", "deploy"];
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Part {
+    Archive,
+    Debian,
+    Image,
+    Wheel,
+    Jars,
+    Npm,
+    Go,
+    Chart,
+    Manual,
+    Bom,
+}
 
-/// The files of the Debian package besides the units for systemd: the source, and the directory to install it in.
-const PACKAGE: [(&str, &str); 5] = [
-    ("deploy/server.toml", "etc/triumvir"),
-    ("deploy/participant.toml", "etc/triumvir"),
-    ("CHANGELOG.md", "usr/share/doc/triumvir"),
-    ("docs/run/alerts.md", "usr/share/doc/triumvir"),
-    ("LICENSE", "usr/share/doc/triumvir"),
-];
+/// What a part works with.
+struct Job<'a> {
+    /// Its name is `triumvir`, and it is alone in its directory.
+    program: &'a Path,
+    contents: &'a Contents,
+    /// The file to pack.
+    packed: &'a Path,
+    /// An empty directory outside the checkout.
+    scratch: &'a Path,
+}
 
-/// Builds the files and prints their paths.
+impl Part {
+    fn name(self) -> String {
+        let value = self.to_possible_value().expect("no part is hidden");
+        value.get_name().to_owned()
+    }
+
+    fn file(self) -> String {
+        let (machine, debian) = (std::env::consts::ARCH, debian::architecture());
+        match self {
+            Self::Archive => format!("{}.tar.gz", archive::name()),
+            Self::Debian => format!("triumvir_{VERSION}_{debian}.deb"),
+            Self::Image => format!("triumvir-image-{VERSION}-{machine}.tar.gz"),
+            Self::Wheel => format!("triumvir-{VERSION}-{}.whl", wheel::tag()),
+            Self::Jars => format!("triumvir-maven-{VERSION}.zip"),
+            // Helm and npm give their archives the same name. Helm's is part of a chart's address.
+            Self::Npm => format!("triumvir-npm-{VERSION}.tgz"),
+            Self::Go => format!("triumvir-go-{VERSION}.tar.gz"),
+            Self::Chart => format!("triumvir-{VERSION}.tgz"),
+            Self::Manual => format!("triumvir-manual-{VERSION}.tar.gz"),
+            Self::Bom => format!("triumvir-{VERSION}.cdx.json"),
+        }
+    }
+
+    /// Whether it contains or describes the program. The others only run it.
+    fn has_program(self) -> bool {
+        use Part::{Archive, Bom, Debian, Image, Wheel};
+        matches!(self, Archive | Debian | Image | Wheel | Bom)
+    }
+
+    /// Installs its tools, and finds what can be found wrong without the program.
+    fn prepare(self) -> anyhow::Result<()> {
+        match self {
+            Self::Archive | Self::Manual => site::build().map(drop),
+            Self::Debian => debian::prepare(),
+            Self::Image => container::prepare(),
+            Self::Wheel => wheel::python().map(drop),
+            Self::Jars => maven::prepare(),
+            Self::Npm => clients::prepare_npm(),
+            Self::Go => clients::prepare_go(),
+            Self::Chart => chart::prepare(),
+            Self::Bom => bom::prepare(),
+        }
+    }
+
+    fn pack_and_try(self, job: &Job<'_>) -> anyhow::Result<()> {
+        match self {
+            Self::Archive => archive::with_program(job),
+            Self::Debian => debian::run(job),
+            Self::Image => container::run(job),
+            Self::Wheel => wheel::run(job),
+            Self::Jars => maven::run(job),
+            Self::Npm => clients::run("node", job),
+            Self::Go => clients::run("go", job),
+            Self::Chart => chart::run(job),
+            Self::Manual => archive::manual(job),
+            Self::Bom => bom::run(job),
+        }
+    }
+}
+
 pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
-    let version = env!("CARGO_PKG_VERSION");
-    let changes = fs::read_to_string(root().join("CHANGELOG.md"))?;
-    ensure!(
-        changes.contains(&format!("\n## {version} ")),
-        "CHANGELOG.md has no section about {version}"
-    );
-    let build = Build::of(&args.profile)?;
-    let program = build.run()?;
-    let packed = fs::read(&program)?;
-    let folder = root().join("target/packages");
-    if folder.exists() {
-        fs::remove_dir_all(&folder)?;
+    let mut parts = Part::value_variants().to_vec();
+    parts.retain(|part| args.parts.is_empty() || args.parts.contains(part));
+    let is_packed = parts.iter().any(|part| part.has_program());
+    versions::check()?;
+    let contents = Contents::read()?;
+    tools::require(&files::TOOLS)?;
+    let check = |program: &Path| program::check(program, is_packed.then_some(&contents));
+    args.program.as_deref().map(check).transpose()?;
+
+    let mut steps = Steps::default();
+    for part in &parts {
+        steps.run(&format!("prepare {}", part.name()), || part.prepare());
     }
-    println!("{}", archive(&folder, &program, version)?.display());
-    println!("{}", package(&folder, &program, version)?.display());
-    let wheel = wheel(&folder, &build)?;
-    try_wheel(&wheel, &packed)?;
-    println!("{}", wheel.display());
-    crate::node::build()?;
-    ["go", "node"]
-        .iter()
-        .try_for_each(|client| pack_client(client, &folder, &program))
-}
-
-/// Runs the script of a package in `clients/`. It packs the package, installs it outside the checkout, and commits there.
-fn pack_client(client: &str, folder: &Path, program: &Path) -> anyhow::Result<()> {
-    let programs = program.parent().context("a program has a directory")?;
-    let mut pack = process::command(root().join("clients").join(client).join("release.sh"));
-    process::run(
-        pack.arg(folder)
-            .env("PATH", process::before_path(programs.into())?),
-    )
-}
-
-/// Packs the client for Python, and the program. Cargo finds that it has built the program already.
-fn wheel(folder: &Path, program: &Build) -> anyhow::Result<PathBuf> {
-    let mut build = process::command(tools::python()?.join("maturin"));
-    build
-        .args(["build", "--strip", "false", "--out"])
-        .arg(folder);
-    program.configure(&mut build);
-    process::run(build.current_dir(root().join("clients/python")))?;
-    let files = fs::read_dir(folder)?.collect::<Result<Vec<_>, _>>()?;
-    let mut files = files.into_iter().map(|file| file.path());
-    let wheel = files.find(|path| path.extension().is_some_and(|end| end == "whl"));
-    wheel.context("maturin has built no wheel")
-}
-
-/// Installs the package into a new environment, and commits there with its fixture for pytest and its own program.
-fn try_wheel(wheel: &Path, program: &[u8]) -> anyhow::Result<()> {
-    let environment = root().join("target/wheel");
-    let mut create = Command::new(tools::python()?.join("python"));
-    process::run(create.args(["-m", "venv", "--clear"]).arg(&environment))?;
-    let programs = environment.join("bin");
-    let mut install = Command::new(programs.join("pip"));
-    process::run(install.args(["install", "--quiet", "pytest"]).arg(wheel))?;
-    ensure!(
-        fs::read(programs.join("triumvir"))? == program,
-        "the wheel has another build of the program than the archive"
-    );
-    let test = "test_installed.py";
-    let source = root().join("clients/python/tests/installed.py");
-    fs::copy(source, environment.join(test))?;
-    let mut pytest = Command::new(programs.join("pytest"));
-    pytest.env_clear().env("PATH", "/usr/bin:/bin");
-    pytest.args(["--quiet", "--durations=1", test]);
-    process::run(pytest.current_dir(environment))
-}
-
-/// Packs the archive with an empty file as its program. Checks the links of the site that comes out of it.
-pub(crate) fn check_archive() -> anyhow::Result<()> {
-    let (packed, unpacked) = (tempfile::tempdir()?, tempfile::tempdir()?);
-    let program = tempfile::NamedTempFile::new()?;
-    let archive = archive(packed.path(), program.path(), env!("CARGO_PKG_VERSION"))?;
-    let mut tar = Command::new("tar");
-    tar.args(["--strip-components=1", "-xzf"]).arg(archive);
-    process::run(tar.arg("-C").arg(unpacked.path()))?;
-    site::dead_links::check(&unpacked.path().join("manual"))
-}
-
-fn archive(folder: &Path, program: &Path, version: &str) -> anyhow::Result<PathBuf> {
-    let name = format!("triumvir-{version}-{}-linux", std::env::consts::ARCH);
-    let content = folder.join(&name);
-    fs::create_dir_all(&content)?;
-    fs::copy(program, content.join("triumvir"))?;
-    let mut files = project_files()?;
-    files.retain(|path| ARCHIVE.iter().any(|directory| path.starts_with(directory)));
-    for path in files.into_iter().chain(site::manual()?) {
-        let copy = content.join(&path);
-        fs::create_dir_all(copy.parent().context("a file has a directory")?)?;
-        fs::copy(root().join(path), copy)?;
+    if !steps.have_passed() {
+        return steps.end();
     }
-    let mut copy = Command::new("cp");
-    process::run(
-        copy.arg("-R")
-            .arg(site::build()?)
-            .arg(content.join("manual")),
-    )?;
-    let archive = folder.join(format!("{name}.tar.gz"));
-    let mut tar = Command::new("tar");
-    tar.args(["--owner=0", "--group=0", "-czf"]).arg(&archive);
-    process::run(tar.arg("-C").arg(folder).arg(&name))?;
-    Ok(archive)
-}
-
-fn package(folder: &Path, program: &Path, version: &str) -> anyhow::Result<PathBuf> {
-    let architecture = match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
+    let built = match &args.program {
+        Some(program) => Some(program.clone()),
+        None => steps.make("the program", || {
+            let program = Build::of(&args.profile)?.run()?;
+            check(&program).map(|()| program)
+        }),
     };
-    let tree = folder.join("package");
-    let (binaries, control) = (tree.join("usr/bin"), tree.join("DEBIAN"));
-    fs::create_dir_all(&binaries)?;
-    fs::create_dir_all(&control)?;
-    // For the certificates.
-    fs::create_dir_all(tree.join("etc/triumvir/tls"))?;
-    fs::copy(program, binaries.join("triumvir"))?;
-    let mut files = PACKAGE
-        .map(|(source, place)| (root().join(source), place))
-        .to_vec();
-    for unit in fs::read_dir(root().join("deploy/systemd"))? {
-        files.push((unit?.path(), "lib/systemd/system"));
+    let Some(built) = built else {
+        return steps.end();
+    };
+    let program = begin(&built, args.parts.is_empty())?;
+    for part in &parts {
+        steps.run(&part.name(), || make(*part, &program, &contents));
     }
-    for (source, place) in files {
-        let place = tree.join(place);
-        fs::create_dir_all(&place)?;
-        fs::copy(
-            &source,
-            place.join(source.file_name().context("no file name")?),
-        )?;
+    if !tools::is_root()? {
+        for part in parts
+            .iter()
+            .filter(|part| matches!(part, Part::Debian | Part::Image))
+        {
+            steps.not_run(&format!("the trial of {}", part.name()), "it needs root");
+        }
     }
-    for file in ["conffiles", "postinst", "prerm", "postrm"] {
-        fs::copy(root().join("deploy/debian").join(file), control.join(file))?;
+    conclude(&program, &mut steps)?;
+    steps.end()
+}
+
+fn packages() -> PathBuf {
+    root().join("target/packages")
+}
+
+/// Keeps a copy of the program, and returns its path. Removes what was packed with another one.
+fn begin(built: &Path, is_whole: bool) -> anyhow::Result<PathBuf> {
+    let program = root().join("target/packing/program/triumvir");
+    let bytes = fs::read(built)?;
+    if is_whole || !fs::read(&program).is_ok_and(|last| last == bytes) {
+        files::remove(&packages())?;
+        files::remove(&root().join("target/packing"))?;
+        files::write(&program, bytes)?;
+        files::make_executable(&program)?;
     }
-    let fields = fs::read_to_string(root().join("deploy/debian/control"))?;
-    let fields = fields
-        .replace("VERSION", version)
-        .replace("ARCHITECTURE", architecture);
-    fs::write(control.join("control"), fields)?;
-    let package = folder.join(format!("triumvir_{version}_{architecture}.deb"));
-    let mut build = Command::new("dpkg-deb");
-    build
-        .args(["--root-owner-group", "--build"])
-        .arg(&tree)
-        .arg(&package);
-    process::run(&mut build)
-        .context("dpkg-deb builds the package (Debian: apt-get install dpkg)")?;
-    Ok(package)
+    fs::create_dir_all(packages())?;
+    files::remove(&packages().join(CHECKSUMS))?;
+    Ok(program)
+}
+
+/// A part reaches target/packages only if it has passed. Otherwise it stays in target/packing.
+fn make(part: Part, program: &Path, contents: &Contents) -> anyhow::Result<()> {
+    let packed = root().join("target/packing").join(part.file());
+    let passed = packages().join(part.file());
+    files::remove(&packed)?;
+    files::remove(&passed)?;
+    let scratch = tempfile::Builder::new()
+        .prefix("triumvir-release-")
+        .tempdir()?;
+    let job = Job {
+        program,
+        contents,
+        packed: &packed,
+        scratch: scratch.path(),
+    };
+    part.pack_and_try(&job)?;
+    leaks::check(&packed)?;
+    Ok(fs::rename(packed, passed)?)
+}
+
+/// Lists the files. Writes their checksums if the release is complete.
+fn conclude(program: &Path, steps: &mut Steps) -> anyhow::Result<()> {
+    let (mut listing, mut missing) = (vec!["target/packages has:".to_owned()], Vec::new());
+    for part in Part::value_variants() {
+        match packages().join(part.file()).metadata() {
+            Ok(file) => listing.push(format!(
+                "{:7} kB  {}",
+                file.len().div_ceil(1000),
+                part.file()
+            )),
+            Err(_) => missing.push(part.name()),
+        }
+    }
+    steps.remark(&listing.join("\n"));
+    if missing.is_empty() {
+        let mut sum = Command::new("sha256sum");
+        sum.args(Part::value_variants().iter().map(|part| part.file()));
+        let sums = process::output(sum.current_dir(packages()))?;
+        fs::write(packages().join(CHECKSUMS), sums)?;
+    } else {
+        steps.remark(&format!(
+            "{CHECKSUMS} is written when the release is complete. For the rest, run:\n\
+             cargo xtask release --program {} {}",
+            program.display(),
+            missing.join(" ")
+        ));
+    }
+    for file in METADATA {
+        let text = fs::read_to_string(root().join(file)).context(file)?;
+        if text.contains("example.com") {
+            steps.remark(&format!(
+                "Before you publish, replace example.com in {file}."
+            ));
+        }
+    }
+    if !process::git(&["status", "--porcelain"])?.is_empty() {
+        steps.remark("The checkout has changes that are not committed, and they were packed.");
+    }
+    Ok(())
 }

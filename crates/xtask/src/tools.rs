@@ -11,7 +11,7 @@ use crate::jars;
 use crate::process::{self, root};
 
 /// The Python packages and their versions.
-const REQUIREMENTS: &str = "tests/requirements.txt";
+pub(crate) const REQUIREMENTS: &str = "tests/requirements.txt";
 
 /// Programs, and the Debian packages that contain them. The packages of MariaDB contain no service of the
 /// machine.
@@ -169,7 +169,12 @@ pub(crate) fn python() -> anyhow::Result<PathBuf> {
 
 /// Installs packages in a virtual environment in target/, unless they are there. Returns the directory of its programs.
 fn python_with(wanted: &[&str]) -> anyhow::Result<PathBuf> {
-    let folder = root().join("target/python");
+    python_in("python", wanted)
+}
+
+/// The same for the environment `name`.
+pub(crate) fn python_in(name: &str, wanted: &[&str]) -> anyhow::Result<PathBuf> {
+    let folder = root().join("target").join(name);
     let programs = folder.join("bin");
     let list = folder.join("requirements.txt");
     let installed = std::fs::read_to_string(&list).unwrap_or_default();
@@ -233,9 +238,20 @@ fn extract(name: &str, inside: &str, names: &[&str]) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Installs those of these programs that are missing. Each comes with the name of its Debian package.
+pub(crate) fn require(programs: &[(&str, &str)]) -> anyhow::Result<()> {
+    let lacks = |program: &str| Command::new(program).arg("--help").output().is_err();
+    let missing = programs.iter().filter(|(program, _)| lacks(program));
+    let missing: Vec<_> = missing.map(|(_, package)| *package).collect();
+    match missing.is_empty() {
+        true => Ok(()),
+        false => install(&missing),
+    }
+}
+
 pub(crate) fn install(packages: &[&str]) -> anyhow::Result<()> {
     let packages = packages.join(" ");
-    let advice = format!("the tests need these packages: apt-get install {packages}");
+    let advice = format!("this needs these packages: apt-get install {packages}");
     if !is_root()? || !Path::new("/usr/bin/apt-get").exists() {
         bail!(advice);
     }
@@ -247,7 +263,7 @@ pub(crate) fn install(packages: &[&str]) -> anyhow::Result<()> {
     process::run(apt.args(packages.split(' '))).context(advice)
 }
 
-fn is_root() -> anyhow::Result<bool> {
+pub(crate) fn is_root() -> anyhow::Result<bool> {
     let id = Command::new("id").arg("-u").output();
     Ok(id.context("cannot start id")?.stdout.starts_with(b"0\n"))
 }
