@@ -36,6 +36,9 @@ pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 /// finds all of them at once. If there are more, it closes the connection, and the other calls on it fail.
 const GIVEN_UP_MAX: usize = 10_000;
 
+/// The token of a person in hundreds of groups needs more than the usual 16 KiB.
+const HEADER_BYTES_MAX: u32 = 128 << 10;
+
 /// What is spoken on a port.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Protocol {
@@ -85,6 +88,7 @@ pub fn server() -> Server {
         .http2_keepalive_interval(Some(PROBE))
         .http2_keepalive_timeout(Some(PROBE))
         .http2_max_pending_accept_reset_streams(Some(GIVEN_UP_MAX))
+        .http2_max_header_list_size(HEADER_BYTES_MAX)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
 }

@@ -12,7 +12,7 @@ use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
 use rustls::{
     ClientConfig, ConfigBuilder, DigitallySignedStruct, RootCertStore, ServerConfig,
     SignatureScheme, version,
@@ -144,12 +144,15 @@ impl Loaded {
             .map_err(unusable)?;
 
         let server = |demands| {
+            // Proxies in front of the console often speak only TLS 1.2 to their servers.
+            let versions = [&version::TLS13, &version::TLS12];
             let mut server = ServerConfig::builder_with_provider(provider.clone())
-                .with_protocol_versions(&[&version::TLS13])?
+                .with_protocol_versions(if demands { &versions[..1] } else { &versions })?
                 .with_client_cert_verifier(Arc::new(Naming(clients.clone(), demands)))
                 .with_single_cert(chain.clone(), key.clone_key())?;
             // A resumed connection would keep the certificate of an earlier one.
             server.send_tls13_tickets = 0;
+            server.session_storage = Arc::new(NoServerSessionStorage {});
             Ok(server)
         };
         let accepting = [

@@ -68,7 +68,7 @@ impl Console {
         let mut company = Company::start_with(Setup::new(), issuer, &table).await?;
         company
             .system
-            .wait_level(triumvir_wire::versions::DRAIN_LEVEL)
+            .wait_level(triumvir_wire::versions::feature_level_max())
             .await?;
         let http = https(&[&authority(&company.system)?], None)?;
         Ok(Self { company, http })

@@ -152,7 +152,7 @@ async fn applications_and_people_log_in_at_keycloak() -> anyhow::Result<()> {
     std::fs::copy(authority(&system)?, settings.path().join("ca.crt"))?;
     system.restart_missing().await?;
     system
-        .wait_level(triumvir_wire::versions::DRAIN_LEVEL)
+        .wait_level(triumvir_wire::versions::feature_level_max())
         .await?;
 
     let commit = async |key: &str| {

@@ -195,7 +195,7 @@ async fn the_certificate_of_a_replica_is_revoked_while_the_cluster_runs() -> any
     ];
     let mut system = System::start_with(Setup::new().replicas_with(&flags)).await?;
     system
-        .wait_level(triumvir_wire::versions::REVOCATION_LEVEL)
+        .wait_level(triumvir_wire::versions::feature_level_max())
         .await?;
     let (_, followers) = system.roles().await?;
     let (ProcessName::Replica(id), away) = (&followers[0], &followers[1]) else {

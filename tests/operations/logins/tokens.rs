@@ -109,6 +109,38 @@ async fn an_operator_with_a_token_reaches_participants_through_the_replicas() ->
     Ok(())
 }
 
+/// Proves: the token of a person in very many groups works over gRPC, and over HTTPS through a proxy that speaks TLS 1.2.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_token_works_also_over_tls_1_2() -> anyhow::Result<()> {
+    let company = Company::start().await?;
+    let groups = (0..1500).map(|number| format!("a-rather-long-group-{number}"));
+    let groups: Vec<_> = groups.chain(["dba".to_owned()]).collect();
+    let token = company.issuer.sign(&with(
+        &company.claims("alice", "dba"),
+        &json!({"groups": groups}),
+    ));
+    let own = company.directory("alice", &token)?;
+    client(&company.system, &own)?.audit().await?;
+    let mut curl = tokio::process::Command::new("curl");
+    curl.args([
+        "--fail",
+        "--silent",
+        "--show-error",
+        "--noproxy",
+        "*",
+        "--tls-max",
+        "1.2",
+    ]);
+    curl.args(["--oauth2-bearer", &token, "--cacert"])
+        .arg(own.join("ca.crt"));
+    let answer = curl
+        .arg(company.url(&FIRST, "/v1/cluster")?)
+        .output()
+        .await?;
+    ensure!(answer.status.success(), "{answer:?}");
+    Ok(())
+}
+
 /// Proves: no participant gets a token, and a replica relays a call only to the process of the cluster that is meant.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_token_and_its_calls_reach_nobody_else() -> anyhow::Result<()> {

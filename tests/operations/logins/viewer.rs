@@ -4,7 +4,7 @@ use anyhow::ensure;
 use triumvir_client::{Code, draw_txn, put};
 use triumvir_tests::{System, stock};
 use triumvir_transport::Role;
-use triumvir_wire::versions::REVOCATION_LEVEL;
+use triumvir_wire::versions::feature_level_max;
 
 use super::{client, run_as};
 
@@ -13,7 +13,7 @@ use super::{client, run_as};
 #[tokio::test(flavor = "multi_thread")]
 async fn a_viewer_sees_what_an_operator_sees_and_changes_nothing() -> anyhow::Result<()> {
     let mut system = System::start().await?;
-    system.wait_level(REVOCATION_LEVEL).await?;
+    system.wait_level(feature_level_max()).await?;
     let own = system.cluster.issue(Role::Viewer, "vera")?;
     let committed = system
         .client

@@ -350,7 +350,10 @@ mod tests {
 
     #[test]
     fn every_setting_has_a_flag() {
-        let flags: std::collections::BTreeSet<_> = Server::keys().map(|key| key.path).collect();
+        let flags = Server::keys()
+            .map(|key| key.path)
+            .chain(Server::TABLES.iter().copied());
+        let flags: std::collections::BTreeSet<_> = flags.collect();
         assert_eq!(keys_of::<Server>(), flags);
     }
 
