@@ -156,10 +156,10 @@ impl Hosted {
             .login
             .finish(attempt.unwrap_or_default(), &callback)
             .await;
-        let admitted = finished.and_then(|(person, next)| {
+        let admitted = finished.and_then(|(person, session, next)| {
             self.check(&person)?;
             tracing::info!(%person, "logged in to the console");
-            Ok((self.login.remember(&person)?, next))
+            Ok((session, next))
         });
         match admitted {
             Ok((session, next)) => {

@@ -44,13 +44,16 @@ pub fn severity(finding: &Finding) -> &'static str {
 /// Whether it tells of sagas or outside resources, which only operators may list.
 #[must_use]
 pub fn is_for_operators(finding: &Finding) -> bool {
-    finding.kind.starts_with("sagas-") || finding.kind.starts_with("outside-")
+    let families = ["sagas-", "outside-", "token-"];
+    families
+        .iter()
+        .any(|family| finding.kind.starts_with(family))
 }
 
 /// Whether only replicas may report findings of this kind, and no participant.
 #[must_use]
 pub fn is_reserved(kind: &str) -> bool {
-    let families = ["replica-", "sagas-", "outside-"];
+    let families = ["replica-", "sagas-", "outside-", "token-"];
     [NO_LEADER, crate::replicas::REFUSED].contains(&kind)
         || families.iter().any(|family| kind.starts_with(family))
 }

@@ -6,6 +6,7 @@ use crate::finding::{NO_LEADER, count, critical, warning};
 
 pub(crate) const UNREACHABLE: &str = "replica-unreachable";
 pub(crate) const REFUSED: &str = "certificate-refused";
+pub(crate) const TOKEN_REFUSED: &str = "token-refused";
 
 /// A replica that has not answered the leader for so long is unreachable.
 const SILENT_MILLIS: u64 = 3_000;
@@ -51,7 +52,7 @@ pub fn replica_of(finding: &Finding) -> Option<u64> {
 
 /// Whether `replica` knows this better than the leader does.
 pub(crate) fn is_local(finding: &Finding, replica: u64) -> bool {
-    finding.kind == REFUSED || replica_of(finding) == Some(replica)
+    [REFUSED, TOKEN_REFUSED].contains(&&*finding.kind) || replica_of(finding) == Some(replica)
 }
 
 /// Whether the metric of the replica with this `status` has the finding. One that does not lead may only have lost its
@@ -82,6 +83,20 @@ pub(crate) fn unreachable(replica: u64, cause: &str) -> Finding {
         "start it, which is always safe: `systemctl start triumvir`. If it does not start, \
          `journalctl -u triumvir -n 50` says why. If it runs, check the network",
     )
+}
+
+/// The tokens of `name` are refused again and again. It is critical for an application.
+#[must_use]
+pub fn token_refused(name: &str, is_client: bool, cause: &str) -> Finding {
+    let summary = format!("the tokens of {name} are refused. Its calls fail");
+    let remedy = match is_client {
+        true => "check what renews its token, and the audience for which it asks",
+        false => {
+            "if it shall use this cluster, add a rule for its claims to the settings of the replicas"
+        }
+    };
+    let finding = if is_client { critical } else { warning };
+    finding(TOKEN_REFUSED, name, &summary, cause, remedy)
 }
 
 /// A replica has no leader, although another one leads.

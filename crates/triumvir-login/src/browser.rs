@@ -114,9 +114,7 @@ impl BrowserLogin {
             .map(text)
             .transpose()?;
         let origin = url.origin().ascii_serialization();
-        // New rules end the sessions that the old ones have allowed.
-        let context =
-            serde_json::json!([cluster, origin, issuer.settings.url, issuer.settings.rule]);
+        let context = serde_json::json!([cluster, origin, issuer.settings.url]);
         let seal = Seal {
             key_file: settings.session_key_file.clone(),
             context: context.to_string(),
@@ -183,7 +181,7 @@ impl BrowserLogin {
         })
     }
 
-    /// Ends the login that this browser has begun with `cookie`. Returns the person, and `next`.
+    /// Ends the login that this browser has begun with `cookie`. Returns the person, the cookie of the session, and `next`.
     ///
     /// # Errors
     ///
@@ -192,7 +190,7 @@ impl BrowserLogin {
         &self,
         cookie: &str,
         callback: &Callback,
-    ) -> Result<(Identity, String), String> {
+    ) -> Result<(Identity, String, String), String> {
         let secrets = self
             .seal
             .open::<Secrets>("attempt", cookie)
@@ -237,11 +235,15 @@ impl BrowserLogin {
         {
             return Err("the ID token belongs to another login".to_owned());
         }
-        let person = self
+        let (person, rule) = self
             .issuer
             .identity(&claims)
             .map_err(|refusal| refusal.why)?;
-        Ok((person, secrets.next))
+        let session = (person.to_string(), rule.digest());
+        let session = self
+            .seal
+            .close("session", &session, self.settings.session_time)?;
+        Ok((person, session, secrets.next))
     }
 
     /// Exchanges a code for the ID token.
@@ -296,20 +298,16 @@ impl BrowserLogin {
         }
     }
 
-    /// The cookie that keeps `person` logged in.
-    ///
-    /// # Errors
-    ///
-    /// The key cannot be read.
-    pub fn remember(&self, person: &Identity) -> Result<String, String> {
-        self.seal
-            .close("session", &person.to_string(), self.settings.session_time)
-    }
-
-    /// The session in a cookie, unless it has ended.
+    /// The session in a cookie, unless it has ended, or the rule that has allowed it is gone. Other rules do not matter,
+    /// because replicas differ in those while they are restarted one by one.
     #[must_use]
     pub fn session(&self, cookie: &str) -> Option<Session> {
-        let (ends, person) = self.seal.open::<String>("session", cookie)?;
+        let (ends, (person, rule)) = self.seal.open::<(String, String)>("session", cookie)?;
+        self.issuer
+            .settings
+            .rule
+            .iter()
+            .find(|one| one.digest() == rule)?;
         let person = person.parse().ok()?;
         Some(Session { person, ends })
     }

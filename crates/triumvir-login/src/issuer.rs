@@ -11,7 +11,7 @@ use triumvir_transport::{Identity, Proof, Role};
 use crate::IssuerSettings;
 use crate::keys::Keys;
 use crate::refusal::{Reason, Refusal, quoted};
-use crate::rules::{self, Claims};
+use crate::rules::{self, Claims, Rule};
 
 /// By how much the clocks of the issuer and a replica may differ.
 const LEEWAY: Duration = Duration::from_secs(30);
@@ -72,7 +72,8 @@ impl Issuer {
         Err(Reason::Signature.because("the signature of the token is not valid"))
     }
 
-    pub(crate) fn identity(&self, claims: &Claims) -> Result<Identity, Refusal> {
+    /// Who the bearer is, and by which rule.
+    pub(crate) fn identity(&self, claims: &Claims) -> Result<(Identity, &Rule), Refusal> {
         rules::identity((&self.name, &self.settings), &self.cluster, claims)
     }
 }

@@ -8,12 +8,13 @@ use std::time::SystemTime;
 
 use futures::future::{BoxFuture, join_all};
 use jsonwebtoken::dangerous::insecure_decode_claims;
-use triumvir_transport::{Caller, NotAdmitted, Proof, Tokens};
+use triumvir_transport::{Caller, NotAdmitted, Proof, RefusedBearer, Role, Tokens};
 
 use crate::IssuerSettings;
 use crate::issuer::{self, Issuer};
+use crate::lately::Lately;
 use crate::refusal::{Reason, Refusal, quoted};
-use crate::rules::Claims;
+use crate::rules::{Claims, Names};
 
 /// The size of the tokens that are remembered. Some ten thousand fit.
 const REMEMBERED_BYTES_MAX: usize = 16 << 20;
@@ -22,6 +23,7 @@ const REMEMBERED_BYTES_MAX: usize = 16 << 20;
 pub struct Issuers {
     pub(crate) all: BTreeMap<String, Arc<Issuer>>,
     verified: Mutex<Verified>,
+    lately: Lately,
 }
 
 #[derive(Default)]
@@ -54,8 +56,11 @@ impl Issuers {
             let issuer = issuer.map_err(|why| format!("issuer {name}: {why}"))?;
             all.insert(name, Arc::new(issuer));
         }
-        let verified = Mutex::default();
-        Ok(Self { all, verified })
+        Ok(Self {
+            all,
+            verified: Mutex::default(),
+            lately: Lately::default(),
+        })
     }
 
     async fn bearer(&self, token: &str) -> Result<Caller, Refusal> {
@@ -79,12 +84,40 @@ impl Issuers {
             );
             return Err(Reason::Foreign.because(why));
         };
+        let verified = Self::bearer_at(issuer, token).await;
+        verified.inspect_err(|refusal| self.note(issuer, &unverified, refusal))
+    }
+
+    /// Notes a refusal that has come after the check of the signature. People see theirs at once, so those with a role
+    /// are left out.
+    fn note(&self, issuer: &Issuer, claims: &Claims, refusal: &Refusal) {
+        if !matches!(
+            refusal.reason,
+            Reason::Time | Reason::Foreign | Reason::NoRole
+        ) {
+            return;
+        }
+        let role = issuer
+            .identity(claims)
+            .ok()
+            .map(|(bearer, _)| bearer.role());
+        if let (None | Some(Role::Client), Ok(names)) = (role, Names::new(&issuer.settings, claims))
+        {
+            self.lately.note(RefusedBearer {
+                name: names.name.to_owned(),
+                is_client: role.is_some(),
+                why: refusal.why.clone(),
+            });
+        }
+    }
+
+    async fn bearer_at(issuer: &Issuer, token: &str) -> Result<Caller, Refusal> {
         let (claims, proof) = issuer.verify(token, &issuer.settings.audience).await?;
         if claims.contains_key("cnf") {
             let why = "the token is bound to a key, and the cluster accepts only bearer tokens";
             return Err(Reason::Foreign.because(why));
         }
-        Ok(Caller::known(issuer.identity(&claims)?, proof))
+        Ok(Caller::known(issuer.identity(&claims)?.0, proof))
     }
 
     fn verified(&self) -> MutexGuard<'_, Verified> {
@@ -128,6 +161,10 @@ impl Tokens for Issuers {
             self.verified().insert(token, caller.clone());
             Ok(caller)
         })
+    }
+
+    fn refused(&self) -> Vec<RefusedBearer> {
+        self.lately.list()
     }
 
     fn refresh(&self) -> BoxFuture<'_, ()> {

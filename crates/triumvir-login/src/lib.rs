@@ -7,6 +7,7 @@
 //! | `issuers` | finds the issuer of a token, and remembers the tokens that it has verified |
 //! | `issuer` | verifies one issuer's tokens |
 //! | `rules` | makes an identity of a token's claims |
+//! | `lately` | remembers whose tokens are refused |
 //! | `keys` | keeps an issuer's keys current, in memory and on disk |
 //! | `provider` | asks an issuer over HTTPS |
 //! | `signatures` | the cryptography for the JWT library |
@@ -17,6 +18,7 @@ mod browser;
 mod issuer;
 mod issuers;
 mod keys;
+mod lately;
 mod provider;
 mod refusal;
 mod rules;

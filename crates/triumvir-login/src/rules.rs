@@ -1,5 +1,8 @@
 //! Makes an identity of the claims of a verified token.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use triumvir_transport::{Identity, Role};
@@ -33,11 +36,21 @@ impl Rule {
         if self.limits.as_ref().is_some_and(Vec::is_empty) {
             return Err("limits is empty: leave it out to allow everything".to_owned());
         }
-        self.identity("cluster", "name", ("issuer", "subject"))
-            .map(drop)
+        let names = Names {
+            name: "name",
+            subject: "subject",
+            aliases: Vec::new(),
+        };
+        self.identity("cluster", "issuer", &names).map(drop)
     }
 
-    fn identity(&self, cluster: &str, name: &str, token: (&str, &str)) -> Result<Identity, String> {
+    /// It changes with whom the rule admits, and as what.
+    pub(crate) fn digest(&self) -> String {
+        let text = serde_json::json!(self).to_string();
+        URL_SAFE_NO_PAD.encode(digest(&SHA256, text.as_bytes()))
+    }
+
+    fn identity(&self, cluster: &str, issuer: &str, names: &Names<'_>) -> Result<Identity, String> {
         let role = Role::ALL
             .into_iter()
             .find(|role| role.as_str() == self.role);
@@ -47,7 +60,13 @@ impl Rule {
             return Err("only a client can have limits".to_owned());
         }
         let limits: Vec<_> = self.limits.iter().flatten().map(String::as_str).collect();
-        let identity = Identity::of_token(cluster, role, name, token);
+        let identity = Identity::of_token(
+            cluster,
+            role,
+            names.name,
+            (issuer, names.subject),
+            &names.aliases,
+        );
         let limited = identity.and_then(|identity| identity.limited_to(&limits));
         limited.map_err(|error| error.to_string())
     }
@@ -66,25 +85,50 @@ fn check_claims(wanted: &Claims) -> Result<(), String> {
     })
 }
 
-/// Who the bearer of a token with these claims is in `cluster`.
-pub(crate) fn identity(
-    (issuer, settings): (&str, &IssuerSettings),
+/// What a token calls its bearer.
+pub(crate) struct Names<'a> {
+    pub(crate) name: &'a str,
+    subject: &'a str,
+    aliases: Vec<&'a str>,
+}
+
+impl<'a> Names<'a> {
+    pub(crate) fn new(settings: &IssuerSettings, claims: &'a Claims) -> Result<Self, Refusal> {
+        let text = |claim: &str, most: usize| {
+            let text = find(claims, claim)?.as_str()?;
+            ((1..=most).contains(&text.len()) && !text.contains(char::is_control)).then_some(text)
+        };
+        let mut subjects = settings.subject_claim.as_deref().into_iter().chain(["sub"]);
+        let subject = subjects.find_map(|claim| text(claim, SUBJECT_MAX));
+        let subject = subject
+            .ok_or_else(|| Reason::Malformed.because("the token has no usable claim sub"))?;
+        let mut aliases: Vec<_> = NAME_CLAIMS
+            .iter()
+            .filter_map(|claim| text(claim, NAME_MAX))
+            .collect();
+        let name = match &settings.name_claim {
+            Some(claim) => text(claim, NAME_MAX),
+            None => aliases.first().copied(),
+        };
+        let name = name.unwrap_or(subject);
+        aliases.retain(|alias| ![name, subject].contains(alias));
+        aliases.dedup();
+        Ok(Self {
+            name,
+            subject,
+            aliases,
+        })
+    }
+}
+
+/// Who the bearer of a token with these claims is in `cluster`, and by which rule.
+pub(crate) fn identity<'a>(
+    (issuer, settings): (&str, &'a IssuerSettings),
     cluster: &str,
     claims: &Claims,
-) -> Result<Identity, Refusal> {
-    let text = |claim: &str, most: usize| {
-        let text = find(claims, claim)?.as_str()?;
-        ((1..=most).contains(&text.len()) && !text.contains(char::is_control)).then_some(text)
-    };
-    let mut subjects = settings.subject_claim.as_deref().into_iter().chain(["sub"]);
-    let subject = subjects.find_map(|claim| text(claim, SUBJECT_MAX));
-    let subject =
-        subject.ok_or_else(|| Reason::Malformed.because("the token has no usable claim sub"))?;
-    let name = match &settings.name_claim {
-        Some(claim) => text(claim, NAME_MAX),
-        None => NAME_CLAIMS.iter().find_map(|claim| text(claim, NAME_MAX)),
-    };
-    let name = name.unwrap_or(subject);
+) -> Result<(Identity, &'a Rule), Refusal> {
+    let names = Names::new(settings, claims)?;
+    let name = names.name;
     let Some(rule) = settings
         .rule
         .iter()
@@ -100,8 +144,11 @@ pub(crate) fn identity(
         }
         return Err(Reason::NoRole.because(why));
     };
-    let identity = rule.identity(cluster, name, (issuer, subject));
-    identity.map_err(|why| Reason::Malformed.because(why))
+    let identity = rule.identity(cluster, issuer, &names);
+    Ok((
+        identity.map_err(|why| Reason::Malformed.because(why))?,
+        rule,
+    ))
 }
 
 /// TOML makes tables of a key with dots, unless it is quoted. `before` is the path of `wanted` in such tables.
@@ -192,7 +239,7 @@ mod tests {
             json!({"tid": "t", "sub": "7"}),
         ] {
             let found = identity(("entra", &settings), "shop", claims.as_object().unwrap());
-            assert_eq!(found.unwrap().token(), Some(("entra", "7")));
+            assert_eq!(found.unwrap().0.token(), Some(("entra", "7")));
         }
     }
 

@@ -21,8 +21,22 @@ pub trait Tokens: fmt::Debug + Send + Sync {
     /// The bearer of `token`.
     fn verify<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<Caller, NotAdmitted>>;
 
+    /// Those whose tokens are refused again and again, although an issuer has signed them.
+    fn refused(&self) -> Vec<RefusedBearer>;
+
     /// Keeps the keys of the issuers current. Never returns.
     fn refresh(&self) -> BoxFuture<'_, ()>;
+}
+
+/// Somebody whose tokens are refused.
+#[derive(Clone, Debug)]
+pub struct RefusedBearer {
+    /// The name in the token.
+    pub name: String,
+    /// Whether a rule makes it a client. Otherwise no rule matches.
+    pub is_client: bool,
+    /// Why its last token was refused.
+    pub why: String,
 }
 
 /// Why a call is refused before it begins.
@@ -78,6 +92,15 @@ impl Gate {
     #[must_use]
     pub fn revocations(&self) -> &Revocations {
         &self.revocations
+    }
+
+    /// See [`Tokens::refused`].
+    #[must_use]
+    pub fn refused_bearers(&self) -> Vec<RefusedBearer> {
+        self.tokens
+            .iter()
+            .flat_map(|tokens| tokens.refused())
+            .collect()
     }
 
     /// Who makes a call with these headers on a connection of `caller`. A certificate counts before a token.

@@ -1,8 +1,8 @@
 //! Who a process is. Its certificate says so in one URI: `spiffe://CLUSTER/ROLE/NAME`. For a client, the
 //! names of participants may follow, each after a slash. The client may then use only these.
 //!
-//! The bearer of a token has such a URI, too. Its `NAME` is `NAME;ISSUER;SUBJECT`, with percent-encoding, and without the
-//! subject if that is the name. No certificate can have this form.
+//! The bearer of a token has such a URI, too. Its `NAME` is `NAME;ISSUER;SUBJECT;ALIAS…`, with percent-encoding. A subject
+//! at the end is left out if it is the name. No certificate can have this form.
 
 use std::fmt;
 use std::str::FromStr;
@@ -81,8 +81,16 @@ pub struct Identity {
     name: Arc<str>,
     /// The participants that a client may use. Empty: all.
     participants: Arc<[Box<str>]>,
-    /// Of a token: the name of its issuer in the settings, and its subject.
-    token: Option<Arc<(Box<str>, Box<str>)>>,
+    token: Option<Arc<Token>>,
+}
+
+#[derive(PartialEq, Eq, Hash, Debug)]
+struct Token {
+    /// The issuer's name in the settings.
+    issuer: Box<str>,
+    subject: Box<str>,
+    /// Other names by which an operator may know the bearer, such as an address.
+    aliases: Vec<Box<str>>,
 }
 
 /// A text or a certificate that names no identity.
@@ -135,7 +143,8 @@ impl Identity {
         })
     }
 
-    /// The bearer of a token from `issuer`. `name` is for people, and `subject` never changes. Both may be any text.
+    /// The bearer of a token from `issuer`. `name` is for people, and `subject` never changes. These and the
+    /// `aliases` may be any text.
     ///
     /// # Errors
     ///
@@ -146,13 +155,18 @@ impl Identity {
         role: Role,
         name: &str,
         (issuer, subject): (&str, &str),
+        aliases: &[&str],
     ) -> Result<Self, IdentityError> {
         if role.is_process() {
             return Err(IdentityError::Name(name.to_owned()));
         }
         Ok(Self {
             name: name.into(),
-            token: Some(Arc::new((issuer.into(), subject.into()))),
+            token: Some(Arc::new(Token {
+                issuer: issuer.into(),
+                subject: subject.into(),
+                aliases: aliases.iter().map(|&alias| alias.into()).collect(),
+            })),
             ..Self::new(cluster, role, issuer)?
         })
     }
@@ -161,7 +175,19 @@ impl Identity {
     #[doc(hidden)]
     #[must_use]
     pub fn token(&self) -> Option<(&str, &str)> {
-        self.token.as_ref().map(|token| (&*token.0, &*token.1))
+        let token = self.token.as_ref()?;
+        Some((&token.issuer, &token.subject))
+    }
+
+    /// All names by which an operator can revoke this caller. A process has none.
+    #[doc(hidden)]
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        let own = (!self.role.is_process()).then_some(&*self.name);
+        let others = self
+            .token
+            .iter()
+            .flat_map(|token| [&token.subject].into_iter().chain(&token.aliases));
+        own.into_iter().chain(others.map(|name| &**name))
     }
 
     /// `uri` in the form of a certificate, which participants of every version can read. It keeps the limits.
@@ -279,10 +305,13 @@ impl fmt::Display for Identity {
         } = self;
         let encoded = |text| utf8_percent_encode(text, ENCODED);
         write!(f, "spiffe://{cluster}/{role}/{}", encoded(name))?;
-        match self.token() {
-            None => {}
-            Some((issuer, subject)) if subject == &**name => write!(f, ";{issuer}")?,
-            Some((issuer, subject)) => write!(f, ";{issuer};{}", encoded(subject))?,
+        if let Some(token) = &self.token {
+            write!(f, ";{}", token.issuer)?;
+            if *token.subject != **name || !token.aliases.is_empty() {
+                for other in self.names().skip(1) {
+                    write!(f, ";{}", encoded(other))?;
+                }
+            }
         }
         participants
             .iter()
@@ -306,8 +335,19 @@ impl FromStr for Identity {
         let identity = match name.split_once(';') {
             None => Self::new(cluster, role, name)?,
             Some((name, token)) => {
-                let (issuer, subject) = token.split_once(';').unwrap_or((token, name));
-                Self::of_token(cluster, role, &decoded(name)?, (issuer, &decoded(subject)?))?
+                let (issuer, others) = token.split_once(';').unwrap_or((token, name));
+                let others = others
+                    .split(';')
+                    .map(decoded)
+                    .collect::<Result<Vec<_>, _>>()?;
+                let others: Vec<_> = others.iter().map(|other| &**other).collect();
+                Self::of_token(
+                    cluster,
+                    role,
+                    &decoded(name)?,
+                    (issuer, others[0]),
+                    &others[1..],
+                )?
             }
         };
         identity.limited_to(participants)
@@ -339,6 +379,7 @@ mod tests {
             "spiffe://shop/operator/alice",
             "spiffe://shop/client/web/orders/stock",
             "spiffe://shop/viewer/alice@example.com;company;7f3a",
+            "spiffe://shop/viewer/alice;company;alice;alice@example.com",
             "spiffe://shop/client/system:serviceaccount:shop:web;kubernetes/orders",
         ] {
             assert_eq!(uri.parse::<Identity>().unwrap().to_string(), uri);
@@ -360,7 +401,8 @@ mod tests {
     #[test]
     fn the_name_in_a_token_cannot_add_limits_or_change_its_subject() {
         let (name, subject) = ("ève/stock;other;root%2F\n", "auth0|1/payments");
-        let bearer = Identity::of_token("shop", Role::Client, name, ("company", subject));
+        let bearer =
+            Identity::of_token("shop", Role::Client, name, ("company", subject), &["a;b/c"]);
         let bearer = bearer.unwrap().limited_to(&["orders"]).unwrap();
         let uri: Arc<str> = bearer.to_string().into();
         assert_eq!(uri.parse::<Identity>().unwrap(), bearer);

@@ -35,7 +35,7 @@ pub use dial::{Expected, Target, Timeouts};
 pub use exposure::{Exposed, refuse_exposure};
 pub use files::CredentialsError;
 #[doc(hidden)]
-pub use gate::{Gate, NotAdmitted, Tokens};
+pub use gate::{Gate, NotAdmitted, RefusedBearer, Tokens};
 pub use identity::{Identity, IdentityError, Role};
 pub use idle_timeout::{Connection, HTTP_IDLE_TIMEOUT};
 #[doc(hidden)]

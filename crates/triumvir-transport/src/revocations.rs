@@ -30,6 +30,7 @@ struct Known {
 #[derive(Debug, Default)]
 struct List {
     wire: v1::Revocations,
+    /// In small letters.
     names: HashSet<String>,
     certificates: HashSet<String>,
 }
@@ -93,9 +94,8 @@ impl Revocations {
     /// One of them is revoked.
     pub fn check(&self, caller: &Identity, certificate: Option<&Serial>) -> Result<(), Failure> {
         let list = self.0.list.borrow();
-        let subject = caller.token().map(|(_, subject)| subject);
-        let mut names = [caller.name()].into_iter().chain(subject);
-        let name = names.find(|name| !caller.role().is_process() && list.names.contains(*name));
+        let mut names = caller.names().take_while(|_| !list.names.is_empty());
+        let name = names.find(|name| list.names.contains(&name.to_lowercase()));
         let serial = certificate.filter(|serial| list.certificates.contains(serial.as_str()));
         let detail = match (name, serial) {
             (None, None) => return Ok(()),
@@ -127,7 +127,7 @@ impl List {
         list.wire.version = full.version;
         for revoked in full.entries.iter().filter_map(|one| one.revoked.clone()) {
             match revoked.kind.clone() {
-                Some(Kind::Name(name)) => list.names.insert(name),
+                Some(Kind::Name(name)) => list.names.insert(name.to_lowercase()),
                 Some(Kind::Certificate(serial)) => list.certificates.insert(serial),
                 None => continue,
             };
@@ -170,6 +170,7 @@ mod tests {
         assert!(refuses("spiffe://shop/client/orders"));
         assert!(refuses("spiffe://shop/viewer/orders;company;7f3a"));
         assert!(refuses("spiffe://shop/operator/renamed;company;orders"));
+        assert!(refuses("spiffe://shop/operator/other;company;7f3a;Orders"));
         assert!(!refuses("spiffe://shop/participant/orders"));
         assert!(!refuses("spiffe://shop/client/web/orders"));
     }

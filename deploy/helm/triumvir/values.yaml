@@ -74,7 +74,7 @@ issuers: {}
 #  company:
 #    url: https://login.example.com/realms/company
 #    audience: triumvir
-#    caSecret: { name: company-ca, key: ca.crt }   # optional; so are keysUrl, keysSecret and nameClaim
+#    caSecret: { name: company-ca, key: ca.crt }   # optional; so are keysUrl, keysSecret, nameClaim and subjectClaim
 #    rules:
 #      - { claims: { groups: dba }, role: operator }
 #  pods:

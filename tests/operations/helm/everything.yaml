@@ -41,6 +41,7 @@ issuers:
       - { claims: { sub: "system:serviceaccount:shop:web" }, role: client, limits: [orders, events] }
       - { claims: { sub: "system:serviceaccount:shop:admin" }, role: operator }
   company:
+    subjectClaim: oid
     url: https://login.test/realms/company
     audience: triumvir
     caSecret: { name: login, key: ca.crt }

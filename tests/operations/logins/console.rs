@@ -422,3 +422,28 @@ async fn a_session_outlasts_the_issuer_and_ends_with_a_revocation() -> anyhow::R
     )
     .await
 }
+
+/// Proves: while new rules are rolled out, a session counts at every replica, unless its own rule is gone.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_session_ends_only_with_its_own_rule() -> anyhow::Result<()> {
+    let mut console = Console::start().await?;
+    let vera = console.log_in("vera", "support").await?;
+    let file = console.company.issuer.folder.path().join("server.toml");
+    std::fs::write(
+        &file,
+        std::fs::read_to_string(&file)?.replace("support", "helpdesk"),
+    )?;
+    console.company.system.cluster.kill(&FIRST).await?;
+    console.company.system.restart_missing().await?;
+    let alice = console.log_in("alice", "dba").await?;
+    for (session, replica, status) in [
+        (&alice, 1, StatusCode::OK),
+        (&alice, 3, StatusCode::OK),
+        (&vera, 1, StatusCode::SEE_OTHER),
+        (&vera, 3, StatusCode::OK),
+    ] {
+        let page = console.get(replica, "/console/", session)?.send().await?;
+        ensure!(page.status() == status, "{page:?}");
+    }
+    Ok(())
+}

@@ -169,6 +169,54 @@ async fn a_good_token_counts_only_in_its_place() -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Proves: an application whose token is no longer renewed is a critical finding with its name, also if it calls only a
+/// follower. Forged tokens are none.
+#[tokio::test(flavor = "multi_thread")]
+async fn tokens_that_are_refused_again_and_again_are_a_finding() -> anyhow::Result<()> {
+    let mut company = Company::start().await?;
+    let follower = company.system.roles().await?.1.remove(0);
+    let expired = |name| with(&company.claims(name, "shop"), &json!({"exp": now() - 60}));
+    let forged = Key::new("first").sign(&Value::Null, &expired("forger"));
+    let tokens = [forged, company.issuer.sign(&expired("web"))];
+    let found = triumvir_tests::wait("the finding", async || {
+        for token in &tokens {
+            company.call(&follower, token).await?;
+        }
+        let status = company.system.run(&["cluster", "status"]).await?.stdout;
+        let status: Value = serde_json::from_str(&status)?;
+        let all = status["findings"].as_array().into_iter().flatten();
+        let found: Vec<_> = all
+            .filter(|one| one["kind"] == "token-refused")
+            .cloned()
+            .collect();
+        Ok(if found.is_empty() {
+            Err(status)
+        } else {
+            Ok(found)
+        })
+    });
+    let found = found.await?;
+    ensure!(
+        found.len() == 1 && found[0]["subject"] == "web" && found[0]["severity"] == "critical",
+        "{found:?}"
+    );
+    triumvir_tests::wait("its metric", async || {
+        let labels = [
+            ("kind", "token-refused"),
+            ("subject", "web"),
+            ("severity", "critical"),
+        ];
+        let value = company
+            .system
+            .cluster
+            .metrics(&follower)
+            .await?
+            .value("triumvir_finding", &labels);
+        Ok((value == Some(1.0)).then_some(()).ok_or(value))
+    })
+    .await
+}
+
 /// Proves: a request that is no call of gRPC is not relayed, and does not end the replica.
 #[tokio::test(flavor = "multi_thread")]
 async fn only_calls_are_relayed() -> anyhow::Result<()> {

@@ -103,7 +103,10 @@ async fn a_revoked_subject_is_refused_on_open_connections() -> anyhow::Result<()
         last.by == "spiffe://testkit/operator/alice;company;id-of-alice",
         "{last:?}"
     );
-    ensure!(last.action == "revoke id-of-eve: has left", "{last:?}");
+    ensure!(
+        last.action == "revoke id-of-eve: has left (eve)",
+        "{last:?}"
+    );
     let listed = printed(system.run(&["access", "list"]).await?)?;
     ensure!(listed["revocations"][0]["name"] == "id-of-eve", "{listed}");
     printed(system.run(&["access", "allow", "id-of-eve"]).await?)?;
@@ -112,6 +115,29 @@ async fn a_revoked_subject_is_refused_on_open_connections() -> anyhow::Result<()
         async || Ok(commit(&eve, "again").await),
     )
     .await
+}
+
+/// Proves: a person is revoked by the address in their token, in any letters, although their name is another one.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_person_is_revoked_by_their_address() -> anyhow::Result<()> {
+    let company = Company::start().await?;
+    let claims = with(
+        &company.claims("alice", "dba"),
+        &json!({"email": "alice@example.com"}),
+    );
+    let alice = client(
+        &company.system,
+        &company.directory("alice", &company.issuer.sign(&claims))?,
+    )?;
+    alice.audit().await?;
+    revoke(&company.system, &["Alice@Example.com"]).await?;
+    ensure!(
+        alice
+            .audit()
+            .await
+            .is_err_and(|failure| failure.detail.contains("revoked alice@example.com"))
+    );
+    Ok(())
 }
 
 /// Proves: replicas and participants refuse a revoked certificate, also when they start again and can ask nobody. The

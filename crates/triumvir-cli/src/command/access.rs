@@ -20,10 +20,11 @@ const REVOKE_HELP: &str = "\
 From now on, the replicas and participants refuse every call, also on connections that are
 open. Calls that are running end as usual. `triumvir access allow` takes it back.
 
-NAME stands for each client, viewer and operator whose certificate or token has this name, or
-whose token has this subject. Capital letters matter. People can often change their name at
-the issuer, but not their subject, so for a token prefer the whole identity that
-`triumvir cluster audit` shows: it revokes the subject.
+NAME stands for each client, viewer and operator whose certificate has this name, or whose
+token has it as its name, user name, email address or subject. Capital letters do not matter.
+The cluster cannot tell whether anybody has the name. People can often change theirs at the
+issuer, so revoke their subject, too. An identity from `triumvir cluster audit` stands for its
+subject alone.
 
 A replica or a participant is revoked by its certificate. Give it a new one first.
 
@@ -136,7 +137,7 @@ async fn change(client: &Client, args: &Args, allow: bool, output: &Output) -> a
             kind: Some(kind.clone()),
         }),
         allow,
-        because: args.because.clone(),
+        because: args.reason(),
     };
     let was_revoked = client
         .revoke(request)
@@ -156,6 +157,22 @@ async fn change(client: &Client, args: &Args, allow: bool, output: &Output) -> a
 }
 
 impl Args {
+    /// A subject alone does not say who it is.
+    fn reason(&self) -> String {
+        let bearer = self
+            .name
+            .as_ref()
+            .and_then(|name| name.parse::<Identity>().ok());
+        match bearer.filter(|bearer| {
+            bearer
+                .token()
+                .is_some_and(|(_, subject)| subject != bearer.name())
+        }) {
+            Some(bearer) => format!("{} ({})", self.because, bearer.name()),
+            None => self.because.clone(),
+        }
+    }
+
     fn kind(&self) -> Result<Kind, Failure> {
         if let Some(text) = &self.certificate {
             let path = Path::new(text);

@@ -17,7 +17,8 @@ Lists who has added, promoted and removed replicas, who has added, replaced and 
 participants, who has aborted or settled transactions by hand, who has changed sagas, and who
 has revoked whom. The newest entry is the last one. The cluster keeps the last 1,000.
 
-BY is the identity in the caller's certificate. For a token, it ends with NAME;ISSUER;SUBJECT.
+BY is the identity in the caller's certificate. For a token, it ends with NAME;ISSUER;SUBJECT
+and the other names of its bearer.
 A participant is added or replaced by the process that starts with its certificate. Without
 certificates, the cluster does not know who calls, and does not record aborts, because
 applications also abort transactions.

@@ -71,6 +71,10 @@ pub(crate) async fn status(shared: &Shared) -> Option<v1::StatusResponse> {
         ended_otherwise: own.ended_otherwise,
     };
     status.findings = derive(&status, &own.facts);
+    let bearers = shared.credentials.gate().refused_bearers().into_iter();
+    let bearers =
+        bearers.map(|one| triumvir_findings::token_refused(&one.name, one.is_client, &one.why));
+    status.findings.extend(bearers);
     let mut tracker = shared
         .findings
         .lock()

@@ -72,6 +72,7 @@
 {{- end }}
 {{- with $one.keysUrl }}{{ $_ := set $table "keys_url" . }}{{ end }}
 {{- with $one.nameClaim }}{{ $_ := set $table "name_claim" . }}{{ end }}
+{{- with $one.subjectClaim }}{{ $_ := set $table "subject_claim" . }}{{ end }}
 {{- if $one.caSecret }}{{ $_ := set $table "ca_file" (printf "/etc/triumvir/issuers/%s/ca.crt" (first .)) }}{{ end }}
 {{- if $one.keysSecret }}{{ $_ := set $table "keys_file" (printf "/etc/triumvir/issuers/%s/keys.json" (first .)) }}{{ end }}
 {{- toJson $table }}

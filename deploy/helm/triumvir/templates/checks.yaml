@@ -15,6 +15,17 @@
 {{- fail (printf "replicas.%s and replicas.%s have the same id %s: each needs one that was never used" . $place $id) }}
 {{- end }}
 {{- $_ := set $places $id $place }}
+{{- with lookup "v1" "Service" $.Release.Namespace (printf "%s-%s" (include "triumvir.name" $) $place) }}
+{{- $running := get .spec.selector "triumvir/replica" }}
+{{- if and (ne $running $id) (hasKey $founders $id) }}
+{{- fail (printf "replicas.%s.id is %s, but replica %s has taken that place, and a removed replica cannot run again. Have you left out a file with values?" $place $id $running) }}
+{{- end }}
+{{- end }}
+{{- with lookup "apps/v1" "StatefulSet" $.Release.Namespace (include "triumvir.nameOf" (list $ "replica" (int $id))) }}
+{{- if not (contains (printf "\"cluster\" = %s\n" (include "triumvir.cluster" $ | toJson)) (get .spec.template.metadata.annotations "triumvir/config")) }}
+{{- fail "cluster can never change: the replicas would refuse their volumes" }}
+{{- end }}
+{{- end }}
 {{- if ne (get $founders $id | default $place) $place }}
 {{- fail (printf "replicas.%s.id: the id %s belongs to the place %s. A new replica needs an id from 4 on that was never used" $place $id (get $founders $id)) }}
 {{- end }}
@@ -128,6 +139,8 @@
 {{- if not .url }}{{ fail "console.url is required: the origin that browsers use, such as https://triumvir.example.com" }}{{ end }}
 {{- if not (hasKey $values.issuers .issuer) }}{{ fail (printf "console.issuer must name one of issuers, but is %q" .issuer) }}{{ end }}
 {{- if (get $values.issuers .issuer).serviceAccounts }}{{ fail "console.issuer: people cannot log in with a service account" }}{{ end }}
+{{- if eq .clientId (get $values.issuers .issuer).audience }}{{ fail "console.clientId must differ from the issuer's audience, or ID tokens would pass as access tokens" }}{{ end }}
+{{- with keys (omit .settings "scopes" "session_time") }}{{ fail (printf "console.settings takes only scopes and session_time, not %s. For a secret, set console.clientSecret" (first .)) }}{{ end }}
 {{- if not .sessionKeySecret }}{{ fail "console.sessionKeySecret is required: the name and key of a secret with at least 32 random bytes" }}{{ end }}
 {{- else if .ingress.enabled }}
 {{- fail "console.ingress.enabled needs console.enabled" }}

@@ -190,6 +190,10 @@ def replicas_are_replaced_and_added(shop: Shop) -> None:
     add(shop, 5, "d")
     shop.upgrade("--reuse-values", "--set=replicas.d.id=5,replicas.d.zone=west")
     members(shop, "promote", "5")
+    assert "cannot run again" in refusal(lambda: shop.upgrade("--dry-run=server"))
+    assert "can never change" in refusal(
+        lambda: shop.upgrade("--dry-run=server", "--reuse-values", "--set=cluster=other")
+    )
     assert voters(shop) == {2, 3, 4, 5}
     assert (replicas(shop)["2"], replicas(shop)["3"]) == (before["2"], before["3"])
     assert "data-shop-triumvir-replica-1-0" in shop.control.all("persistentvolumeclaims")

@@ -119,7 +119,8 @@ fn checked(revoked: Revoked) -> Result<Revoked, Failure> {
 fn is_own(caller: &Origin, revoked: &Revoked) -> bool {
     match revoked {
         Revoked::Name(name) => caller.identity().is_some_and(|own| {
-            own.name() == &**name || own.token().is_some_and(|(_, subject)| subject == &**name)
+            own.names()
+                .any(|own| own.to_lowercase() == name.to_lowercase())
         }),
         Revoked::Certificate(serial) => caller
             .certificate()
