@@ -11,6 +11,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 )
 
 const tokenMax = 64 << 10
@@ -111,6 +112,8 @@ func (c credentials) readToken() (string, error) {
 	}
 	token := bytes.TrimSpace(bytes.TrimPrefix(content, []byte("\uFEFF")))
 	switch {
+	case err != nil && strings.HasPrefix(filepath.Base(c.token), "eyJ"): // Every JWT begins like this.
+		return "", errors.New("triumvir: token file: its setting has the token itself, and must have a path")
 	case err != nil:
 		return "", fmt.Errorf("triumvir: token file: %w", err)
 	case len(token) == 0:

@@ -18,6 +18,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     })?;
     tonic_prost_build::configure()
         .bytes(".")
+        .btree_map(".triumvir.v1.Revocations")
         .extern_path(".triumvir.v1.CommitFrame", "crate::bounded::CommitFrame")
         .extern_path(
             ".triumvir.v1.CommitRequest",

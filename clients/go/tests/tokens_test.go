@@ -195,6 +195,7 @@ func TestTokenSettings(t *testing.T) {
 		fails(t, err, nil, regexp.QuoteMeta(file))
 		equal(t, strings.Contains(fmt.Sprint(err), "secret"), false)
 	}
+	fails(t, errorOf(triumvir.New(triumvir.Config{TokenFile: "eyJsecret"})), nil, "file: its setting has the token itself")
 	write(file, "secret")
 	fails(t, errorOf(triumvir.New(triumvir.Config{Replicas: []string{"a:1", "http://b:2"}})), nil, "http://b:2: .* clear text")
 	fails(t, errorOf(triumvir.New(triumvir.Config{TokenFile: file, Transport: http.DefaultTransport})), nil, "no effect")

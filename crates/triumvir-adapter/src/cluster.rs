@@ -202,7 +202,7 @@ impl Cluster {
     /// Reports that work of `txn` is about to be undone although the transaction is committed, because the work is
     /// not part of it. Returns once the cluster has recorded this, so that clients hear it.
     pub async fn report_undone(&self, txn: TxnId, how: &str) {
-        tracing::warn!(%txn, how, "rolling back prepared work on which this participant has not voted: its transaction is committed without it, or forgotten");
+        tracing::warn!(%txn, how, "rolling back prepared work on which this participant has not voted: its transaction is committed without it");
         self.report(txn, how).await;
     }
 

@@ -97,6 +97,9 @@ impl Hosted {
             return file;
         }
         let session = cookie(&headers, SESSION).and_then(|cookie| self.login.session(cookie));
+        let gate = self.credentials.gate();
+        let session =
+            session.filter(|one| !gate.revocations().was_revoked_after(&one.person, one.began));
         match (reads, &*path, session) {
             (true, "login", _) => self.begin(&uri).await,
             (true, "callback", _) => self.finish(&uri, &headers).await,
@@ -209,7 +212,7 @@ impl Hosted {
     /// The updates of an open page end with the session, or with the person's revocation.
     async fn serve(
         &self,
-        Session { person, ends }: Session,
+        Session { person, ends, .. }: Session,
         path: &str,
         request: Request,
     ) -> Response {

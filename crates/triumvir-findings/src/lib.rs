@@ -21,7 +21,7 @@ pub use self::{
     finding::{FindingView, argument, is_for_operators, is_reserved, severity},
     outside::OWED_MILLIS,
     participants::{Fitness, doubts_data, fitness, loss_text},
-    replicas::{is_measured, replica_of, token_refused},
+    replicas::{is_measured, issuers_down, replica_of, token_refused},
     sagas::sagas_unknown,
     tracker::Tracker,
 };

@@ -99,6 +99,20 @@ pub fn token_refused(name: &str, is_client: bool, cause: &str) -> Finding {
     finding(TOKEN_REFUSED, name, &summary, cause, remedy)
 }
 
+/// `replica` cannot get the keys of some issuers, for these `causes`.
+#[must_use]
+pub fn issuers_down(replica: u64, causes: &[String]) -> Option<Finding> {
+    (!causes.is_empty()).then(|| {
+        warning(
+            "replica-issuer-down",
+            &subject(replica),
+            &format!("replica {replica} cannot get the keys of an issuer. Tokens with a key that it knows still work"),
+            &causes.join("; "),
+            "check that the issuer runs, that the replica can reach it, and the issuer's settings",
+        )
+    })
+}
+
 /// A replica has no leader, although another one leads.
 pub(crate) fn cut_off(replica: u64, cause: &str) -> Finding {
     warning(

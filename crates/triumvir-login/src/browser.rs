@@ -20,6 +20,7 @@ use crate::seal::Seal;
 use crate::settings::{https, text};
 use crate::{ConsoleSettings, Issuers};
 
+/// The cluster remembers for a day longer that a name was revoked.
 const SESSION_TIME_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 /// How long the issuer's metadata is used, and the failure to get it. Anybody can begin a login.
 const METADATA_TIME: Duration = Duration::from_secs(60);
@@ -74,6 +75,8 @@ pub struct Callback {
 pub struct Session {
     /// Who it is.
     pub person: Identity,
+    /// When the person has logged in.
+    pub began: SystemTime,
     /// When the person must log in again.
     pub ends: SystemTime,
 }
@@ -239,7 +242,7 @@ impl BrowserLogin {
             .issuer
             .identity(&claims)
             .map_err(|refusal| refusal.why)?;
-        let session = (person.to_string(), rule.digest());
+        let session = (person.to_string(), rule.digest(), SystemTime::now());
         let session = self
             .seal
             .close("session", &session, self.settings.session_time)?;
@@ -302,14 +305,20 @@ impl BrowserLogin {
     /// because replicas differ in those while they are restarted one by one.
     #[must_use]
     pub fn session(&self, cookie: &str) -> Option<Session> {
-        let (ends, (person, rule)) = self.seal.open::<(String, String)>("session", cookie)?;
+        let (ends, (person, rule, began)) = self
+            .seal
+            .open::<(String, String, SystemTime)>("session", cookie)?;
         self.issuer
             .settings
             .rule
             .iter()
             .find(|one| one.digest() == rule)?;
         let person = person.parse().ok()?;
-        Some(Session { person, ends })
+        Some(Session {
+            person,
+            began,
+            ends,
+        })
     }
 
     /// Where a person logs out at the issuer, if it answers and has such a page.

@@ -167,6 +167,13 @@ impl Tokens for Issuers {
         self.lately.list()
     }
 
+    fn troubles(&self) -> Vec<String> {
+        self.all
+            .values()
+            .filter_map(|issuer| issuer.keys.trouble())
+            .collect()
+    }
+
     fn refresh(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             // Alerts see the first change only of a metric that exists.

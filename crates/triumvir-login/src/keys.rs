@@ -24,8 +24,8 @@ const EVERY: Duration = Duration::from_secs(60);
 const SOON: Duration = Duration::from_secs(5);
 /// Tokens with unknown keys make a replica ask no more often than this. Anybody can send them.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How long a call waits for a key.
-const WAIT: Duration = Duration::from_secs(3);
+/// How long a call waits for a key. Callers must get the answer before their own timeouts, and then ask again.
+const WAIT: Duration = Duration::from_millis(1500);
 /// How many calls may do so.
 const WAITING_MAX: usize = 256;
 
@@ -135,13 +135,23 @@ impl Keys {
         })
     }
 
-    /// Waits for the next attempt to fetch the keys. Returns whether that has worked in time.
+    /// Why the last attempt to fetch them has failed.
+    pub(crate) fn trouble(&self) -> Option<String> {
+        let known = self.known.borrow();
+        Some(format!("{}: {}", self.issuer, known.trouble.as_ref()?))
+    }
+
+    /// Waits for the next attempt to fetch the keys. Returns whether that has worked in time. Nobody waits for an issuer
+    /// that is known to be down.
     async fn ask_now(&self) -> bool {
         let Ok(_waiting) = self.waiting.try_acquire() else {
             return false;
         };
         let (now, mut known) = (Instant::now(), self.known.subscribe());
         self.wanted.notify_one();
+        if self.trouble().is_some() {
+            return false;
+        }
         let fetched = timeout(WAIT, known.wait_for(|known| known.asked >= Some(now))).await;
         fetched.is_ok_and(|known| known.is_ok_and(|known| known.trouble.is_none()))
     }

@@ -110,6 +110,8 @@ impl Provider {
 }
 
 async fn document(address: &str, request: RequestBuilder) -> Result<Value, String> {
+    // A query may have a secret.
+    let address = address.split('?').next().unwrap_or_default();
     match answer(request).await {
         Ok((StatusCode::OK, Some(json))) => Ok(json),
         Ok((StatusCode::OK, None)) => Err(format!("the answer of {address} is not JSON")),

@@ -111,6 +111,8 @@ impl<'a> Names<'a> {
             None => aliases.first().copied(),
         };
         let name = name.unwrap_or(subject);
+        // A revocation stays in force if `subject_claim` is set later.
+        aliases.extend(text("sub", SUBJECT_MAX));
         aliases.retain(|alias| ![name, subject].contains(alias));
         aliases.dedup();
         Ok(Self {
@@ -239,7 +241,9 @@ mod tests {
             json!({"tid": "t", "sub": "7"}),
         ] {
             let found = identity(("entra", &settings), "shop", claims.as_object().unwrap());
-            assert_eq!(found.unwrap().0.token(), Some(("entra", "7")));
+            let (bearer, _) = found.unwrap();
+            assert_eq!(bearer.token(), Some(("entra", "7")));
+            assert!(bearer.names().any(|name| name == claims["sub"]));
         }
     }
 

@@ -21,6 +21,13 @@ pub(crate) struct Bearer {
 
 impl Bearer {
     pub(crate) fn new(folder: PathBuf, file: PathBuf) -> Result<Self, CredentialsError> {
+        // Every JWT begins like this.
+        if file.to_string_lossy().starts_with("eyJ") && !file.exists() {
+            return Err(CredentialsError::Content {
+                path: "the token's file".into(),
+                reason: "its setting has the token itself, and must have a path".to_owned(),
+            });
+        }
         let last = Mutex::new(authorization(&file)?);
         anonymous_connector(&folder)?;
         Ok(Self { folder, file, last })

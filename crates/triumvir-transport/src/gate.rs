@@ -24,6 +24,9 @@ pub trait Tokens: fmt::Debug + Send + Sync {
     /// Those whose tokens are refused again and again, although an issuer has signed them.
     fn refused(&self) -> Vec<RefusedBearer>;
 
+    /// For each issuer whose keys cannot be fetched now: its name, and why.
+    fn troubles(&self) -> Vec<String>;
+
     /// Keeps the keys of the issuers current. Never returns.
     fn refresh(&self) -> BoxFuture<'_, ()>;
 }
@@ -94,13 +97,10 @@ impl Gate {
         &self.revocations
     }
 
-    /// See [`Tokens::refused`].
+    /// What verifies tokens, if this process accepts any.
     #[must_use]
-    pub fn refused_bearers(&self) -> Vec<RefusedBearer> {
-        self.tokens
-            .iter()
-            .flat_map(|tokens| tokens.refused())
-            .collect()
+    pub fn tokens(&self) -> Option<&dyn Tokens> {
+        self.tokens.as_deref()
     }
 
     /// Who makes a call with these headers on a connection of `caller`. A certificate counts before a token.

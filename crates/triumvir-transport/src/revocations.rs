@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, SystemTime};
 
 use prost::Message as _;
 use tokio::sync::watch;
@@ -107,6 +108,22 @@ impl Revocations {
         Err(Failure::new(Code::NotPermitted, detail))
     }
 
+    /// Whether `person` was revoked after `time`, and is allowed again.
+    #[must_use]
+    pub fn was_revoked_after(&self, person: &Identity, time: SystemTime) -> bool {
+        let list = self.0.list.borrow();
+        let is_later = |at: u64| SystemTime::UNIX_EPOCH + Duration::from_millis(at) > time;
+        let is_own = |name: &str| {
+            person
+                .names()
+                .any(|own| own.to_lowercase() == name.to_lowercase())
+        };
+        list.wire
+            .lifted
+            .iter()
+            .any(|(name, at)| is_later(*at) && is_own(name))
+    }
+
     /// Waits until [`Self::check`] fails.
     pub(crate) async fn revoked(&self, caller: &Identity, certificate: Option<&Serial>) -> Failure {
         let mut changes = self.0.list.subscribe();
@@ -125,6 +142,7 @@ impl List {
     fn new(full: &v1::Revocations) -> Self {
         let mut list = Self::default();
         list.wire.version = full.version;
+        list.wire.lifted.clone_from(&full.lifted);
         for revoked in full.entries.iter().filter_map(|one| one.revoked.clone()) {
             match revoked.kind.clone() {
                 Some(Kind::Name(name)) => list.names.insert(name.to_lowercase()),
@@ -159,7 +177,11 @@ mod tests {
             because: "a secret".to_owned(),
             ..v1::Revocation::default()
         }];
-        v1::Revocations { version, entries }
+        v1::Revocations {
+            version,
+            entries,
+            ..Default::default()
+        }
     }
 
     #[test]

@@ -61,7 +61,8 @@ async fn work_that_comes_after_a_commit_without_it_is_rolled_back() -> anyhow::R
     Ok(())
 }
 
-/// Proves: an id from a clock that is far ahead does not keep rows locked until that time.
+/// Proves: an id from a clock that is far ahead does not keep rows locked until that time. The cluster knows no outcome for it,
+/// as for an id from before its restore, so the rollback is no heuristic outcome.
 #[tokio::test(flavor = "multi_thread")]
 async fn work_under_an_id_of_the_future_is_undone() -> anyhow::Result<()> {
     let setup = Setup::new()
@@ -72,6 +73,13 @@ async fn work_under_an_id_of_the_future_is_undone() -> anyhow::Result<()> {
     let ahead = TxnId::from_u128(draw_txn().as_u128() + (day << 80));
     shop.prepare("orders", ahead, 1).await?;
     shop.wait_nothing_prepared().await?;
+    for replica in replicas() {
+        let findings = shop.system.wait_status(&replica).await?.findings;
+        ensure!(
+            findings.iter().all(|one| one.kind != "heuristic-outcome"),
+            "{findings:?}"
+        );
+    }
     shop.check(ahead, false).await
 }
 

@@ -420,7 +420,24 @@ async fn a_session_outlasts_the_issuer_and_ends_with_a_revocation() -> anyhow::R
         console.get(3, "/console/", &alice)?.send().await?,
         "revoked",
     )
-    .await
+    .await?;
+
+    // A stolen cookie does not come back with the person.
+    console.company.issuer.served().behaviour = Behaviour::Answers;
+    printed(
+        system
+            .run(&["--timeout", "90s", "access", "allow", NAME])
+            .await?,
+    )?;
+    let again = wait("a new login", async || {
+        Ok(console.log_in(NAME, "dba").await)
+    })
+    .await?;
+    console
+        .wait_page("/console/", &again, "with the role operator")
+        .await?;
+    ensure!(console.get(1, "/console/", &alice)?.send().await?.status() == StatusCode::SEE_OTHER);
+    Ok(())
 }
 
 /// Proves: while new rules are rolled out, a session counts at every replica, unless its own rule is gone.

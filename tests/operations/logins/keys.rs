@@ -55,6 +55,11 @@ async fn an_issuer_that_is_down_stops_nobody_whose_key_is_known() -> anyhow::Res
             .await?;
     }
     company.wait_issuer_up(false).await?;
+    let findings = company.system.wait_status(&FIRST).await?.findings;
+    ensure!(
+        findings.iter().any(|one| one.kind == "replica-issuer-down"),
+        "{findings:?}"
+    );
     company.issuer.served().keys.push(Key::new("second"));
     let token = company.token("carol", "dba");
     let (status, body) = company.call(&FIRST, &token).await?;
@@ -62,6 +67,18 @@ async fn an_issuer_that_is_down_stops_nobody_whose_key_is_known() -> anyhow::Res
         status == StatusCode::SERVICE_UNAVAILABLE && body["retry"] == "same-request",
         "{body}"
     );
+    let hasty = company
+        .client("carol", "dba")?
+        .with_timeout(std::time::Duration::from_millis(1400));
+    wait("the reason", async || {
+        let answer = hasty.who_am_i().await;
+        Ok(answer
+            .as_ref()
+            .is_err_and(|failure| failure.detail.contains("issuer company"))
+            .then_some(())
+            .ok_or(answer))
+    })
+    .await?;
     company.issuer.served().behaviour = Behaviour::Answers;
     company.wait_status(&token, StatusCode::OK).await.map(drop)
 }

@@ -5,7 +5,7 @@ use reqwest::StatusCode;
 use ring::hmac;
 use serde_json::{Value, json};
 use triumvir_client::{Code, Credentials};
-use triumvir_tests::{FIRST, Setup, System, run};
+use triumvir_tests::{CommandOutput, FIRST, Setup, System, run};
 use triumvir_transport::{Expected, RELAY_METADATA, Role, Timeouts};
 
 use super::issuer::{Issuer, Key, base64, now, with};
@@ -252,6 +252,11 @@ async fn only_calls_are_relayed() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn without_an_issuer_only_certificates_connect() -> anyhow::Result<()> {
     let system = System::start_with(Setup::new().one_replica()).await?;
+    let mistaken = system.run(&["--token-file", "eyJa.b.c", "list"]).await?;
+    ensure!(
+        mistaken.stderr.contains("the token itself") && !mistaken.stderr.contains("eyJ"),
+        "{mistaken:?}"
+    );
     let token = system.cluster.folder().join("token");
     std::fs::write(&token, "a.b.c")?;
     let output = system
@@ -268,31 +273,34 @@ async fn without_an_issuer_only_certificates_connect() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Proves: a replica does not start with settings that would be unsafe or useless, and says which one is wrong. What
-/// `--dump-config` prints is a configuration with the same issuers.
-#[tokio::test(flavor = "multi_thread")]
-async fn wrong_settings_are_refused_at_the_start() -> anyhow::Result<()> {
-    let issuer = Issuer::start().await?;
-    let start = async |settings: &str, more: &[&str]| {
-        let file = issuer.write("server.toml", settings)?;
-        let file = format!("--config={}", file.display());
-        let line = [
-            "server",
-            "--replica=1",
-            "--initial-cluster=1=127.0.0.1:9",
-            &file,
-        ];
-        run(&[&line, more].concat()).await
-    };
-    let (key, short) = (
-        issuer.write("key", &"k".repeat(32))?,
-        issuer.write("short", "k")?,
+async fn start(issuer: &Issuer, settings: &str, more: &[&str]) -> anyhow::Result<CommandOutput> {
+    let file = format!(
+        "--config={}",
+        issuer.write("server.toml", settings)?.display()
     );
+    let line = [
+        "server",
+        "--replica=1",
+        "--initial-cluster=1=127.0.0.1:9",
+        &file,
+    ];
+    run(&[&line, more].concat()).await
+}
+
+fn good_settings(issuer: &Issuer) -> anyhow::Result<String> {
+    let key = issuer.write("long", &"k".repeat(32))?;
     let console = format!(
         "[console]\nurl = 'https://tv.test'\nissuer = 'company'\nclient_id = 'console'\nsession_key_file = {key:?}\n"
     );
-    let good = format!("tls = 'certs'\n{}{RULES}{console}", issuer.table());
-    let (key, short) = (key.to_string_lossy(), short.to_string_lossy());
+    Ok(format!("tls = 'certs'\n{}{RULES}{console}", issuer.table()))
+}
+
+/// Proves: a replica does not start with settings that would be unsafe or useless, and says which one is wrong.
+#[tokio::test(flavor = "multi_thread")]
+async fn wrong_settings_are_refused_at_the_start() -> anyhow::Result<()> {
+    let issuer = Issuer::start().await?;
+    let good = good_settings(&issuer)?;
+    issuer.write("short", "k")?;
     for (from, to, word) in [
         ("tls = 'certs'", "", "needs tls"),
         ("url = \"https:", "url = \"http:", "https://"),
@@ -314,21 +322,30 @@ async fn wrong_settings_are_refused_at_the_start() -> anyhow::Result<()> {
         ("https://tv.test", "https://tv.test/triumvir", "no path"),
         ("issuer = 'company'", "issuer = 'other'", "[issuer.other]"),
         ("'console'", "'triumvir'", "must differ"),
-        (&key, &short, "32 random bytes"),
+        ("/long", "/short", "32 random bytes"),
     ] {
-        let output = start(&good.replace(from, to), &[]).await?;
+        let output = start(&issuer, &good.replace(from, to), &[]).await?;
         ensure!(
             output.status == Some(2) && output.stderr.contains(word),
             "{word}: {output:?}"
         );
     }
+    Ok(())
+}
+
+/// Proves: `--dump-config` prints a configuration with the same issuers, and no secret in their URLs.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_dumped_settings_have_the_issuers() -> anyhow::Result<()> {
+    let issuer = Issuer::start().await?;
+    let good = good_settings(&issuer)?;
     let dumped = start(
+        &issuer,
         &format!("\u{feff}{}", good.replace('\n', "\r\n")),
         &["--dump-config"],
     )
     .await?
     .stdout;
-    let again = start(&dumped, &["--dump-config"]).await?.stdout;
+    let again = start(&issuer, &dumped, &["--dump-config"]).await?.stdout;
     let tables = |text: &str| {
         text.split_once("[issuer.company]")
             .map(|(_, tables)| tables.to_owned())
@@ -339,5 +356,11 @@ async fn wrong_settings_are_refused_at_the_start() -> anyhow::Result<()> {
         "{dumped}"
     );
     ensure!(tables(&again) == tables(&dumped), "{again}");
+    let secret = good.replace(
+        "audience =",
+        "keys_url = 'https://a.test/?key=hunter2'\naudience =",
+    );
+    let dumped = start(&issuer, &secret, &["--dump-config"]).await?.stdout;
+    ensure!(dumped.contains("keys_url") && !dumped.contains("hunter2"));
     Ok(())
 }

@@ -1,7 +1,7 @@
 // The certificate or the token of the application. Both are replaced while programs run.
 
 import { existsSync, readFileSync, statSync } from "node:fs";
-import { join, resolve } from "node:path";
+import { basename, join, resolve } from "node:path";
 import { createSecureContext, type SecureContext } from "node:tls";
 import type { Options } from "../client";
 import { shown } from "../errors";
@@ -88,6 +88,8 @@ export class Credentials {
       // `trim` also removes a BOM.
       if (statSync(file).size <= TOKEN_MAX) token = readFileSync(file, "utf8").trim();
     } catch (error) {
+      // Every JWT begins like this.
+      if (basename(file).startsWith("eyJ")) throw new TypeError("token file: it has the token itself, not a path");
       const { code } = error as NodeJS.ErrnoException;
       throw new TypeError(`token file: ${file} ${code === "ENOENT" ? "does not exist" : `cannot be read: ${code}`}`);
     }

@@ -87,6 +87,8 @@ class Files:
     def _read_token(self) -> str | None:
         if not self._token:
             return None
+        if self._token.name.startswith("eyJ") and not os.path.exists(self._token):  # Every JWT begins like this.
+            raise ValueError("token file: its setting has the token itself, and must have a path")
         content = read("token file", self._token, TOKEN_MAX + 1)
         token = content.removeprefix(codecs.BOM_UTF8).strip()
         if not token:

@@ -41,7 +41,7 @@ pub(crate) enum AccessCommand {
     /// Shut out a person, an application or one certificate
     #[command(after_help = REVOKE_HELP)]
     Revoke(Args),
-    /// Take a revocation back
+    /// Take a revocation back. Certificates and tokens from before it work again, but no sessions of the console
     Allow(Args),
     /// List what is revoked
     List,

@@ -34,6 +34,18 @@ fn may_have_password(url: &str) -> bool {
         || user.is_some_and(|(user, _)| of_database.is_none() || user.contains(':'))
 }
 
+/// Replaces each URL in `table` and below that may have a password.
+fn hide_urls(table: &mut Value) {
+    for (name, value) in table.as_object_mut().into_iter().flatten() {
+        match value.as_str() {
+            Some(url) if name.ends_with("url") && may_have_password(url) => {
+                *value = "(not shown)".into()
+            }
+            _ => hide_urls(value),
+        }
+    }
+}
+
 impl<P: Process> Effective<P> {
     /// The service that tells an operator about this process.
     ///
@@ -99,8 +111,9 @@ impl<P: Process> Effective<P> {
                 self.dump_database(&mut sections, (key.path, name), table)?;
             }
         }
-        let extra = serde_json::to_value(&self.extra)?;
+        let mut extra = serde_json::to_value(&self.extra)?;
         for name in P::TABLES {
+            hide_urls(&mut extra[name]);
             if extra[name]
                 .as_object()
                 .is_some_and(|table| !table.is_empty())

@@ -58,7 +58,7 @@ pub(crate) trait Process: Clone + Send + Sync + 'static {
     type Extra: Default + Serialize + DeserializeOwned;
     /// Every key of `Config` and `Extra`, in groups.
     const KEYS: &'static [&'static [Key]];
-    /// The tables of `Extra` that only the configuration file can have. They hold no secrets.
+    /// The tables of `Extra` that only the configuration file can have.
     const TABLES: &'static [&'static str] = &[];
 
     /// Every key.

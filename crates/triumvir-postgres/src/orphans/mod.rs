@@ -279,6 +279,9 @@ async fn judge_other(adapter: &PostgresAdapter, name: &str, patient: bool) -> Ve
 /// Reasons that clients and operators must hear, too.
 const SECOND_COPY: &str = "second-copy";
 const NEVER_VOTED_ON: &str = "never-voted-on";
+/// The same if the cluster does not know the outcome, as after its restore. Nothing says that the transaction is committed, so
+/// this is no heuristic outcome.
+const FORGOTTEN: &str = "forgotten";
 
 const DIRECTORY: &str = "the data directory to be usable";
 
@@ -394,9 +397,8 @@ async fn by_ending(
                 ),
             }
         }
-        (Ending::Committed | Ending::Expired, None) if complete => {
-            Verdict::RollBack(NEVER_VOTED_ON)
-        }
+        (Ending::Committed, None) if complete => Verdict::RollBack(NEVER_VOTED_ON),
+        (Ending::Expired, None) if complete => Verdict::RollBack(FORGOTTEN),
         (Ending::Committed, None) => Verdict::LeaveToOperator(
             "the transaction is committed, but it is unknown whether this prepared transaction belongs to it",
         ),

@@ -34,7 +34,12 @@ pub struct Revocations {
     pub version: u64,
     /// The first revocation of each.
     pub entries: BTreeMap<Revoked, Revocation>,
+    /// The names that are allowed again, each with the time of its last revocation. Older sessions stay ended.
+    pub lifted: BTreeMap<Arc<str>, u64>,
 }
+
+/// No session of the console lasts longer than a week.
+const LIFTED_MILLIS: u64 = 8 * 24 * 3600 * 1000;
 
 impl Decisions {
     /// Whom operators have shut out.
@@ -52,12 +57,16 @@ impl Decisions {
     }
 
     pub(super) fn apply_revocation(&mut self, word: Revocation, revokes: bool) -> Effect {
-        let Revocations { version, entries } = &mut self.revocations;
-        *version = word.at_millis.max(*version + 1);
+        let all = &mut self.revocations;
+        all.version = word.at_millis.max(all.version + 1);
+        all.lifted
+            .retain(|_, at| word.at_millis.saturating_sub(*at) < LIFTED_MILLIS);
         if revokes {
-            entries.entry(word.revoked.clone()).or_insert(word);
-        } else {
-            entries.remove(&word.revoked);
+            all.entries.entry(word.revoked.clone()).or_insert(word);
+        } else if let (Some(ended), Revoked::Name(name)) =
+            (all.entries.remove(&word.revoked), word.revoked)
+        {
+            all.lifted.insert(name, ended.at_millis);
         }
         Effect::Revocations
     }

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use metrics::gauge;
 use tokio::time::timeout;
-use triumvir_findings::{derive, is_for_operators, is_measured, severity};
+use triumvir_findings::{
+    derive, is_for_operators, is_measured, issuers_down, severity, token_refused,
+};
 use triumvir_replication::ReplicatedLog;
 use triumvir_transport::{Origin, Role};
 use triumvir_wire::versions::feature_level_max;
@@ -71,10 +73,12 @@ pub(crate) async fn status(shared: &Shared) -> Option<v1::StatusResponse> {
         ended_otherwise: own.ended_otherwise,
     };
     status.findings = derive(&status, &own.facts);
-    let bearers = shared.credentials.gate().refused_bearers().into_iter();
-    let bearers =
-        bearers.map(|one| triumvir_findings::token_refused(&one.name, one.is_client, &one.why));
-    status.findings.extend(bearers);
+    if let Some(tokens) = shared.credentials.gate().tokens() {
+        let bearers = tokens.refused().into_iter();
+        let bearers = bearers.map(|one| token_refused(&one.name, one.is_client, &one.why));
+        let issuers = issuers_down(status.replica, &tokens.troubles());
+        status.findings.extend(bearers.chain(issuers));
+    }
     let mut tracker = shared
         .findings
         .lock()

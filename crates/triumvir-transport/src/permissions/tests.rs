@@ -170,6 +170,7 @@ fn the_leader_refuses_a_revoked_certificate_that_a_follower_has_accepted() {
     gate.revocations().learn(&v1::Revocations {
         version: 1,
         entries,
+        ..Default::default()
     });
     let leader = Permissions::default().behind(gate);
     for (serial, admitted) in [("A1", false), ("B2", true)] {

@@ -303,7 +303,7 @@ table! {
     /// The two processes do not accept each other's certificates, or one of them does not use TLS.
     Untrusted = "TV0054", Unauthenticated, NotApplied, repeat,
         "no trusted connection could be made",
-        "start both processes with `--tls`, and compare their certificates with `triumvir cert show`";
+        "start both processes with `--tls`, and compare their certificates with `triumvir cert show`; with a token, check its issuer";
     /// The process was started without `--allow-chaos`.
     ChaosNotAllowed = "TV0055", FailedPrecondition, NotApplied, stop,
         "the process does not allow chaos",

@@ -56,6 +56,11 @@ impl From<&Revocations> for v1::Revocations {
         Self {
             version: all.version,
             entries: all.entries.values().map(Into::into).collect(),
+            lifted: all
+                .lifted
+                .iter()
+                .map(|(name, at)| (name.to_string(), *at))
+                .collect(),
         }
     }
 }
@@ -69,6 +74,11 @@ impl TryFrom<v1::Revocations> for Revocations {
         Ok(Self {
             version: all.version,
             entries: entries.collect::<Result<_, _>>()?,
+            lifted: all
+                .lifted
+                .into_iter()
+                .map(|(name, at)| (name.into(), at))
+                .collect(),
         })
     }
 }

@@ -71,9 +71,10 @@ fn refused(refusal: NotAdmitted, has_token: bool) -> Response {
         }
         NotAdmitted::Other(failure) => return Problem::from(failure.clone()).into_response(),
     };
-    let problem = Problem::new(status, &refusal.into(), Retry::No).next(
-        "send a valid token whose role allows this, in the header `Authorization: Bearer TOKEN`",
-    );
+    let mut problem = Problem::new(status, &refusal.into(), Retry::No);
+    if status == StatusCode::UNAUTHORIZED {
+        problem = problem.next("send a valid token, in the header `Authorization: Bearer TOKEN`");
+    }
     let challenge = format!(r#"Bearer realm="triumvir"{error}"#);
     ([(header::WWW_AUTHENTICATE, challenge)], problem).into_response()
 }

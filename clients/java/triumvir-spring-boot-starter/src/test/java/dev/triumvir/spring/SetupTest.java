@@ -54,6 +54,7 @@ class SetupTest {
             spring.application.name            | ''                                   | spring.application.name
             triumvir.tls                       | no-such-directory                    | no-such-directory
             triumvir.token-file                | no-such-token                        | no-such-token does not exist
+            triumvir.token-file                | eyJs3cr3t                            | the token itself
             triumvir.commit-timeout            | soon                                 | triumvir.commit-timeout
             triumvir.pool.max-size             | 0                                    | triumvir.pool.max-size
             triumvir.datasources.stock.pasword | s3cr3t                               | stock.pasword

@@ -55,6 +55,10 @@ public final class Token {
     }
 
     private static IllegalArgumentException unusable(Path file, String why) {
+        // Every JWT begins like this.
+        if (String.valueOf(file.getFileName()).startsWith("eyJ")) {
+            return new IllegalArgumentException("token file: its setting has the token itself, and must have a path");
+        }
         return new IllegalArgumentException("token file: " + file + " " + why);
     }
 }
