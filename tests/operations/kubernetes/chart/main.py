@@ -118,8 +118,9 @@ def a_new_password_restarts_nothing(shop: Shop) -> None:
     logins = "select count(distinct client_addr) from pg_stat_activity"
     logins += f" where usename = 'app' and backend_start > '{changed}'"
     wait("three replicas and three copies to log in", lambda: sql("postgres", logins) == "6")
-    # `stock` has a single copy.
-    wait("no other finding", lambda: [one["kind"] for one in shop.status()["findings"]] == ["no-standby"])
+    # `stock` has a single copy, and nothing answers at the address of the issuer `company`.
+    expected = {"no-standby", "replica-issuer-down"}
+    wait("no other finding", lambda: {one["kind"] for one in shop.status()["findings"]} == expected)
     commit_everywhere(shop)
     assert before == {name: pod.process for name, pod in shop.nodes.running("shop-").items()}
 
