@@ -37,7 +37,7 @@ pub use shell::{CommandError, CommandOutput, binary, remove_variables, run, run_
 pub use shop::{Shop, Worker, gid};
 pub use system::System;
 use triumvir_testkit::ProcessName;
-pub use wait::wait;
+pub use wait::{wait, wait_up_to};
 
 /// The key-value participants of every cluster.
 pub const PARTICIPANTS: [&str; 2] = ["orders", "stock"];

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::bail;
 use tokio::time::{Instant, sleep};
 
-/// The deadline of every wait. It only ends a test that hangs.
+/// The deadline of most waits. It only ends a test that hangs.
 const DEADLINE: Duration = Duration::from_secs(180);
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -15,7 +15,16 @@ pub async fn wait<T, S: Debug>(
     waited_for: &str,
     probe: impl AsyncFn() -> anyhow::Result<Result<T, S>>,
 ) -> anyhow::Result<T> {
-    let deadline = Instant::now() + DEADLINE;
+    wait_up_to(DEADLINE, waited_for, probe).await
+}
+
+/// The same for what takes minutes on a busy machine.
+pub async fn wait_up_to<T, S: Debug>(
+    time: Duration,
+    waited_for: &str,
+    probe: impl AsyncFn() -> anyhow::Result<Result<T, S>>,
+) -> anyhow::Result<T> {
+    let deadline = Instant::now() + time;
     loop {
         match probe().await? {
             Ok(found) => return Ok(found),

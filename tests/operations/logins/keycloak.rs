@@ -1,6 +1,7 @@
 //! A real issuer, and a real browser.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use reqwest::StatusCode;
@@ -9,7 +10,7 @@ use tempfile::TempDir;
 use tokio::process::Command;
 use triumvir_client::put;
 use triumvir_testkit::{PortLease, Process, ProcessGroup};
-use triumvir_tests::{FIRST, Setup, System, path, python, wait};
+use triumvir_tests::{FIRST, Setup, System, path, python, wait_up_to};
 
 use super::issuer::certificates;
 use super::{RULES, answer, authority, client, https, url};
@@ -104,7 +105,8 @@ impl Keycloak {
             _port: port,
             folder,
         };
-        let ready = wait("Keycloak", async || Ok(this.token("wiki").await)).await;
+        let has_started = async || Ok(this.token("wiki").await);
+        let ready = wait_up_to(Duration::from_secs(420), "Keycloak", has_started).await;
         ready.with_context(|| std::fs::read_to_string(this.file("log")).unwrap_or_default())?;
         Ok(this)
     }
