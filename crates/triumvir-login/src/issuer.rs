@@ -60,16 +60,24 @@ impl Issuer {
         validation.set_issuer(&[&self.settings.url]);
         validation.set_audience(&[audience]);
         (validation.leeway, validation.validate_nbf) = (LEEWAY.as_secs(), true);
-        for key in self.keys.fitting(&header).await? {
-            let claims: Claims = match jsonwebtoken::decode(token, &key.decoding, &validation) {
-                Ok(decoded) => decoded.claims,
-                Err(error) if matches!(error.kind(), ErrorKind::InvalidSignature) => continue,
-                Err(error) => return Err(explain(&error, audience)),
-            };
-            let (ends, withdrawn) = (end(&claims)?, key.withdrawn.clone());
-            return Ok((claims, Proof::Token { ends, withdrawn }));
+        let check = || async {
+            for key in self.keys.fitting(&header).await? {
+                let claims: Claims = match jsonwebtoken::decode(token, &key.decoding, &validation) {
+                    Ok(decoded) => decoded.claims,
+                    Err(error) if matches!(error.kind(), ErrorKind::InvalidSignature) => continue,
+                    Err(error) => return Err(explain(&error, audience)),
+                };
+                let (ends, withdrawn) = (end(&claims)?, key.withdrawn.clone());
+                return Ok(Some((claims, Proof::Token { ends, withdrawn })));
+            }
+            Ok(None)
+        };
+        let mut verified = check().await?;
+        // An issuer may give a new key the id of the old one, or no id.
+        if verified.is_none() && self.keys.ask_now().await {
+            verified = check().await?;
         }
-        Err(Reason::Signature.because("the signature of the token is not valid"))
+        verified.ok_or_else(|| Reason::Signature.because("the signature of the token is not valid"))
     }
 
     /// Who the bearer is, and by which rule.

@@ -22,7 +22,7 @@ use crate::settings::content;
 const EVERY: Duration = Duration::from_secs(60);
 /// The same after a failure, and for a file.
 const SOON: Duration = Duration::from_secs(5);
-/// Tokens with unknown keys make a replica ask no more often than this. Anybody can send them.
+/// Tokens that no known key has signed make a replica ask no more often than this. Anybody can send them.
 const PAUSE: Duration = Duration::from_secs(1);
 /// How long a call waits for a key. Callers must get the answer before their own timeouts, and then ask again.
 const WAIT: Duration = Duration::from_millis(1500);
@@ -100,7 +100,12 @@ impl Keys {
             waiting: Semaphore::new(WAITING_MAX),
         };
         if let Some(set) = this.in_file() {
-            this.take(&set?)?;
+            let set = set?;
+            this.take(&set)?;
+            // A replica must be able to start after the last key was withdrawn.
+            if set["keys"] != json!([]) {
+                this.has_keys()?;
+            }
             return Ok(this);
         }
         Provider::new(this.settings.clone())?;
@@ -143,7 +148,7 @@ impl Keys {
 
     /// Waits for the next attempt to fetch the keys. Returns whether that has worked in time. Nobody waits for an issuer
     /// that is known to be down.
-    async fn ask_now(&self) -> bool {
+    pub(crate) async fn ask_now(&self) -> bool {
         let Ok(_waiting) = self.waiting.try_acquire() else {
             return false;
         };
@@ -191,7 +196,7 @@ impl Keys {
 
     async fn fetch(&self) -> Result<(), String> {
         if let Some(set) = self.in_file() {
-            return self.take(&set?);
+            return self.take(&set?).and_then(|()| self.has_keys());
         }
         let set = Provider::load(&self.settings).await?.keys().await?;
         self.take(&set)?;
@@ -203,16 +208,15 @@ impl Keys {
                 tracing::warn!(file = %self.copy.display(), %error, "cannot store the keys of an issuer");
             }
         }
-        Ok(())
+        self.has_keys()
     }
 
-    /// Replaces the keys. The tokens of those that are gone end at once.
+    /// Replaces the keys. The tokens of those that are gone end at once, also if no key is left.
     fn take(&self, set: &Value) -> Result<(), String> {
-        let listed = set["keys"].as_array().into_iter().flatten();
-        let mut keys: Vec<_> = listed.filter_map(Key::new).map(Arc::new).collect();
-        if keys.is_empty() {
-            return Err("the set of keys has no public key for signatures".to_owned());
-        }
+        let listed = set["keys"]
+            .as_array()
+            .ok_or("the set of keys has no list `keys`")?;
+        let mut keys: Vec<_> = listed.iter().filter_map(Key::new).map(Arc::new).collect();
         self.known.send_modify(|known| {
             for old in known.keys.drain(..) {
                 match keys.iter_mut().find(|new| new.jwk == old.jwk) {
@@ -223,6 +227,13 @@ impl Keys {
             known.keys = keys;
         });
         Ok(())
+    }
+
+    fn has_keys(&self) -> Result<(), String> {
+        match self.known.borrow().keys.is_empty() {
+            true => Err("the set of keys has no public key for signatures".to_owned()),
+            false => Ok(()),
+        }
     }
 
     fn in_file(&self) -> Option<Result<Value, String>> {

@@ -124,6 +124,45 @@ async fn new_keys_work_at_once_and_withdrawn_ones_end() -> anyhow::Result<()> {
         .map(drop)
 }
 
+/// Proves: a replica does not wait for its next regular fetch if a new key has the id of the old one.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_key_may_have_the_id_of_the_old_one() -> anyhow::Result<()> {
+    let company =
+        Company::start_with(Setup::new().one_replica(), Issuer::start().await?, "").await?;
+    let old = company.token("alice", "dba");
+    company.wait_status(&old, StatusCode::OK).await?;
+    company.issuer.served().keys = vec![Key::new("first")];
+    let new = company.token("alice", "dba");
+    let (status, body) = company.call(&FIRST, &new).await?;
+    ensure!(status != StatusCode::UNAUTHORIZED, "{body}");
+    company.wait_status(&new, StatusCode::OK).await?;
+    let (status, body) = company.call(&FIRST, &old).await?;
+    ensure!(status != StatusCode::OK, "{body}");
+    Ok(())
+}
+
+/// Proves: an issuer can withdraw its only key, and a restart does not bring that back.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_key_can_be_withdrawn() -> anyhow::Result<()> {
+    let mut company =
+        Company::start_with(Setup::new().one_replica(), Issuer::start().await?, "").await?;
+    let old = company.token("alice", "dba");
+    company.wait_status(&old, StatusCode::OK).await?;
+    company.issuer.served().keys.clear();
+    // An unknown key makes the replica ask.
+    let unknown = Key::new("other").sign(&Value::Null, &company.claims("eve", "dba"));
+    company.call(&FIRST, &unknown).await?;
+    company.wait_issuer_up(false).await?;
+    let (status, body) = company.call(&FIRST, &old).await?;
+    ensure!(status == StatusCode::SERVICE_UNAVAILABLE, "{body}");
+    company.issuer.served().behaviour = Behaviour::Fails;
+    company.system.cluster.kill_all(&[FIRST]).await?;
+    company.system.restart_missing().await?;
+    let (status, body) = company.call(&FIRST, &old).await?;
+    ensure!(status == StatusCode::SERVICE_UNAVAILABLE, "{body}");
+    Ok(())
+}
+
 /// Proves: a replica takes no keys from a server that calls itself by another name, that redirects, or whose certificate
 /// is from another CA.
 #[tokio::test(flavor = "multi_thread")]
