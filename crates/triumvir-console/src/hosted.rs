@@ -30,6 +30,8 @@ const BASE: &str = "/console";
 const SESSION: &str = "__Host-triumvir-session";
 /// Each attempt has its own cookie, because several tabs may log in at once.
 const ATTEMPT: &str = "__Host-triumvir-login-";
+/// The cookies of unfinished attempts may have so many bytes. Proxies often refuse a header of 8 KiB.
+const ATTEMPTS_BYTES_MAX: usize = 4096;
 /// A person's connections to the cluster are closed after this time without a request.
 const UNUSED: Duration = Duration::from_secs(300);
 /// A longer address would not fit into the cookie.
@@ -101,7 +103,7 @@ impl Hosted {
         let session =
             session.filter(|one| !gate.revocations().was_revoked_after(&one.person, one.began));
         match (reads, &*path, session) {
-            (true, "login", _) => self.begin(&uri).await,
+            (true, "login", _) => self.begin(&uri, &headers).await,
             (true, "callback", _) => self.finish(&uri, &headers).await,
             (false, "logout", _) => self.log_out().await,
             (_, path, Some(session)) => self.serve(session, path, request).await,
@@ -129,7 +131,7 @@ impl Hosted {
             .is_some_and(|origin| origin == self.login.origin())
     }
 
-    async fn begin(&self, uri: &Uri) -> Response {
+    async fn begin(&self, uri: &Uri, headers: &HeaderMap) -> Response {
         let Query(Wish { next }) = Query::try_from_uri(uri).unwrap_or_default();
         let is_page = site::below(BASE, &next).is_some()
             && next.len() < NEXT_MAX
@@ -138,8 +140,13 @@ impl Hosted {
         match self.login.begin(next).await {
             Ok(attempt) => {
                 let name = format!("{ATTEMPT}{}", attempt.state);
-                let kept = set_cookie(&name, &attempt.cookie, BrowserLogin::ATTEMPT_TIME);
-                (AppendHeaders([kept]), Redirect::to(&attempt.url)).into_response()
+                let mut set = surplus_attempts(headers, name.len() + attempt.cookie.len());
+                set.push(set_cookie(
+                    &name,
+                    &attempt.cookie,
+                    BrowserLogin::ATTEMPT_TIME,
+                ));
+                (AppendHeaders(set), Redirect::to(&attempt.url)).into_response()
             }
             Err(why) => {
                 tracing::debug!(why, "a login to the console cannot begin");
@@ -277,14 +284,28 @@ fn notice(
     )
 }
 
-fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+/// The names and values. Browsers send the oldest first.
+fn cookies(headers: &HeaderMap) -> impl DoubleEndedIterator<Item = (&str, &str)> {
     // Other applications of the domain may have set cookies with any bytes.
     let all = headers.get_all(header::COOKIE).iter();
     let pairs = all.flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
-    let mut pairs = pairs.filter_map(|pair| str::from_utf8(pair).ok()?.trim().split_once('='));
-    pairs
-        .find(|(found, _)| *found == name)
-        .map(|(_, value)| value)
+    pairs.filter_map(|pair| str::from_utf8(pair).ok()?.trim().split_once('='))
+}
+
+fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    cookies(headers).find_map(|(found, value)| (found == name).then_some(value))
+}
+
+/// Removes the cookies of the oldest attempts, so that there is room for a new one with so many `bytes`.
+fn surplus_attempts(headers: &HeaderMap, mut bytes: usize) -> Vec<(header::HeaderName, String)> {
+    let attempts = cookies(headers).filter(|(name, _)| name.starts_with(ATTEMPT));
+    let surplus = attempts.rev().skip_while(|(name, value)| {
+        bytes += name.len() + value.len();
+        bytes <= ATTEMPTS_BYTES_MAX
+    });
+    surplus
+        .map(|(name, _)| set_cookie(name, "", Duration::ZERO))
+        .collect()
 }
 
 /// `Lax` lets a link from an alert open a page, and lets the issuer send the browser back.

@@ -319,6 +319,24 @@ async fn a_login_ends_only_where_it_has_begun() -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Proves: the cookies of unfinished logins do not grow beyond what a proxy accepts, and the latest ones stay.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_login_removes_the_oldest_of_many_attempts() -> anyhow::Result<()> {
+    let (console, mut jar) = (Console::start().await?, Vec::<String>::new());
+    for round in 0..25 {
+        let request = console.get(1, "/console/login", &jar.join("; "))?;
+        let (response, latest) = (request.send().await?, jar.last().cloned());
+        for set in response.headers().get_all("set-cookie") {
+            let name = set.to_str()?.split_once("=; Max-Age=0");
+            jar.retain(|pair| name.is_none_or(|(name, _)| !pair.starts_with(name)));
+        }
+        ensure!(jar.last() == latest.as_ref(), "round {round}");
+        jar.push(cookie(&response)?);
+    }
+    ensure!(jar.concat().len() < 5000 && jar.len() > 4, "{jar:?}");
+    Ok(())
+}
+
 /// Proves: an action needs an operator's session and a page of the console. A session does not count for the API.
 #[tokio::test(flavor = "multi_thread")]
 async fn only_an_operator_acts_and_only_from_the_pages_of_the_console() -> anyhow::Result<()> {
