@@ -117,7 +117,7 @@ async fn a_revoked_subject_is_refused_on_open_connections() -> anyhow::Result<()
     .await
 }
 
-/// Proves: a person is revoked by the address in their token, in any letters, although their name is another one.
+/// Proves: a person is revoked and allowed by the address in their token, in any letters, although their name is another one.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_person_is_revoked_by_their_address() -> anyhow::Result<()> {
     let company = Company::start().await?;
@@ -137,6 +137,11 @@ async fn a_person_is_revoked_by_their_address() -> anyhow::Result<()> {
             .await
             .is_err_and(|failure| failure.detail.contains("revoked alice@example.com"))
     );
+    revoke(&company.system, &["ALICE@example.com"]).await?;
+    let allow = ["--timeout", "90s", "access", "allow", "alice@example.com"];
+    printed(company.system.run(&allow).await?)?;
+    let listed = printed(company.system.run(&["access", "list"]).await?)?;
+    ensure!(listed["revocations"] == json!([]), "{listed}");
     Ok(())
 }
 

@@ -150,7 +150,7 @@ async fn change(client: &Client, args: &Args, allow: bool, output: &Output) -> a
     output.show(&report, || match (allow, was_revoked) {
         (false, false) => format!("revoked {what}"),
         (false, true) => format!("{what} is revoked already"),
-        (true, true) => format!("allowed {what} again"),
+        (true, true) => format!("allowed {what} again; `triumvir access list` shows whether another revocation has the same caller"),
         (true, false) => format!("{what} is not revoked; `triumvir access list` shows what is"),
     })?;
     Ok(())

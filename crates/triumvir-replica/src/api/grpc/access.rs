@@ -65,9 +65,10 @@ impl AccessService {
         revoked: &Revoked,
         request: &v1::RevokeRequest,
     ) -> Option<Result<v1::RevokeResponse, Failure>> {
-        let (shared, wire) = (&*self.0, Some(revoked.into()));
+        let shared = &*self.0;
         let known = shared.ask(Input::ListRevocations).await?.entries;
-        let was_revoked = known.iter().any(|one| one.revoked == wire);
+        let stored = stored(&known, revoked);
+        let (was_revoked, revoked) = (stored.is_some(), stored.as_ref().unwrap_or(revoked));
         if !request.allow && !was_revoked && known.len() >= REVOCATIONS_MAX {
             let detail = format!(
                 "there are {REVOCATIONS_MAX} revocations: first allow those whose certificates and tokens have expired"
@@ -114,6 +115,17 @@ fn checked(revoked: Revoked) -> Result<Revoked, Failure> {
         }
         name @ Revoked::Name(_) => Ok(name),
     }
+}
+
+/// `revoked` as it is spelt in `known`. Capital letters do not matter in a name.
+fn stored(known: &[v1::Revocation], revoked: &Revoked) -> Option<Revoked> {
+    let mut all = known
+        .iter()
+        .filter_map(|one| Revoked::try_from(one.revoked.clone()?).ok());
+    all.find(|one| match (one, revoked) {
+        (Revoked::Name(one), Revoked::Name(name)) => one.to_lowercase() == name.to_lowercase(),
+        _ => one == revoked,
+    })
 }
 
 fn is_own(caller: &Origin, revoked: &Revoked) -> bool {
