@@ -35,7 +35,9 @@ fn stuck(resource: &OutsideStatus) -> Option<Finding> {
 fn cause(resource: &OutsideStatus) -> &str {
     match resource.error.as_str() {
         "" if !resource.adapters.is_empty() => "its adapter scans it, but does not finish them",
-        "" if resource.instances.is_empty() => "no instance of its application scans it",
+        "" if resource.instances.is_empty() => {
+            "no instance of its application scans it: none runs, or the cluster refuses them. See `triumvir access list`"
+        }
         "" => "its application scans it, but does not finish them",
         error => error,
     }
