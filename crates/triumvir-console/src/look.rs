@@ -89,12 +89,9 @@ impl Look {
             sagas_max: self.sagas.open_max,
             ..Facts::default()
         };
-        let answers = answers.iter().map(|one| {
-            (
-                &*one.address,
-                one.status.as_ref().map_err(Failure::to_string),
-            )
-        });
+        let answers = answers
+            .iter()
+            .map(|one| (&*one.address, one.status.as_ref()));
         self.findings = triumvir_findings::combine(&answers.collect::<Vec<_>>(), &facts);
         let unknown = self.sagas.unknown.iter().filter(|_| self.commits);
         self.findings

@@ -15,7 +15,7 @@ mod waiting;
 
 use askama::Template;
 use triumvir_client::TxnId;
-use triumvir_findings::{Fitness, fitness};
+use triumvir_findings::{Fitness, NO_ACCESS, fitness};
 use triumvir_wire::v1::SagaKind;
 
 use self::activity::Activity;
@@ -75,6 +75,9 @@ impl Frame {
             page,
             base: base.to_owned(),
             cluster: match look.cluster.is_empty() {
+                true if look.findings.iter().any(|one| one.kind == NO_ACCESS) => {
+                    "a cluster to which you have no access".to_owned()
+                }
                 true => "a cluster that does not answer".to_owned(),
                 false => look.cluster.clone(),
             },

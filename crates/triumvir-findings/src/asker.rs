@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use triumvir_wire::v1::{Finding, Loss, RefusedCertificate, StatusResponse};
+use triumvir_wire::{Code, Failure};
 
 use crate::finding::{self, NO_LEADER};
 use crate::replicas::{self, UNREACHABLE, replica_of};
 use crate::{Facts, derive};
 
 /// The address of a replica, and its status or why there is none.
-pub type Answer<'a> = (&'a str, Result<&'a StatusResponse, String>);
+pub type Answer<'a> = (&'a str, Result<&'a StatusResponse, &'a Failure>);
 
 /// The status of the leader with the highest term that can get decisions stored.
 #[must_use]
@@ -46,14 +47,15 @@ pub fn combine(answers: &[Answer<'_>], facts: &Facts) -> Vec<Finding> {
         .filter_map(|(_, status)| status.as_ref().ok());
     let statuses: Vec<&StatusResponse> = statuses.copied().collect();
     let Some(best) = best(&statuses) else {
-        let said = answers
+        let failures = answers
             .iter()
-            .filter_map(|(address, status)| Some(format!("{address}: {}", status.as_ref().err()?)));
-        let said: Vec<_> = said.collect();
-        return vec![replicas::no_leader(&format!(
-            "no replica answers. {}",
-            said.join("; ")
-        ))];
+            .filter_map(|(address, status)| Some((*address, status.err()?)));
+        let said: Vec<_> = failures.clone().map(cause).collect();
+        let said = said.join("; ");
+        return vec![match failures.clone().any(|(_, why)| is_refusal(why)) {
+            true => replicas::refuses(None, &said),
+            false => replicas::no_leader(&format!("no replica answers. {said}")),
+        }];
     };
     let has_leader = leader(&statuses).is_some();
     let mut findings = listed(best, facts);
@@ -69,6 +71,16 @@ pub fn combine(answers: &[Answer<'_>], facts: &Facts) -> Vec<Finding> {
     add_silent(answers, best, has_leader, &mut findings);
     finding::sort(&mut findings);
     findings
+}
+
+/// Whether a replica runs, but it and the asker do not accept each other. That says nothing about its state.
+#[must_use]
+pub fn is_refusal(failure: &Failure) -> bool {
+    matches!(failure.code, Code::NotPermitted | Code::Untrusted)
+}
+
+fn cause((address, failure): (&str, &Failure)) -> String {
+    format!("{address}: {}: {}", failure.code, failure.detail)
 }
 
 /// The findings in `status`. If there are none, a replica of this version has derived none from it either.
@@ -113,7 +125,7 @@ fn put(findings: &mut Vec<Finding>, finding: Finding) {
     }
 }
 
-/// Adds the members that have not answered, and that nothing commits if no leader has.
+/// Adds the members that have not told their state, and that nothing commits if no leader has.
 fn add_silent(
     answers: &[Answer<'_>],
     best: &StatusResponse,
@@ -133,13 +145,18 @@ fn add_silent(
         let asked = answers
             .iter()
             .find(|(address, _)| *address == member.address);
-        let Some((address, Err(why))) = asked else {
+        let Some(&(address, Err(why))) = asked else {
             continue;
         };
+        let said = cause((address, why));
+        if is_refusal(why) {
+            findings.push(replicas::refuses(Some(member.replica), &said));
+            continue;
+        }
         silent += usize::from(member.voter);
         let finding = Finding {
             age_millis: member.last_seen_millis.unwrap_or_default(),
-            ..replicas::unreachable(member.replica, &format!("{address}: {why}"))
+            ..replicas::unreachable(member.replica, &said)
         };
         findings.retain(|one| replica_of(one) != Some(member.replica) || one.kind == UNREACHABLE);
         put(findings, finding);

@@ -16,12 +16,12 @@ use triumvir_wire::v1::{Finding, Loss, OutsideStatus, SagaKind, StatusResponse};
 
 #[doc(hidden)]
 pub use self::{
-    asker::{Answer, best, combine, leader, refused},
+    asker::{Answer, best, combine, is_refusal, leader, refused},
     copies::{NO_SESSION, copy_troubles, may_lack_commits},
     finding::{FindingView, argument, is_for_operators, is_reserved, severity},
     outside::OWED_MILLIS,
     participants::{Fitness, doubts_data, fitness, loss_text},
-    replicas::{is_measured, issuers_down, replica_of, token_refused},
+    replicas::{NO_ACCESS, is_measured, issuers_down, replica_of, token_refused},
     sagas::sagas_unknown,
     tracker::Tracker,
 };

@@ -5,6 +5,8 @@ use triumvir_wire::v1::{Finding, RefusedCertificate, ReplicaProblem, StatusRespo
 use crate::finding::{NO_LEADER, count, critical, warning};
 
 pub(crate) const UNREACHABLE: &str = "replica-unreachable";
+/// The kind of the finding about replicas that refuse whoever asks them.
+pub const NO_ACCESS: &str = "replica-no-access";
 pub(crate) const REFUSED: &str = "certificate-refused";
 pub(crate) const TOKEN_REFUSED: &str = "token-refused";
 
@@ -82,6 +84,22 @@ pub(crate) fn unreachable(replica: u64, cause: &str) -> Finding {
         cause,
         "start it, which is always safe: `systemctl start triumvir`. If it does not start, \
          `journalctl -u triumvir -n 50` says why. If it runs, check the network",
+    )
+}
+
+/// `replica` and the asker do not accept each other. `None` if no replica has told its state.
+pub(crate) fn refuses(replica: Option<u64>, cause: &str) -> Finding {
+    let summary = match replica {
+        Some(id) => format!("you have no access to replica {id}, so its state is not known"),
+        None => "you have no access to the replicas, so their state is not known".to_owned(),
+    };
+    warning(
+        NO_ACCESS,
+        &replica.map(subject).unwrap_or_default(),
+        &summary,
+        cause,
+        "check your token or certificate. If only some replicas refuse it, compare their issuers, rules and \
+         certificates. An operator's certificate needs no issuer",
     )
 }
 

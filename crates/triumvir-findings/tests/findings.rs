@@ -9,6 +9,7 @@ use triumvir_wire::v1::{
     CopyFault, CopyTrouble, Finding, Loss, Member, OutsideStatus, ParticipantCopies,
     ParticipantStatus, ReplicaProblem, SagaKind, StatusResponse,
 };
+use triumvir_wire::{Code, Failure};
 
 /// The status of a replica in a healthy cluster that replica 1 leads. `stock` has a holder and a standby.
 fn healthy(replica: u64) -> StatusResponse {
@@ -370,7 +371,8 @@ fn the_asker_adds_what_the_leader_cannot_know() {
         problem: "disk".into(),
         detail: "it hangs".into(),
     }];
-    let silent = |address| (address, Err("refused".to_owned()));
+    let down = Failure::new(Code::Unreachable, "refused");
+    let silent = |address| (address, Err(&down));
     let answers = [
         ("tv1:7401", Ok(&leader)),
         ("tv2:7401", Ok(&cut_off)),
@@ -395,4 +397,17 @@ fn the_asker_adds_what_the_leader_cannot_know() {
         kinds(&combine(&[silent("tv1:7401")], &Facts::default())),
         ["no-leader!"]
     );
+}
+
+#[test]
+fn a_replica_that_refuses_the_asker_is_not_taken_for_lost() {
+    let (follower, refusal) = (healthy(2), Failure::new(Code::NotPermitted, "no rule"));
+    let answers = [
+        ("tv1:7401", Err(&refusal)),
+        ("tv3:7401", Err(&refusal)),
+        ("tv2:7401", Ok(&follower)),
+    ];
+    let found = |answers| kinds(&combine(answers, &Facts::default()));
+    assert_eq!(found(&answers), ["replica-no-access"; 2]);
+    assert_eq!(found(&answers[..2]), ["replica-no-access"]);
 }

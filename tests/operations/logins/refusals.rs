@@ -9,7 +9,7 @@ use triumvir_tests::{CommandOutput, FIRST, Setup, System, run};
 use triumvir_transport::{Expected, RELAY_METADATA, Role, Timeouts};
 
 use super::issuer::{Issuer, Key, base64, now, with};
-use super::{Company, RULES, answer, authority, client, https};
+use super::{Company, RULES, answer, authority, client, https, run_as};
 
 /// Tokens that an operator would have if they were valid, and a word of each refusal.
 #[rustfmt::skip]
@@ -215,6 +215,41 @@ async fn tokens_that_are_refused_again_and_again_are_a_finding() -> anyhow::Resu
         Ok((value == Some(1.0)).then_some(()).ok_or(value))
     })
     .await
+}
+
+/// Proves: while a new rule has not reached the leader, the status does not call a healthy cluster dead. Neither does it
+/// for a token that all replicas refuse.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_tells_a_refusal_from_an_outage() -> anyhow::Result<()> {
+    let mut company = Company::start().await?;
+    let rule = "[[issuer.company.rule]]\nclaims = { groups = 'new' }\nrole = 'viewer'\n";
+    let settings = format!("{}{RULES}{rule}", company.issuer.table());
+    company.issuer.write("server.toml", &settings)?;
+    let follower = company.system.roles().await?.1.remove(0);
+    let restarted = std::slice::from_ref(&follower);
+    company.system.cluster.kill_all(restarted).await?;
+    company.system.restart_missing().await?;
+    for (group, answered) in [("new", "1 of 3"), ("unknown", "0 of 3")] {
+        let directory = company.directory("nina", &company.token("nina", group))?;
+        let line = ["cluster", "status", "--output=table"];
+        // The follower needs a moment to find its leader.
+        let output = triumvir_tests::wait("the status", async || {
+            let output = run_as(&company.system, &directory, &line).await?;
+            let header = format!("the leader is not known, {answered}");
+            Ok(match output.stdout.contains(&header) {
+                true => Ok(output),
+                false => Err(output),
+            })
+        });
+        let output = output.await?;
+        let all = format!("{}{}", output.stdout, output.stderr);
+        ensure!(output.stderr.contains("error[TV0053]"), "{all}");
+        ensure!(all.contains("replica-no-access"), "{all}");
+        for wrong in ["nothing c", "unreachable", "start it"] {
+            ensure!(!all.contains(wrong), "{wrong}: {all}");
+        }
+    }
+    Ok(())
 }
 
 /// Proves: a request that is no call of gRPC is not relayed, and does not end the replica.

@@ -45,6 +45,11 @@ pub(crate) async fn status(globals: &Globals, output: &Output) -> anyhow::Result
     if report.works() {
         return Ok(Exit::Ok.into());
     }
+    if let Some(refusal) = &report.hidden_by {
+        let message = format!("the state of the cluster is not known: {}", refusal.detail);
+        let failure = Failure::coded(Exit::Unreachable, refusal.code, message);
+        return Err(failure.next(refusal.code.next()).into());
+    }
     let answered = format!(
         "{} of {} replicas answered",
         report.reachable, report.voters

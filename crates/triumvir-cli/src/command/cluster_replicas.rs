@@ -30,6 +30,8 @@ pub(super) struct ReplicaView {
     pub(super) last_seen_millis: Option<u64>,
     /// Whether the replica is a voter. `None` if it is not a member, or if the members are unknown.
     voter: Option<bool>,
+    #[serde(skip)]
+    is_refusing: bool,
 }
 
 impl ReplicaView {
@@ -58,6 +60,7 @@ impl ReplicaView {
                     error: Some(format!("{}: {}", failure.code, failure.detail)),
                     last_seen_millis: member.and_then(|member| member.last_seen_millis),
                     voter: member.map(|member| member.voter),
+                    is_refusing: triumvir_findings::is_refusal(failure),
                 };
             }
         };
@@ -86,6 +89,7 @@ impl ReplicaView {
             error: None,
             last_seen_millis: member.and_then(|member| member.last_seen_millis),
             voter: member.map(|member| member.voter),
+            is_refusing: false,
         }
     }
 }
@@ -98,6 +102,7 @@ pub(super) fn table(replicas: &[ReplicaView], output: &Output) -> String {
     let number = |value: Option<u64>| value.map_or("-".to_owned(), |value| value.to_string());
     for replica in replicas {
         let role = match replica.role {
+            _ if replica.is_refusing => Tone::Odd.cell("no access"),
             "leader" => Tone::Good.cell(replica.role),
             "unreachable" | "stale-leader" | "removed" => Tone::Bad.cell(replica.role),
             "draining" => Tone::Odd.cell(replica.role),

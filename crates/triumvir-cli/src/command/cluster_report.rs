@@ -3,7 +3,7 @@
 
 use serde::Serialize;
 use triumvir_client::{Failure, StatusResponse};
-use triumvir_findings::Facts;
+use triumvir_findings::{Facts, is_refusal};
 use triumvir_terminal::{concerns, last_hour};
 use triumvir_wire::copies::CopiesView;
 use triumvir_wire::v1::{Finding, Minute, SagaKind};
@@ -60,6 +60,9 @@ pub(super) struct ClusterReport {
     /// The same as text.
     #[serde(skip)]
     last_hour: String,
+    /// The refusal that hides whether decisions can be stored.
+    #[serde(skip)]
+    pub(super) hidden_by: Option<Failure>,
 }
 
 #[derive(Debug, Serialize)]
@@ -123,7 +126,13 @@ impl ClusterReport {
         replicas.sort_by_key(|view| (view.replica.is_none(), view.replica));
         replicas.dedup_by_key(|view| (view.replica, view.address.clone()));
         let minutes = last_hour::minutes(&statuses);
+        let findings = findings(answers, &Facts::default());
+        let is_known = leader.is_some() && reachable * 2 > count
+            || findings.iter().any(|one| one.kind == "no-leader");
+        let mut failures = answers.iter().filter_map(|one| one.status.as_ref().err());
+        let hidden_by = failures.find(|failure| !is_known && is_refusal(failure));
         Self {
+            hidden_by: hidden_by.cloned(),
             cluster: best.map(|best| best.cluster.clone()),
             cluster_id: best
                 .map(|best| best.cluster_id.clone())
@@ -139,7 +148,7 @@ impl ClusterReport {
             leading_millis: leader.and_then(|leader| leader.leading_millis),
             participants: participants::combine(&statuses, best),
             copies: concerns::copies(best),
-            findings: findings(answers, &Facts::default()),
+            findings,
             problems: problems(&statuses),
             ended_otherwise: best.map_or_else(Vec::new, |best| {
                 best.ended_otherwise
@@ -205,6 +214,7 @@ impl ClusterReport {
         let mut lines = Vec::new();
         let leader = match self.leader {
             Some(leader) => format!("replica {leader} is the leader"),
+            None if self.hidden_by.is_some() => "the leader is not known".to_owned(),
             None => output.paint().tone(Tone::Bad, "no leader"),
         };
         let cluster = self.cluster.as_deref().unwrap_or("(unknown)");
@@ -257,10 +267,9 @@ impl ClusterReport {
 }
 
 fn findings(answers: &[Answer], facts: &Facts) -> Vec<Finding> {
-    let why = |failure: &Failure| format!("{}: {}", failure.code, failure.detail);
     let answers = answers
         .iter()
-        .map(|one| (&*one.address, one.status.as_ref().map_err(why)));
+        .map(|one| (&*one.address, one.status.as_ref()));
     triumvir_findings::combine(&answers.collect::<Vec<_>>(), facts)
 }
 

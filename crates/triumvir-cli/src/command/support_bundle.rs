@@ -108,7 +108,7 @@ pub(crate) async fn run(
     let text = || match silent {
         0 => format!("wrote {}", args.file.display()),
         silent => format!(
-            "wrote {}; {silent} processes did not answer",
+            "wrote {}; {silent} processes refused or did not answer",
             args.file.display()
         ),
     };
