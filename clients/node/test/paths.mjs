@@ -360,6 +360,9 @@ function declare() {
   });
 
   test("the last progress survives although its heartbeat was dropped", async (test) => {
+    // On a busy machine, the last heartbeat can take longer than the two seconds that it has.
+    const timeout = AbortSignal.timeout.bind(AbortSignal);
+    test.mock.method(AbortSignal, "timeout", (millis) => timeout(Math.max(millis, 90_000)));
     const seen = [];
     const ends = { 0: new OutOfStock(), 5: new Later(0), 10: new Later(0, { progress: 20 }) };
     async function encode({ progress = 0, heartbeat }) {

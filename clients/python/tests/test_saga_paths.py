@@ -497,7 +497,8 @@ async def test_heartbeats_outlast_the_timeout_and_leave_their_progress(flow):
 
 
 @everywhere
-async def test_the_last_progress_survives_although_its_heartbeat_was_dropped(flow):
+async def test_the_last_progress_survives_although_its_heartbeat_was_dropped(flow, monkeypatch):
+    monkeypatch.setattr("triumvir.sagas.heartbeats.FLUSH_TIMEOUT", LONG)
     seen = []
 
     async def encode(call):

@@ -20,7 +20,7 @@ from servers import until
 
 from triumvir import AsyncTriumvir, Error, Refused, Triumvir, Unavailable, Unknown
 from triumvir.testing import LocalCluster
-from triumvir.testing.cluster import leased_ports, program
+from triumvir.testing.cluster import WithoutToken, leased_ports, program
 
 ISSUER = "https://issuer.test"
 CONFIG = f"""
@@ -180,6 +180,8 @@ def test_a_token_is_not_sent_in_clear_text(token):
 
 
 def test_a_local_cluster_needs_no_token(monkeypatch):
+    # The cluster that the other tests share may still run, and would keep the variable unset.
+    monkeypatch.setattr("triumvir.testing.cluster.without_token", WithoutToken())
     monkeypatch.setenv("TRIUMVIR_TOKEN_FILE", "missing")
     with LocalCluster({"keys": "kv"}) as cluster:
         commit(Triumvir(cluster.replicas))
