@@ -21,7 +21,16 @@ def load(source: str) -> griffe.Module:
     return package
 
 
+def is_moved_base(change: griffe.Breakage) -> bool:
+    """Whether a base class is only in another module now. griffe also compares the inherited members."""
+    if change.kind != griffe.BreakageKind.CLASS_REMOVED_BASE or not isinstance(change.obj, griffe.Class):
+        return False
+    return set(map(str, change.old_value)) <= set(map(str, change.obj.bases))
+
+
 def is_break(change: griffe.Breakage) -> bool:
+    if is_moved_base(change):
+        return False
     # The value of an attribute is the expression that computes it.
     return change.kind != griffe.BreakageKind.ATTRIBUTE_CHANGED_VALUE and not INTERNAL.search(change.obj.path)
 
