@@ -20,10 +20,16 @@ mod relay;
 mod resource;
 mod service;
 mod shared;
+#[doc(hidden)]
 pub mod sql;
+#[doc(hidden)]
 pub mod table;
 
+#[doc(hidden)]
 pub use batches::survives;
+#[doc(hidden)]
 pub use destination::Destination;
+#[doc(hidden)]
 pub use resource::WithOutbox;
+#[doc(hidden)]
 pub use shared::OutboxConfig;

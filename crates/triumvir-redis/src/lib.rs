@@ -22,11 +22,13 @@ use redis::{
 use triumvir_messages::records::{Broker, Owner, Record};
 use triumvir_messages::{BrokerError, MessagesConfig, read_user};
 
+#[doc(hidden)]
 pub use self::connection::RedisConnection;
 use self::write::Write;
 
 /// A Redis or Valkey server.
 #[derive(Clone, Debug)]
+#[doc(hidden)]
 pub struct Redis {
     server: ConnectionInfo,
     user_file: Option<PathBuf>,

@@ -38,6 +38,7 @@ pub enum MachineEvent {
         /// Send the bytes here, now or later. They must not contain the effects of later events.
         reply: oneshot::Sender<NewSnapshot>,
         /// The rows as they are so far.
+        #[doc(hidden)]
         shelf: Shelf,
     },
     /// Replace the state with bytes from an earlier [`MachineEvent::Snapshot`], of this or another
@@ -48,6 +49,7 @@ pub enum MachineEvent {
         /// The serialised state.
         state: Bytes,
         /// The rows that belong to it.
+        #[doc(hidden)]
         shelf: Shelf,
         /// Send a value here after replacing the state.
         done: oneshot::Sender<()>,

@@ -53,6 +53,7 @@ pub struct SavedState {
     /// The replicated state in the snapshot, and the index of its last entry.
     pub snapshot: Option<(u64, Bytes)>,
     /// The rows that belong to that snapshot.
+    #[doc(hidden)]
     pub shelf: Shelf,
     /// The committed proposals after the snapshot.
     pub entries: Vec<AppliedEntry>,
@@ -110,6 +111,7 @@ impl SavedState {
     /// # Errors
     ///
     /// Its metadata or its rows are malformed.
+    #[doc(hidden)]
     pub fn of_backup(backup: v1::Backup) -> Result<Self, StartError> {
         let (meta, used) = codec::snapshot_meta_from(backup.meta.unwrap_or_default())?;
         let position = meta.last_log_id.map(position).unwrap_or_default();

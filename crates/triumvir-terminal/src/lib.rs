@@ -6,6 +6,7 @@ pub mod exit;
 pub mod failure;
 pub mod last_hour;
 mod mode;
+#[doc(hidden)]
 pub mod outbox;
 pub mod output;
 pub mod paint;

@@ -58,6 +58,7 @@ pub use postgres::{Postgres, Psql};
 pub use process::{Process, remove_settings};
 pub use process_group::ProcessGroup;
 pub use rabbitmq::RabbitMq;
+#[doc(hidden)]
 pub use redis::Redis;
 #[doc(hidden)]
 pub use relay::Entrance;

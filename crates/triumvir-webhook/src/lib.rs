@@ -18,6 +18,7 @@ use triumvir_service::{Endpoint, Secret, StartError, explain};
 
 /// The receivers, by name. There is no connection to all of them, so this is its own [`Connection`].
 #[derive(Clone, Debug)]
+#[doc(hidden)]
 pub struct Webhooks(Arc<BTreeMap<String, Endpoint>>);
 
 impl Webhooks {

@@ -53,6 +53,7 @@ pub enum Record {
     /// A saga at the end of the run.
     Saga(Saga),
     /// A destination of the outbox at the end of the run.
+    #[doc(hidden)]
     Outbox(Outbox),
 }
 
@@ -266,6 +267,7 @@ pub struct Contents {
     pub repeated: Vec<String>,
     /// The ids of rows from an outbox, in the order of their arrival. The history has them in [`Record::Outbox`].
     #[serde(skip)]
+    #[doc(hidden)]
     pub relayed: Vec<String>,
     /// The numbers.
     pub numbers: Numbers,

@@ -31,6 +31,7 @@ pub struct History {
     /// The sagas.
     pub sagas: Vec<Saga>,
     /// The destinations of the outbox.
+    #[doc(hidden)]
     pub outboxes: Vec<Outbox>,
 }
 

@@ -42,12 +42,15 @@ pub struct Saga {
     /// If it is a tour: the steps that it chooses, in order. For the one at place `n`, it appends `2n`, and its compensation
     /// `2n + 1`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[doc(hidden)]
     pub route: Vec<String>,
     /// If it is a child: its parent, and the place in that route of the step that starts it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[doc(hidden)]
     pub parent: Option<(String, usize)>,
     /// What a worker has found out of order when it got one of its steps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[doc(hidden)]
     pub disorder: Option<String>,
 }
 

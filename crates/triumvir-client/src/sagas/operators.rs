@@ -1,5 +1,6 @@
 //! What operators ask. Programs write these structs with all their fields, so they never get another one.
 
+use triumvir_protocol::sagas::Skip;
 use triumvir_wire::v1;
 
 /// Which sagas [`Sagas::list`](super::Sagas::list) returns.
@@ -72,6 +73,20 @@ impl From<SagaSkip> for v1::SagaSkip {
             result: skip.result,
             because: skip.because,
             ..Self::default()
+        }
+    }
+}
+
+/// This leaves out the visit, the choice and `force`, for which the struct has no fields.
+impl From<&Skip> for SagaSkip {
+    fn from(skip: &Skip) -> Self {
+        let skip = v1::SagaSkip::from(skip);
+        Self {
+            step: skip.step,
+            undo: skip.undo,
+            refused: skip.refused,
+            result: skip.result,
+            because: skip.because,
         }
     }
 }

@@ -18,6 +18,7 @@ pub struct Line {
     /// Its last attempt.
     pub transaction: Option<String>,
     /// Those that it has started.
+    #[doc(hidden)]
     pub children: Vec<ChildView>,
 }
 

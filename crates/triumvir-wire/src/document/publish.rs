@@ -9,6 +9,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 /// Maximum number of messages in one part.
+#[doc(hidden)]
 pub const MESSAGES_MAX: usize = 1000;
 
 /// The messages of one part, each as JSON. There is at least one.

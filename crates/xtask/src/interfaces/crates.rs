@@ -1,5 +1,6 @@
 //! Compares the library crates, from the JSON that rustdoc writes for each.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -37,20 +38,28 @@ const UNBUILT: [&str; 3] = ["rdkafka", "z", "zstd"];
 pub(super) fn compare_items(earlier: &Path) -> anyhow::Result<()> {
     let [earlier, today] = document_both(earlier)?;
     let (earlier, today) = (Crates::read(&earlier)?, Crates::read(&today)?);
-    let mut findings = Vec::new();
+    let (mut findings, mut stable) = (Vec::new(), BTreeSet::new());
     for name in STABLE {
         let released = earlier.items(name, true);
         ensure!(!released.is_empty(), "no item of {name} was found");
-        findings.extend(breaks(&released, &today.items(name, true)));
+        let items = today.items(name, true);
+        findings.extend(breaks(&released, &items));
+        stable.extend(items.keys().filter_map(|path| member(path)));
     }
     for name in today.names().filter(|name| !STABLE.contains(name)) {
-        findings.extend(additions(
-            &earlier.items(name, true),
-            &today.items(name, false),
-        ));
+        let mut items = today.items(name, false);
+        // A type that a stable crate re-exports may grow.
+        items.retain(|path, _| member(path).is_none_or(|member| !stable.contains(&member)));
+        findings.extend(additions(&earlier.items(name, true), &items));
     }
     ensure!(findings.is_empty(), "{}", findings.join("\n"));
     Ok(())
+}
+
+/// `Type::member`, for the path `krate::Type::member`.
+fn member(path: &str) -> Option<String> {
+    let (_, inner) = path.split_once("::")?;
+    inner.contains("::").then(|| inner.to_owned())
 }
 
 fn breaks(earlier: &Items, today: &Items) -> Vec<String> {

@@ -100,7 +100,10 @@ impl Walk<'_> {
             let inner = &block["inner"]["impl"];
             if inner["trait"].is_null() {
                 self.members(krate, block, path);
-            } else if inner["blanket_impl"].is_null() && inner["is_negative"] == false {
+            } else if inner["blanket_impl"].is_null()
+                && inner["is_negative"] == false
+                && has_path(krate, &inner["for"])
+            {
                 self.implementation(&inner["trait"], inner["is_synthetic"] == true, path);
             }
         }
@@ -170,6 +173,12 @@ fn fields(inner: &Value) -> &Value {
 fn has(item: &Value, attribute: &Value) -> bool {
     let attributes = item["attrs"].as_array();
     attributes.is_some_and(|all| all.contains(attribute))
+}
+
+/// A type that is defined in a function has none, so nobody else can use its implementations.
+fn has_path(krate: &Value, of: &Value) -> bool {
+    let id = &of["resolved_path"]["id"];
+    id.is_null() || !krate["paths"][id.to_string()].is_null()
 }
 
 fn is_hidden(item: &Value) -> bool {
