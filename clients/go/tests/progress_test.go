@@ -51,6 +51,13 @@ func TestAHeartbeatOutlastsTheTimeout(t *testing.T) {
 
 func TestTheProgressOfADroppedHeartbeatSurvives(t *testing.T) {
 	inBothWorldsOnce(t, func(t *testing.T, w world) {
+		if w.fake == nil {
+			// A slow heartbeat would also go to a second replica, and that copy could arrive after a newer one.
+			config := w.config()
+			config.Replicas = cluster.Replicas[:1]
+			w.Close()
+			w.Client = must(triumvir.New(config))
+		}
 		var seen diary
 		ends := map[int]error{0: errOutOfStock, 5: triumvir.Later(0), 10: triumvir.LaterWith(0, 20)}
 		video := w.kind(triumvir.Call{Name: "encode", Retry: hasty, Do: func(ctx Context, a *Attempt) (any, error) {

@@ -19,8 +19,8 @@ const queued = async (saga, count) =>
 let fake;
 
 /** However busy the machine is, no attempt runs out of time. */
-function kind(name, options) {
-  const saga = client.saga(`paths-${name}`, options);
+function kind(name, options, through = client) {
+  const saga = through.saga(`paths-${name}`, options);
   for (const method of ["step", "call"]) {
     const add = saga[method].bind(saga);
     saga[method] = (step, run, given) => add(step, run, { timeout: 300_000, pause: 1, ...given });
@@ -371,7 +371,9 @@ function declare() {
       await heartbeat();
       if (ends[progress]) throw ends[progress];
     }
-    const saga = kind("dropped").call("encode", encode);
+    // A slow heartbeat would also go to a second replica, and that copy could arrive after a newer one.
+    const oneReplica = shop.client({ databases: {}, replicas: shop.cluster.replicas.slice(0, 1) });
+    const saga = kind("dropped", {}, oneReplica).call("encode", encode);
     working(test, saga);
     assert.equal(await ending(saga.start(1)), "done");
     assert.deepEqual(seen, [0, 5, 10, 20]);

@@ -499,6 +499,8 @@ async def test_heartbeats_outlast_the_timeout_and_leave_their_progress(flow):
 @everywhere
 async def test_the_last_progress_survives_although_its_heartbeat_was_dropped(flow, monkeypatch):
     monkeypatch.setattr("triumvir.sagas.heartbeats.FLUSH_TIMEOUT", LONG)
+    # A slow heartbeat would also go to a second replica, and that copy could arrive after a newer one.
+    monkeypatch.setattr("triumvir.sending.HEDGE", LONG)
     seen = []
 
     async def encode(call):
