@@ -1,13 +1,15 @@
 //! The product's main job, deployed as the README teaches: three replicas that host the adapters of two PostgreSQL
 //! databases. `cargo xtask test` runs these tests with the demo's program, which has no failpoints.
 
+#[path = "main_job/readme.rs"]
+mod readme;
+
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use triumvir_client::{
     CommitError, SagaPlan, SagaState, SagaStep, StepAttempt, StepError, draw_txn,
 };
 use triumvir_testkit::{Postgres, Psql};
-use triumvir_tests::packages::{as_app, pytest};
 use triumvir_tests::{DEADLINE, PARTICIPANTS, Setup, Shop, replicas};
 
 async fn open_shop() -> anyhow::Result<Shop> {
@@ -129,13 +131,4 @@ async fn wait_for(
         Ok((found == answer).then_some(()).ok_or(found))
     };
     triumvir_tests::wait(&format!("{query} to give {answer}"), probe).await
-}
-
-/// Proves: the commands and programs of the README, the tutorial and docs/use/sagas.md work as they stand.
-#[tokio::test(flavor = "multi_thread")]
-async fn the_snippets_of_the_readme_run() -> anyhow::Result<()> {
-    let server = Postgres::start(&[]).await?;
-    let role = "create role app login createdb";
-    server.psql("postgres", &[role]).await?;
-    as_app(pytest(&["tests/readme.py"])?, &server).await
 }

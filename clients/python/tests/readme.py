@@ -1,24 +1,107 @@
-"""Runs the commands and programs of the README, the tutorial and sagas.md. Only the cluster's ports differ."""
+"""Runs the commands and programs of the README, and of the pages that it leads to.
 
+Only the ports and the duration of the chaos differ, and the Rust example is built already.
+tests/main_job/readme.rs starts each of these tests.
+"""
+
+import json
 import os
 import re
 import shlex
+import shutil
 import signal
+import socket
 import subprocess
 import sys
+import textwrap
 import urllib.request
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import psycopg
+import pytest
+from servers import until
 
 from triumvir.testing import LocalCluster
 from triumvir.testing.cluster import leased_ports
 
 ROOT = Path(__file__).parents[3]
-README, TUTORIAL, SAGAS = (
-    (ROOT / page).read_text(encoding="utf-8") for page in ("README.md", "docs/tutorial.md", "docs/use/sagas.md")
+README, TUTORIAL, DEVELOPMENT, SAGAS, OUTBOX, SERVICES, PURCHASE = (
+    (ROOT / page).read_text(encoding="utf-8")
+    for page in (
+        "README.md",
+        "docs/tutorial.md",
+        "docs/use/development.md",
+        "docs/use/sagas.md",
+        "docs/use/outbox.md",
+        "docs/use/services.md",
+        "crates/triumvir-client/examples/purchase.rs",
+    )
 )
+
+
+def blocks(page, heading, language="sh"):
+    section = page.split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    return re.findall(f"```{language}\n(.*?)```", section, re.S)
+
+
+class Clone:
+    """Stands for a clone in which the demo has run. It has a first terminal that stays open, and ports of its own."""
+
+    def __init__(self, directory, stack):
+        (directory / "docs").symlink_to(ROOT / "docs")
+        (directory / "target/debug").mkdir(parents=True)
+        (directory / "target/debug/triumvir").symlink_to(shutil.which("triumvir"))
+        self.port, self.web_port = (stack.enter_context(leased_ports()) for _ in range(2))
+        environment = {
+            **os.environ,
+            "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
+            "TRIUMVIR_REPLICAS": ",".join(f"127.0.0.1:{self.port + above}" for above in range(3)),
+            "XDG_STATE_HOME": str(directory),
+        }
+        self.options = {"cwd": directory, "env": environment, "text": True}
+        self.log = directory / "printed"
+        printed = stack.enter_context(self.log.open("a"))
+        pipes = {"stdin": subprocess.PIPE, "stdout": printed, "stderr": printed}
+        self.terminal = subprocess.Popen(["bash", "-eo", "pipefail"], start_new_session=True, **pipes, **self.options)
+        stack.enter_context(self.terminal)
+        stack.callback(self.close)
+
+    def close(self):
+        with suppress(ProcessLookupError):
+            os.killpg(self.terminal.pid, signal.SIGTERM)
+        # pytest shows this after a failure.
+        print(self.log.read_text())
+
+    def with_own_ports(self, lines):
+        lines = re.sub(r"\b740([123])\b", lambda found: str(self.port + int(found[1]) - 1), lines)
+        lines = re.sub(r"\b(8000|8080)\b", str(self.web_port), lines)
+        return lines.replace("triumvir dev ", f"triumvir dev --port {self.port} ")
+
+    def type(self, lines):
+        """Types into the first terminal, which ends if a command fails."""
+        print(self.with_own_ports(lines), file=self.terminal.stdin, flush=True)
+
+    def wait_for(self, text):
+        until(lambda: text in self.log.read_text() or self.terminal.poll() is not None)
+        assert text in self.log.read_text()
+
+    def run(self, lines, statuses=(0,)):
+        """Runs lines in another terminal, and returns what they print."""
+        pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+        ended = subprocess.run(["bash", "-ec", self.with_own_ports(lines)], check=False, **pipes, **self.options)
+        assert ended.returncode in statuses, ended.stdout
+        return ended.stdout
+
+    def stored(self, participant):
+        rows = map(json.loads, self.run(f"triumvir kv scan --at {participant} --output json").splitlines())
+        return {row["key"]: row["value"] for row in rows}
+
+
+@pytest.fixture
+def clone(tmp_path):
+    with ExitStack() as stack:
+        yield Clone(tmp_path, stack)
 
 
 def query(database, statement):
@@ -26,9 +109,65 @@ def query(database, statement):
         return connection.execute(statement).fetchall()
 
 
+def listens(port):
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+def test_the_three_uses_of_the_readme(clone):
+    [deploy] = blocks(README, "Deploy three nodes")
+    connect, buy = blocks(README, "Connect participants through gRPC")
+    [rust] = blocks(README, "Connect participants through gRPC", "rust")
+    [kill] = blocks(README, "Kill nodes")
+
+    clone.type(deploy + connect)
+    assert until(lambda: clone.run("triumvir cluster status", statuses=(0, 6)).count("up 3/3") == 2)
+
+    assert textwrap.indent(rust, "    ") in PURCHASE
+    buy = buy.replace("cargo run --example purchase --", '"$PURCHASE"')
+    assert re.search(r"^chair +1$", clone.run(buy), re.M)
+    # The second purchase finds too few chairs.
+    clone.run(buy.splitlines()[1], statuses=(2,))
+    assert list(clone.stored("orders").values()) == ["two chairs"]
+    assert clone.stored("inventory") == {"chair": 1}
+
+    # With the README's seed, the first fault kills the leader within two seconds.
+    clone.terminal.communicate(kill.replace("--for 1m", "--for 6s"))
+    assert clone.terminal.returncode == 0
+    assert re.search(r"^GOOD +[1-9][\d,]* committed.*^kill leader", clone.log.read_text(), re.M | re.S)
+    assert not any(listens(clone.port + above) for above in range(3))
+
+
+def test_a_row_of_the_outbox_reaches_a_webhook(clone):
+    start, order = blocks(OUTBOX, "Try it")
+    [received] = re.findall("The first terminal prints `(.*?)`", OUTBOX)
+    clone.type(start)
+    clone.wait_for("The cluster is ready")
+    clone.run(order)
+    clone.wait_for(received)
+    assert query("shop", "select * from orders") == [(42, "book")]
+    assert until(lambda: query("shop", "select id from triumvir_outbox") == [])
+
+
+def test_a_service_refuses_the_sixth_payment(clone):
+    def paid():
+        with urllib.request.urlopen(f"http://127.0.0.1:{clone.web_port}/accounts/ann") as answer:
+            return json.load(answer)
+
+    start, order = blocks(SERVICES, "Try it")
+    clone.type(start)
+    clone.wait_for("The cluster is ready")
+    assert until(lambda: listens(clone.web_port))
+    for number in "12345":
+        clone.run(order.replace("put:1=", f"put:{number}="))
+    assert "no-money" in clone.run(order.replace("put:1=", "put:6="), statuses=(3,))
+    assert clone.stored("orders") == dict.fromkeys("12345", "book")
+    assert until(lambda: paid() == 100)
+
+
 def test_the_orders_of_the_readme_are_in_both_databases():
     [commands] = re.findall(r"```sh\n(createdb.*?)```", README, re.S)
-    [program] = re.findall(r"```python\n(.*?)```", README, re.S)
+    [program] = blocks(DEVELOPMENT, "A first program", "python")
     *setup, dev = commands.splitlines()
     subprocess.run(["sh", "-ec", "\n".join(setup)], check=True)
     binary, command, *options = shlex.split(dev)

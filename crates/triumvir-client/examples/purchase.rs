@@ -1,5 +1,5 @@
 //! One purchase at two participants. Needs a cluster with the key-value participants `orders` and
-//! `inventory`: `cargo run -p triumvir-client --example purchase -- HOST:PORT...`
+//! `inventory`: `cargo run --example purchase -- HOST:PORT...`
 
 use std::process::ExitCode;
 
