@@ -20,7 +20,6 @@ pub mod check;
 pub mod command;
 pub mod faults;
 pub mod history;
-#[cfg(feature = "outbox")]
 #[doc(hidden)]
 pub mod outbox;
 pub mod report;
@@ -32,9 +31,6 @@ pub mod watch;
 mod load;
 mod local;
 mod observe;
-#[cfg(not(feature = "outbox"))]
-#[path = "no_outbox.rs"]
-mod outbox;
 mod progress;
 mod sagas;
 mod store;

@@ -26,10 +26,6 @@ mod logins;
 pub(crate) mod lookup;
 pub(crate) mod members;
 mod moment;
-#[cfg(feature = "outbox")]
-pub(crate) mod outbox;
-#[cfg(not(feature = "outbox"))]
-#[path = "no_outbox.rs"]
 pub(crate) mod outbox;
 pub(crate) mod outside;
 pub(crate) mod participant;

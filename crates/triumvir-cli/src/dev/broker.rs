@@ -70,7 +70,7 @@ const BROKERS: [Broker; 6] = [
         schemes: &["webhook:"],
         port: 80,
         condition: "the receiver must answer with a status from 200 to 299",
-        is_built: cfg!(feature = "webhook"),
+        is_built: true,
         help: webhook::HELP,
     },
 ];

@@ -26,7 +26,7 @@ use triumvir_testkit::ProcessGroup;
 use self::broker::Broker;
 use self::hosted::Hosted;
 use self::process::{DevProcess, Role};
-use crate::command::participant::{mariadb, service};
+use crate::command::participant::mariadb;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -283,7 +283,6 @@ fn check_ports(ports: Ports) -> Result<(), Failure> {
 async fn check(participant: &Participant) -> Result<(), Failure> {
     let name = &participant.name;
     let checked = match &participant.store {
-        Store::Service(_) if !cfg!(feature = "service") => Err(service::HELP.to_owned()),
         // A service is often started after the cluster.
         Store::KeyValue | Store::Service(_) => Ok(()),
         Store::Broker(broker, urls) => broker.check(urls, CHECK_MAX).await,

@@ -13,9 +13,6 @@ pub(super) struct Outbox {
 }
 
 pub(super) fn parse(text: &str) -> Result<Outbox, String> {
-    if !cfg!(feature = "outbox") {
-        return Err(crate::command::outbox::HELP.to_owned());
-    }
     let pair = text.split_once('=').filter(|(_, to)| !to.trim().is_empty());
     let (database, destinations) = pair.ok_or("expected DATABASE=DESTINATION,…")?;
     Ok(Outbox {

@@ -118,6 +118,10 @@ fn the_audit_names_the_store_that_was_broken() {
 }
 
 #[test]
+#[cfg_attr(
+    not(feature = "server-tests"),
+    ignore = "needs PostgreSQL: `cargo xtask test demo::` runs it"
+)]
 fn the_audit_of_databases_passes_after_their_server_was_killed() {
     let output = triumvir(&["demo", "--postgres", "--rows", "150"]);
     assert!(output.status.success(), "{}", text(&output));
@@ -154,6 +158,10 @@ fn a_program_without_mariadb_says_how_to_build_it() {
 /// The demo removes its tables from the user's database, unless the audit finds an error. It does
 /// not kill the server.
 #[tokio::test]
+#[cfg_attr(
+    not(feature = "server-tests"),
+    ignore = "needs PostgreSQL: `cargo xtask test demo::` runs it"
+)]
 async fn the_demo_cleans_up_the_database_of_the_user() {
     let mut server = Postgres::start(&[]).await.unwrap();
     let url = server.url("postgres");

@@ -107,7 +107,6 @@ fn each_participant_needs_a_name_of_its_own() {
     assert_eq!(folder.path().read_dir().unwrap().count(), 0);
 }
 
-#[cfg(feature = "service")]
 #[test]
 fn a_cluster_in_another_folder_is_named() {
     let leases = PortLease::take_together(&PORTS).unwrap();

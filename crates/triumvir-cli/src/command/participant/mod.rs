@@ -8,12 +8,14 @@ pub(crate) mod activemq {
     //! Replaces the adapter for ActiveMQ in a program that was built without it.
     super::not_built::not_built!("ActiveMQ", "activemq");
 }
-#[cfg(feature = "brokers")]
+#[cfg_attr(
+    not(any(feature = "nats", feature = "rabbitmq")),
+    expect(dead_code, reason = "only optional adapters use all of it")
+)]
 mod broker;
 mod copy;
 mod database;
 pub(crate) mod hosted;
-#[cfg(any(feature = "brokers", feature = "service"))]
 mod journal;
 #[cfg(feature = "kafka")]
 pub(crate) mod kafka;
@@ -42,15 +44,9 @@ pub(crate) mod nats {
     feature = "mariadb",
     feature = "nats",
     feature = "rabbitmq",
-    feature = "redis",
-    feature = "service",
-    feature = "webhook"
+    feature = "redis"
 )))]
 mod not_built;
-#[cfg(feature = "outbox")]
-mod outbox;
-#[cfg(not(feature = "outbox"))]
-#[path = "no_outbox.rs"]
 mod outbox;
 pub(crate) mod postgres;
 #[cfg(feature = "rabbitmq")]
@@ -68,22 +64,9 @@ pub(crate) mod redis {
     super::not_built::not_built!("Redis and Valkey", "redis");
 }
 pub(crate) mod reload;
-#[cfg(feature = "service")]
 pub(crate) mod service;
-#[cfg(not(feature = "service"))]
-pub(crate) mod service {
-    //! Replaces the adapter for services in a program that was built without it.
-    super::not_built::not_built!("services over HTTP", "service");
-}
-#[cfg(any(feature = "brokers", feature = "service"))]
 mod store_check;
-#[cfg(feature = "webhook")]
 pub(crate) mod webhook;
-#[cfg(not(feature = "webhook"))]
-pub(crate) mod webhook {
-    //! Replaces the adapter for webhooks in a program that was built without it.
-    super::not_built::not_built!("webhooks", "webhook");
-}
 
 use std::net::SocketAddr;
 use std::process::ExitCode;
