@@ -1,5 +1,7 @@
-//! The packages for Python, Go and Node.js against real clusters. `clients/java` has its own tests.
+//! Tests the client packages, mostly against real clusters. `clients/java` has most of its tests itself.
 
+mod defaults;
 mod languages;
 mod patterns;
+mod plain;
 mod python;

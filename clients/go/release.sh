@@ -12,7 +12,7 @@ trap 'rm -rf "$temporary"' EXIT
 cd "$temporary"
 
 cp -R "$module" "$name"
-rm -r "$name/tests" "$name/release.sh" "$name"/go.work*
+rm -r "$name/tests" "$name/tests-without-servers" "$name/release.sh" "$name"/go.work*
 cp "$root/LICENSE" "$name"
 # The archive lacks the other pages, so the links to them become plain text.
 sed -zE 's/\[([^]]+)\]\([^)]*\.md[^)]*\)/\1/g' "$root/docs/use/go.md" >"$name/README.md"

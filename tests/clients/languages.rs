@@ -15,12 +15,12 @@ use triumvir_tests::path;
 /// Proves: docs/use/contract.md holds with each driver, and so does the rest of the package's page.
 #[tokio::test(flavor = "multi_thread")]
 async fn go_with_postgres() -> anyhow::Result<()> {
-    with_postgres(go()?).await
+    with_postgres(go("work")?).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn go_with_mysql() -> anyhow::Result<()> {
-    with_mysql(go()?).await
+    with_mysql(go("./tests/...")?).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -33,20 +33,20 @@ async fn node_with_mysql() -> anyhow::Result<()> {
     with_mysql(node()?).await
 }
 
-fn go() -> anyhow::Result<Command> {
+fn go(packages: &str) -> anyhow::Result<Command> {
     let mut tests = tests_of("go", "go")?;
-    tests.args(["test", "-race", "-count=1", "-vet=off", "work"]);
+    tests.args(["test", "-race", "-count=1", "-vet=off", packages]);
     Ok(tests)
 }
 
 fn node() -> anyhow::Result<Command> {
     let mut tests = tests_of("node", "npm")?;
-    tests.arg("test");
+    tests.args(["run", "test:servers"]);
     Ok(tests)
 }
 
-/// Compiles a program of `tests/clients/languages/go` into `directory`.
-async fn build_go(source: &str, directory: &TempDir) -> anyhow::Result<PathBuf> {
+/// Compiles a program into `directory`. Its `source` is relative to `tests/clients/languages/go`.
+pub(super) async fn build_go(source: &str, directory: &TempDir) -> anyhow::Result<PathBuf> {
     let program = directory.path().join("program");
     let mut build = Command::new("go");
     build

@@ -16,9 +16,8 @@ const SAGAS: [&str; 3] = [
     "tests/test_saga_faults.py",
     "tests/test_saga_workers.py",
 ];
-const SAGA_PATHS: [&str; 4] = [
+const SAGA_PATHS: [&str; 3] = [
     "tests/test_saga_paths.py",
-    "tests/test_saga_fake.py",
     "tests/test_saga_examples.py",
     "../../docs/examples/sagas/python",
 ];
@@ -31,7 +30,7 @@ async fn the_package_for_python_passes_its_tests() -> anyhow::Result<()> {
     let others = [CONTRACT, CARELESS, CELERY_WORKER].into_iter();
     let others = others.chain(SAGAS).chain(SAGA_PATHS);
     let ignored: Vec<_> = others.flat_map(|file| ["--ignore", file]).collect();
-    with_postgres(pytest(&ignored)?).await
+    with_postgres(pytest(&[&["tests"], &ignored[..]].concat())?).await
 }
 
 /// Proves: each step of a saga commits once, also if its worker is killed or paused, and the fake behaves like a cluster.

@@ -7,10 +7,18 @@ use anyhow::{Context as _, ensure};
 use tokio::process::Command;
 use triumvir_testkit::{Mariadb, Postgres};
 
-use crate::{PARTICIPANTS, binary, path, python};
+use crate::{PARTICIPANTS, Setup, binary, path, python};
 
 /// A package's tests have pools for each of many libraries.
 const CONNECTIONS_MAX: &str = "400";
+
+/// Three replicas that host the adapters of the shop's databases. Unlike [`Setup::hosted`], this sets no timer.
+#[must_use]
+pub fn shipped_defaults() -> Setup {
+    let mut setup = Setup::production();
+    setup.config.hosted.extend(PARTICIPANTS.map(str::to_owned));
+    setup
+}
 
 /// The test runner of a package in `clients/`.
 pub fn tests_of(package: &str, runner: impl AsRef<OsStr>) -> anyhow::Result<Command> {
@@ -61,6 +69,7 @@ pub fn pytest(args: &[&str]) -> anyhow::Result<Command> {
         .args(args);
     tests
         .env("PYTHONPATH", package.join("src"))
+        .env("REQUIRE_LIBRARIES", "1")
         .env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1");
     Ok(tests)
 }
@@ -89,7 +98,7 @@ pub async fn as_app(mut tests: Command, server: &Postgres) -> anyhow::Result<()>
         .env("PGHOST", server.address().ip().to_string())
         .env("PGPORT", server.address().port().to_string())
         .env("PGUSER", "app");
-    pass(tests).await
+    pass(&mut tests).await.map(drop)
 }
 
 /// Runs `tests` with a MariaDB or MySQL server that has the databases of the shop.
@@ -105,12 +114,15 @@ pub async fn with_mysql(mut tests: Command) -> anyhow::Result<()> {
         server.sql(&database).await?;
     }
     tests.env("MYSQL_TCP_PORT", server.address().port().to_string());
-    pass(tests).await
+    pass(&mut tests).await.map(drop)
 }
 
-async fn pass(mut tests: Command) -> anyhow::Result<()> {
-    let output = tests.kill_on_drop(true).output().await?;
+/// Runs a command that must succeed. Returns all that it has printed.
+pub async fn pass(command: &mut Command) -> anyhow::Result<String> {
+    let output = command.kill_on_drop(true).output().await;
+    let program = command.as_std().get_program().display();
+    let output = output.with_context(|| format!("cannot start {program}"))?;
     let report = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{report}");
-    Ok(())
+    Ok(report.into_owned())
 }

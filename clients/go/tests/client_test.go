@@ -14,7 +14,6 @@ import (
 	"net/netip"
 	"net/url"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -24,10 +23,6 @@ import (
 	"triumvir.dev/triumvir"
 	"triumvir.dev/triumvir/internal/tuning"
 )
-
-func putKey(_ Context, txn *Transaction) error {
-	return txn.Add("keys", triumvir.Operations(triumvir.Operation{"put": {"key": txn.ID(), "value": []byte{0, 255}}}))
-}
 
 // payments is a service that refuses amounts above 100.
 func payments(w http.ResponseWriter, r *http.Request) {
@@ -171,14 +166,6 @@ func TestCallersWhoGiveUpBeforeASecondReplicaIsAsked(t *testing.T) {
 	equal(t, asked.Load(), before)
 }
 
-func run(t *testing.T, program string, args ...string) string {
-	output, err := exec.Command(program, args...).CombinedOutput()
-	if err != nil {
-		t.Fatalf("%s: %v: %s", program, err, output)
-	}
-	return string(output)
-}
-
 func TestMutualTLS(t *testing.T) {
 	onlyWithPostgres(t)
 	ours, theirs, members := t.TempDir(), t.TempDir(), "1="+spareAddress(1)
@@ -280,30 +267,4 @@ func TestAHookThatPanicsSkipsNoOther(t *testing.T) {
 		txn.OnCommit(func() { calls = append(calls, 1); panic("a bug") })
 		return txn.OnCommit(func() { calls = append(calls, 2) })
 	})
-}
-
-func TestVariablesOfTheApplication(t *testing.T) {
-	t.Setenv("REPLICAS", "3")
-	t.Setenv("CREDENTIALS", "user:secret")
-	must(triumvir.New(triumvir.Config{}))
-
-	t.Setenv("HTTP_PROXY", gateway(t, passage.forward))
-	silent := throughGateway(t, triumvir.Config{Patience: 1}, func(passage) (int, string) { return 0, "" })
-	fails(t, silent.Transact(t.Context(), putKey), triumvir.ErrUnavailable, "does not use HTTP_PROXY")
-}
-
-func TestMessageID(t *testing.T) {
-	record := triumvir.Received{Topic: "a", Partition: 1, Offset: 2, Timestamp: time.UnixMilli(3)}
-	for want, headers := range map[string]map[string]string{
-		"older":   {"triumvir_id": "older"},
-		"own":     {"triumvir_id": "own", "triumvir_topic": "a"},
-		"a/1/2/3": {"triumvir_id": "copied", "triumvir_topic": "b"},
-	} {
-		record.Headers = headers
-		equal(t, must(triumvir.MessageID(record, "")), want)
-		equal(t, must(triumvir.MessageID(record, "triumvir_id")), headers["triumvir_id"])
-		fails(t, errorOf(triumvir.MessageID(record, "id")), nil, "lacks the header")
-	}
-	equal(t, must(triumvir.MessageID(triumvir.Received{Headers: map[string]string{"Nats-Msg-Id": "n"}}, "")), "n")
-	fails(t, errorOf(triumvir.MessageID(triumvir.Received{}, "")), nil, "has no id")
 }

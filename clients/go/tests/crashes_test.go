@@ -138,7 +138,7 @@ func workAsVictim() {
 	go func() { reached.Wait(); fmt.Println() }()
 	io.Copy(io.Discard, os.Stdin)
 	stop()
-	must(0, workers.Wait())
+	workers.Wait()
 }
 
 func TestAKilledWorker(t *testing.T) { crashAtEachPoint(t, syscall.SIGKILL) }

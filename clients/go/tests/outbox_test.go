@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"encoding/json"
 	"math"
-	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -16,13 +15,6 @@ import (
 	"triumvir.dev/triumvir"
 	"triumvir.dev/triumvir/tests/internal/generated/ent"
 	"triumvir.dev/triumvir/triumvirtest"
-)
-
-type Row = triumvirtest.Row
-
-const (
-	hostile     = "'); drop table t; -- \\' \" ? $1 :x @y %s <é> 😀 \x00"
-	hostileJSON = `"'); drop table t; -- \\' \" ? $1 :x @y %s <é> 😀 \u0000"`
 )
 
 var outbox = triumvir.Outbox{MySQL: isMySQL}
@@ -47,22 +39,6 @@ func takeRows(t *testing.T) (all []Row) {
 	ok(t, rows.Err())
 	execute("orders", "delete from triumvir_outbox")
 	return all
-}
-
-// writeThree writes threeRows.
-func writeThree(ctx Context, tx triumvir.Execer) error {
-	return cmp.Or(
-		outbox.Publish(ctx, tx, "events",
-			triumvir.Message{To: "orders", Key: "4'2", Data: hostile, Headers: map[string]string{"kind": "?"}},
-			triumvir.Message{To: "raw", Data: []byte{0, 255}}),
-		outbox.Start(ctx, tx, "order", "a/'b", []any{uint64(math.MaxUint64), hostile}),
-		outbox.Signal(ctx, tx, "order", "a/'b", "paid", nil))
-}
-
-var threeRows = []Row{
-	{At: "events", Part: `{"publish":[{"data":` + hostileJSON + `,"headers":{"kind":"?"},"key":"4'2","to":"orders"},{"base64":"AP8=","to":"raw"}]}`},
-	{At: "saga.order", Part: `{"start":{"input":[18446744073709551615,` + hostileJSON + `],"key":"a/'b"}}`},
-	{At: "saga.order", Part: `{"signal":{"key":"a/'b","name":"paid","value":null}}`},
 }
 
 // followsItsTransaction expects that run ends its transaction as its body says.
@@ -151,35 +127,6 @@ func TestTheOutboxRefusesWhatIsNeverDelivered(t *testing.T) {
 	equal(t, len(takeRows(t)[0].Part), 2<<20)
 }
 
-func TestMessagesOfTheOutboxHaveTheTraceContext(t *testing.T) {
-	fake := triumvirtest.NewFake(t)
-	traced := triumvir.Outbox{Trace: func(_ Context, header http.Header) {
-		header.Set("traceparent", "00-a-b-01")
-		header.Set("tracestate", "a\nb")
-		header.Set("baggage", "secret")
-	}}
-	messages := []triumvir.Message{
-		{To: "a", Data: 1, Headers: map[string]string{"kind": "book"}},
-		{To: "a", Data: 2, Headers: map[string]string{"Traceparent": "own"}},
-	}
-	ok(t, traced.Publish(t.Context(), fake, "events", messages...))
-	equal(t, fake.Relayed()[0].Part, `{"publish":[{"data":1,"headers":{"kind":"book","traceparent":"00-a-b-01"},"to":"a"},`+
-		`{"data":2,"headers":{"Traceparent":"own"},"to":"a"}]}`)
-	equal(t, len(messages[0].Headers), 1)
-}
-
-// isPaid expects the saga of threeRows.
-func isPaid(t *testing.T, order *triumvir.Saga) {
-	t.Helper()
-	end := reaches(t, order.Handle("a/'b"), "done")
-	var number uint64
-	var text string
-	ok(t, json.Unmarshal(end.Input, &[]any{&number, &text}))
-	equal(t, []any{number, text, string(end.Results["paid"])}, []any{uint64(math.MaxUint64), hostile, "null"})
-}
-
-var payment = triumvir.Plan{Steps: steps(triumvir.Wait{Name: "paid"})}
-
 func TestTheFakeRelaysCommittedRows(t *testing.T) {
 	newOutbox("orders")
 	ctx, s, fake := t.Context(), plainShop(t), triumvirtest.NewFake(t)
@@ -192,15 +139,4 @@ func TestTheFakeRelaysCommittedRows(t *testing.T) {
 	ok(t, outbox.Start(ctx, s.orders.Execer, "order", "a/'b", "another"))
 	fails(t, fake.Relay(ctx, auditors["orders"]), nil, "cannot be delivered.*another input")
 	equal(t, len(takeRows(t)), 1)
-}
-
-func TestTheFakeTakesRowsWithoutADatabase(t *testing.T) {
-	ctx, fake := t.Context(), triumvirtest.NewFake(t)
-	fake.Fail(triumvirtest.AtCommit, triumvir.ErrConflict)
-	ok(t, fake.Client.Transact(ctx, func(ctx Context, txn *Transaction) error { return cmp.Or(writeThree(ctx, fake), putKey(ctx, txn)) }))
-	equal(t, fake.Relayed(), threeRows)
-	ok(t, fake.Run(ctx, fake.Client.Saga("order"), payment))
-	isPaid(t, fake.Client.Saga("order"))
-	fails(t, outbox.Signal(ctx, fake, "order", "other", "paid", nil), nil, "no saga")
-	fails(t, errorOf(fake.ExecContext(ctx, "delete from t")), nil, "only rows of the outbox")
 }

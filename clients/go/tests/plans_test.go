@@ -1,7 +1,6 @@
 package tests
 
 import (
-	"errors"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -9,8 +8,6 @@ import (
 
 	"triumvir.dev/triumvir"
 )
-
-func call(name string) triumvir.Call { return triumvir.Call{Name: name, Do: returning(name, nil)} }
 
 func TestTwoServices(t *testing.T) {
 	onlyWithPostgres(t)
@@ -52,23 +49,6 @@ func TestACompensationThatIsDeployedLater(t *testing.T) {
 	must(saga.Cancel(ctx))
 	equal(t, must(saga.Wait(ctx)), "undone")
 	equal(t, refunds.Load(), 1)
-}
-
-// givesUp is the same test for a cluster and for the fake.
-func givesUp(t *testing.T, client *triumvir.Client, retry triumvir.Retry, attempts int) {
-	keys, refunds := make(chan string, 100), make(chan *Attempt, 100)
-	ctx, order := workingWith(t, client, triumvir.Call{
-		Name: "charge", Retry: retry, Timeout: time.Minute,
-		Do:   func(_ Context, a *Attempt) (any, error) { keys <- a.Key(); return nil, errors.New("no answer") },
-		Undo: func(_ Context, a *Attempt) error { refunds <- a; return nil },
-	}, call("ship"))
-	equal(t, must(must(order.Start(ctx, "1", nil)).Wait(ctx)), "undone")
-	if len(keys) != attempts || len(refunds) != 1 {
-		t.Fatal(len(keys), "attempts, and compensations:", len(refunds))
-	}
-	refund := <-refunds
-	equal(t, []bool{refund.GivenUp(), refund.StepKey() == <-keys, refund.StepKey() == refund.Key()}, []bool{true, true, false})
-	fails(t, refund.ResultOf("charge", new(any)), nil, "was given up")
 }
 
 func TestACallThatIsGivenUpIsCompensated(t *testing.T) {

@@ -2,11 +2,9 @@ package tests
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"runtime"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -17,72 +15,6 @@ import (
 // working returns a new kind of sagas, with a worker until the end of the test.
 func working(t *testing.T, steps ...triumvir.AnyStep) (Context, *triumvir.Saga) {
 	return workingWith(t, client, steps...)
-}
-
-func workingWith(t *testing.T, client *triumvir.Client, steps ...triumvir.AnyStep) (Context, *triumvir.Saga) {
-	kind := client.Saga(newKind())
-	work(t, kind, triumvir.Plan{Steps: steps})
-	return limited(t), kind
-}
-
-func newKind() string { return fmt.Sprint("order-", newRow()) }
-
-func limited(t *testing.T) Context {
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	t.Cleanup(cancel)
-	return ctx
-}
-
-// work runs a worker until the end of the test, or of stop. By default, it loses no attempt because the machine is slow.
-func work(t *testing.T, kind *triumvir.Saga, plan triumvir.Plan) (stop func()) {
-	plan.Concurrency, plan.Lease = cmp.Or(plan.Concurrency, 2), cmp.Or(plan.Lease, time.Minute)
-	plan.Steps = slices.Clone(plan.Steps)
-	for i, step := range plan.Steps {
-		plan.Steps[i] = patient(step)
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan bool)
-	workers.Go(func() error { defer close(done); return kind.Work(ctx, plan) })
-	return func() { cancel(); <-done }
-}
-
-func patient(step triumvir.AnyStep) triumvir.AnyStep {
-	switch step := step.(type) {
-	case triumvir.Step:
-		step.Timeout = cmp.Or(step.Timeout, time.Minute)
-		return step
-	case triumvir.Call:
-		step.Timeout = cmp.Or(step.Timeout, time.Minute)
-		return step
-	case triumvir.Local:
-		step.Timeout = cmp.Or(step.Timeout, time.Minute)
-		return step
-	}
-	return step
-}
-
-func steps(all ...triumvir.AnyStep) []triumvir.AnyStep { return all }
-
-func returning(result any, err error) func(Context, *Attempt) (any, error) {
-	return func(Context, *Attempt) (any, error) { return result, err }
-}
-
-// reaches waits until the saga is in this state.
-func reaches(t *testing.T, saga *triumvir.SagaHandle, state string) triumvir.SagaDescription {
-	t.Helper()
-	var now triumvir.SagaDescription
-	defer func() {
-		if now.State != state {
-			t.Logf("%+v", now)
-		}
-	}()
-	until(t, "the saga is "+state, func() bool { now = must(saga.Describe(t.Context())); return now.State == state })
-	return now
-}
-
-func contains(t *testing.T, text, pattern string) {
-	t.Helper()
-	fails(t, errors.New(text), nil, pattern)
 }
 
 func TestSagas(t *testing.T) {
@@ -163,30 +95,4 @@ func TestABugUndoesNoSaga(t *testing.T) {
 	for key := range bugs {
 		equal(t, must(order.Handle(key).Wait(ctx)), "done")
 	}
-}
-
-func TestMistakesWithSagas(t *testing.T) {
-	ctx, order := t.Context(), client.Saga("order")
-	fails(t, errorOf(client.Saga("a/b").Start(ctx, "1", nil)), triumvir.ErrRefused, "kind has")
-	fails(t, errorOf(order.Start(ctx, "..", nil)), triumvir.ErrRefused, "key has")
-	fails(t, errorOf(order.Start(ctx, "1", strings.Repeat("a", 20_000))), triumvir.ErrRefused, "store it elsewhere")
-	fails(t, errorOf(order.Handle("1").Signal(ctx, "../cancel", nil)), triumvir.ErrRefused, "name has")
-	for pattern, steps := range map[string][]triumvir.AnyStep{
-		"has Steps":       nil,
-		"lacks Do":        {triumvir.Call{Name: "a"}},
-		"two steps":       {triumvir.Wait{Name: "a"}, triumvir.Wait{Name: "a"}},
-		"not 30ns":        {triumvir.Wait{Name: "a", Within: 30}},
-		"different names": {triumvir.WaitAny{Name: "a"}},
-		"belongs to the":  {triumvir.Wait{Name: "a"}, triumvir.WaitAny{Name: "b", Signals: []string{"a"}}},
-		"AtOnce and":      {triumvir.Call{Name: "a", Do: returning(nil, nil), AtOnce: -1}},
-		"needs a Version": {triumvir.Elsewhere("a")},
-		"not in Config":   {triumvir.Local{Name: "a", Database: "orders", Do: returning(nil, nil)}},
-		"Attempts is":     {triumvir.Call{Name: "a", Do: returning(nil, nil), Retry: triumvir.Retry{Attempts: -1}}},
-		"Pause is from":   {triumvir.Step{Name: "a", Do: returning(nil, nil), Retry: triumvir.Retry{Pause: 25 * time.Hour}}},
-	} {
-		fails(t, order.Work(ctx, triumvir.Plan{Steps: steps}), triumvir.ErrRefused, pattern)
-	}
-	wait := steps(triumvir.Wait{Name: "a"})
-	fails(t, order.Work(ctx, triumvir.Plan{Steps: wait, Lease: 2000}), triumvir.ErrRefused, "Lease is from")
-	fails(t, order.Work(ctx, triumvir.Plan{Steps: wait, Worker: "a\nb"}), triumvir.ErrRefused, "Worker has")
 }

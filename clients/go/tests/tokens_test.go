@@ -5,11 +5,9 @@ import (
 	"crypto/rand"
 	"encoding/base64"
 	"encoding/json"
-	"encoding/pem"
 	"fmt"
 	"log/slog"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -57,7 +55,6 @@ func startSecured(t *testing.T) *secured {
 	return s
 }
 
-func write(file, content string) { must(0, os.WriteFile(file, []byte(content), 0o600)) }
 func encoded(data []byte) string { return base64.RawURLEncoding.EncodeToString(data) }
 
 func (s *secured) token(left time.Duration) string {
@@ -203,35 +200,4 @@ func TestTokenSettings(t *testing.T) {
 	local := must(triumvirtest.StartLocalCluster(t.Context(), map[string]string{"keys": "kv"}))
 	defer local.Close()
 	ok(t, must(triumvir.New(triumvir.Config{Replicas: local.Replicas})).Transact(t.Context(), putKey))
-}
-
-func TestANewTokenGetsOneMoreTryAndEndsNoDoubt(t *testing.T) {
-	const denial = `{"code": "TV0053", "applied": "not-applied", "retry": "no"}`
-	for _, c := range []struct {
-		status   int
-		body     string
-		want     error
-		requests int32
-	}{{401, denial, triumvir.ErrRefused, 2}, {401, "{}", triumvir.ErrUnknown, 1}, {502, "{}", triumvir.ErrUnknown, 3}} {
-		directory := t.TempDir()
-		var requests atomic.Int32
-		var last atomic.Value
-		server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			status, body := c.status, c.body
-			if requests.Add(1) > 1 {
-				status, body = 401, denial
-			}
-			last.Store(r.Header.Get("Authorization"))
-			write(filepath.Join(directory, "token"), fmt.Sprint(requests.Load()))
-			w.WriteHeader(status)
-			fmt.Fprint(w, body)
-		}))
-		defer server.Close()
-		write(filepath.Join(directory, "token"), "0")
-		write(filepath.Join(directory, "ca.crt"), string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})))
-		web := must(triumvir.New(triumvir.Config{Replicas: []string{server.Listener.Addr().String()}, Credentials: directory}))
-		fails(t, errorOf(web.Saga("order").Start(t.Context(), "1", nil)), c.want, "")
-		equal(t, requests.Load(), c.requests)
-		equal(t, last.Load(), any(fmt.Sprint("Bearer ", c.requests-1)))
-	}
 }

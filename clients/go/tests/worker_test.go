@@ -47,8 +47,6 @@ func grpcAddresses() string {
 	return fmt.Sprint(address.Addr(), ":", address.Port()-100)
 }
 
-var hasty = triumvir.Retry{Pause: time.Millisecond, PauseMax: time.Millisecond}
-
 func TestTheCommitBringsTheNextAttempt(t *testing.T) {
 	onlyWithPostgres(t)
 	var claimed, leased atomic.Int32

@@ -1,5 +1,7 @@
-// One process runs all tests, so that they share one cluster.
+// One process runs all tests that need servers, so that they share one cluster. It loads every file in this directory
+// that imports the test runner. The lists only fix the order of some, so a new file needs no entry.
 
+import { readdirSync, readFileSync } from "node:fs";
 import "./contexts.mjs";
 import "./contract.mjs";
 import "./careless.mjs";
@@ -20,12 +22,10 @@ import "./fake.mjs";
 import "./programs.mjs";
 import { isMysql } from "./server.mjs";
 
-if (!isMysql) await import("./patient.mjs");
+// These need PostgreSQL, or use no database. In MySQL, the tests' user cannot create the relay's database.
+const NOT_WITH_MYSQL = ["patient.mjs", "relay.mjs", "paths.mjs", "tokens.mjs", "client.mjs"];
 
-// In MySQL, the tests' user cannot create a database.
-if (!isMysql) await import("./relay.mjs");
-
-// These use no database.
-if (!isMysql) await import("./paths.mjs");
-if (!isMysql) await import("./tokens.mjs");
-if (!isMysql) await Promise.all(["client", "transport", "answers", "fake-sagas"].map((name) => import(`./${name}.mjs`)));
+const here = new URL(".", import.meta.url);
+const hasTests = (name) => /\.[cm]?js$/.test(name) && /["']node:test["']/.test(readFileSync(new URL(name, here), "utf8"));
+const others = readdirSync(here).filter((name) => hasTests(name) && !NOT_WITH_MYSQL.includes(name));
+for (const name of isMysql ? others : [...others, ...NOT_WITH_MYSQL]) await import(`./${name}`);

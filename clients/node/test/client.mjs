@@ -4,7 +4,6 @@ import { execFile, spawn } from "node:child_process";
 import { randomInt } from "node:crypto";
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
-import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -12,14 +11,9 @@ import { promisify } from "node:util";
 import { context, propagation, ROOT_CONTEXT } from "@opentelemetry/api";
 import * as imported from "triumvir";
 import { LocalCluster } from "triumvir/testing";
-import { behindGateway, client, cluster, ignore, OutOfStock, raise, serve, triumvir, until } from "./shop.mjs";
+import { behindGateway, client, cluster, ignore, OutOfStock, raise, triumvir, until } from "./shop.mjs";
 
 const put = (t) => t.add("keys", { operations: [{ put: { key: t.id, value: "1" } }] });
-
-test("ESM and CommonJS get the same classes", () => {
-  const required = createRequire(import.meta.url)("triumvir");
-  for (const name of ["Triumvir", ...Object.keys(required)]) assert.equal(imported[name] ?? name, required[name]);
-});
 
 test("wrong settings are refused at once", async () => {
   for (const options of [{ replicas: [] }, { replicas: ["a"] }, { patience: NaN }, { credentials: "none" }, { x: 1 }]) {
@@ -37,17 +31,6 @@ test("TRIUMVIR_REPLICAS may have the gRPC ports", async (test) => {
   test.after(() => delete process.env.TRIUMVIR_REPLICAS);
   await configured.transact(put);
   assert(!warnings[0]?.includes(`${process.env.TRIUMVIR_REPLICAS.split(",")[0]} has not answered`));
-});
-
-test("after a cancelled request, the next one goes to another replica", async (test) => {
-  const controller = new AbortController();
-  let requests = 0;
-  const hung = await serve(test, () => (requests++, controller.abort()));
-  const next = await serve(test, (_, response) => response.writeHead(404).end());
-  const impatient = client({ replicas: [hung, next] });
-  await assert.rejects(impatient.transact(put, { signal: controller.signal }), { name: "AbortError" });
-  await assert.rejects(impatient.transact(put), /status 404/);
-  assert.equal(requests, 1);
 });
 
 test("only the attempt that commits calls its hooks, and their failure is not retried", async () => {

@@ -2,13 +2,11 @@
 
 import assert from "node:assert/strict";
 import { AsyncResource } from "node:async_hooks";
-import { execFile } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { promisify } from "node:util";
 import { build } from "esbuild";
 import { Conflict, Refused, Unknown } from "triumvir";
 import {
@@ -121,11 +119,4 @@ test("an ESM bundle shares pools and classes with the package", async () => {
   ];
   const others = [new Refused("") instanceof Conflict, new Refused("") instanceof Own, null instanceof Refused];
   assert.deepEqual([kinds.every(Boolean), others.some(Boolean)], [true, false]);
-});
-
-test("`managed` says once why not to use it", async () => {
-  const program = `const { managed } = await import(${JSON.stringify(outfile)});
-    for (const _ of [1, 2]) managed({ getTypeParser() {}, query() {} });`;
-  const { stderr } = await promisify(execFile)(process.execPath, ["--input-type=module", "--eval", program]);
-  assert.equal(stderr.match(/Use `guarded`/g).length, 1);
 });

@@ -4,7 +4,6 @@ import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { test } from "node:test";
-import { messageId, Unavailable } from "triumvir";
 import {
   assertRows,
   behindGateway,
@@ -16,21 +15,12 @@ import {
   query,
   raise,
   serve,
+  setEnvironment,
   triumvir,
 } from "./shop.mjs";
 import { plain } from "./stacks.mjs";
 
 const { databases } = plain;
-
-function setEnvironment(test, variables) {
-  const before = { ...process.env };
-  Object.assign(process.env, variables);
-  test.after(() =>
-    Object.keys(variables).forEach((name) =>
-      name in before ? (process.env[name] = before[name]) : delete process.env[name],
-    ),
-  );
-}
 
 test("the work of an application that is killed after PREPARE goes away", async (test) => {
   const [n, isPrepared] = [nextNumber(), gate()];
@@ -106,14 +96,6 @@ test("the application's own REPLICAS and CREDENTIALS are ignored", async (test) 
   await client({ replicas: undefined }).transact(() => 1);
 });
 
-test("without an answer, the error says that the proxy is not used", async (test) => {
-  const closing = await serve(test, ({ socket }) => socket.destroy());
-  setEnvironment(test, { HTTP_PROXY: `http://${closing}` });
-  const isExplained = (error) =>
-    error instanceof Unavailable && /directly, and does not use \w+_proxy/i.test(error.message);
-  await assert.rejects(client({ replicas: [closing], patience: 0 }).transact(assert.fail), isExplained);
-});
-
 test("a hook that fails does not skip the later ones", async () => {
   let calls = 0;
   await assert.rejects(
@@ -121,36 +103,4 @@ test("a hook that fails does not skip the later ones", async () => {
     /is committed/,
   );
   assert.equal(calls, 1);
-});
-
-test("the id of a message", () => {
-  const bytes = (all) => Object.fromEntries(Object.entries(all).map(([name, value]) => [name, Buffer.from(value)]));
-  const kafka = (headers) => ({
-    topic: "a",
-    partition: 1,
-    message: { offset: "7", timestamp: "9", headers: bytes(headers) },
-  });
-  const rdkafka = { topic: "a", partition: 1, offset: 7, timestamp: 9, headers: [bytes({ triumvir_id: "x" })] };
-  const nats = (headers) => ({
-    subject: "a",
-    sid: 1,
-    headers,
-    info: { stream: "s", streamSequence: 3, timestampNanos: 5000 },
-  });
-  for (const [id, ...args] of [
-    ["x", kafka({ triumvir_id: "x" })],
-    ["x", kafka({ triumvir_id: "x", triumvir_topic: "a" })],
-    ["a/1/7/9", kafka({ triumvir_id: "x", triumvir_topic: "b" })],
-    ["y", kafka({ triumvir_id: "x", id: "y" }), { header: "id" }],
-    ["x", rdkafka],
-    ["x", nats(new Map([["Nats-Msg-Id", "x"]]))],
-    ["s/3/5", nats()],
-    ["x", { fields: {}, properties: { messageId: "x" } }],
-    ["7", { message_id: 7 }],
-  ]) {
-    assert.equal(messageId(...args), id);
-  }
-  assert.throws(() => messageId(kafka({}), { header: "id" }), RangeError);
-  assert.throws(() => messageId({ fields: {}, properties: {} }), RangeError);
-  assert.throws(() => messageId(kafka({}).message), TypeError);
 });

@@ -1,34 +1,17 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { context, propagation, ROOT_CONTEXT } from "@opentelemetry/api";
-import { Conflict, Malformed, outbox, Refused } from "triumvir";
-import { Fake } from "triumvir/testing";
+import { Malformed, outbox, Refused } from "triumvir";
+import { INPUT, RELAYED, THREE, writeThree } from "./outbox-rows.mjs";
 import * as shop from "./shop.mjs";
 import { plain, registered, withEach, withRegistered } from "./stacks.mjs";
 
-const { auditors, client, ending, ignore, isMysql, nextNumber, OutOfStock, query, raise, until, working } = shop;
-const HOSTILE = "'); drop table t; -- \\' \" ? ?? $1 $$ :x @y %s <é> 😀 \0";
-const TEXT = JSON.stringify(HOSTILE);
-const INPUT = ["18446744073709551616", HOSTILE];
-const THREE = [
-  ["events", `{"publish":[{"to":"orders","key":"4'2","data":${TEXT}},{"to":"raw","base64":"AP8="}]}`],
-  ["saga.order", `{"start":{"key":"a/'b","input":${JSON.stringify(INPUT)}}}`],
-  ["saga.order", `{"signal":{"key":"a/'b","name":"paid","value":null}}`],
-];
-const RELAYED = THREE.map(([at, part]) => ({ at, ...JSON.parse(part) }));
+const { auditors, client, ending, fakeFor, ignore, isMysql, nextNumber, OutOfStock, query, raise, until, working } = shop;
 
 const COLUMNS = isMysql
   ? "(id bigint auto_increment primary key, at varchar(200) not null, part longtext not null) charset utf8mb4"
   : "(id bigint generated always as identity, at text not null, part text not null)";
 await query("orders", "drop table if exists triumvir_outbox");
 await query("orders", `create table triumvir_outbox ${COLUMNS}`);
-
-async function writeThree(db) {
-  const own = outbox(db);
-  await own.publish("events", { to: "orders", key: "4'2", data: HOSTILE }, { to: "raw", data: Buffer.from([0, 255]) });
-  await own.start("order", "a/'b", [2n ** 64n, HOSTILE]);
-  await own.signal("order", "a/'b", "paid");
-}
 
 /** Empties the outbox. */
 async function takeRows() {
@@ -46,12 +29,6 @@ async function followsItsTransaction(run) {
   assert.deepEqual(await takeRows(), []);
   await run(writeThree);
   assert.deepEqual(await takeRows(), THREE);
-}
-
-function fakeFor(test) {
-  const fake = Fake.start();
-  test.after(() => fake.stop());
-  return fake;
 }
 
 /** A transaction of the library alone. */
@@ -152,31 +129,6 @@ describe("the outbox", () => {
       );
     }
     assert.deepEqual(await takeRows(), []);
-  });
-
-  test("gives messages the trace context", async (test) => {
-    const fake = fakeFor(test);
-    const given = Object.entries({ traceparent: "00-a-b-01", tracestate: "a\nb", baggage: "secret" });
-    context.setGlobalContextManager({ active: () => ROOT_CONTEXT, disable: ignore });
-    propagation.setGlobalPropagator({ inject: (_, to, { set }) => given.forEach((pair) => set(to, ...pair)) });
-    test.after(() => [context, propagation].forEach((one) => one.disable()));
-    const headers = [undefined, { kind: "book" }, { Traceparent: "own" }];
-    await outbox({}).publish("events", ...headers.map((headers) => ({ to: "a", data: 1, headers })));
-    assert.deepEqual(
-      fake.relayed[0].publish.map(({ headers }) => headers),
-      [{ traceparent: "00-a-b-01" }, { traceparent: "00-a-b-01", kind: "book" }, { Traceparent: "own" }],
-    );
-  });
-
-  test("of a mock starts and signals a fake saga when its transaction commits", async (test) => {
-    const [fake, own] = [fakeFor(test), client({ databases: { orders: {} } })];
-    const order = own.saga("order").wait("paid");
-    working(test, order);
-    fake.fail("commit", new Conflict("a lock"));
-    await own.transact((t) => t.at("orders", writeThree));
-    assert.deepEqual([fake.relayed, await ending(order.handle("a/'b"))], [RELAYED, "done"]);
-    await assert.rejects(outbox({}).signal("order", "other", "paid"), /no saga/);
-    await assert.rejects(outbox(Promise.resolve()).start("order", 1), /no promise/);
   });
 
   test("keeps a row that the fake cannot deliver", async (test) => {

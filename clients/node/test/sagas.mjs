@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { after, test } from "node:test";
-import { Malformed, Refused } from "triumvir";
-import { assertRows, behindGateway, ignore, insert, nextNumber, OutOfStock, raise, triumvir } from "./shop.mjs";
+import { Refused } from "triumvir";
+import { assertRows, insert, nextNumber, OutOfStock, raise, triumvir } from "./shop.mjs";
 import { withPool } from "./stacks.mjs";
 
 withPool("sagas", (stack) => {
@@ -61,17 +61,5 @@ withPool("sagas", (stack) => {
     await assert.rejects(saga.wait({ signal: AbortSignal.timeout(10) }), { name: "TimeoutError" });
     await saga.cancel();
     assert.equal(await saga.wait(), "undone");
-  });
-
-  test("mistakes are refused where they are made", async (test) => {
-    const saga = triumvir.saga("wrong").step("a", ignore);
-    assert.throws(() => triumvir.saga("a/b"), Malformed);
-    assert.throws(() => saga.step("a", ignore), /two steps/);
-    assert.throws(() => saga.step("b", ignore, { compensate: ignore }), /the options are/);
-    assert.throws(() => saga.wait("c", { within: 0 }), /above 0/);
-    await assert.rejects(saga.start(".."), Malformed);
-    await assert.rejects(saga.start(1, "x".repeat(20_000)), /store it elsewhere/);
-    const denied = await behindGateway(test, () => [403, { retry: "no", title: "not permitted" }]);
-    await assert.rejects(denied.saga("order").step("a", ignore).work(), /not permitted/);
   });
 });

@@ -7,9 +7,9 @@ import { hostname } from "node:os";
 import { after, describe, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { promisify } from "node:util";
-import { AlreadyDone, Malformed, Refused, Terminated } from "triumvir";
+import { AlreadyDone, Terminated } from "triumvir";
 import * as shop from "./shop.mjs";
-import { plain, registered } from "./stacks.mjs";
+import { registered } from "./stacks.mjs";
 
 const { behindGateway, client, cluster, described, ending, gate, ignore, isMysql, nextNumber, raise } = shop;
 const { triumvir, until, warnings, workersStopped, working } = shop;
@@ -235,21 +235,5 @@ function declare() {
     await stop();
     assert.deepEqual(refused, ["worker"]);
     await assert.rejects(own.saga("new", { version: 1 }).step("a", ignore).work(), /unknown field `version`/);
-  });
-
-  test("mistakes in plans and workers are refused at once", async () => {
-    const saga = plain.client.saga("mistaken").step("a", ignore);
-    for (const version of [0, 1.5, "1", 2 ** 32]) assert.throws(() => triumvir.saga("a", { version }), Malformed);
-    for (const options of [{ attempts: 0 }, { attempts: 1e7 }, { deadline: -1 }, { pause: 1e8 }, { pauseMax: NaN }]) {
-      assert.throws(() => saga.call("b", ignore, options), Malformed);
-    }
-    assert.throws(() => saga.elsewhere("b"), /needs the option `version`/);
-    assert.throws(() => saga.elsewhere("b", { pivot: true }), /no options/);
-    assert.throws(() => saga.local("b", ignore), Refused);
-    assert.throws(() => saga.local("b", "stock", ignore, { isolation: "none" }), /isolation must be/);
-    for (const options of [{ lease: 499 }, { lease: 1e6 }, { worker: "" }, { worker: "é".repeat(65) }]) {
-      await assert.rejects(plain.client.saga("mistaken").step("a", ignore).work(options), Malformed);
-    }
-    await assert.rejects(saga.local("b", "other", ignore).work(), /other is not registered/);
   });
 }

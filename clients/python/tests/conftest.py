@@ -3,11 +3,11 @@
 import json
 import os
 import signal
+import socket
 import subprocess
 from contextlib import contextmanager
 from pathlib import Path
 
-import psycopg
 import pytest
 import servers
 from gateway import post
@@ -17,6 +17,7 @@ from triumvir.drivers import sql
 from triumvir.registered import sources
 from triumvir.testing import LocalCluster
 from triumvir.testing.cluster import program
+from triumvir.testing.fixtures import triumvir_cluster, triumvir_fake  # noqa: F401
 
 TABLES = {
     "orders": ["create table placed_orders (number int primary key, item text not null)"],
@@ -27,11 +28,20 @@ TABLES = {
 }
 
 
+def pytest_terminal_summary(terminalreporter, config):
+    if config.args == config.getini("testpaths"):
+        count = len(list(Path(__file__).parent.glob("test_*.py")))
+        terminalreporter.write_line(f"Left out: the {count} files clients/python/tests/test_*.py, which need servers.")
+        terminalreporter.write_line(
+            "Run them, and any test that lacks a library, with `cargo xtask test --lane python`."
+        )
+
+
 class Shop:
     """What is in the databases."""
 
     def query(self, database: str, query: str) -> list:
-        with psycopg.connect(dbname=database, autocommit=True) as connection:
+        with servers.connect(database) as connection:
             return [row[0] for row in connection.execute(query)]
 
     def orders(self) -> list[int]:
@@ -73,9 +83,17 @@ def real_promise():
 
 
 @pytest.fixture
+def nobody():
+    """An address that refuses connections. No other process can take it."""
+    with socket.socket() as bound:
+        bound.bind(("127.0.0.1", 0))
+        yield f"127.0.0.1:{bound.getsockname()[1]}"
+
+
+@pytest.fixture
 def shop():
     for database, statements in TABLES.items():
-        with psycopg.connect(dbname=database) as connection:
+        with servers.connect(database) as connection, connection.transaction():
             connection.execute("drop table if exists placed_orders, items")
             for statement in statements:
                 connection.execute(statement)
@@ -85,7 +103,7 @@ def shop():
 
 
 @pytest.fixture
-def stack(request, triumvir_cluster):
+def stack(request, triumvir_cluster):  # noqa: F811
     """The driver that the test names as a parameter. Afterwards, nothing may stay prepared."""
     request.param.open()
     yield request.param

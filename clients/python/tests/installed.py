@@ -1,4 +1,4 @@
-"""`cargo xtask release` runs this in a new environment, which has only the package and pytest."""
+"""`cargo xtask release` and tests/clients/plain.rs run this in a new environment with only the package and pytest."""
 
 import pytest
 

@@ -5,9 +5,6 @@ import itertools
 import os
 import time
 
-import psycopg
-import pymysql
-
 IS_MYSQL = "MYSQL_TCP_PORT" in os.environ
 DATABASES = ("orders", "stock")
 # The application's user is not the adapter's, which can neither see nor end its connections.
@@ -26,6 +23,10 @@ def url(database):
 
 
 def connect(database):
+    # conftest.py imports this module also where no driver is installed.
+    import psycopg
+    import pymysql
+
     if IS_MYSQL:
         return pymysql.connect(**{**PYMYSQL, "user": "app"}, database=database, autocommit=True)
     return psycopg.connect(dbname=database, autocommit=True)

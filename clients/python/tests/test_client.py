@@ -7,7 +7,6 @@ import logging
 import os
 import random
 import signal
-import socket
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -188,19 +187,6 @@ def test_a_statement_that_failed_is_not_forgotten(shop):
                 orders.execute("select 1 / 0")
 
 
-@pytest.fixture
-def nobody():
-    """An address that refuses connections. No other process can take it."""
-    with socket.socket() as bound:
-        bound.bind(("127.0.0.1", 0))
-        yield f"127.0.0.1:{bound.getsockname()[1]}"
-
-
-def test_without_a_cluster_the_error_names_the_addresses(nobody):
-    with pytest.raises(Unavailable, match=f"{nobody}.*refused"):
-        Triumvir([nobody], patience=0.1).transact(lambda transaction: None)
-
-
 def test_a_process_that_forks_gets_its_own_connections(shop):
     place_order(1)
     child = os.fork()
@@ -214,27 +200,12 @@ def test_a_process_that_forks_gets_its_own_connections(shop):
     assert shop.orders() == [1, 2, 3]
 
 
-def test_settings_are_checked(tmp_path):
-    for wrong in (["localhost"], [], ["https://a:1"], "a:1,b"):
-        with pytest.raises(ValueError, match="HOST:PORT"):
-            Triumvir(wrong)
-    assert Triumvir(["http://localhost:7501/", "[::1]:7502"])
-    with pytest.raises(ValueError, match=r"ca\.crt does not exist"):
-        Triumvir(credentials=tmp_path)
-
-
 def test_variables_of_the_application_are_not_taken(triumvir_cluster, monkeypatch):
     monkeypatch.setenv("CREDENTIALS", '{"key": "made-up-secret"}')
     monkeypatch.setenv("TRIUMVIR_REPLICAS", ",".join(triumvir_cluster.replicas))
     for own in ("3", "web:two"):
         monkeypatch.setenv("REPLICAS", own)
         Triumvir().transact(lambda transaction: None)
-
-
-def test_the_error_says_that_a_proxy_is_not_used(monkeypatch, nobody):
-    monkeypatch.setenv("http_proxy", f"http://{nobody}")
-    with pytest.raises(Unavailable, match=r"(?i)_proxy is not used"):
-        Triumvir([nobody], patience=0).transact(lambda transaction: None)
 
 
 def test_another_spelling_of_the_addresses_joins_and_another_cluster_does_not(shop, triumvir_cluster):

@@ -25,9 +25,8 @@ from test_contract import Order, OutOfStock, every, having, is_session, register
 
 from triumvir import Conflict, NotPrepared, Triumvir
 from triumvir.drivers.snapshot import warned
-from triumvir.drivers.statements import classify
 from triumvir.exchange import Cluster
-from triumvir.registered import held, independent, settings, sources
+from triumvir.registered import held, independent, sources
 
 one = having(stacks.REGISTERED[:1])
 BARE = [stack for stack in stacks.REGISTERED if not isinstance(stack, stacks.Alchemy)]
@@ -479,40 +478,6 @@ def test_a_step_of_a_saga_enters_a_database_twice(stack):
     with sagas.working(1):
         assert saga.wait() == "done"
     assert order.rows() == {"orders": {order.number, order.second}, "stock": {order.number}}
-
-
-@pytest.mark.parametrize(
-    ("text", "kind"),
-    [
-        ("/* done */ COMMIT ;", "commit"),
-        ("-- why\nend work", "commit"),
-        ("select 'a; commit'", "work"),
-        ("do $x$ begin perform 1; end $x$", "work"),
-        (r"select e'\'; commit'", "work"),
-        ("insert into t values (1); commit", "forbidden"),
-        ("commit and chain", "forbidden"),
-        ("prepare transaction 'mine'", "forbidden"),
-        ('ROLLBACK TO "a b"', "rollback to"),
-        ("create function f() returns int begin atomic select 1; end", "work"),
-    ],
-)
-def test_statements_are_told_apart(text, kind):
-    assert classify(text, False).kind == kind
-
-
-@pytest.mark.parametrize(
-    ("text", "values", "names"),
-    [
-        ("""/* a */ SET LOCAL "app.Tenant" = 'a; set local b = 1'; set local time zone 1""", (), "app.tenant timezone"),
-        ("select set_config('a.b', concat('(', 1), true), set_config('a.c', 'x', false)", None, "a.b"),
-        ("select %s, set_config(%s, %s, %s)", [1, "a.b", "x", True], "a.b"),
-        ("select set_config(%(a)s::VARCHAR, %(b)s, %(c)s)", {"a": "a.b", "b": "x", "c": False}, ""),
-        ("select set_config($2, $1, true)", ("x", "role"), "role"),
-        ("select set_config($1, 'x', true)", ("a'b",), ""),
-    ],
-)
-def test_the_names_of_local_settings_are_found(text, values, names):
-    assert settings.changed(text, values) == names.split()
 
 
 if not IS_MYSQL:

@@ -3,12 +3,10 @@
 import asyncio
 import datetime
 import logging
-import sqlite3
 import subprocess
 import threading
 import time
 import uuid
-from contextlib import nullcontext
 
 import psycopg
 import pytest
@@ -283,37 +281,3 @@ def test_a_step_keeps_its_prepared_work_for_longer_than_an_orphan(kind, triumvir
         finally:
             adapter.kill()
     assert saga.describe().results == {"a": 0}
-
-
-def test_the_fake_stands_in_for_other_services_and_skips_the_pauses_of_a_policy(triumvir_fake):
-    database = sqlite3.connect(":memory:")
-    database.execute("create table t (n)")
-    order, calls = Triumvir(databases={"stock": lambda: nullcontext(database)}).saga("order", version=1), []
-
-    @order.local("stock")
-    def reserve(step, stock):
-        stock.execute("insert into t values (1)")
-
-    reserve.undo(lambda step, stock: stock.execute("insert into t values (-1)"))
-    order.elsewhere("check")
-
-    @order.call(pause=HOUR, deadline=3.5 * HOUR)
-    def charge(call):
-        calls.append(call.result_of("check"))
-        raise OSError
-
-    charge.undo(lambda call: calls.append(call.given_up))
-    saga = order.start(1)
-    triumvir_fake.fail("commit", Refused("lost", {}))
-    for _ in range(2):
-        triumvir_fake.advance(1)
-        triumvir_fake.work(order)
-    assert saga.describe().step == "check"
-    triumvir_fake.elsewhere(order, "check", "fine")
-    triumvir_fake.work(order)
-    assert (saga.wait(0), calls) == ("undone", [*["fine"] * 4, True])
-    triumvir_fake.elsewhere(order, "check", Refused("fraud"))
-    saga = order.start(2)
-    triumvir_fake.work(order)
-    assert (saga.wait(0), saga.describe().cause) == ("undone", "fraud")
-    assert database.execute("select n from t").fetchall() == [(1,), (-1,)] * 2

@@ -2,7 +2,6 @@
 
 import asyncio
 import datetime
-import sqlite3
 from contextlib import nullcontext, suppress
 from decimal import Decimal
 
@@ -12,7 +11,7 @@ import stacks
 from sagas import LONG, Flow, fail, scenario, written
 from stacks import done
 
-from triumvir import AsyncTriumvir, Conflict, NotPrepared, Refused, Triumvir, Unknown
+from triumvir import Conflict, NotPrepared, Refused
 from triumvir.django import atomic
 from triumvir.testing import Fake
 
@@ -303,94 +302,3 @@ async def test_only_a_second_cancellation_of_the_worker_aborts_a_step(flow):
         await worker
     assert "the worker was cancelled" in (await flow.until(second, lambda found: found.error)).error
     assert (written(first), written(second)) == (["a"], [])
-
-
-def test_the_fake_runs_steps_in_the_test_and_advances_the_time(triumvir_fake):
-    fake, order, database = triumvir_fake, Triumvir().saga("order"), sqlite3.connect(":memory:")
-    database.execute("create table t (n)")
-
-    @order.step
-    def reserve(step):
-        with step.at("orders", nullcontext(database)):
-            database.execute("insert into t values (1)")
-
-    order.wait("first", within=DAY, otherwise=1)
-    order.wait("second", within=DAY, otherwise=2)
-    order.call(name="charge")(lambda call: fail(OSError()))
-    saga = order.start(1)
-    for step, error, state in ("commit", Conflict("a lock"), "running"), ("answer", Unknown("lost"), "waiting"):
-        fake.fail(step, error)
-        fake.advance(0.1)
-        fake.work(order)
-        assert saga.describe().state == state
-    fake.advance(2 * DAY)
-    fake.work(order)
-    assert (saga.cancel().state, saga.describe().step) == ("running", "charge")
-    fake.advance(DAY / 2)
-    assert "12 hours" in saga.describe().stuck
-    assert database.execute("select n from t").fetchall() == [(1,)]
-
-
-def test_the_fake_runs_coroutines(triumvir_fake):
-    order = AsyncTriumvir().saga("order")
-
-    @order.step
-    async def reserve(step):
-        async def refuse():
-            raise Refused("sold out")
-
-        async with asyncio.TaskGroup() as group:
-            group.create_task(refuse())
-
-    async def test():
-        saga = await order.start(1)
-        await triumvir_fake.work(order)
-        assert await saga.wait(0) == "undone"
-
-    asyncio.run(test())
-
-
-def test_wrong_declarations_are_refused_at_once(triumvir_fake):
-    client = Triumvir()
-    order = client.saga("order")
-
-    def plain(step): ...
-
-    async def coroutine(step): ...
-
-    def generator(step):
-        yield
-
-    declared = order.step(plain)
-    declared.undo(plain)
-    for text, wrong in {
-        "use AsyncTriumvir": lambda: order.call(coroutine),
-        "use Triumvir": lambda: AsyncTriumvir().saga("order").step(plain),
-        "generator": lambda: declared.undo(generator),
-        "one argument": lambda: order.step(client.transaction(plain)),
-        "name=": lambda: order.step("reserve"),
-        "two steps": lambda: order.call(plain),
-        "compensation already": lambda: declared.undo(plain),
-        "at most 0:05:00": lambda: order.step(name="slow", timeout=DAY)(plain),
-        "timedelta": lambda: order.wait("sleep", within="2d"),
-        "kind": lambda: client.saga("a/b"),
-        "key": lambda: order.start(".."),
-        "signal's name": lambda: order.handle(1).signal("../cancel"),
-        "no JSON": lambda: order.start(1, float("nan")),
-        "no steps": lambda: client.saga("empty").work(),
-        "no option `attempt`": lambda: order.call(name="a", attempt=5)(plain),
-        "1 to 1000000": lambda: order.call(name="a", attempts=0)(plain),
-        "at most 1 day": lambda: order.call(name="a", pause=2 * DAY)(plain),
-        "longer than `pause_max`": lambda: order.call(name="a", pause=2, pause_max=1)(plain),
-        "`version` is": lambda: client.saga("order", version=0),
-        "needs a version": lambda: order.elsewhere("charge"),
-        "name the database": lambda: order.local(plain),
-        "two arguments": lambda: order.local("stock", name="a")(plain),
-        "not registered": lambda: (one := client.saga("local")).local("stock", name="a")(lambda *_: 0) and one.work(),
-        "at least one": lambda: order.work(0),
-        "at most 32": lambda: [order.wait(f"w{number}") for number in range(32)],
-    }.items():
-        with pytest.raises((TypeError, ValueError), match=text):
-            wrong()
-    with order.working(), pytest.raises(RuntimeError, match="declare all steps first"):
-        order.wait("late")

@@ -154,26 +154,6 @@ def test_the_last_good_token_outlasts_a_rewrite(replica, token, caplog):
     commit(client)
 
 
-def test_a_token_in_place_of_its_path_is_not_shown():
-    with pytest.raises(ValueError, match="the token itself") as raised:
-        Triumvir(token_file="eyJ" + "secret" * 100)
-    assert "secret" not in str(raised.value)
-
-
-@pytest.mark.parametrize("content", [None, " \n", "secret\nx: y", "secret\u00e9", "secret" * 20_000], ids=range(5))
-def test_an_unusable_file_is_named(content, tmp_path, monkeypatch):
-    file = tmp_path / "own"
-    if content is not None:
-        file.write_bytes(content.encode())
-    with pytest.raises(ValueError, match=f"token file: {file} ") as raised:
-        Triumvir(token_file=file)
-    assert "secret" not in str(raised.value)
-    monkeypatch.setenv("TRIUMVIR_TOKEN_FILE", str(file))
-    client = Triumvir()
-    with pytest.raises(ValueError, match=f"token file: {file} "):
-        commit(client)
-
-
 def test_a_token_is_not_sent_in_clear_text(token):
     with pytest.raises(ValueError, match="http://b:2: a token is never sent in clear text"):
         Triumvir(["a:1", "http://b:2"], token.parent)

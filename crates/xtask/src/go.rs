@@ -8,7 +8,7 @@ use anyhow::{Context as _, ensure};
 use crate::process::{self, root};
 
 /// The programs outside the module.
-const OTHERS: [&str; 11] = [
+const OTHERS: [&str; 13] = [
     "../../benches/go/commits.go",
     "../../benches/go/order.go",
     "../../docs/examples/go/client/main.go",
@@ -17,9 +17,11 @@ const OTHERS: [&str; 11] = [
     "../../docs/examples/sagas/go/heartbeat/main.go",
     "../../docs/examples/sagas/go/polling/main.go",
     "../../docs/examples/sagas/go/transfer/main.go",
+    "../../tests/clients/defaults/orders.go",
     "../../tests/clients/languages/go/main.go",
     "../../tests/clients/languages/go/parts/main.go",
     "../../tests/released/634e3262/order.go",
+    "../../tests/released/ebf3a2f2/order.go",
 ];
 
 /// Downloads and compiles the drivers, so that no test has to.

@@ -4,7 +4,7 @@ use crate::process::{self, root};
 use crate::tools;
 
 /// What is checked beside the package.
-const OTHERS: [&str; 13] = [
+const OTHERS: [&str; 16] = [
     "../../docs/examples/python/client",
     "../../docs/examples/python/django_tests",
     "../../docs/examples/python/fastapi",
@@ -12,12 +12,15 @@ const OTHERS: [&str; 13] = [
     "../../benches/java",
     "../../benches/python",
     "../../tests/clients/careless",
+    "../../tests/clients/defaults",
     "../../tests/clients/languages",
+    "../../tests/conftest.py",
     "../../tests/brokers/receiving",
     "../../tests/operations/logins",
     "../../tests/operations/deploy/clusters.py",
     "../../tests/operations/kubernetes/chart",
     "../../tests/released/634e3262",
+    "../../tests/released/ebf3a2f2",
 ];
 
 pub(crate) fn check() -> anyhow::Result<()> {

@@ -4,6 +4,7 @@
 mod archive;
 mod bom;
 mod chart;
+mod client_wheel;
 mod clients;
 mod container;
 mod contents;
@@ -56,6 +57,7 @@ enum Part {
     Debian,
     Image,
     Wheel,
+    ClientWheel,
     Jars,
     Npm,
     Go,
@@ -88,6 +90,7 @@ impl Part {
             Self::Debian => format!("triumvir_{VERSION}_{debian}.deb"),
             Self::Image => format!("triumvir-image-{VERSION}-{machine}.tar.gz"),
             Self::Wheel => format!("triumvir-{VERSION}-{}.whl", wheel::tag()),
+            Self::ClientWheel => format!("triumvir_client-{VERSION}-py3-none-any.whl"),
             Self::Jars => format!("triumvir-maven-{VERSION}.zip"),
             // Helm and npm give their archives the same name. Helm's is part of a chart's address.
             Self::Npm => format!("triumvir-npm-{VERSION}.tgz"),
@@ -110,7 +113,7 @@ impl Part {
             Self::Archive | Self::Manual => site::build().map(drop),
             Self::Debian => debian::prepare(),
             Self::Image => container::prepare(),
-            Self::Wheel => wheel::python().map(drop),
+            Self::Wheel | Self::ClientWheel => wheel::python().map(drop),
             Self::Jars => maven::prepare(),
             Self::Npm => clients::prepare_npm(),
             Self::Go => clients::prepare_go(),
@@ -125,6 +128,7 @@ impl Part {
             Self::Debian => debian::run(job),
             Self::Image => container::run(job),
             Self::Wheel => wheel::run(job),
+            Self::ClientWheel => client_wheel::run(job),
             Self::Jars => maven::run(job),
             Self::Npm => clients::run("node", job),
             Self::Go => clients::run("go", job),

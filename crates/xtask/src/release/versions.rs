@@ -8,7 +8,7 @@ use super::{VERSION, files};
 use crate::process::project_files;
 
 /// Files that must state the version, and what stands before it. White space and quotes do not count.
-const STATED: [(&str, &str); 7] = [
+const STATED: [(&str, &str); 8] = [
     ("CHANGELOG.md", "##"),
     (
         "clients/java/pom.xml",
@@ -16,6 +16,7 @@ const STATED: [(&str, &str); 7] = [
     ),
     ("clients/node/package.json", "name:triumvir,version:"),
     ("clients/node/package-lock.json", "name:triumvir,version:"),
+    ("clients/python/client/pyproject.toml", "version="),
     ("deploy/helm/triumvir/Chart.yaml", "version:"),
     ("deploy/helm/triumvir/Chart.yaml", "appVersion:"),
     ("deploy/kubernetes/kustomization.yaml", "newTag:"),

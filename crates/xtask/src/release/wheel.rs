@@ -2,7 +2,7 @@
 //! metadata, and `wheel` packs the files.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, ensure};
@@ -43,9 +43,12 @@ pub(super) fn tag() -> String {
 
 pub(super) fn run(job: &Job<'_>) -> anyhow::Result<()> {
     pack(job)?;
-    let mut twine = Command::new(python()?.join("twine"));
-    process::run(twine.args(["check", "--strict"]).arg(job.packed))?;
-    install(job)
+    let environment = install(job)?;
+    ensure!(
+        fs::read(environment.join("bin/triumvir"))? == fs::read(job.program)?,
+        "the wheel has installed another program"
+    );
+    commit(&environment)
 }
 
 fn pack(job: &Job<'_>) -> anyhow::Result<()> {
@@ -89,8 +92,10 @@ fn pack(job: &Job<'_>) -> anyhow::Result<()> {
     process::run(wheel.arg(job.packed.parent().context("a file has a directory")?))
 }
 
-/// Installs the wheel into a new environment, and commits there with its fixture for pytest and its own program.
-fn install(job: &Job<'_>) -> anyhow::Result<()> {
+/// Checks the wheel's metadata, and installs it into a new environment. Returns the directory of that.
+pub(super) fn install(job: &Job<'_>) -> anyhow::Result<PathBuf> {
+    let mut twine = Command::new(python()?.join("twine"));
+    process::run(twine.args(["check", "--strict"]).arg(job.packed))?;
     let environment = job.scratch.join("environment");
     process::run(
         Command::new(python()?.join("python"))
@@ -106,13 +111,14 @@ fn install(job: &Job<'_>) -> anyhow::Result<()> {
         &pinned("pytest")?,
     ]);
     process::run(pip.arg(job.packed))?;
-    ensure!(
-        fs::read(programs.join("triumvir"))? == fs::read(job.program)?,
-        "the wheel has installed another program"
-    );
+    Ok(environment)
+}
+
+/// Commits in the environment, with the package's fixture for pytest and the program that is installed there.
+pub(super) fn commit(environment: &Path) -> anyhow::Result<()> {
     let test = "test_installed.py";
     files::copy("clients/python/tests/installed.py", &environment.join(test))?;
-    let mut pytest = Command::new(programs.join("pytest"));
+    let mut pytest = Command::new(environment.join("bin/pytest"));
     pytest.env_clear().env("PATH", "/usr/bin:/bin");
     process::run(pytest.args(["--quiet", test]).current_dir(environment))
 }

@@ -125,11 +125,15 @@ def drain(databases: list[str], port: int) -> None:
 
 
 def program() -> str:
-    """The program `triumvir`, which is installed with this package."""
+    """The program `triumvir`. The distribution `triumvir` installs it, and `triumvir-client` does not."""
     installed = Path(sysconfig.get_path("scripts"), "triumvir")
     found = str(installed) if installed.exists() else shutil.which("triumvir")
     if not found:
-        raise FileNotFoundError(f"the program triumvir is neither at {installed} nor in PATH")
+        raise FileNotFoundError(
+            f"the program triumvir is neither at {installed} nor in PATH. A local cluster needs it. Install a release "
+            "as docs/run/install.md says, or run `cargo build` in a clone of Triumvir and add its target/debug to "
+            "PATH. `Fake` and the fixture triumvir_fake need no program."
+        )
     return found
 
 

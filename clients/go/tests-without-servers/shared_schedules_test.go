@@ -1,12 +1,10 @@
+//go:build go1.25
+
 package tests
 
 import (
-	"fmt"
-	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
-	"time"
 
 	"triumvir.dev/triumvir"
 )
@@ -41,36 +39,6 @@ func TestSchedules(t *testing.T) {
 		equal(t, len(must(report.Schedules(w.ctx))), 0)
 		fails(t, report.Unschedule(w.ctx, "../order"), triumvir.ErrRefused, "name has")
 	})
-}
-
-// The fake ignores limits.
-func TestLimitsHoldOverAllWorkers(t *testing.T) {
-	onlyWithPostgres(t)
-	t.Parallel()
-	var out atomic.Int32
-	began := make(chan time.Time, 100)
-	ctx, order := limited(t), client.Saga(newKind())
-	for range 2 {
-		work(t, order, triumvir.Plan{AtOnce: 3, Steps: steps(
-			triumvir.Call{Name: "alone", AtOnce: 1, Do: func(Context, *Attempt) (any, error) {
-				equal(t, out.Add(1), 1)
-				defer out.Add(-1)
-				time.Sleep(30 * time.Millisecond)
-				return nil, nil
-			}},
-			triumvir.Call{Name: "slowly", PerSecond: 3, Do: func(_ Context, a *Attempt) (any, error) { began <- a.Now(); return nil, nil }},
-		)})
-	}
-	for key := range 4 {
-		must(order.Start(ctx, fmt.Sprint(key), nil))
-	}
-	var times []time.Time
-	for key := range 4 {
-		equal(t, must(order.Handle(fmt.Sprint(key)).Wait(ctx)), "done")
-		times = append(times, <-began)
-	}
-	// The cluster may read its clock a little apart for the limit and for the attempt.
-	equal(t, slices.MaxFunc(times, time.Time.Compare).Sub(slices.MinFunc(times, time.Time.Compare)) > 800*time.Millisecond, true)
 }
 
 func TestHistory(t *testing.T) {

@@ -12,7 +12,7 @@ import pytest
 from triumvir import AsyncTriumvir, Error, Triumvir, Unknown, sending
 from triumvir.ids import new_id
 
-SHARED = json.loads((Path(__file__).parents[2] / "answers.json").read_text())
+SHARED = json.loads((Path(__file__).parents[3] / "answers.json").read_text())
 
 
 class Script:

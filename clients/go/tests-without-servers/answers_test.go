@@ -1,3 +1,5 @@
+//go:build go1.25
+
 package tests
 
 // Runs the scripted answers that all packages share. The file explains itself.
@@ -117,7 +119,6 @@ func (s *script) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func TestTheSharedAnswers(t *testing.T) {
-	onlyWithPostgres(t)
 	var shared struct {
 		Answers map[string]scriptedAnswer
 		Cases   []struct {

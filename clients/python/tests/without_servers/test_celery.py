@@ -4,6 +4,11 @@ import base64
 import json
 
 import pytest
+from libraries import need
+
+need("celery")
+# ruff: noqa: E402
+
 from celery import Celery, group
 from celery.backends.base import DisabledBackend
 from celery.exceptions import AlwaysEagerIgnored

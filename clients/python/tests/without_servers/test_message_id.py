@@ -3,12 +3,12 @@
 import uuid
 from types import SimpleNamespace
 
-import pika
-import proton
 import pytest
-from nats.aio.msg import Msg
+from libraries import need
 
 from triumvir import message_id
+
+pika, proton, Msg = need("pika"), need("proton"), need("nats.aio.msg").Msg
 
 
 def record(headers):

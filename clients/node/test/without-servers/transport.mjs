@@ -6,7 +6,7 @@ import { createServer } from "node:net";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { Unavailable, Unknown } from "triumvir";
-import { client, ignore, until } from "./shop.mjs";
+import { ignore, newClient, until } from "../helpers.mjs";
 
 const ID = "0198c1f0-7a55-7d2e-9c11-3f5b0a4e6c21";
 const BODY = '{"outcome":"aborted","é":1}';
@@ -28,7 +28,7 @@ async function answering(test, answer, { closes = false, patience = 0 } = {}) {
   await once(server.listen(0, "127.0.0.1"), "listening");
   const stop = () => (server.close(), sockets.forEach((socket) => socket.end()));
   test.after(stop);
-  return { sockets, stop, asking: client({ replicas: [`127.0.0.1:${server.address().port}`], patience }) };
+  return { sockets, stop, asking: newClient({ replicas: [`127.0.0.1:${server.address().port}`], patience }) };
 }
 
 for (const [name, answer, connections] of [

@@ -4,6 +4,7 @@ import signal
 import subprocess
 import sys
 import threading
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -30,7 +31,8 @@ def test_an_idle_thread_ends(monkeypatch):
 
 
 def test_a_call_is_done_while_the_interpreter_ends():
-    assert subprocess.check_output([sys.executable, "-c", AT_EXIT], timeout=90) == b"done\n"
+    sources = Path(background.__file__).parents[1]
+    assert subprocess.check_output([sys.executable, "-c", AT_EXIT], cwd=sources, timeout=90) == b"done\n"
 
 
 def test_an_idle_thread_waits_in_the_way_that_gevent_has_chosen_after_the_import(monkeypatch):

@@ -6,9 +6,9 @@ import { readFileSync } from "node:fs";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { Unknown } from "triumvir";
-import { client, serve } from "./shop.mjs";
+import { newClient, serve } from "../helpers.mjs";
 
-const { answers, cases } = JSON.parse(readFileSync(new URL("../../answers.json", import.meta.url)));
+const { answers, cases } = JSON.parse(readFileSync(new URL("../../../answers.json", import.meta.url)));
 
 class Script {
   runs = [];
@@ -76,7 +76,7 @@ for (const given of cases) {
   test(`the shared answers: ${given.name}`, async (test) => {
     const script = new Script(given);
     const replicas = await Promise.all([1, 2, 3].map(() => serve(test, script.handle)));
-    const scripted = client({ replicas, patience: (given.patience ?? 180) * 1000 });
+    const scripted = newClient({ replicas, patience: (given.patience ?? 180) * 1000 });
     scripted.cluster.hedge = (given.hedge ?? 1e6) * 1000;
     const error = await scripted.transact((t) => script.work(t)).catch((error) => error);
     assert.deepEqual(script.faults, []);

@@ -1,7 +1,11 @@
+//go:build go1.25
+
 package tests
 
 import (
 	"cmp"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -10,60 +14,24 @@ import (
 	"triumvir.dev/triumvir/triumvirtest"
 )
 
-func TestTheFakeRunsSagas(t *testing.T) {
-	s, fake := plainShop(t), triumvirtest.NewFake(t)
-	ctx, order := limited(t), must(triumvir.New(triumvir.Config{Transport: fake, Databases: s.config().Databases})).Saga("order")
-	input := func(a *Attempt) (r row) { must(0, a.Input(&r)); return r }
-	reserve := local(func(ctx Context, a *Attempt) (any, error) { return "shelf", s.orders.Write(ctx, input(a).n()) })
-	reserve.Undo = func(ctx Context, a *Attempt) error {
-		return s.orders.Exec(ctx, "delete from t where n = "+input(a).text())
+func TestTheFakeRecordsPartsAndStarts(t *testing.T) {
+	fake := triumvirtest.NewFake(t)
+	add := func(key string, part triumvir.Part) error {
+		return fake.Client.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
+			return errors.Join(errorOf(fake.Client.Saga("order").Start(ctx, key, 7)), txn.Add("events", part))
+		})
 	}
-	plan := triumvir.Plan{Version: 1, Within: 72 * time.Hour, Steps: steps(
-		reserve,
-		triumvir.Call{Name: "retired", Retired: true, Do: returning(nil, errOutOfStock)},
-		triumvir.Wait{Name: "approved", Within: 48 * time.Hour},
-		triumvir.Elsewhere("charge"),
-		triumvir.Step{Name: "ship", Do: func(ctx Context, a *Attempt) (any, error) {
-			var payment string
-			return &payment, cmp.Or(a.ResultOf("charge", &payment), s.stock.Write(ctx, input(a).n()))
-		}},
-	)}
-	rows, sagas := map[string]row{}, map[string]*triumvir.SagaHandle{}
-	for _, key := range []string{"a/placed", "cancelled", "late", "unpaid"} {
-		rows[key] = newRow()
-		sagas[key] = must(order.Start(ctx, key, rows[key]))
-	}
-	has := func(key, state string) triumvir.SagaDescription {
-		t.Helper()
-		ok(t, fake.Run(ctx, order, plan))
-		now := must(sagas[key].Describe(ctx))
-		equal(t, now.State, state)
-		return now
-	}
-	fake.Fail(triumvirtest.AtCommit, triumvir.ErrConflict)
-	fake.Fail(triumvirtest.AtAnswer, triumvir.ErrUnknown)
-	equal(t, len(has("a/placed", "waiting").Failed), 1)
-	fails(t, errorOf(sagas["late"].Signal(ctx, "aproved", true)), triumvir.ErrRefused, "no wait")
-	must(sagas["cancelled"].Cancel(ctx))
-	has("cancelled", "undone")
-	must(sagas["a/placed"].Signal(ctx, "approved", true))
-	equal(t, has("a/placed", "running").Step, "charge")
-	fake.Elsewhere("order", "charge", "paid")
-	equal(t, string(has("a/placed", "done").Results["ship"]), `"paid"`)
-	fails(t, errorOf(sagas["a/placed"].Cancel(ctx)), triumvir.ErrRefused, "pivot")
-	fake.Elsewhere("order", "charge", triumvir.Refuse("no money"))
-	must(sagas["unpaid"].Signal(ctx, "approved", true))
-	equal(t, has("unpaid", "undone").Cause, "no money")
-	has("late", "waiting")
-	fake.Advance(48 * time.Hour)
-	has("late", "undone")
-	for key, r := range rows {
-		r.isIn(t, map[string][]string{"a/placed": databases}[key]...)
-	}
+	fails(t, add("1", triumvir.Part{"pubish": 1}), triumvir.ErrRefused, "pubish")
+	ok(t, add("2", triumvir.Publish(
+		triumvir.Message{To: "a", Data: []byte{255}, Headers: map[string]string{"h": "\x00"}},
+		triumvir.Message{To: "b", Key: "k", Tombstone: true, Partition: new(uint32)},
+	)))
+	equal(t, string(fake.Committed()[0].Parts["events"]["publish"]),
+		`[{"base64":"/w==","headers":{"h":{"hex":"00"}},"to":"a"},{"key":"k","partition":0,"to":"b","tombstone":true}]`)
+	equal(t, fake.Started(), map[string]json.RawMessage{"order/2": []byte("7")})
 }
 
 func TestTheFakeRetriesWithoutPauses(t *testing.T) {
-	onlyWithPostgres(t)
 	fake := triumvirtest.NewFake(t)
 	givesUp(t, fake.Client, triumvir.Retry{Attempts: 30, Pause: time.Hour}, 30)
 	givesUp(t, fake.Client, triumvir.Retry{Deadline: 4 * time.Hour, Pause: time.Hour, PauseMax: 24 * time.Hour}, 3)
@@ -82,7 +50,6 @@ func TestTheFakeRetriesWithoutPauses(t *testing.T) {
 }
 
 func TestTheFakeHasPlans(t *testing.T) {
-	onlyWithPostgres(t)
 	fake := triumvirtest.NewFake(t)
 	ctx, order := limited(t), fake.Client.Saga("order")
 	old := triumvir.Plan{Version: 1, Steps: steps(call("reserve"), call("ship"))}
@@ -96,7 +63,6 @@ func TestTheFakeHasPlans(t *testing.T) {
 }
 
 func TestAYearOfSubscriptionInTheFake(t *testing.T) {
-	onlyWithPostgres(t)
 	const month = 30 * 24 * time.Hour
 	fake := triumvirtest.NewFake(t)
 	ctx, start := limited(t), fake.Now()
@@ -123,7 +89,6 @@ func TestAYearOfSubscriptionInTheFake(t *testing.T) {
 }
 
 func TestTheFakesTimersFireAtTheirOwnTime(t *testing.T) {
-	onlyWithPostgres(t)
 	fake := triumvirtest.NewFake(t)
 	ctx, order := limited(t), fake.Client.Saga("order")
 	saga := must(order.Start(ctx, "1", nil))
@@ -134,7 +99,6 @@ func TestTheFakesTimersFireAtTheirOwnTime(t *testing.T) {
 }
 
 func TestTheFakeStopsAnEndlessLoop(t *testing.T) {
-	onlyWithPostgres(t)
 	fake := triumvirtest.NewFake(t)
 	ctx, order := limited(t), fake.Client.Saga("order")
 	plan := triumvir.Plan{Steps: steps(choosing("again", func(a *Attempt) error { return a.GoTo("again") }))}
@@ -145,7 +109,6 @@ func TestTheFakeStopsAnEndlessLoop(t *testing.T) {
 }
 
 func TestTheFakeRelaysQueuedSignals(t *testing.T) {
-	onlyWithPostgres(t)
 	fake := triumvirtest.NewFake(t)
 	ctx, signal := limited(t), triumvir.Signal{Name: "add", Value: 1, ID: "event"}
 	ok(t, cmp.Or(outbox.SignalOrStart(ctx, fake, "cart", "1", signal, "ann"), outbox.Send(ctx, fake, "cart", "1", signal),

@@ -1,3 +1,5 @@
+//go:build go1.25
+
 package tests
 
 import (
@@ -65,32 +67,6 @@ func TestAStepHandlesTheRefusalOfItsSignal(t *testing.T) {
 		equal(t, w.queued(waiting, 7)[4:], []string{"1", "2", "3"})
 		equal(t, w.queued(kind.Handle("new"), 1), []string{"4"})
 	})
-}
-
-func TestAStepDoesNotCommitWhileItsSignalIsInDoubt(t *testing.T) {
-	onlyWithPostgres(t)
-	t.Parallel()
-	w := world{plainShop(t), limited(t), nil}
-	kind := newKind()
-	var failures, sent atomic.Int32
-	behind := throughGateway(t, triumvir.Config{Patience: 2 * time.Second}, func(p passage) (int, string) {
-		status, body := p.forward()
-		switch {
-		case p.call != "signals" || failures.Load() > 1:
-			return status, body
-		case failures.Load() == 1 && sent.Add(1) > 1:
-			return 429, `{"code": "TV0065", "retry": "no"}`
-		}
-		return 502, ""
-	})
-	_, sender := workingWith(t, behind, choosing("send", func(a *Attempt) error {
-		failures.Store(int32(a.Failures()))
-		_ = a.Signal(w.ctx, behind.Saga(kind).Handle("1"), adding(a.Failures()))
-		return nil
-	}))
-	receiver := w.start(w.Saga(kind), "1")
-	w.reaches(w.start(sender, "1"), "done")
-	equal(t, w.queued(receiver, 1), []string{"2"})
 }
 
 func TestASignalStartsASuccessor(t *testing.T) {

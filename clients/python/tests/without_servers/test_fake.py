@@ -7,8 +7,7 @@ from contextlib import nullcontext
 from unittest.mock import AsyncMock, MagicMock
 
 import pytest
-from sqlalchemy import create_engine, text
-from sqlalchemy.orm import sessionmaker
+from libraries import need
 
 from triumvir import AlreadyDone, AsyncTriumvir, Conflict, NotPrepared, Refused, Triumvir, Unavailable, Unknown
 from triumvir.values import document
@@ -180,14 +179,16 @@ def test_a_service_can_join(orders, triumvir_fake):
 @pytest.mark.parametrize("library", ["sqlite3", "sqlalchemy"])
 @pytest.mark.parametrize("fails", [False, True])
 def test_registered_databases(orders, triumvir_fake, library, fails):
-    is_bare, stock = library == "sqlite3", MagicMock()
-    source = (lambda: sqlite3.connect(orders)) if is_bare else sessionmaker(create_engine(f"sqlite:///{orders}"))
+    source, text, stock = lambda: sqlite3.connect(orders), str, MagicMock()
+    if library == "sqlalchemy":
+        alchemy, orm = need("sqlalchemy"), need("sqlalchemy.orm")
+        source, text = orm.sessionmaker(alchemy.create_engine(f"sqlite:///{orders}")), alchemy.text
 
     @Triumvir(databases={"orders": source, "stock": stock}).transaction
     def place(transaction):
         for number in (1, 2):
             with transaction.at("orders") as handle:
-                handle.execute((str if is_bare else text)(f"insert into placed values ({number})"))
+                handle.execute(text(f"insert into placed values ({number})"))
         with transaction.at("stock") as handle:
             handle.execute("update items …")
 

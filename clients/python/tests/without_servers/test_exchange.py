@@ -6,8 +6,7 @@ from concurrent.futures import Future
 from types import SimpleNamespace
 
 import pytest
-from opentelemetry import trace
-from opentelemetry.sdk.trace import TracerProvider
+from libraries import need
 
 from triumvir import Refused, Unavailable, Unknown, sending
 from triumvir.connections import Answer, NoAnswer
@@ -70,9 +69,9 @@ def test_without_an_answer_the_outcome_is_unknown():
 
 def test_the_commit_belongs_to_the_trace_of_the_application():
     replicas = Replicas(lambda _: answer(200, COMMITTED))
-    with TracerProvider().get_tracer("shop").start_as_current_span("request") as span:
+    with need("opentelemetry.sdk.trace").TracerProvider().get_tracer("shop").start_as_current_span("request") as span:
         run(replicas.commit())
-    trace_id = trace.format_trace_id(span.get_span_context().trace_id)
+    trace_id = need("opentelemetry.trace").format_trace_id(span.get_span_context().trace_id)
     assert replicas.requests[0].headers["traceparent"].split("-")[1] == trace_id
 
 

@@ -1,3 +1,5 @@
+//go:build go1.25
+
 package tests
 
 import (
@@ -42,7 +44,6 @@ import (
 )
 
 func TestTheModuleRaisesNoVersion(t *testing.T) {
-	onlyWithPostgres(t)
 	directory := t.TempDir()
 	write := func(name, text string) { ok(t, os.WriteFile(filepath.Join(directory, name), []byte(text), 0o644)) }
 	tool := func(args ...string) string {

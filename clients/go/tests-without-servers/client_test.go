@@ -1,0 +1,104 @@
+//go:build go1.25
+
+package tests
+
+import (
+	"encoding/pem"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"triumvir.dev/triumvir"
+)
+
+func TestVariablesOfTheApplication(t *testing.T) {
+	t.Setenv("REPLICAS", "3")
+	t.Setenv("CREDENTIALS", "user:secret")
+	must(triumvir.New(triumvir.Config{}))
+
+	t.Setenv("HTTP_PROXY", gateway(t, func(passage) (int, string) { t.Error("the proxy is used"); return 0, "" }))
+	silent := throughGateway(t, triumvir.Config{Patience: 1}, func(passage) (int, string) { return 0, "" })
+	fails(t, silent.Transact(t.Context(), putKey), triumvir.ErrUnavailable, "does not use HTTP_PROXY")
+}
+
+func TestMessageID(t *testing.T) {
+	record := triumvir.Received{Topic: "a", Partition: 1, Offset: 2, Timestamp: time.UnixMilli(3)}
+	for want, headers := range map[string]map[string]string{
+		"older":   {"triumvir_id": "older"},
+		"own":     {"triumvir_id": "own", "triumvir_topic": "a"},
+		"a/1/2/3": {"triumvir_id": "copied", "triumvir_topic": "b"},
+	} {
+		record.Headers = headers
+		equal(t, must(triumvir.MessageID(record, "")), want)
+		equal(t, must(triumvir.MessageID(record, "triumvir_id")), headers["triumvir_id"])
+		fails(t, errorOf(triumvir.MessageID(record, "id")), nil, "lacks the header")
+	}
+	equal(t, must(triumvir.MessageID(triumvir.Received{Headers: map[string]string{"Nats-Msg-Id": "n"}}, "")), "n")
+	fails(t, errorOf(triumvir.MessageID(triumvir.Received{}, "")), nil, "has no id")
+}
+
+func TestANewTokenGetsOneMoreTryAndEndsNoDoubt(t *testing.T) {
+	const denial = `{"code": "TV0053", "applied": "not-applied", "retry": "no"}`
+	for _, c := range []struct {
+		status   int
+		body     string
+		want     error
+		requests int32
+	}{{401, denial, triumvir.ErrRefused, 2}, {401, "{}", triumvir.ErrUnknown, 1}, {502, "{}", triumvir.ErrUnknown, 3}} {
+		directory := t.TempDir()
+		var requests atomic.Int32
+		var last atomic.Value
+		server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			status, body := c.status, c.body
+			if requests.Add(1) > 1 {
+				status, body = 401, denial
+			}
+			last.Store(r.Header.Get("Authorization"))
+			write(filepath.Join(directory, "token"), fmt.Sprint(requests.Load()))
+			w.WriteHeader(status)
+			fmt.Fprint(w, body)
+		}))
+		defer server.Close()
+		write(filepath.Join(directory, "token"), "0")
+		write(filepath.Join(directory, "ca.crt"), string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})))
+		web := must(triumvir.New(triumvir.Config{Replicas: []string{server.Listener.Addr().String()}, Credentials: directory}))
+		fails(t, errorOf(web.Saga("order").Start(t.Context(), "1", nil)), c.want, "")
+		equal(t, requests.Load(), c.requests)
+		equal(t, last.Load(), any(fmt.Sprint("Bearer ", c.requests-1)))
+	}
+}
+
+func TestMistakesWithSagas(t *testing.T) {
+	client := throughGateway(t, triumvir.Config{}, func(p passage) (int, string) {
+		t.Error("the client has sent", p.URL)
+		return http.StatusNotFound, ""
+	})
+	ctx, order := t.Context(), client.Saga("order")
+	fails(t, errorOf(client.Saga("a/b").Start(ctx, "1", nil)), triumvir.ErrRefused, "kind has")
+	fails(t, errorOf(order.Start(ctx, "..", nil)), triumvir.ErrRefused, "key has")
+	fails(t, errorOf(order.Start(ctx, "1", strings.Repeat("a", 20_000))), triumvir.ErrRefused, "store it elsewhere")
+	fails(t, errorOf(order.Handle("1").Signal(ctx, "../cancel", nil)), triumvir.ErrRefused, "name has")
+	for pattern, steps := range map[string][]triumvir.AnyStep{
+		"has Steps":       nil,
+		"lacks Do":        {triumvir.Call{Name: "a"}},
+		"two steps":       {triumvir.Wait{Name: "a"}, triumvir.Wait{Name: "a"}},
+		"not 30ns":        {triumvir.Wait{Name: "a", Within: 30}},
+		"different names": {triumvir.WaitAny{Name: "a"}},
+		"belongs to the":  {triumvir.Wait{Name: "a"}, triumvir.WaitAny{Name: "b", Signals: []string{"a"}}},
+		"AtOnce and":      {triumvir.Call{Name: "a", Do: returning(nil, nil), AtOnce: -1}},
+		"needs a Version": {triumvir.Elsewhere("a")},
+		"not in Config":   {triumvir.Local{Name: "a", Database: "orders", Do: returning(nil, nil)}},
+		"Attempts is":     {triumvir.Call{Name: "a", Do: returning(nil, nil), Retry: triumvir.Retry{Attempts: -1}}},
+		"Pause is from":   {triumvir.Step{Name: "a", Do: returning(nil, nil), Retry: triumvir.Retry{Pause: 25 * time.Hour}}},
+	} {
+		fails(t, order.Work(ctx, triumvir.Plan{Steps: steps}), triumvir.ErrRefused, pattern)
+	}
+	wait := steps(triumvir.Wait{Name: "a"})
+	fails(t, order.Work(ctx, triumvir.Plan{Steps: wait, Lease: 2000}), triumvir.ErrRefused, "Lease is from")
+	fails(t, order.Work(ctx, triumvir.Plan{Steps: wait, Worker: "a\nb"}), triumvir.ErrRefused, "Worker has")
+}

@@ -1,0 +1,1 @@
+../tests-without-servers/shared_helpers_test.go

@@ -1,0 +1,1 @@
+../tests-without-servers/shared_workers_test.go

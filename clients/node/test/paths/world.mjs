@@ -1,0 +1,33 @@
+// The cluster and the fake run the tests in this directory, each in a process of its own.
+
+import assert from "node:assert/strict";
+import { Refused } from "triumvir";
+import { described, ending, newClient, raise } from "../helpers.mjs";
+
+export let client, fake, replicas;
+
+/** Gives the tests either a fake, or the replicas of a cluster. */
+export function enter(world) {
+  ({ fake, replicas } = world);
+  client = newClient({ databases: {}, replicas });
+}
+
+export const HOUR = 3_600_000;
+export const refuse = () => raise(new Refused("no"));
+export const stuck = async (saga) => (await described(await saga, ({ state }) => state === "stuck")).stuck;
+export const results = async (saga) => {
+  assert.equal(await ending(saga), "done");
+  return (await (await saga).describe()).results;
+};
+export const queued = async (saga, count) =>
+  (await described(saga, ({ queued }) => queued.length >= count)).queued.map(({ value }) => value);
+
+/** However busy the machine is, no attempt runs out of time. */
+export function kind(name, options, through = client) {
+  const saga = through.saga(`paths-${name}`, options);
+  for (const method of ["step", "call"]) {
+    const add = saga[method].bind(saga);
+    saga[method] = (step, run, given) => add(step, run, { timeout: 300_000, pause: 1, ...given });
+  }
+  return saga;
+}
