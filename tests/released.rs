@@ -1,11 +1,14 @@
-//! What a release promises to the ones after it: they open its data directories, journals and backup files, and programs that
-//! were written for it keep working. `released/` has these files and the interfaces. docs/internals/testing.md says how to add to them.
+//! What a release promises to the ones after it: they open its data directories, tables and backup files, and programs that
+//! were written for it keep working. `released/` has these files and the interfaces. docs/internals/releasing.md says how to add to them.
 
 mod backups;
+mod dumps;
 mod flows;
 mod folders;
 mod interfaces;
 mod journals;
+mod markers;
+mod outboxes;
 mod programs;
 mod recorded;
 mod revocations;
@@ -20,6 +23,9 @@ use triumvir_tests::{Setup, path};
 
 /// If this variable is set, the tests write what the program under test has. Its value names the release.
 const RECORD: &str = "TRIUMVIR_RECORD";
+
+/// The timeout of a command, for a busy machine.
+const TIME: &str = "--timeout=60s";
 
 /// Committed and confirmed by everybody.
 const ENDED: TxnId = TxnId::from_u128(0x0198_c1f0_7a55_7d2e_9c11_3f5b_0a4e_6c21);
@@ -41,12 +47,8 @@ fn to_record(extension: &str) -> Option<PathBuf> {
     (!file.exists()).then_some(file)
 }
 
-/// Settings for the program under test. An earlier release that is recorded lacks some of the usual ones.
+/// Settings for the program under test.
 fn setup() -> Setup {
-    let setup = match std::env::var_os(RECORD) {
-        Some(_) => Setup::production().without_timers(),
-        None => Setup::new(),
-    };
     // The ids of the transactions are old.
-    setup.replicas_with(&["--retention", "100years"])
+    Setup::new().replicas_with(&["--retention", "100years"])
 }

@@ -8,19 +8,15 @@ use triumvir_testkit::PortLease;
 use triumvir_tests::{FIRST, Left, PARTICIPANTS, System, run, wait};
 
 use super::recorded::{self, Network};
-use super::{ABORTED, ENDED, file, sagas, setup, to_record};
+use super::{ABORTED, ENDED, TIME, file, sagas, setup, to_record};
 
 const BEFORE_SAGAS: [&str; 1] = ["3045b71"];
-const RELEASES: [&str; 1] = ["634e3262"];
-
-/// The timeout of a command, for a busy machine.
-const TIME: &str = "--timeout=60s";
+const RELEASES: [&str; 2] = ["634e3262", "ebf3a2f2"];
 
 /// Saves a cluster that has a commit, an abort, open sagas, an owed commit, and an action of an operator.
 async fn write(backup: &Path) -> anyhow::Result<()> {
-    let mut cluster = recorded::cluster(setup().default_name(), Network::Backups).await?;
-    recorded::start(&mut cluster, &[]).await?;
-    let mut system = System::of(cluster)?;
+    let cluster = recorded::cluster(setup().default_name(), Network::Backups).await?;
+    let mut system = recorded::begin(cluster).await?;
     let [orders, stock] = PARTICIPANTS;
     let sale = system.client.transaction().id(ENDED);
     let sale = sale.at(orders, put("1", "book")).at(stock, add("sold", 1));

@@ -1,4 +1,4 @@
-//! Data directories of feature level 9: a saga in a loop waits on disk, with a queued signal and a child that has finished.
+//! Data directories from feature level 9 on: a saga in a loop waits on disk, with a queued signal and a child that has finished.
 
 use std::path::Path;
 use std::time::Duration;
@@ -14,7 +14,9 @@ use triumvir_tests::{DEADLINE, PARTICIPANTS, System, replicas, wait};
 use super::recorded::{self, Network};
 use super::{file, setup, to_record};
 
-const RELEASES: [&str; 1] = ["level-9"];
+const RELEASES: [&str; 2] = ["level-9", "ebf3a2f2"];
+/// The snapshots in this archive may still contain the sagas, so that a replica starts with them in memory.
+const ALSO_IN_SNAPSHOT: &str = "level-9";
 
 fn plan() -> SagaPlan {
     let call = |name| {
@@ -29,7 +31,7 @@ fn plan() -> SagaPlan {
         SagaStep::join("join"),
         call("close"),
     ];
-    SagaPlan::new("order", steps)
+    SagaPlan::new("order", steps).worker("shop")
 }
 
 /// The next attempt, which must be this one.
@@ -47,11 +49,45 @@ fn letter() -> SagaSignal {
     SagaSignal::new("order/1", "letter", 7).id("first")
 }
 
+/// Commits until each replica has a snapshot that it has begun after this call.
+async fn take_snapshots(system: &System) -> anyhow::Result<()> {
+    let mut applied = 0;
+    for replica in replicas() {
+        applied = applied.max(system.wait_status(&replica).await?.applied);
+    }
+    for replica in replicas() {
+        wait("a new snapshot", async || {
+            let filler = system.client.transaction();
+            filler
+                .at(PARTICIPANTS[0], put("filler", "x"))
+                .commit()
+                .await?;
+            let snapshot = system.wait_status(&replica).await?.snapshot;
+            Ok((snapshot > applied).then_some(()).ok_or(snapshot))
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+/// Checks that the leader has neither the saga nor its child in memory.
+async fn check_on_disk(client: &Client) -> anyhow::Result<()> {
+    let kinds = client
+        .sagas()
+        .list(ListSagasRequest::default())
+        .await?
+        .kinds;
+    let on_disk: u64 = kinds.iter().map(|kind| kind.on_disk).sum();
+    ensure!(on_disk == 2, "{kinds:?}");
+    Ok(())
+}
+
 async fn write(archive: &Path) -> anyhow::Result<()> {
-    let setup = setup().replicas_with(&["--raft-snapshot-every-entries", "10"]);
-    let mut cluster = recorded::cluster(setup, Network::Flows).await?;
-    recorded::start(&mut cluster, &[]).await?;
-    let mut system = System::of(cluster)?;
+    let setup = setup()
+        .long_lock_wait()
+        .replicas_with(&["--raft-snapshot-every-entries", "10"]);
+    let cluster = recorded::cluster(setup, Network::Flows).await?;
+    let mut system = recorded::begin(cluster).await?;
     let client = system.client.clone();
     let sagas = client.sagas();
     sagas
@@ -67,27 +103,25 @@ async fn write(archive: &Path) -> anyhow::Result<()> {
     let child = claim(&client, "order/child", "take", false).await?;
     child.end();
     child.commit(3).await?;
-    wait("both sagas to be on disk", async || {
-        client
-            .transaction()
-            .at(PARTICIPANTS[0], put("filler", "x"))
-            .commit()
-            .await?;
-        let kinds = sagas.list(ListSagasRequest::default()).await?.kinds;
-        Ok((kinds[0].on_disk == 2).then_some(()).ok_or(kinds))
-    })
-    .await?;
+    // The first snapshot moves the sagas to the shelf, and only the second one lacks them.
+    for _ in 0..2 {
+        take_snapshots(&system).await?;
+    }
+    check_on_disk(&client).await?;
     system.wait_settled().await?;
     system.cluster.kill_all(&replicas()).await?;
     recorded::pack(&system.cluster, archive)
 }
 
-async fn open(archive: &Path) -> anyhow::Result<()> {
+async fn open(archive: &Path, is_only_on_shelf: bool) -> anyhow::Result<()> {
     let mut cluster = recorded::cluster(setup(), Network::Flows).await?;
     recorded::unpack(archive, &cluster)?;
     recorded::start(&mut cluster, &[]).await?;
     let system = System::of(cluster)?;
     let (client, sagas) = (&system.client, system.client.sagas());
+    if is_only_on_shelf {
+        check_on_disk(client).await?;
+    }
     ensure!(sagas.schedules("report").await?[0].zone == "Europe/Berlin");
     ensure!(sagas.send(letter()).await?.queued.len() == 1);
     sagas.signal("order/1", "go", true).await?;
@@ -112,7 +146,7 @@ async fn directories_with_flows_of_a_release_open() -> anyhow::Result<()> {
         write(&archive).await?;
     }
     for release in RELEASES {
-        open(&file(release, "flows.tar.gz"))
+        open(&file(release, "flows.tar.gz"), release != ALSO_IN_SNAPSHOT)
             .await
             .context(release)?;
     }

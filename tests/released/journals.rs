@@ -1,20 +1,21 @@
 //! The journal's tables in PostgreSQL and in MariaDB, with the directories of their cluster. Each database has the live
 //! branch of its own participant, and the outbox of a broker's. Today's program finishes them.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context as _, ensure};
-use tokio::process::Command;
 use triumvir_client::{Outcome, Transaction, TxnId, Value, add, draw_txn, prepared, publish, sql};
 use triumvir_testkit::{Nats, ProcessName};
 use triumvir_tests::{PARTICIPANTS, Setup, System, replicas, wait};
 
 use super::recorded::{self, Network};
 use super::servers::{DATABASES, Databases, MESSAGES, published_in_nats, start_nats};
-use super::{ENDED, OPEN, OPEN_XID, file, setup, to_record};
+use super::{ENDED, OPEN, OPEN_XID, dumps, file, setup, to_record};
 
-/// The tables of 634e3262 have format 1.
-const RELEASES: [&str; 1] = ["634e3262"];
+/// Their tables have format 1.
+const RELEASES: [&str; 2] = ["634e3262", "ebf3a2f2"];
+/// The journals of this release do not remember in which database they were written.
+const WITHOUT_PLACE: &str = "634e3262";
 
 const ARCHIVE: &str = "journals.tar.gz";
 
@@ -27,12 +28,6 @@ const UNFINISHED: [&str; 2] = [
      where ended is null and name in ('postgres', 'mariadb') group by name",
     "select concat(name, ' ', count(*)) from triumvir_participant where part = 'messages_outbox' group by name",
 ];
-
-/// The dumps of the [`DATABASES`] that belong to an archive.
-fn dumps(archive: &Path) -> [PathBuf; 2] {
-    let release = archive.with_extension("").with_extension("");
-    DATABASES.map(|name| release.with_extension(format!("{name}.sql")))
-}
 
 fn join(mut setup: Setup, databases: &Databases, nats: &Nats) -> Setup {
     for ((name, url), broker) in DATABASES.into_iter().zip(databases.urls()).zip(BROKERS) {
@@ -86,9 +81,8 @@ async fn write(archive: &Path) -> anyhow::Result<()> {
         setup = setup.journal(name, "database");
         setup = setup.failpoints(ProcessName::participant(name), point);
     }
-    let mut cluster = recorded::cluster(setup, Network::Journals).await?;
-    recorded::start(&mut cluster, &[]).await?;
-    let mut system = System::of(cluster)?;
+    let cluster = recorded::cluster(setup, Network::Journals).await?;
+    let mut system = recorded::begin(cluster).await?;
     let postgres = ProcessName::participant(DATABASES[0]);
     let checked = "checked the prepared transactions";
     system.wait_logged(&postgres, checked).await?;
@@ -110,47 +104,24 @@ async fn write(archive: &Path) -> anyhow::Result<()> {
     let running = [replicas(), running].concat();
     system.cluster.kill_all(&running).await?;
 
-    let [postgres, mariadb] = dumps(archive);
-    let mut dump = Command::new(databases.postgres.program_path("pg_dump"));
-    dump.args(["--inserts", "--no-owner", "--table=triumvir_*"]);
-    save(dump.arg(databases.postgres.url("postgres")), &postgres).await?;
-    let mut dump = Command::new(databases.mariadb.program_path("mariadb-dump")?);
-    dump.args(["--no-defaults", "--user=root", "--host=127.0.0.1"])
-        .arg(format!("--port={}", databases.mariadb.address().port()))
-        .args(["--skip-lock-tables", "--skip-add-locks", "--hex-blob"])
-        .args(["--skip-extended-insert", "--ignore-table=shop.sold", "shop"]);
-    save(&mut dump, &mariadb).await?;
+    dumps::save(&databases, archive).await?;
     recorded::pack(&system.cluster, archive)
 }
 
-/// Saves the tables and rows of a dump, without the comments and settings that depend on the server's version.
-async fn save(dump: &mut Command, file: &Path) -> anyhow::Result<()> {
-    let dumped = dump.output().await?;
-    ensure!(dumped.status.success(), "{dumped:?}");
-    let noise = ["--", "/*", "\\", "SET ", "SELECT "];
-    let dumped = String::from_utf8(dumped.stdout)?;
-    let lines = dumped.split_inclusive('\n').filter(|line| *line != "\n");
-    let lines = lines.filter(|line| !noise.iter().any(|start| line.starts_with(start)));
-    Ok(std::fs::write(file, lines.collect::<String>())?)
-}
-
 /// Loads what [`write`] has saved into new servers. The replicas host the adapters of the databases.
-async fn open(archive: &Path) -> anyhow::Result<()> {
+async fn open(archive: &Path, moved: &[&str]) -> anyhow::Result<()> {
     let (databases, nats) = tokio::try_join!(Databases::start(), start_nats())?;
-    let [postgres, mariadb] = dumps(archive).map(std::fs::read_to_string);
-    databases.postgres.psql("postgres", &[&postgres?]).await?;
-    let mariadb = format!("use shop; {}", mariadb?);
-    databases.mariadb.sql(&mariadb).await?;
+    dumps::load(&databases, archive).await?;
     databases.prepare_postgres(OPEN, OPEN_XID).await?;
     databases.prepare_mariadb(OPEN).await?;
     wait_unfinished(&databases, true).await?;
 
     let setup = join(setup(), &databases, &nats).hosted(&DATABASES);
-    let mut cluster = recorded::cluster(setup, Network::Journals).await?;
+    let cluster = recorded::cluster(setup, Network::Journals).await?;
     recorded::unpack(archive, &cluster)?;
-    // The cluster refuses a participant whose journal has lost something.
-    recorded::start(&mut cluster, &[]).await?;
     let mut system = System::of(cluster)?;
+    // The cluster refuses a participant whose journal has lost something.
+    dumps::start(&mut system, moved).await?;
     system.wait_settled().await?;
     for txn in [ENDED, OPEN] {
         let outcome = system.client.outcome(txn).await?.outcome;
@@ -193,7 +164,13 @@ async fn journals_of_a_release_open() -> anyhow::Result<()> {
         write(&archive).await?;
     }
     for release in RELEASES {
-        open(&file(release, ARCHIVE)).await.context(release)?;
+        let moved: &[&str] = match release {
+            WITHOUT_PLACE => &[],
+            _ => &[DATABASES[0], BROKERS[0]],
+        };
+        open(&file(release, ARCHIVE), moved)
+            .await
+            .context(release)?;
     }
     Ok(())
 }

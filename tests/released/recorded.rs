@@ -23,6 +23,8 @@ pub(super) enum Network {
     Backups = 7,
     Flows = 8,
     Revocations = 9,
+    Outboxes = 10,
+    Markers = 11,
 }
 
 /// A cluster of which no process runs yet. Only one can run in a network at a time.
@@ -53,14 +55,18 @@ pub(super) async fn start(cluster: &mut Cluster, except: &[ProcessName]) -> anyh
     Ok(cluster.wait_ready().await?)
 }
 
+/// Starts a cluster that is to be recorded, and waits until it has the highest feature level of its program.
+pub(super) async fn begin(mut cluster: Cluster) -> anyhow::Result<System> {
+    start(&mut cluster, &[]).await?;
+    let mut system = System::of(cluster)?;
+    let level = system.wait_status(&FIRST).await?.feature_level_max;
+    system.wait_level(level).await?;
+    Ok(system)
+}
+
 /// Gives [`ABORTED`] a record. A refusal has one only with an outside resource, and a client's abort of an id that is older
 /// than the cluster would expire all ids up to it.
 pub(super) async fn record_abort(system: &System) -> anyhow::Result<()> {
-    wait("the feature level of sagas", async || {
-        let level = system.wait_status(&FIRST).await?.feature_level;
-        Ok((level >= 7).then_some(()).ok_or(level))
-    })
-    .await?;
     let take = json!({"add": {"key": "none", "delta": -1, "min": 0}});
     let parts = json!([{"at": PARTICIPANTS[0], "operations": [take]}]);
     let replica = system.cluster.slot(&FIRST)?.http_address();

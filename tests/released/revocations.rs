@@ -11,7 +11,7 @@ use triumvir_transport::Role;
 use super::recorded::{self, Network};
 use super::{file, setup, to_record};
 
-const RELEASES: [&str; 1] = ["level-10"];
+const RELEASES: [&str; 2] = ["level-10", "ebf3a2f2"];
 
 /// Only an encrypted cluster knows its callers. The data does not depend on the CA.
 async fn cluster(setup: Setup) -> anyhow::Result<Cluster> {
@@ -21,10 +21,8 @@ async fn cluster(setup: Setup) -> anyhow::Result<Cluster> {
 }
 
 async fn write(archive: &Path) -> anyhow::Result<()> {
-    let mut cluster =
-        cluster(setup().replicas_with(&["--raft-snapshot-every-entries", "10"])).await?;
-    recorded::start(&mut cluster, &[]).await?;
-    let mut system = System::of(cluster)?;
+    let cluster = cluster(setup().replicas_with(&["--raft-snapshot-every-entries", "10"])).await?;
+    let mut system = recorded::begin(cluster).await?;
     system
         .run(&["access", "revoke", "bob", "--because", "has left"])
         .await?;

@@ -71,7 +71,7 @@ impl Open {
             SagaStep::wait("approved"),
             SagaStep::step("ship"),
         ];
-        SagaPlan::new(self.kind, steps)
+        SagaPlan::new(self.kind, steps).worker("shop")
     }
 
     fn is_refused(&self) -> bool {

@@ -56,13 +56,27 @@ impl Databases {
         ]
     }
 
+    /// Runs the first statements in PostgreSQL, and the second in MariaDB. Returns the rows of each, one in a line.
+    pub(crate) async fn each(&self, [postgres, mariadb]: [&str; 2]) -> anyhow::Result<[String; 2]> {
+        let mariadb = format!("use shop; set names utf8mb4; {mariadb}");
+        Ok([
+            self.postgres.psql("postgres", &[postgres]).await?,
+            self.mariadb.sql(&mariadb).await?,
+        ])
+    }
+
+    /// Waits until `query` finds these rows in both databases.
+    pub(crate) async fn wait_both(&self, query: &str, wanted: &str) -> anyhow::Result<()> {
+        wait(&format!("{wanted:?} from `{query}`"), async || {
+            let found = self.each([query; 2]).await?;
+            Ok((found == [wanted; 2]).then_some(()).ok_or(found))
+        })
+        .await
+    }
+
     /// The sales that each database has committed, one in a line.
     pub(crate) async fn sold(&self) -> anyhow::Result<[String; 2]> {
-        let query = "select txn from sold order by 1";
-        Ok([
-            self.postgres.psql("postgres", &[query]).await?,
-            self.mariadb.sql(&format!("use shop; {query}")).await?,
-        ])
+        self.each(["select txn from sold order by 1"; 2]).await
     }
 
     /// Prepares the sale `txn` in PostgreSQL, as the transaction that has this id there.

@@ -5,7 +5,8 @@
 //! names the binary of the earlier one.
 
 use std::cell::Cell;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 use futures::future::try_join_all;
@@ -30,6 +31,21 @@ enum Version {
 /// The binary of an earlier revision, if the tests are to upgrade from one.
 fn earlier_binary() -> Option<PathBuf> {
     std::env::var_os(EARLIER).map(PathBuf::from)
+}
+
+/// Whether a binary has the flags with which [`Setup::new`] waits for a slow machine. The first releases lack some.
+fn can_wait(binary: &Path) -> anyhow::Result<bool> {
+    let help = Command::new(binary).args(["server", "--help"]).output()?;
+    ensure!(help.status.success(), "{help:?}");
+    let help = String::from_utf8(help.stdout)?;
+    let flags = [
+        "--away-after",
+        "--applied-wait",
+        "--unclaimed-wait",
+        "--call-timeout",
+        "--hold-max",
+    ];
+    Ok(flags.iter().all(|flag| help.contains(flag)))
 }
 
 /// Prepares the next start of a process.
@@ -67,12 +83,12 @@ async fn replace(
 /// Proves: replicas and participants of two versions work together in any order of the upgrade, and a
 /// replica can return to the earlier version until all replicas are upgraded. Under load nothing is
 /// aborted. The feature level is raised once every replica supports it, and from then on the earlier
-/// version is refused.
+/// version is refused. If both versions have the same level, a replica can still return.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_is_upgraded_under_load() -> anyhow::Result<()> {
     use Version::{Earlier, Later};
     let setup = match earlier_binary() {
-        // An earlier version may lack the other settings.
+        Some(earlier) if can_wait(&earlier)? => Setup::new().long_lock_wait().binary(earlier),
         Some(earlier) => Setup::production().without_timers().binary(earlier),
         None => Setup::new().long_lock_wait(),
     };
@@ -119,6 +135,13 @@ async fn a_cluster_is_upgraded_under_load() -> anyhow::Result<()> {
         set_version(&mut system, &second, Later)?;
         system.cluster.restart(&second)?;
         system.cluster.wait_ready().await?;
+    } else {
+        for version in [Earlier, Later] {
+            replace(&mut system, &second, version).await?;
+            system.cluster.wait_ready().await?;
+            load.wait_progress(&mut system).await?;
+        }
+        system.wait_level(earlier).await?;
     }
     load.end(&system).await
 }
