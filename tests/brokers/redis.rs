@@ -54,7 +54,7 @@ impl Shop {
 async fn valkey(settings: &[&str]) -> anyhow::Result<Redis> {
     let program = path("target/conda/valkey-server/bin/valkey-server");
     let started = Redis::start_program(&program, settings).await;
-    started.context("`cargo xtask test --all` installs Valkey")
+    started.context("`cargo xtask test NAME` installs Valkey")
 }
 
 #[tokio::test(flavor = "multi_thread")]

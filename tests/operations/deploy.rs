@@ -110,7 +110,7 @@ fn kubernetes_manifests_fit_their_schemas() -> anyhow::Result<()> {
     // `kubectl apply` must not change the number of replicas: see docs/run/containers.md.
     ensure!(text.contains("\n  replicas: 3\n"), "{text}");
     std::fs::write(&rendered, text)?;
-    // `cargo xtask test --all` installs it.
+    // `cargo xtask test NAME` installs it.
     let mut validate = Command::new(path("target/python/bin/kubernetes-validate"));
     validate.arg("--strict").arg(rendered);
     let output = validate

@@ -57,7 +57,7 @@ const REFUSED: &[(&str, &str)] = &[
     ("backup.schedule=hourly", "schedule"),
 ];
 
-/// `cargo xtask test --all` installs it.
+/// `cargo xtask test NAME` installs it.
 pub(crate) fn program() -> PathBuf {
     path("target/conda/kubernetes-helm/bin/helm")
 }

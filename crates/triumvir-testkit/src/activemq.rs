@@ -81,7 +81,7 @@ impl ActiveMq {
     ) -> Result<Self, DatabaseServerError> {
         let jars = jars.canonicalize().map_err(|error| {
             let why = format!(
-                "{}: {error}; `cargo xtask test --all` fetches it",
+                "{}: {error}; `cargo xtask test NAME` fetches it",
                 jars.display()
             );
             std::io::Error::other(why)

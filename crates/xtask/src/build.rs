@@ -14,15 +14,15 @@ const WRAPPER: &str = "--config=build.rustc-workspace-wrapper='crates/xtask/rust
 
 /// Process tests use failpoints to stop the binary at a chosen step. The simulator and the model checker break rules.
 const FEATURES: &str = "triumvir-cli/failpoints,triumvir-cli/adapters,triumvir-cli/mutants,triumvir-model/mutants,\
-    triumvir-tests/all";
+    triumvir-cli/server-tests,triumvir-tests/all";
 
-/// What those features mean for the crates of the first tier.
+/// What those features mean for the crates of the first lane.
 const FEATURES_OF_FIRST: &str = "triumvir-adapter/failpoints,triumvir-messages/failpoints,triumvir-outbox/failpoints,\
     triumvir-participant/mutants,\
     triumvir-replica/failpoints,triumvir-service/failpoints";
 
-/// The packages that the first tier leaves out. They need the client of a broker or of MariaDB, or take long.
-pub(crate) const NOT_IN_FIRST: [&str; 11] = [
+/// The packages that the first lane leaves out. They need the client of a broker or of MariaDB, or take long.
+pub(crate) const NOT_IN_FIRST: [&str; 12] = [
     "triumvir-activemq",
     "triumvir-benches",
     "triumvir-cli",
@@ -33,6 +33,7 @@ pub(crate) const NOT_IN_FIRST: [&str; 11] = [
     "triumvir-nats",
     "triumvir-rabbitmq",
     "triumvir-redis",
+    "triumvir-simulation",
     "triumvir-webhook",
 ];
 
@@ -50,7 +51,7 @@ pub(crate) fn cargo(subcommand: &[&str]) -> Command {
     command
 }
 
-/// The same for the part of that build which the first tier needs.
+/// The same for the part of that build which the first lane needs.
 pub(crate) fn first_cargo(subcommand: &[&str]) -> Command {
     let mut command = cargo_command();
     command.args(subcommand);
@@ -72,12 +73,9 @@ pub(crate) fn demo() -> anyhow::Result<PathBuf> {
     find(command, "triumvir")
 }
 
-/// Builds the first tier, and returns the path of its program `name`.
-pub(crate) fn first(name: &str) -> anyhow::Result<PathBuf> {
-    find(
-        first_cargo(&["build", "--profile", "test", "--bins", "--tests"]),
-        name,
-    )
+/// Builds the tests of the first lane.
+pub(crate) fn first() -> anyhow::Result<()> {
+    process::run(&mut first_cargo(&["build", "--profile", "test", "--tests"]))
 }
 
 /// Whether all tests have been built in this checkout.
@@ -87,9 +85,17 @@ pub(crate) fn exists() -> bool {
 
 /// Compiles the program with exactly the features that `cargo install` selects, up to the generation of code.
 pub(crate) fn check_install() -> anyhow::Result<()> {
+    crate::tools::prepare_build()?;
     let mut command = cargo_command();
     command.args(["check", "--locked", "--package", "triumvir-cli"]);
-    without_warnings(command.args(RELEASE).envs([KAFKA_FLAGS]))
+    without_warnings(command.args(RELEASE).args(without_c_libraries()?))
+}
+
+/// cargo's options for a build that links nothing, and so need not compile the C libraries of Kafka's client.
+pub(crate) fn without_c_libraries() -> anyhow::Result<[String; 3]> {
+    let host = process::rustc(&["--print", "host-tuple"])?;
+    let option = |links| format!("--config=target.{host}.{links}.rustc-link-lib=[]");
+    Ok(["rdkafka", "z", "zstd"].map(option))
 }
 
 /// Builds the program `name`, and returns its path.
@@ -107,6 +113,10 @@ pub(crate) fn all() -> anyhow::Result<PathBuf> {
     let program = find(command, "triumvir")?;
     std::fs::write(root().join(BUILT), "")?;
     Ok(program)
+}
+
+pub(crate) fn check_format() -> anyhow::Result<()> {
+    process::cargo(["fmt", "--all", "--check"])
 }
 
 /// Builds everything, and fails if rustc or clippy warn.

@@ -5,9 +5,10 @@ mod selection;
 use std::collections::BTreeSet;
 
 use self::selection::{Lint, Selection};
+use crate::lanes::Table;
 use crate::process::{git, run};
 use crate::steps::Steps;
-use crate::test::{Suite, all};
+use crate::test::{Suite, run_gate};
 use crate::{build, go, node, python, references, site, tidy};
 
 /// The first of these that exists is what a change is compared with.
@@ -44,11 +45,11 @@ pub(crate) fn run_check(args: &Args) -> anyhow::Result<()> {
     if args.list {
         return Ok(());
     }
-    let mut steps = Steps::default();
-    match selection.everything_for {
-        Some(_) => all::add(&mut steps),
-        None => add(&selection, &mut steps),
+    if selection.everything_for.is_some() {
+        return run_gate();
     }
+    let mut steps = Steps::default();
+    add(&selection, &mut steps);
     steps.end()
 }
 
@@ -71,7 +72,7 @@ fn add(selection: &Selection, steps: &mut Steps) {
     for lint in &selection.lints {
         match lint {
             Lint::Rust => {
-                steps.run("format", all::format);
+                steps.run("format", build::check_format);
                 steps.run("build and clippy", build::lint);
             }
             Lint::Python => steps.run("lints of Python", python::check),
@@ -91,9 +92,12 @@ fn add(selection: &Selection, steps: &mut Steps) {
     };
     steps.run("references", || references::check(&suite.binary));
     if !selection.tests.is_empty() {
-        steps.run("tests", || run(&mut suite.of(&selection.filter())));
+        steps.run("tests", || {
+            let long = Table::read()?.long_tests();
+            run(&mut suite.of(&format!("({}) - ({long})", selection.filter())))
+        });
     }
     if selection.has_java {
-        steps.run("Java", || run(&mut suite.java()));
+        steps.run("Java", || run(&mut suite.java(&[])));
     }
 }

@@ -1,14 +1,18 @@
 //! Compares the public interfaces of the client packages and the crates with those of an earlier revision.
 
+mod classes;
 mod crates;
 mod items;
 mod packages;
+mod recorded;
+mod types;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::ValueEnum;
 
+pub(crate) use self::recorded::add_recorded;
 use crate::process::{self, root, run};
 use crate::steps::Steps;
 use crate::upgrade::LAST_RELEASE;
@@ -21,6 +25,12 @@ pub(crate) struct Args {
     /// What to compare. The default is everything.
     #[arg(value_name = "LANGUAGE")]
     languages: Vec<Language>,
+    /// Compare with the listings in tests/released/api, as the gate does. That builds no earlier revision.
+    #[arg(long, exclusive = true)]
+    recorded: bool,
+    /// Replace those listings by the interfaces of this checkout, which must be a release.
+    #[arg(long, exclusive = true)]
+    record: bool,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -42,14 +52,16 @@ enum Language {
 pub(crate) fn run_interfaces(args: &Args) -> anyhow::Result<()> {
     let mut steps = Steps::default();
     match &args.languages[..] {
-        [] => add_all(&args.since, &mut steps),
+        _ if args.record => steps.run("the listings", recorded::record),
+        _ if args.recorded => add_recorded(&mut steps),
+        [] => add(&args.since, Language::value_variants(), &mut steps),
         languages => add(&args.since, languages, &mut steps),
     }
     steps.end()
 }
 
-pub(crate) fn add_all(revision: &str, steps: &mut Steps) {
-    add(revision, Language::value_variants(), steps);
+pub(crate) fn add_from_source(steps: &mut Steps) {
+    add(LAST_RELEASE, Language::value_variants(), steps);
 }
 
 fn add(revision: &str, languages: &[Language], steps: &mut Steps) {

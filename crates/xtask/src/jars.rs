@@ -7,8 +7,8 @@ use anyhow::Context as _;
 
 use crate::process::{self, root};
 
-/// Those that every run of the tests needs.
-const USUAL: [&str; 4] = ["kafka", "artemis", "classic", "keycloak"];
+/// Those that the tests need.
+const USUAL: [&str; 5] = ["kafka", "kafka-3", "artemis", "classic", "keycloak"];
 
 /// Maven's plugin that fetches jars.
 pub(crate) const PLUGIN: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1";

@@ -16,6 +16,7 @@ mod image;
 mod interfaces;
 mod jars;
 mod java;
+mod lanes;
 mod model;
 mod node;
 mod process;
@@ -34,14 +35,14 @@ mod upgrade;
 
 use clap::Parser;
 
-use crate::steps::Steps;
-
 /// Development tasks of Triumvir.
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask")]
 enum Task {
     /// Run the unit tests, and the main job with real processes. `--all` runs what every commit must pass.
     Test(test::Args),
+    /// List the lanes of the tests, and show which have passed and which are stale.
+    Lanes(lanes::Args),
     /// Lint and test what your change touches.
     Check(check::Args),
     /// Check dependencies between crates, file sizes, documentation and links.
@@ -84,6 +85,7 @@ enum Task {
 fn main() -> anyhow::Result<()> {
     match Task::parse() {
         Task::Test(args) => test::run_tests(&args),
+        Task::Lanes(args) => lanes::show(&args),
         Task::Check(args) => check::run_check(&args),
         Task::Tidy => tidy::run(),
         Task::References => references::write(),
@@ -101,10 +103,6 @@ fn main() -> anyhow::Result<()> {
         Task::Compare(with) => compare::run(&with),
         Task::Upgrade(args) => upgrade::run_upgrade(&args),
         Task::Interfaces(args) => interfaces::run_interfaces(&args),
-        Task::Ci => {
-            let mut steps = Steps::default();
-            test::all::add(&mut steps);
-            steps.end()
-        }
+        Task::Ci => test::run_gate(),
     }
 }

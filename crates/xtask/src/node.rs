@@ -1,6 +1,7 @@
 //! Builds and checks the package for Node.js, and the programs that use it.
 
 use std::fs;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::Context as _;
 
@@ -10,6 +11,11 @@ const PACKAGE: &str = "clients/node";
 
 /// Installs the drivers and tools unless they are there, and compiles.
 pub(crate) fn build() -> anyhow::Result<()> {
+    // Several steps of one run need the build.
+    static IS_BUILT: AtomicBool = AtomicBool::new(false);
+    if IS_BUILT.load(Ordering::Relaxed) {
+        return Ok(());
+    }
     let package = root().join(PACKAGE);
     let wanted = fs::read(package.join("package-lock.json"))?;
     let installed = package.join("node_modules/.installed");
@@ -24,7 +30,9 @@ pub(crate) fn build() -> anyhow::Result<()> {
         .context("this needs npm, and Node.js 20.19 or later")?;
         fs::write(installed, wanted)?;
     }
-    npm(&["run", "--silent", "build"])
+    npm(&["run", "--silent", "build"])?;
+    IS_BUILT.store(true, Ordering::Relaxed);
+    Ok(())
 }
 
 pub(crate) fn check() -> anyhow::Result<()> {

@@ -12,7 +12,8 @@ use crate::process::{self, root};
 use crate::tools::{self, conda};
 
 /// Which versions the tests use.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum, serde::Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub(crate) enum Servers {
     Oldest,
     Newest,
@@ -44,10 +45,14 @@ impl Servers {
     }
 }
 
-/// A PostgreSQL and a MySQL that are too old for the adapters.
-pub(crate) fn too_old() -> [anyhow::Result<PathBuf>; 2] {
-    let mysql = conda(&["mysql-server=8.0.29", "mysql-client=8.0.29"]);
-    [conda(&["postgresql=12"]), mysql]
+/// The newest PostgreSQL that the adapter refuses.
+pub(crate) fn too_old_postgres() -> anyhow::Result<PathBuf> {
+    conda(&["postgresql=12"])
+}
+
+/// The newest MySQL that the adapter refuses.
+pub(crate) fn too_old_mysql() -> anyhow::Result<PathBuf> {
+    conda(&["mysql-server=8.0.29", "mysql-client=8.0.29"])
 }
 
 /// The MySQL server of the usual tests. Debian has none.

@@ -1,7 +1,6 @@
 //! Simulates whole clusters, each in one process and under one seed.
 
 use std::ffi::OsStr;
-use std::path::Path;
 
 use crate::{build, process};
 
@@ -22,12 +21,8 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
 }
 
 /// The same code always gives the same result with these.
-pub(crate) fn first_seeds(simulator: &Path) -> anyhow::Result<()> {
-    process::run(process::command(simulator).args(["--start=1", "--seeds=10", "--seconds=1"]))
-}
-
-pub(crate) fn other_fixed_seeds() -> anyhow::Result<()> {
-    simulate(&["--start=11", "--seeds=90", "--seconds=1"])
+pub(crate) fn fixed_seeds() -> anyhow::Result<()> {
+    simulate(&["--start=1", "--seeds=100", "--seconds=1"])
 }
 
 pub(crate) fn new_seeds() -> anyhow::Result<()> {

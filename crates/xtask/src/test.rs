@@ -1,67 +1,78 @@
-//! Runs the tests, in three tiers: the first for a newcomer, all that a commit must pass, and the long ones.
+//! `cargo xtask test`: chooses the lanes or the tests to run.
 
-pub(crate) mod all;
-mod first;
-mod long;
-pub(crate) mod sets;
+mod environment;
+pub(crate) mod first;
+#[cfg(test)]
+mod plain;
 mod suite;
 
-pub(crate) use self::suite::{BINARY, Suite};
-use crate::process::run;
+pub(crate) use self::environment::Environment;
+pub(crate) use self::suite::{BINARY, Suite, names_of};
+use crate::lanes::{Lane, Runner, Table, Tier};
 use crate::servers::Servers;
-use crate::steps::Steps;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Run only the tests whose name contains this text, long ones too. Those with containers: `containers`. Those
-    /// with an API server: `kubernetes::`. Those of the Java packages: `clients/java`
+    /// Run only the tests whose name contains this text, long ones too. Those of the Java packages: `clients/java`
+    #[arg(conflicts_with_all = ["all", "slow", "long"])]
     filter: Option<String>,
-    /// Run everything that a commit must pass: also lints, all adapters, all packages, the model and 100 seeds
-    #[arg(long, conflicts_with_all = ["filter", "servers", "long"])]
+    /// Run these lanes, even if they have passed. `cargo xtask lanes` lists them
+    #[arg(long, group = "lanes", value_name = "NAME", value_delimiter = ',')]
+    lane: Vec<String>,
+    /// Run the gate: the lanes that every commit must pass
+    #[arg(long, group = "lanes")]
     all: bool,
-    /// Run the rest, which takes hours: slow tests, every broken rule, new seeds, long chaos, other versions of servers, containers
-    #[arg(long, conflicts_with_all = ["filter", "servers"])]
-    long: bool,
-    /// Run only the slow tests, with which `--long` begins
-    #[arg(long, conflicts_with_all = ["filter", "servers", "all", "long"])]
+    /// Run the lanes of the tier `slow` that have not passed with these files
+    #[arg(long, group = "lanes")]
     slow: bool,
-    /// Run only the tests of databases, against the oldest or the newest servers that the documents name
-    #[arg(long, value_enum)]
+    /// Run every lane that has not passed with these files. That can take hours, and resumes after an interruption
+    #[arg(long, group = "lanes")]
+    long: bool,
+    /// Run the lanes with the oldest or the newest database servers that the documents name
+    #[arg(long, group = "lanes", value_enum)]
     servers: Option<Servers>,
 }
 
 pub(crate) fn run_tests(args: &Args) -> anyhow::Result<()> {
-    let mut steps = Steps::default();
-    if args.all {
-        all::add(&mut steps);
-    } else if !args.long && !args.slow && args.servers.is_none() && args.filter.is_none() {
-        first::add(&mut steps);
-        steps.remark(first::WHAT_ALL_ADDS);
-    } else {
-        add_selected(args, &mut steps);
+    let table = Table::read()?;
+    let chosen = chosen(args, &table)?;
+    let mut runner = Runner::new(&table);
+    match args.filter.as_deref().filter(|name| *name != JAVA) {
+        Some(name) if chosen.is_empty() => runner.run_named(name)?,
+        Some(name) => runner.run_named_of(name, &chosen)?,
+        None if args.all => runner.gate(),
+        None if args.slow => table.tier(Tier::Slow).for_each(|lane| runner.resume(lane)),
+        None if args.long => table.lanes.iter().for_each(|lane| runner.resume(lane)),
+        None if chosen.is_empty() => {
+            runner.run(table.lane(first::LANE)?);
+            runner.steps.remark(first::WHAT_IS_LEFT);
+        }
+        None => chosen.iter().for_each(|lane| runner.run(lane)),
     }
-    steps.end()
+    match args.slow || args.long {
+        true => runner.steps.end(),
+        false => runner.steps.end_complete(),
+    }
 }
 
-/// These tests write to a disk, as a real cluster does.
-fn add_selected(args: &Args, steps: &mut Steps) {
-    let prepare = || {
-        crate::jars::fetch("kafka-3")?;
-        Suite::prepare(args.filter.clone())
-    };
-    let Some(suite) = steps.make("tools and build", prepare) else {
-        return;
-    };
-    match (args.servers, args.filter.as_deref()) {
-        (Some(servers), _) => long::with_servers(&suite, servers, steps),
-        (None, None) if args.slow => long::slow(&suite, steps),
-        (None, None) => long::add(&suite, steps),
-        (None, Some("clients/java")) => long::java(&suite, steps),
-        (None, Some(name)) if name.contains("containers") => long::containers(&suite, steps),
-        (None, Some(name)) if name.contains("kubernetes::") => long::kubernetes(&suite, steps),
-        // A long test needs the time limit of its profile.
-        (None, Some(name)) => steps.run(name, || {
-            run(suite.of(sets::USUAL).args(["--profile", "long"]))
-        }),
+pub(crate) fn run_gate() -> anyhow::Result<()> {
+    let table = Table::read()?;
+    let mut runner = Runner::new(&table);
+    runner.gate();
+    runner.steps.end_complete()
+}
+
+/// The name that stands for all tests that Maven runs.
+const JAVA: &str = "clients/java";
+
+/// The lanes that the arguments name.
+fn chosen<'a>(args: &Args, table: &'a Table) -> anyhow::Result<Vec<&'a Lane>> {
+    let lanes = table.lanes.iter();
+    if args.filter.as_deref() == Some(JAVA) {
+        return Ok(lanes.filter(|lane| lane.has_long_java()).collect());
     }
+    if let Some(servers) = args.servers {
+        return Ok(lanes.filter(|lane| lane.has_servers(servers)).collect());
+    }
+    args.lane.iter().map(|name| table.lane(name)).collect()
 }

@@ -13,47 +13,56 @@ use crate::process::{self, root};
 /// The Python packages and their versions.
 pub(crate) const REQUIREMENTS: &str = "tests/requirements.txt";
 
-/// Programs, and the Debian packages that contain them. The packages of MariaDB contain no service of the
-/// machine.
-const PROGRAMS: [(&str, &str); 16] = [
-    ("chromium", "chromium"),
+/// What the build of Kafka's client needs, and the Debian packages that contain it.
+const FOR_BUILD: [(&str, &str); 4] = [
+    ("make", "make"),
+    ("g++", "g++"),
+    ("pkg-config", "pkg-config"),
+    ("/usr/include/openssl/ssl.h", "libssl-dev"),
+];
+
+/// The same for the gate. The packages of MariaDB contain no service of the machine.
+const FOR_GATE: [(&str, &str); 9] = [
     ("mariadb-install-db", "mariadb-server-core"),
     ("mariadb", "mariadb-client-core"),
     ("mariadb-dump", "mariadb-client"),
     ("nats-server", "nats-server"),
-    ("redis-server", "redis-server"),
-    ("promtool", "prometheus"),
-    ("kubectl", "kubernetes-client"),
     ("node", "nodejs"),
     ("npm", "npm"),
     ("javac", "default-jdk-headless"),
     ("mvn", "maven"),
-    ("make", "make"),
-    ("g++", "g++"),
-    ("pkg-config", "pkg-config"),
     ("go", "golang-go"),
 ];
 
-/// Libraries for Kafka's client, MariaDB, Java and Go, and programs outside of the path, with the Debian packages that contain them.
-const FILES: [(&str, &str); 9] = [
-    ("/usr/include/openssl/ssl.h", "libssl-dev"),
+/// The same for the other lanes.
+const FOR_OTHERS: [(&str, &str); 12] = [
+    ("chromium", "chromium"),
+    ("redis-server", "redis-server"),
+    ("promtool", "prometheus"),
+    ("kubectl", "kubernetes-client"),
     ("/usr/sbin/pgbouncer", "pgbouncer"),
     ("/usr/sbin/pgpool", "pgpool2"),
     ("/usr/lib/galera/libgalera_smm.so", "galera-4"),
     ("/usr/lib/rabbitmq/bin/rabbitmq-server", "rabbitmq-server"),
-    ("java/postgresql.jar", "libpostgresql-jdbc-java"),
-    ("java/spring3-jdbc.jar", "libspring-jdbc-java"),
-    ("java/jackson-databind.jar", "libjackson2-databind-java"),
-    ("gocode/src/github.com/lib/pq", "golang-github-lib-pq-dev"),
+    ("/usr/share/java/postgresql.jar", "libpostgresql-jdbc-java"),
+    ("/usr/share/java/spring3-jdbc.jar", "libspring-jdbc-java"),
+    (
+        "/usr/share/java/jackson-databind.jar",
+        "libjackson2-databind-java",
+    ),
+    (
+        "/usr/share/gocode/src/github.com/lib/pq",
+        "golang-github-lib-pq-dev",
+    ),
 ];
 
 /// The Debian packages with the PostgreSQL driver for Node.js.
 const NODE_PACKAGES: [&str; 2] = ["node-pg", "node-split2"];
 
-/// The Python packages that the first tier needs. All have wheels.
+/// The Python packages that the first lane needs. All have wheels.
 const FIRST_REQUIREMENTS: [&str; 3] = ["psycopg[", "PyMySQL=", "pytest="];
 
-/// Installs what the first tier lacks.
+/// Installs what the first lane lacks.
 pub(crate) fn prepare_first() -> anyhow::Result<()> {
     postgres()?;
     let all = std::fs::read_to_string(root().join(REQUIREMENTS))?;
@@ -61,27 +70,31 @@ pub(crate) fn prepare_first() -> anyhow::Result<()> {
     python_with(&all.lines().filter(is_needed).collect::<Vec<_>>()).map(drop)
 }
 
-/// Installs the missing tools.
-pub(crate) fn prepare() -> anyhow::Result<()> {
-    let runs = |program: &str| Command::new(program).arg("--help").output().is_ok();
-    let programs = PROGRAMS.iter().filter(|(program, _)| !runs(program));
-    let shared = Path::new("/usr/share");
-    // An absolute path replaces the shared folder.
-    let files = FILES.iter().filter(|(path, _)| !shared.join(path).exists());
-    let missing: Vec<_> = programs.chain(files).map(|(_, name)| *name).collect();
+/// Installs what the build of all tests lacks.
+pub(crate) fn prepare_build() -> anyhow::Result<()> {
+    require(&FOR_BUILD)
+}
+
+/// Installs what the gate lacks, and compiles the packages for Go and Node.js.
+pub(crate) fn prepare_gate() -> anyhow::Result<()> {
+    prepare_build()?;
     postgres()?;
-    if !missing.is_empty() {
-        install(&missing)?;
-    }
+    require(&FOR_GATE)?;
+    python()?;
+    crate::go::build()?;
+    crate::node::build()
+}
+
+/// Installs what any test lacks.
+pub(crate) fn prepare() -> anyhow::Result<()> {
+    prepare_gate()?;
+    require(&FOR_OTHERS)?;
     node()?;
     // The package with MariaDB's plugins would install a service.
     extract("mariadb", "usr/lib/mysql/plugin", &["mariadb-server"])?;
     conda(&["valkey-server"])?;
     helm()?;
-    jars::fetch_all()?;
-    python()?;
-    crate::go::build()?;
-    crate::node::build()
+    jars::fetch_all()
 }
 
 /// Installs Helm, unless it is there. Returns the program's path.
@@ -238,9 +251,11 @@ fn extract(name: &str, inside: &str, names: &[&str]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Installs those of these programs that are missing. Each comes with the name of its Debian package.
+/// Installs those of these programs or absolute paths that are missing. Each comes with the name of its Debian package.
 pub(crate) fn require(programs: &[(&str, &str)]) -> anyhow::Result<()> {
-    let lacks = |program: &str| Command::new(program).arg("--help").output().is_err();
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    // An absolute path replaces the directory.
+    let lacks = |name: &str| !std::env::split_paths(&path).any(|it| it.join(name).exists());
     let missing = programs.iter().filter(|(program, _)| lacks(program));
     let missing: Vec<_> = missing.map(|(_, package)| *package).collect();
     match missing.is_empty() {

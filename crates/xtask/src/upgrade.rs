@@ -5,10 +5,13 @@ use crate::process::{git, run};
 use crate::test::{BINARY, Suite};
 
 /// The latest revision that counts as released.
-pub(crate) const LAST_RELEASE: &str = "634e3262";
+pub(crate) const LAST_RELEASE: &str = "ebf3a2f2";
 
 /// The first release whose replicas host adapters, and run sagas.
 const HOSTING: &str = "634e3262";
+
+/// The first release with the outbox. Its program has that only as a feature.
+const OUTBOX: &str = "ebf3a2f2";
 
 /// The process test reads the path of the earlier binary from this variable.
 const EARLIER: &str = "TRIUMVIR_EARLIER_BIN";
@@ -21,19 +24,24 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run_upgrade(args: &Args) -> anyhow::Result<()> {
-    from(&args.from, &Suite::prepare(None)?)
+    from(&args.from)
 }
 
-pub(crate) fn from(revision: &str, suite: &Suite) -> anyhow::Result<()> {
+pub(crate) fn from(revision: &str) -> anyhow::Result<()> {
+    let suite = Suite::on_disk()?;
+    let includes = |release| git(&["merge-base", "--is-ancestor", release, revision]).is_ok();
     // An earlier revision may lack the other features of the tests.
-    let features = ["--features", "triumvir-cli/failpoints"];
+    let mut features = vec!["--features=triumvir-cli/failpoints"];
+    let mut programs = "test(/^released::programs::/)".to_owned();
+    match includes(OUTBOX) {
+        true => features.push("--features=triumvir-cli/outbox"),
+        false => programs += &format!(" - test({OUTBOX})"),
+    }
     let earlier = earlier::build(revision, "debug", &features)?;
     let mut tests = "test(/^released::upgrade::/)".to_owned();
-    if git(&["merge-base", "--is-ancestor", HOSTING, revision]).is_ok() {
+    if includes(HOSTING) {
         // Applications may be upgraded before their cluster.
-        run(suite
-            .of("test(/^released::programs::/)")
-            .env(BINARY, &earlier))?;
+        run(suite.of(&programs).env(BINARY, &earlier))?;
     } else {
         eprintln!(
             "{revision} is older than {HOSTING}, so the tests with hosted adapters and sagas do not run"

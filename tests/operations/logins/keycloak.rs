@@ -65,7 +65,7 @@ impl Keycloak {
     async fn start(console: &str) -> anyhow::Result<Self> {
         let (folder, port, group) = (certificates()?, PortLease::take()?, ProcessGroup::new()?);
         let fetched = std::fs::read_dir(path("target/jars/keycloak"))
-            .context("run `cargo xtask test --all`")?;
+            .context("run `cargo xtask test NAME`")?;
         let mut files = fetched.flatten().map(|file| file.path());
         let archive = files.find(|file| file.extension().is_some_and(|end| end == "gz"));
         let mut tar = Command::new("tar");

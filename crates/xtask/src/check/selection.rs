@@ -1,4 +1,4 @@
-//! Says which lints and tests a changed path needs. A path that is not named here needs all of them.
+//! Says which lints and tests a changed path needs. A path that is not named here needs the whole gate.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -14,11 +14,10 @@ pub(super) enum Lint {
 /// Stands for the tests of the packages for Java, which Maven runs.
 const JAVA: &str = "java";
 
-const PYTHON: &str = "test(/^(clients::python|brokers::receiving)::/) | test(the_snippets_of_the_readme_run) | test(programs::python_)";
-const GO: &str =
-    "test(/^clients::languages::(go_|together::|parts::go|careless::go)/) | test(programs::go_)";
-const NODE: &str = "test(/^clients::languages::(node_|together::|parts::node|careless::node)/) | test(programs::node_)";
-const README: &str = "test(the_snippets_of_the_readme_run)";
+const PYTHON: &str = "test(/^(clients::python|brokers::receiving)::/) | test(/^readme::|^clients::(plain|defaults)::python|programs::python_/)";
+const GO: &str = "test(/^clients::languages::(go_|together::|parts::go|careless::go)/) | test(/^clients::(plain|defaults)::go|programs::go_/)";
+const NODE: &str = "test(/^clients::languages::(node_|together::|parts::node|careless::node)/) | test(/^clients::(plain|defaults)::node|programs::node_/)";
+const README: &str = "test(/^readme::/)";
 /// The tests that run the files in `docs/examples`, or programs that import them.
 const EXAMPLES: &str = "test(/^(clients::(python|languages)|brokers::(example|receiving|shipping)|core::service|databases::(postgres::(example|frameworks)|mariadb::point)|operations::(chaos::kinds|conformance))::/)";
 
@@ -50,12 +49,12 @@ const ROWS: &[(&str, &[&str])] = &[
 
     ("tests/released/634e3262/Shop.java", &[JAVA]),
     ("tests/released/helpers/", &["test(/^databases::postgres::frameworks::/)"]),
-    ("tests/main_job.rs", &["binary(=main_job)"]),
+    ("tests/main_job", &["binary(=main_job)"]),
     ("benches/", &["package(=triumvir-benches) | test(/^clients::patterns::/)"]),
     ("deploy/", &["test(/^operations::(deploy|helm|kubernetes|recovery)::/) | test(/^(brokers|databases::postgres)::example::/)"]),
 
     ("docs/examples/README.md", &[]),
-    ("docs/examples/", &[EXAMPLES, JAVA]),
+    ("docs/examples/", &[EXAMPLES, README, JAVA]),
     ("docs/errors/", &["package(=triumvir-wire)"]),
     ("docs/run/alerts.md", &["test(/^operations::deploy::/)"]),
     ("docs/use/go.md", &["test(languages::go_with_postgres)"]),
@@ -64,7 +63,10 @@ const ROWS: &[(&str, &[&str])] = &[
     ("docs/use/drivers-node.md", &["test(languages::node_with_postgres)"]),
     ("docs/use/drivers-python.md", &["test(python::the_package_for_python)"]),
     ("docs/use/receiving.md", &["test(python::the_package_for_python)"]),
+    ("docs/use/development.md", &[README]),
+    ("docs/use/outbox.md", &[README]),
     ("docs/use/sagas.md", &[README]),
+    ("docs/use/services.md", &[README]),
     ("docs/tutorial.md", &[README]),
     ("docs/reference/", &["test(interfaces_of_a_release)"]),
     ("README.md", &[README]),
@@ -160,7 +162,7 @@ impl fmt::Display for Selection {
         if let Some(path) = &self.everything_for {
             return write!(
                 f,
-                "  everything, as `cargo xtask test --all`, because of {path}"
+                "  the gate, as `cargo xtask test --all`, because of {path}"
             );
         }
         write!(f, "  tidy")?;

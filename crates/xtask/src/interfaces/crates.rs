@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context as _, ensure};
 
-use super::items::{Crates, Items};
+use super::items::{Crates, Items, breaks};
 use super::{directory, once};
 use crate::process::{self, root, run};
-use crate::tools;
+use crate::{build, tools};
 
 /// The crates whose interface stays. All others are internal.
 const STABLE: [&str; 4] = [
@@ -32,43 +32,66 @@ const LEFT_OUT: [&str; 5] = [
 /// cargo-semver-checks also wants the items that are not public.
 const RUSTDOC: &str = "-Zunstable-options --output-format=json --document-private-items --document-hidden-items --cap-lints=allow";
 
-/// The C libraries of Kafka's client. rustdoc links nothing, so their build scripts need not run.
-const UNBUILT: [&str; 3] = ["rdkafka", "z", "zstd"];
+/// The items of a release.
+pub(super) struct Listing {
+    pub(super) stable: Items,
+    /// These have no shapes, because they may change. They only tell which items are new.
+    pub(super) internal: Items,
+}
+
+impl Listing {
+    pub(super) fn of(crates: &Crates) -> anyhow::Result<Self> {
+        let mut stable = Items::new();
+        for name in STABLE {
+            let items = crates.items(name, true);
+            ensure!(!items.is_empty(), "no item of {name} was found");
+            stable.extend(items);
+        }
+        let paths = internal(crates, true).into_keys();
+        let paths = paths.filter(|path| !path.contains(" impl "));
+        let internal = paths.map(|path| (path, String::new())).collect();
+        Ok(Self { stable, internal })
+    }
+
+    pub(super) fn compare(&self, today: &Crates) -> anyhow::Result<()> {
+        let stable = Self::of(today)?.stable;
+        let members: BTreeSet<_> = stable.keys().filter_map(|path| member(path)).collect();
+        let mut internal = internal(today, false);
+        // A type that a stable crate re-exports may grow.
+        internal.retain(|path, _| member(path).is_none_or(|member| !members.contains(&member)));
+        let findings = [
+            breaks(&self.stable, &stable),
+            additions(&self.internal, &internal),
+        ]
+        .concat();
+        ensure!(findings.is_empty(), "{}", findings.join("\n"));
+        Ok(())
+    }
+}
+
+fn internal(crates: &Crates, follows: bool) -> Items {
+    let names = crates.names().filter(|name| !STABLE.contains(name));
+    names.flat_map(|name| crates.items(name, follows)).collect()
+}
+
+/// The crates in the program that `cargo install` builds. [`build::check_install`] has checked the same dependencies.
+pub(super) fn of_install() -> anyhow::Result<Crates> {
+    let target = root().join("target");
+    super::empty(&target.join("doc"))?;
+    let options = [["--locked", "--exclude=triumvir-model"], process::RELEASE];
+    document(&root(), &target, options.as_flattened())?;
+    Crates::read(&target.join("doc"))
+}
 
 pub(super) fn compare_items(earlier: &Path) -> anyhow::Result<()> {
     let [earlier, today] = document_both(earlier)?;
-    let (earlier, today) = (Crates::read(&earlier)?, Crates::read(&today)?);
-    let (mut findings, mut stable) = (Vec::new(), BTreeSet::new());
-    for name in STABLE {
-        let released = earlier.items(name, true);
-        ensure!(!released.is_empty(), "no item of {name} was found");
-        let items = today.items(name, true);
-        findings.extend(breaks(&released, &items));
-        stable.extend(items.keys().filter_map(|path| member(path)));
-    }
-    for name in today.names().filter(|name| !STABLE.contains(name)) {
-        let mut items = today.items(name, false);
-        // A type that a stable crate re-exports may grow.
-        items.retain(|path, _| member(path).is_none_or(|member| !stable.contains(&member)));
-        findings.extend(additions(&earlier.items(name, true), &items));
-    }
-    ensure!(findings.is_empty(), "{}", findings.join("\n"));
-    Ok(())
+    Listing::of(&Crates::read(&earlier)?)?.compare(&Crates::read(&today)?)
 }
 
 /// `Type::member`, for the path `krate::Type::member`.
 fn member(path: &str) -> Option<String> {
     let (_, inner) = path.split_once("::")?;
     inner.contains("::").then(|| inner.to_owned())
-}
-
-fn breaks(earlier: &Items, today: &Items) -> Vec<String> {
-    let check = |(path, shape): (&String, &String)| match today.get(path) {
-        None => Some(format!("{path} is no longer public")),
-        Some(now) if !shape.is_empty() && now != shape => Some(format!("{path} has changed")),
-        Some(_) => None,
-    };
-    earlier.iter().filter_map(check).collect()
 }
 
 fn additions(earlier: &Items, today: &Items) -> Vec<String> {
@@ -140,14 +163,13 @@ fn clean(target: &Path) -> anyhow::Result<()> {
 }
 
 fn document(source: &Path, target: &Path, options: &[&str]) -> anyhow::Result<()> {
-    let host = process::rustc(&["--print", "host-tuple"])?;
     let mut doc = process::cargo_command();
     doc.args(["doc", "--workspace", "--lib", "--no-deps"]);
     doc.args(LEFT_OUT.map(|name| format!("--exclude={name}")));
-    doc.args(UNBUILT.map(|links| format!("--config=target.{host}.{links}.rustc-link-lib=[]")));
+    doc.args(build::without_c_libraries()?);
     doc.args(options).arg("--target-dir").arg(target);
-    // JSON is still an unstable output of rustdoc.
-    doc.env("RUSTC_BOOTSTRAP", "1").env("RUSTDOCFLAGS", RUSTDOC);
+    doc.env("RUSTDOC", root().join("crates/xtask/rustdoc.sh"));
+    doc.env("RUSTDOCFLAGS", RUSTDOC);
     run(doc.current_dir(source))
 }
 
@@ -172,7 +194,10 @@ mod tests {
             ("c::f", "u16"),
         ]);
         let found = breaks(&earlier, &today);
-        assert_eq!(found, ["c::f has changed", "c::gone is no longer public"]);
+        assert_eq!(
+            found,
+            ["c::f was `u8`, and is `u16`", "c::gone is no longer public"]
+        );
         let found = additions(&earlier, &today);
         let paths = found.iter().filter_map(|line| line.split(' ').next());
         assert_eq!(paths.collect::<Vec<_>>(), ["c::A::x", "c::B"]);

@@ -7,6 +7,8 @@ use std::path::Path;
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 
+use super::types;
+
 /// The path of each item, and its shape: what must stay the same for its users. An empty shape promises nothing.
 pub(super) type Items = BTreeMap<String, String>;
 
@@ -110,14 +112,9 @@ impl Walk<'_> {
     }
 
     fn implementation(&mut self, of: &Value, is_automatic: bool, path: &str) {
-        let of = plain(of);
-        let name = of["path"].as_str().unwrap_or_default();
-        let arguments = match &of["args"] {
-            Value::Null => String::new(),
-            arguments => arguments.to_string(),
-        };
-        if !is_automatic || ["Send", "Sync", "Unpin"].contains(&name) {
-            let path = format!("{path} impl {name}{arguments}");
+        let name = types::path(of);
+        if !is_automatic || ["Send", "Sync", "Unpin"].contains(&&*name) {
+            let path = format!("{path} impl {name}");
             self.items.insert(path, String::new());
         }
     }
@@ -189,20 +186,15 @@ fn is_hidden(item: &Value) -> bool {
 fn shape(krate: &Value, it: &Value) -> String {
     let (kind, inner) = kind(it);
     let names = |members: Vec<&Value>| {
-        let mut names: Vec<_> = members.iter().map(|it| it["name"].to_string()).collect();
+        let mut names: Vec<_> = members.iter().map(|it| types::text(&it["name"])).collect();
         names.sort();
-        format!("{kind} {}", names.join(" "))
+        format!("{kind} [{}]", names.join(" "))
     };
     let fields: Vec<_> = listed(krate, fields(inner)).collect();
     match kind {
-        "function" => {
-            let inputs = inner["sig"]["inputs"].as_array().into_iter().flatten();
-            let inputs: Vec<_> = inputs.map(|input| &input[1]).collect();
-            let (output, is_async) = (&inner["sig"]["output"], &inner["header"]["is_async"]);
-            plain(&json!([inputs, output, is_async])).to_string()
-        }
-        "struct_field" => plain(inner).to_string(),
-        "constant" | "static" | "assoc_const" | "type_alias" => plain(&inner["type"]).to_string(),
+        "function" => types::function(inner),
+        "struct_field" => types::text(inner),
+        "constant" | "static" | "assoc_const" | "type_alias" => types::text(&inner["type"]),
         _ if has(it, &json!("non_exhaustive")) => String::new(),
         "enum" => names(listed(krate, &inner["variants"]).collect()),
         "variant" => names(fields),
@@ -223,18 +215,14 @@ fn is_required(member: &Value) -> bool {
     }
 }
 
-/// A type without what depends on the place of its source: ids, and the modules in its paths.
-fn plain(value: &Value) -> Value {
-    match value {
-        Value::Array(values) => values.iter().map(plain).collect(),
-        Value::Object(fields) => {
-            let kept = fields.iter().filter(|(name, _)| *name != "id");
-            kept.map(|(name, value)| match (name.as_str(), value.as_str()) {
-                ("path", Some(path)) => (name.clone(), json!(path.rsplit("::").next())),
-                _ => (name.clone(), plain(value)),
-            })
-            .collect()
+/// What `today` has broken of `earlier`, a line each.
+pub(super) fn breaks(earlier: &Items, today: &Items) -> Vec<String> {
+    let check = |(path, shape): (&String, &String)| match today.get(path) {
+        None => Some(format!("{path} is no longer public")),
+        Some(now) if !shape.is_empty() && now != shape => {
+            Some(format!("{path} was `{shape}`, and is `{now}`"))
         }
-        other => other.clone(),
-    }
+        Some(_) => None,
+    };
+    earlier.iter().filter_map(check).collect()
 }

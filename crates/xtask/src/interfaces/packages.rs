@@ -1,8 +1,9 @@
-//! Compares the client packages. Each function gets the root of the earlier revision, and its tool prints every break.
+//! Compares the client packages. `earlier` is the root of the earlier revision, and each tool prints every break.
 
 use std::ffi::OsString;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 
@@ -15,7 +16,8 @@ const APIDIFF: &str = "v0.0.0-20261211212107-2c960c75c82f";
 const JAPICMP: &str = "0.23.1";
 
 /// The released modules of `clients/java`.
-const JARS: [&str; 3] = [
+pub(super) const JARS: [&str; 4] = [
+    "triumvir-quarkus",
     "triumvir-junit",
     "triumvir-xa",
     "triumvir-spring-boot-starter",
@@ -35,26 +37,46 @@ pub(super) fn python(earlier: &Path) -> anyhow::Result<()> {
     run(compare.args([earlier, &root()].map(|root| root.join("clients/python/src"))))
 }
 
-pub(super) fn go(earlier: &Path) -> anyhow::Result<()> {
+fn apidiff() -> anyhow::Result<Command> {
     let tools = directory().join(format!("apidiff-{APIDIFF}"));
     once(&tools, |partial| {
         let mut install = process::command("go");
         install.env("GOBIN", partial).arg("install");
         run(install.arg(format!("golang.org/x/exp/cmd/apidiff@{APIDIFF}")))
     })?;
-    let lists = ["earlier.api", "today.api"].map(|name| directory().join(name));
-    for (root, list) in [earlier, &root()].into_iter().zip(&lists) {
-        let mut write = process::command(tools.join("apidiff"));
-        // The tests have compiled the drivers with this flag.
-        write.env("GOFLAGS", "-race");
-        write.current_dir(root.join("clients/go"));
-        run(write
-            .args(["-m", "-w"])
-            .arg(list)
-            .arg("triumvir.dev/triumvir"))?;
-    }
-    let mut compare = process::command(tools.join("apidiff"));
-    let compared = compare.args(["-m", "-incompatible"]).args(lists).output()?;
+    Ok(process::command(tools.join("apidiff")))
+}
+
+pub(super) fn go(earlier: &Path) -> anyhow::Result<()> {
+    let list = directory().join("earlier.api");
+    list_go(earlier, &list)?;
+    compare_go(&list)
+}
+
+/// Writes the interface of the checkout `source` to `list`, without the paths of this machine.
+pub(super) fn list_go(source: &Path, list: &Path) -> anyhow::Result<()> {
+    write_go(source, list, "-trimpath")
+}
+
+fn write_go(source: &Path, list: &Path, flags: &str) -> anyhow::Result<()> {
+    let mut write = apidiff()?;
+    write
+        .env("GOFLAGS", flags)
+        .current_dir(source.join("clients/go"));
+    run(write
+        .args(["-m", "-w"])
+        .arg(list)
+        .arg("triumvir.dev/triumvir"))
+}
+
+pub(super) fn compare_go(list: &Path) -> anyhow::Result<()> {
+    let today = directory().join("today.api");
+    // The tests have compiled the drivers with this flag.
+    write_go(&root(), &today, "-race")?;
+    let compared = apidiff()?
+        .args(["-m", "-incompatible"])
+        .args([list, &today])
+        .output()?;
     ensure!(compared.status.success(), "apidiff: {compared:?}");
     // Its status does not show a break.
     let breaks = String::from_utf8(compared.stdout)?;
@@ -63,18 +85,32 @@ pub(super) fn go(earlier: &Path) -> anyhow::Result<()> {
 }
 
 pub(super) fn node(earlier: &Path) -> anyhow::Result<()> {
+    compare_node(&declare_node(earlier)?)
+}
+
+/// Returns a package that has only the declarations of the checkout `source`.
+pub(super) fn declare_node(source: &Path) -> anyhow::Result<PathBuf> {
     node::build()?;
-    let [package, today] = [earlier, &root()].map(|root| root.join("clients/node"));
-    // Both get today's compiler, and today's types of Node.js.
+    let [package, today] = [source, &root()].map(|root| root.join("clients/node"));
+    let declared = directory().join("node");
+    empty(&declared)?;
+    fs::copy(package.join("package.json"), declared.join("package.json"))?;
+    // Each revision gets today's compiler, and today's types of Node.js.
     let mut declare = process::command(today.join("node_modules/.bin/tsc"));
     declare.args(["--emitDeclarationOnly", "--noCheck", "--typeRoots"]);
     declare.arg(today.join("node_modules/@types"));
-    run(declare.current_dir(&package))?;
+    run(declare
+        .arg("--outDir")
+        .arg(declared.join("dist"))
+        .current_dir(&package))?;
+    Ok(declared)
+}
+
+pub(super) fn compare_node(package: &Path) -> anyhow::Result<()> {
+    node::build()?;
     let mut compare = process::command("node");
-    run(compare
-        .arg("test/breaks.mjs")
-        .arg(package)
-        .current_dir(today))
+    compare.current_dir(root().join("clients/node"));
+    run(compare.arg("test/breaks.mjs").arg(package))
 }
 
 pub(super) fn java(earlier: &Path) -> anyhow::Result<()> {
@@ -104,21 +140,26 @@ pub(super) fn java(earlier: &Path) -> anyhow::Result<()> {
         .arg(build_jars(&earlier.join("clients/java"))?)
         .arg("--new")
         .arg(build_jars(&today)?)
-        .args(["--exclude", "dev.triumvir.junit.internal"])
+        .args([
+            "--exclude",
+            "dev.triumvir.junit.internal;dev.triumvir.xa.internal",
+        ])
         .args(["--only-incompatible", "--ignore-missing-classes"])
         .arg("--error-on-binary-incompatibility")
         .arg("--error-on-source-incompatibility");
     run(&mut compare)
 }
 
-/// Returns the paths of the [`JARS`], between semicolons.
+/// Returns the paths of those [`JARS`] that `project` has, between semicolons.
 fn build_jars(project: &Path) -> anyhow::Result<OsString> {
+    let mut modules = JARS.to_vec();
+    modules.retain(|module| project.join(module).exists());
     let mut maven = process::command("mvn");
     maven.args(["--batch-mode", "--quiet", "-Dquick", "-Dmaven.test.skip"]);
-    maven.args(["--also-make", "--projects", &JARS.join(","), "package"]);
+    maven.args(["--also-make", "--projects", &modules.join(","), "package"]);
     run(maven.current_dir(project))?;
     let mut jars = Vec::new();
-    for module in JARS {
+    for module in modules {
         let mut built = fs::read_dir(project.join(module).join("target"))?.flatten();
         let jar = built.find(|file| file.path().extension().is_some_and(|end| end == "jar"));
         let jar = jar.with_context(|| format!("{module} has no jar"))?;

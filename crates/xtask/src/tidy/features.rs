@@ -7,7 +7,7 @@ use anyhow::ensure;
 
 use super::Findings;
 use crate::build;
-use crate::process::cargo_command;
+use crate::process::{cargo_command, rustc};
 
 const MANIFEST: &str = "crates/triumvir-features/Cargo.toml";
 
@@ -24,7 +24,7 @@ pub(super) fn check(findings: &mut Findings) -> anyhow::Result<()> {
         // The demo's own crates have no failpoints.
         found.retain(|line| !line.starts_with("triumvir"));
         found.extend(crates(build::first_cargo(&["tree"]), edges)?);
-        // These would bring the client of MariaDB into the first tier.
+        // These would bring the client of MariaDB into the first lane.
         found.retain(|line| {
             !line.starts_with("triumvir-tests ") && !line.starts_with("triumvir-chaos ")
         });
@@ -42,7 +42,9 @@ pub(super) fn check(findings: &mut Findings) -> anyhow::Result<()> {
 
 /// A line for each crate: its name, version and features.
 fn crates(mut tree: Command, edges: &[&str]) -> anyhow::Result<BTreeSet<String>> {
-    tree.args(edges);
+    // Without a target, cargo shows a crate's dependencies for the build or for the program, whichever it meets first.
+    tree.args(edges)
+        .args(["--target", &rustc(&["--print", "host-tuple"])?]);
     let output = tree
         .args(["--prefix", "none", "--format", "{p} {f}"])
         .output()?;

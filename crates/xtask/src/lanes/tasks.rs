@@ -1,0 +1,74 @@
+//! The steps of lanes that are more than a set of tests.
+
+use serde::Deserialize;
+
+use super::{Table, coverage};
+use crate::process::{self, run};
+use crate::steps::Steps;
+use crate::test::first;
+use crate::{
+    build, chaos_mutants, deny, go, interfaces, java, model, node, python, references, release,
+    simulate, tidy, tools,
+};
+
+#[derive(Deserialize, Clone, Copy, PartialEq, Debug, clap::ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Task {
+    First,
+    Lints,
+    Install,
+    Listings,
+    Interfaces,
+    CargoTest,
+    DocTests,
+    Model,
+    FixedSeeds,
+    NewSeeds,
+    ChaosMutants,
+}
+
+impl Task {
+    pub(super) fn add(self, table: &Table, steps: &mut Steps) {
+        match self {
+            Self::First => first::add(steps),
+            Self::Lints => lints(table, steps),
+            Self::Install => steps.run("the features of `cargo install`", build::check_install),
+            Self::Listings => interfaces::add_recorded(steps),
+            Self::Interfaces => interfaces::add_from_source(steps),
+            Self::CargoTest => steps.run("cargo test", || {
+                process::cargo(["test", "--locked", "--no-fail-fast"])
+            }),
+            Self::DocTests => steps.run("examples in documentation", || {
+                run(&mut build::cargo(&["test", "--doc", "--quiet"]))
+            }),
+            Self::Model => steps.run("the short runs of the model", model::short),
+            Self::FixedSeeds => steps.run("100 fixed seeds", simulate::fixed_seeds),
+            Self::NewSeeds => steps.run("2,000 new seeds", simulate::new_seeds),
+            Self::ChaosMutants => steps.run("chaos with broken rules", chaos_mutants::check_usual),
+        }
+    }
+}
+
+fn lints(table: &Table, steps: &mut Steps) {
+    steps.run("the tools of the build", tools::prepare_build);
+    // These wait for downloads, and need only one core.
+    let packages = std::thread::spawn(|| {
+        tools::prepare_gate()?;
+        // The step that needs one of these reports its error.
+        let _ = ["cargo-nextest", "cargo-deny"].map(tools::cargo_tool);
+        python::check()
+            .and(go::check())
+            .and(node::check())
+            .and(java::check())
+    });
+    steps.run("format", build::check_format);
+    steps.run("tidy", tidy::run);
+    steps.run("build and clippy", build::lint);
+    steps.run("tools, and lints of the packages", || {
+        packages.join().expect("it does not panic")
+    });
+    steps.run("deny", deny::run);
+    steps.run("each test is in a lane", || coverage::check(table));
+    steps.run("references", || references::check(&build::all()?));
+    steps.run("the site in the release archive", release::check_archive);
+}
