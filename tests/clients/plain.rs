@@ -142,8 +142,9 @@ async fn python_client_installs_without_rust() -> anyhow::Result<()> {
         root.join("installed.py"),
     )?;
 
+    // Older versions of pip refuse a URL without a host.
     let url = format!(
-        "triumvir-client @ git+file://{}/clone#subdirectory=clients/python/client",
+        "triumvir-client @ git+file://localhost{}/clone#subdirectory=clients/python/client",
         root.display()
     );
     for source in ["./clients/python/client", &url] {

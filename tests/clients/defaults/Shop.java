@@ -1,5 +1,8 @@
 package shop;
 
+import dev.triumvir.spring.UnknownOutcomeException;
+import dev.triumvir.xa.Outcome;
+import dev.triumvir.xa.Triumvir;
 import dev.triumvir.xa.TriumvirException;
 import java.util.Scanner;
 import org.springframework.beans.factory.annotation.Qualifier;
@@ -26,8 +29,8 @@ public class Shop {
         stock.update("update items set in_stock = in_stock - 1 where name = ?", item);
     }
 
-    /** The starter leaves the retry after a transient failure to the application. */
-    private static String answer(Shop shop, int number, String item) {
+    /** Handles a transient failure and an unknown outcome as docs/use/java.md teaches. */
+    private static String answer(Shop shop, Triumvir triumvir, int number, String item) {
         while (true) {
             try {
                 shop.placeOrder(number, item);
@@ -36,14 +39,20 @@ public class Shop {
                 if (!(e.getCause() instanceof TriumvirException cause && cause.isTransient())) {
                     return "order failed: " + e.getMostSpecificCause();
                 }
+            } catch (UnknownOutcomeException e) {
+                Outcome outcome = e.transactionId().map(triumvir::abort).orElse(Outcome.UNKNOWN);
+                if (outcome != Outcome.ROLLED_BACK) {
+                    return outcome == Outcome.COMMITTED ? "order placed" : "order failed: " + e;
+                }
             }
         }
     }
 
     public static void main(String[] args) {
         try (var context = SpringApplication.run(Shop.class); var input = new Scanner(System.in)) {
+            var triumvir = context.getBean(Triumvir.class);
             while (input.hasNext()) {
-                System.out.println(answer(context.getBean(Shop.class), input.nextInt(), input.next()));
+                System.out.println(answer(context.getBean(Shop.class), triumvir, input.nextInt(), input.next()));
             }
         }
     }
