@@ -54,7 +54,8 @@ class Clone:
         (directory / "target/debug/triumvir").symlink_to(shutil.which("triumvir"))
         self.port, self.web_port = (stack.enter_context(leased_ports()) for _ in range(2))
         environment = {
-            **os.environ,
+            # A replica refuses variables of other tests, such as TRIUMVIR_TEST_TEMPLATES.
+            **{name: value for name, value in os.environ.items() if not name.startswith("TRIUMVIR_TEST_")},
             "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
             "TRIUMVIR_REPLICAS": ",".join(f"127.0.0.1:{self.port + above}" for above in range(3)),
             "XDG_STATE_HOME": str(directory),
@@ -71,7 +72,8 @@ class Clone:
         with suppress(ProcessLookupError):
             os.killpg(self.terminal.pid, signal.SIGTERM)
         # pytest shows this after a failure.
-        print(self.log.read_text())
+        for log in [self.log, *self.log.parent.glob("target/*.log")]:
+            print(log.read_text())
 
     def with_own_ports(self, lines):
         lines = re.sub(r"\b740([123])\b", lambda found: str(self.port + int(found[1]) - 1), lines)

@@ -4,7 +4,7 @@ use crate::process::{self, root};
 use crate::tools;
 
 /// What is checked beside the package.
-const OTHERS: [&str; 16] = [
+const OTHERS: [&str; 17] = [
     "../../docs/examples/python/client",
     "../../docs/examples/python/django_tests",
     "../../docs/examples/python/fastapi",
@@ -19,6 +19,7 @@ const OTHERS: [&str; 16] = [
     "../../tests/operations/logins",
     "../../tests/operations/deploy/clusters.py",
     "../../tests/operations/kubernetes/chart",
+    "../../tests/released/application.py",
     "../../tests/released/634e3262",
     "../../tests/released/ebf3a2f2",
 ];

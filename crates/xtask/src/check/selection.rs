@@ -48,6 +48,7 @@ const ROWS: &[(&str, &[&str])] = &[
     ("clients/answers.json", &[PYTHON, GO, NODE, JAVA]),
 
     ("tests/released/634e3262/Shop.java", &[JAVA]),
+    ("tests/released/ebf3a2f2/Shop.java", &[JAVA]),
     ("tests/released/helpers/", &["test(/^databases::postgres::frameworks::/)"]),
     ("tests/main_job", &["binary(=main_job)"]),
     ("benches/", &["package(=triumvir-benches) | test(/^clients::patterns::/)"]),
