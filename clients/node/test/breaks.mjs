@@ -11,16 +11,43 @@ const files = entries.map(([name, { types }]) => [resolve(earlier, types), resol
 
 const options = { strict: true, target: ts.ScriptTarget.ES2022, module: ts.ModuleKind.Node16, types: ["node"] };
 const host = ts.createCompilerHost(options);
-// A class with a private member is assignable to no other class.
-host.readFile = (file) => ts.sys.readFile(file)?.replace(/^ *(private (?!constructor)|#private).*$/gm, "");
+const breaks = [];
+host.readFile = (file) => {
+  // A class with a private member is assignable to no other class.
+  const text = ts.sys.readFile(file)?.replace(/^ *(private (?!constructor)|#private).*$/gm, "");
+  if (file.startsWith(resolve(earlier, "dist"))) return text && shareConditionalTypes(file, shareBuilder(text));
+  return file.startsWith(resolve(today, "dist")) ? text?.replace(/^type /gm, "export type ") : text;
+};
 const program = ts.createProgram(files.flat(), options, host);
 const checker = program.getTypeChecker();
 
-const breaks = [];
 const visited = { input: new Set(), output: new Set() };
 
 function exportsOf(directory) {
   return JSON.parse(readFileSync(resolve(directory, "package.json"), "utf8")).exports;
+}
+
+/** The compiler cannot infer the arguments of one `TypedSaga` from another. Its export is compared member by member. */
+function shareBuilder(text) {
+  return text.replace(/(?<=^import type \{ TypedSaga \} from )".*"/m, JSON.stringify(resolve(today, "dist/index")));
+}
+
+/** The compiler cannot relate two copies of a conditional type. So their texts are compared, and today's serves both. */
+function shareConditionalTypes(file, text) {
+  const files = ts.sys.readDirectory(resolve(today, "dist"), [".d.ts"], ["module"]);
+  for (const alias of ts.createSourceFile(file, text, options.target, true).statements) {
+    if (!ts.isTypeAliasDeclaration(alias) || !ts.isConditionalTypeNode(alias.type) || !alias.typeParameters) continue;
+    const [name, source] = [alias.name.text, alias.getText().replace(/^export /, "")];
+    const home = files.find((it) => ts.sys.readFile(it).includes(source));
+    if (!home) {
+      breaks.push(`the conditional type ${name} has changed`);
+      continue;
+    }
+    const parameters = alias.typeParameters.map((it) => it.name.text);
+    const shared = `import(${JSON.stringify(home.replace(/\.d\.ts$/, ""))}).${name}<${parameters.join()}>`;
+    text = text.replace(source, source.replace(alias.type.getText(), shared));
+  }
+  return text;
 }
 
 /** The exported symbols, by their names. */
@@ -47,6 +74,14 @@ function compare(path, was, is, direction) {
 
   if (checker.isArrayType(was) && checker.isArrayType(is)) {
     compare(`${path}[]`, checker.getTypeArguments(was)[0], checker.getTypeArguments(is)[0], direction);
+  }
+  // Each method of a builder returns a new instance of its generic type, so there would be no end.
+  if (was.objectFlags & ts.ObjectFlags.Reference && was.target !== was && was.symbol && isOurs(was.symbol)) {
+    if (was.symbol.name === is.symbol?.name && is.target) {
+      const [before, after] = [was, is].map((type) => checker.getTypeArguments(type));
+      before.forEach((type, place) => after[place] && compare(`${path}<${place}>`, type, after[place], direction));
+      return compare(path, was.target, is.target, direction);
+    }
   }
   for (const member of was.getProperties().filter(isOurs)) {
     const kept = is.getProperty(member.name);
