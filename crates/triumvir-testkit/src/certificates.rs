@@ -115,6 +115,8 @@ impl Cluster {
         let address = self.slot(process)?.address().to_string();
         let timeouts = Timeouts {
             connect: self.config.deadline,
+            // A probe waits behind all that was sent before it. Unlike a client, a test does not repeat a lost call.
+            probe_wait: self.config.deadline,
             ..Timeouts::default()
         };
         let target = self.credentials().target(&address, expected, timeouts);
