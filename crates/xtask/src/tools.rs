@@ -22,11 +22,12 @@ const FOR_BUILD: [(&str, &str); 4] = [
 ];
 
 /// The same for the gate. The packages of MariaDB contain no service of the machine.
-const FOR_GATE: [(&str, &str); 9] = [
+const FOR_GATE: [(&str, &str); 10] = [
     ("mariadb-install-db", "mariadb-server-core"),
     ("mariadb", "mariadb-client-core"),
     ("mariadb-dump", "mariadb-client"),
     ("nats-server", "nats-server"),
+    ("/usr/lib/rabbitmq/bin/rabbitmq-server", "rabbitmq-server"),
     ("node", "nodejs"),
     ("npm", "npm"),
     ("javac", "default-jdk-headless"),
@@ -35,7 +36,7 @@ const FOR_GATE: [(&str, &str); 9] = [
 ];
 
 /// The same for the other lanes.
-const FOR_OTHERS: [(&str, &str); 12] = [
+const FOR_OTHERS: [(&str, &str); 11] = [
     ("chromium", "chromium"),
     ("redis-server", "redis-server"),
     ("promtool", "prometheus"),
@@ -43,7 +44,6 @@ const FOR_OTHERS: [(&str, &str); 12] = [
     ("/usr/sbin/pgbouncer", "pgbouncer"),
     ("/usr/sbin/pgpool", "pgpool2"),
     ("/usr/lib/galera/libgalera_smm.so", "galera-4"),
-    ("/usr/lib/rabbitmq/bin/rabbitmq-server", "rabbitmq-server"),
     ("/usr/share/java/postgresql.jar", "libpostgresql-jdbc-java"),
     ("/usr/share/java/spring3-jdbc.jar", "libspring-jdbc-java"),
     (
