@@ -11,7 +11,10 @@ use crate::process::{self, root, run};
 const UNSEEN: [&str; 4] = ["abstract ", "default ", "synchronized ", "volatile "];
 
 pub(super) fn items() -> anyhow::Result<Items> {
-    run(java::maven("compile").args(["--quiet", "--also-make", "--projects", &JARS.join(",")]))?;
+    // With `compile`, the class paths would differ from those of the tests, which Maven would then compile again.
+    let mut build = java::maven("package");
+    build.args(["--quiet", "-Dmaven.test.skip.exec", "-Dmaven.javadoc.skip"]);
+    run(build.args(["--also-make", "--projects", &JARS.join(",")]))?;
     let mut files = Vec::new();
     for module in JARS {
         let module = root().join("clients/java").join(module);
