@@ -7,6 +7,8 @@ mod runner;
 mod table;
 mod tasks;
 
+use std::io::{self, ErrorKind, Write as _};
+
 use anyhow::ensure;
 
 use self::inputs::Files;
@@ -33,18 +35,23 @@ pub(crate) fn show(args: &Args) -> anyhow::Result<()> {
     let (files, memory) = (Files::read(&table)?, Memory::of_user());
     let width = table.lanes.iter().map(|lane| lane.name.len()).max();
     let width = width.unwrap_or_default();
-    println!("{:width$}  TIER  STATE", "LANE");
+    let mut text = format!("{:width$}  TIER  STATE\n", "LANE");
     let mut open = 0;
     for lane in &table.lanes {
         let state = memory.state(&lane.name, &files.inputs_of(lane));
-        println!("{:width$}  {}  {state}", lane.name, lane.tier.name());
+        text += &format!("{:width$}  {}  {state}\n", lane.name, lane.tier.name());
         open += usize::from(state.is_open());
     }
     if open > 0 {
-        println!(
-            "\n{open} of {} lanes are still to pass. `cargo xtask test --long` runs them, and `--lane NAME` runs one.",
+        text += &format!(
+            "\n{open} of {} lanes are still to pass. `cargo xtask test --long` runs them, and `--lane NAME` runs one.\n",
             table.lanes.len()
         );
+    }
+    // A reader such as `head` may have gone.
+    match io::stdout().write_all(text.as_bytes()) {
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => {}
+        written => written?,
     }
     ensure!(!args.passed || open == 0, "not every lane has passed");
     Ok(())
