@@ -1,11 +1,12 @@
 //! What happens around a journal in PostgreSQL: lost writes, a template, a lock, a search path, and a former cluster.
 
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use serde_json::json;
 use triumvir_client::{State, TxnId, draw_txn, prepared};
-use triumvir_testkit::{Postgres, ProcessName};
+use triumvir_testkit::{Faults, Postgres, ProcessName};
 use triumvir_tests::{FIRST, Left, PARTICIPANTS, Setup, Shop, System, gid, replicas, wait};
 
 use crate::databases::half_alive::rig::{command, findings, wait_status};
@@ -153,6 +154,39 @@ async fn the_lists_have_what_the_present_journal_has_lost() -> anyhow::Result<()
         lists == json!([[lost.to_string()], [], ["orders"]]),
         "{shown}"
     );
+    Ok(())
+}
+
+/// Proves: while one refused copy keeps the lock, the others do not claim that the cluster accepts the journal.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refusal_lasts_while_a_refused_copy_has_the_lock() -> anyhow::Result<()> {
+    let mut shop = Shop::open_with(Setup::new().hosted_with(&PARTICIPANTS, "1h")).await?;
+    order(&shop).await?;
+    shop.wait_nothing_prepared().await?;
+    shop.system.cluster.kill_all(&replicas()).await?;
+    let drop = "drop table triumvir_journal, triumvir_participant";
+    shop.server.psql("stock", &[drop]).await?;
+    let (system, replicas) = (&mut shop.system, replicas());
+    let (slow, others) = (&replicas[2], &replicas[..2]);
+    for replica in others {
+        system.cluster.restart(replica)?;
+    }
+    system.cluster.wait_holder("orders").await?;
+    wait_refused(system, "TV0019", 2).await?;
+
+    let faults = Faults {
+        failpoints: "copy::after-lock=return(stop)".to_owned(),
+        ..Faults::default()
+    };
+    system.cluster.set_next_faults(slow, faults)?;
+    system.cluster.restart(slow)?;
+    system.cluster.wait_stopped(slow).await?;
+    // This is time for several tries of each copy.
+    let until = Instant::now() + Duration::from_secs(10);
+    while Instant::now() < until {
+        let shown = command(system, &["journal", "show", "stock"]).await?;
+        ensure!(shown["refused"].to_string().contains("TV0019"), "{shown}");
+    }
     Ok(())
 }
 

@@ -157,8 +157,9 @@ impl<S: JournalServer> Copy<S> {
             State::Trouble(why) | State::Problem(why) | State::Refused(why) => {
                 Ok((self.notes.borrow().fault, why.clone()))
             }
-            State::Standby | State::Holder { registered: true } => Ok(Default::default()),
-            State::Starting | State::Holder { registered: false } => {
+            State::Holder { registered: true } => Ok(Default::default()),
+            State::Standby if self.holder.get().accepted => Ok(Default::default()),
+            State::Starting | State::Standby | State::Holder { registered: false } => {
                 Err("the cluster has not judged the journal yet. Repeat the command".to_owned())
             }
         }

@@ -1,6 +1,6 @@
 //! The life of a copy: it stands by until it gets the lock, works for a term, and stands by again.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
@@ -40,6 +40,9 @@ const RETRY_MIN: Duration = TRY_EVERY.saturating_add(Duration::from_millis(100))
 const RETRY_MAX: Duration = Duration::from_secs(1);
 /// The pause after a problem that an operator must fix.
 const PROBLEM: Duration = Duration::from_secs(2);
+/// How long a refusal stays on display while others have the lock, and do not show that the cluster has accepted them.
+/// A holder of revision 634e3262 never shows that.
+const STILL_REFUSED: Duration = Duration::from_secs(120);
 
 const DIRECTORY: &str =
     "an adapter with a data directory has the lock; this copy waits until that adapter is removed";
@@ -65,6 +68,8 @@ pub(super) struct Copy<S: JournalServer> {
     pub(super) notes: watch::Sender<Notes>,
     pub(super) checkups: Checkups,
     pub(super) panics: Panics,
+    /// What the holder showed when this copy last stood by.
+    pub(super) holder: Cell<Signs>,
     pub(super) permit: RefCell<Option<Permit>>,
     /// Notified when there is a new permit.
     pub(super) is_permitted: Notify,
@@ -95,6 +100,7 @@ impl<S: JournalServer> Copy<S> {
             notes: watch::Sender::default(),
             checkups: Checkups::default(),
             panics: Panics::default(),
+            holder: Cell::default(),
             permit: RefCell::default(),
             is_permitted: Notify::new(),
             port: None,
@@ -274,10 +280,15 @@ impl<S: JournalServer> Copy<S> {
 
     /// Other copies have had the lock since `held`.
     fn stand_by(&self, signs: Signs, held: Instant) {
+        self.holder.set(signs);
+        let patience = match *self.state.borrow() {
+            State::Refused(_) => STILL_REFUSED,
+            _ => PROBLEM,
+        };
         match self.checkups.ailment() {
             Some((fault, why)) => self.fail(fault, State::Trouble(why)),
-            // Copies that fail take turns, and each has the lock only for a moment.
-            None if !signs.accepted && held.elapsed() < PROBLEM => {}
+            // Copies that fail take turns, so a lock that is taken proves nothing.
+            None if !signs.accepted && held.elapsed() < patience => {}
             None if *self.state.borrow() == State::Standby => {}
             None => self.set(State::Standby),
         }
