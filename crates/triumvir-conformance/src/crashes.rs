@@ -80,7 +80,8 @@ pub(crate) async fn voting(trial: &mut Trial) -> Kept {
     trial.check(&undone, 1).await
 }
 
-/// The process crashes after its store has committed, and before its journal has the commit.
+/// The process crashes after its store has committed, and before its journal has the commit. A broker gets messages only
+/// after the journal has their commit, so its adapter crashes before the cluster has heard of that.
 pub(crate) async fn committed(trial: &mut Trial) -> Kept {
     let number = trial.number();
     let asked = trial.prepare(&number).await?;
@@ -90,9 +91,17 @@ pub(crate) async fn committed(trial: &mut Trial) -> Kept {
     trial.relay.hold(asked.txn, Some(Step::End));
     trial.reach(&asked, Step::End).await?;
     trial.note(format!("{number}: the participant committed"));
-    trial.crash_back().await?;
+    trial.check(&number, 1).await?;
+    match trial.subject.late {
+        0 => trial.crash_back().await?,
+        _ => trial.kill().await?,
+    }
     trial.start_participant().await?;
     trial.commit(asked).await?;
+    // A duplicate would arrive before the messages of a later transaction.
+    let later = trial.number();
+    trial.add(&later).await?;
+    trial.check(&later, 1).await?;
     trial.check(&number, 1).await
 }
 
