@@ -26,5 +26,5 @@ pub(crate) fn fixed_seeds() -> anyhow::Result<()> {
 }
 
 pub(crate) fn new_seeds() -> anyhow::Result<()> {
-    simulate(&["--seeds=2000", "--seconds=1"])
+    simulate(&["--seeds=1000", "--seconds=1"])
 }

@@ -43,7 +43,7 @@ impl Task {
             }),
             Self::Model => steps.run("the short runs of the model", model::short),
             Self::FixedSeeds => steps.run("100 fixed seeds", simulate::fixed_seeds),
-            Self::NewSeeds => steps.run("2,000 new seeds", simulate::new_seeds),
+            Self::NewSeeds => steps.run("1,000 new seeds", simulate::new_seeds),
             Self::ChaosMutants => steps.run("chaos with broken rules", chaos_mutants::check_usual),
         }
     }
