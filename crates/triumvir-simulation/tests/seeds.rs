@@ -133,7 +133,7 @@ fn the_rules_of_the_outbox_are_needed() {
     for (rule, first, fault) in [
         ("keep_delivered_rows", 13, "is doubled"),
         ("read_while_undecided", 193, "is doubled"),
-        ("ignore_open_writers", 583, "has overtaken"),
+        ("ignore_open_writers", 13, "has overtaken"),
     ] {
         let is_noticed = |seed: &u64| {
             let output = simulate_at(20, *seed, &[&format!("--break={rule}")]);

@@ -53,6 +53,26 @@ impl Application {
         let (end, pause) = (Instant::now() + time, Duration::from_secs(2) * KEYS / rate);
         let random = |key| StdRng::seed_from_u64(seed ^ u64::from(key + 1));
         join_all((0..KEYS).map(|key| self.write(key, random(key), end, pause))).await;
+        if self.rows.has_snapshot {
+            let open = Duration::from_millis(random(KEYS).random_range(3000..6000));
+            self.linger(open).await;
+        }
+    }
+
+    /// A transaction stays `open` while the relay delivers a later row. The next one of its key has waited for the lock, so
+    /// it commits at once. This comes after the faults, because the relay raises its floor only after seconds without a takeover.
+    async fn linger(&self, open: Duration) {
+        let insert = |key, data| (self.rows.insert(BROKER, publish(SUBJECT, key, data)), data);
+        let commit = |(id, data): (i64, &str), before: Option<&str>| {
+            self.rows.commit(id);
+            let before = before.map(str::to_owned);
+            self.ledger().messages.insert(data.to_owned(), before);
+        };
+        let slow = insert(KEYS, "slow");
+        commit(insert(KEYS + 1, "later"), None);
+        sleep(open).await;
+        commit(slow, None);
+        commit(insert(KEYS, "next"), Some("slow"));
     }
 
     /// The transactions of one key. Some stay open for seconds, some are rolled back, and some have a bad row.

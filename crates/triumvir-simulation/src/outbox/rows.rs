@@ -16,7 +16,7 @@ const PASSING_MAX: Duration = Duration::from_millis(300);
 pub(crate) struct Rows {
     contents: Arc<Mutex<Contents>>,
     /// Whether an old snapshot keeps the deleted rows in the index.
-    has_snapshot: bool,
+    pub(super) has_snapshot: bool,
 }
 
 #[derive(Default)]
