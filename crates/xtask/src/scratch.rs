@@ -2,6 +2,7 @@
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
 use std::process::Command;
 
 use tempfile::TempDir;
@@ -12,29 +13,35 @@ const MEMORY: &str = "/dev/shm";
 /// The room that the tests need for each core, in KiB.
 const ROOM: usize = 2 << 20;
 
-/// It is removed when this is dropped, also what killed tests left in it. By default, the tests use that of the system.
-#[derive(Default)]
-pub(crate) struct Scratch(Option<TempDir>);
+/// It is removed when this is dropped, also what killed tests left in it.
+pub(crate) struct Scratch(TempDir);
 
 impl Scratch {
     /// In memory if that has room, unless `TMPDIR` says where.
     pub(crate) fn in_memory() -> anyhow::Result<Self> {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         if std::env::var_os("TMPDIR").is_some() || room().is_none_or(|room| room < cores * ROOM) {
-            return Ok(Self(None));
+            return Self::on_disk();
         }
-        let directory = TempDir::with_prefix_in("tv", MEMORY)?;
+        Self::within(Path::new(MEMORY))
+    }
+
+    /// Among the temporary files of the system.
+    pub(crate) fn on_disk() -> anyhow::Result<Self> {
+        Self::within(&std::env::temp_dir())
+    }
+
+    fn within(parent: &Path) -> anyhow::Result<Self> {
+        let directory = TempDir::with_prefix_in("tv", parent)?;
         // Database servers run as other users.
         std::fs::set_permissions(directory.path(), Permissions::from_mode(0o1777))?;
-        Ok(Self(Some(directory)))
+        Ok(Self(directory))
     }
 
     /// Makes the tests use this directory.
     pub(crate) fn serve(&self, tests: &mut Command) {
-        if let Some(directory) = &self.0 {
-            tests.env("TMPDIR", directory.path());
-            tests.env("TRIUMVIR_TEST_TEMPLATES", directory.path());
-        }
+        tests.env("TMPDIR", self.0.path());
+        tests.env("TRIUMVIR_TEST_TEMPLATES", self.0.path());
     }
 }
 

@@ -30,7 +30,7 @@ impl Suite {
     /// The tests write to a disk, as a real cluster does.
     pub(crate) fn on_disk() -> anyhow::Result<Self> {
         tools::prepare()?;
-        Self::build(Scratch::default())
+        Self::build(Scratch::on_disk()?)
     }
 
     /// The temporary files of the tests may be in memory.
