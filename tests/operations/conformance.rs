@@ -322,12 +322,17 @@ async fn keep_running(server: &mut Mariadb) -> anyhow::Result<()> {
 
 /// Runs the suite for the test participant with a bug. Returns the broken promises.
 async fn broken(bug: &str, promises: &[&str]) -> anyhow::Result<Vec<String>> {
+    broken_with("", bug, promises).await
+}
+
+/// The same, with further `keys` in the file.
+async fn broken_with(keys: &str, bug: &str, promises: &[&str]) -> anyhow::Result<Vec<String>> {
     let counter = env!("CARGO_BIN_EXE_counter");
     let file = format!(
         "start = '{counter} {bug}'\n\
          add = 'add {{id}}'\n\
          refuse = 'refuse {{id}}'\n\
-         count = 'cat $TRIUMVIR_DATA.store/{{id}} || true'\n"
+         count = 'cat $TRIUMVIR_DATA.store/{{id}} || true'\n{keys}"
     );
     let only: Vec<_> = promises.iter().flat_map(|name| ["--only", *name]).collect();
     let (results, kept) = suite(&file, &only, &[]).await?;
@@ -351,6 +356,15 @@ async fn broken(bug: &str, promises: &[&str]) -> anyhow::Result<Vec<String>> {
 #[tokio::test]
 async fn a_correct_participant_breaks_no_promise() -> anyhow::Result<()> {
     ensure!(broken("", &[]).await?.is_empty());
+    Ok(())
+}
+
+/// Proves: only `receipts` keeps the commit in the journal. A store that is merely late gets the commit again.
+#[tokio::test]
+async fn a_late_store_that_applies_twice_is_named() -> anyhow::Result<()> {
+    let broken = |keys| broken_with(keys, "applies-twice", &["crash-committed"]);
+    assert_eq!(broken("late = 1").await?, ["crash-committed"]);
+    assert_eq!(broken("receipts = true").await?, [""; 0]);
     Ok(())
 }
 

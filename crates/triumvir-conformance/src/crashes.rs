@@ -80,8 +80,8 @@ pub(crate) async fn voting(trial: &mut Trial) -> Kept {
     trial.check(&undone, 1).await
 }
 
-/// The process crashes after its store has committed, and before its journal has the commit. A broker gets messages only
-/// after the journal has their commit, so its adapter crashes before the cluster has heard of that.
+/// The process crashes after its store has committed, and before its journal has the commit. With receipts, the journal
+/// is never behind the store, so the process only crashes before the cluster has heard of the commit.
 pub(crate) async fn committed(trial: &mut Trial) -> Kept {
     let number = trial.number();
     let asked = trial.prepare(&number).await?;
@@ -92,9 +92,9 @@ pub(crate) async fn committed(trial: &mut Trial) -> Kept {
     trial.reach(&asked, Step::End).await?;
     trial.note(format!("{number}: the participant committed"));
     trial.check(&number, 1).await?;
-    match trial.subject.late {
-        0 => trial.crash_back().await?,
-        _ => trial.kill().await?,
+    match trial.subject.has_receipts(&trial.relay.kind()) {
+        true => trial.kill().await?,
+        false => trial.crash_back().await?,
     }
     trial.start_participant().await?;
     trial.commit(asked).await?;

@@ -45,6 +45,8 @@ struct State {
     sessions: u64,
     /// Whether the participant has registered with a journal in a database.
     is_copy: bool,
+    /// The kind of store that the participant has registered with.
+    kind: String,
 }
 
 /// The participant's session with the replica, in both directions.
@@ -138,6 +140,11 @@ impl Relay {
     /// Whether the participant's journal is in a database.
     pub(crate) fn is_copy(&self) -> bool {
         self.state.borrow().is_copy
+    }
+
+    /// The participant's kind of store, such as `kafka`.
+    pub(crate) fn kind(&self) -> String {
+        self.state.borrow().kind.clone()
     }
 
     /// Waits for a session after the first `before` ones.
@@ -283,7 +290,9 @@ impl Participants for RelayService {
         request: Request<v1::RegisterRequest>,
     ) -> Result<Response<v1::RegisterResponse>, Status> {
         let is_copy = request.get_ref().journal_number.is_some();
-        self.state.send_modify(|state| state.is_copy = is_copy);
+        let kind = request.get_ref().kind.clone().unwrap_or_default().name;
+        self.state
+            .send_modify(|state| (state.is_copy, state.kind) = (is_copy, kind));
         let mut response = self.replica.clone().register(request).await?;
         if let Some(directory) = &mut response.get_mut().directory {
             directory.replicas = None;

@@ -25,6 +25,8 @@ pub(crate) struct Subject {
     /// For how many seconds after the end of a transaction the number may be too small.
     #[serde(default)]
     pub(crate) late: u64,
+    /// See [`Self::has_receipts`].
+    receipts: Option<bool>,
     /// Kills the store and starts it again.
     pub(crate) crash_store: Option<String>,
     /// Undoes the prepared work of a transaction, as a person would.
@@ -50,6 +52,12 @@ impl Subject {
         };
         let text = std::fs::read_to_string(path).map_err(|error| wrong(error.to_string()))?;
         toml::from_str(&text).map_err(|error| wrong(error.to_string()))
+    }
+
+    /// Whether a participant of this `kind` has the receipt of a batch in its journal before its broker gets the batch.
+    pub(crate) fn has_receipts(&self, kind: &str) -> bool {
+        let is_usual = matches!(kind, "activemq" | "kafka" | "redis");
+        self.receipts.unwrap_or(is_usual)
     }
 }
 
