@@ -1,6 +1,6 @@
 """What an order over two PostgreSQL databases costs through Triumvir, beside plain and bare prepared commits.
 
-    PYTHONPATH=clients/python/src python benches/python/cost.py BINARY
+    PYTHONPATH=clients/python/client/src python benches/python/cost.py BINARY
 
 It needs psycopg and the programs of PostgreSQL. It starts one server, and three replicas that host the adapters.
 """

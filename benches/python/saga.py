@@ -2,7 +2,7 @@
 
     micromamba create -y -p target/temporal -c conda-forge temporalio-cli
     python3 -m venv target/saga && target/saga/bin/pip install temporalio 'psycopg[binary]'
-    PYTHONPATH=clients/python/src target/saga/bin/python benches/python/saga.py --binary PATH
+    PYTHONPATH=clients/python/client/src target/saga/bin/python benches/python/saga.py --binary PATH
 
 It starts all servers on the loopback interface, and takes four minutes. Triumvir has three replicas. Temporal is its
 development server: one process with an SQLite file. Each has one worker process with eight threads, apart from the
@@ -135,7 +135,7 @@ def servers(binary: str, temporal: str, port: int) -> Iterator[None]:
             REPLICAS=",".join(f"127.0.0.1:{port + above}" for above in (100, 101, 102)),
             TEMPORAL_ADDRESS=f"127.0.0.1:{port + 60}",
             TEMPORAL_VERSION_CHECK_DISABLED="1",
-            PYTHONPATH=str(ROOT / "clients/python/src"),
+            PYTHONPATH=str(ROOT / "clients/python/client/src"),
         )
         options = f"server start-dev --headless --ip 127.0.0.1 --port {port + 60} --db-filename temporal.db"
         stack.enter_context(process([temporal, *options.split()], folder / "temporal.log", "Metrics:"))

@@ -19,7 +19,7 @@ async fn kill_consumers(broker: &str, address: SocketAddr, url: String) -> anyho
 
     let line = python("tests/brokers/receiving/kills.py")?;
     let mut kills = application(&shop, &line, ProcessSlot::http_address);
-    let modules = ["clients/python/src", "docs/examples/python/client"].map(path);
+    let modules = ["clients/python/client/src", "docs/examples/python/client"].map(path);
     kills.env("PYTHONPATH", std::env::join_paths(modules)?);
     let output = kills.args([broker, &address.to_string()]).output().await?;
     let report = String::from_utf8_lossy(&output.stderr);

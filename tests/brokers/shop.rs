@@ -76,7 +76,10 @@ impl Shop {
             .arg("--data")
             .arg(folder.path().join("data"))
             .env("PATH", std::env::join_paths(path)?)
-            .env("PYTHONPATH", triumvir_tests::path("clients/python/src"))
+            .env(
+                "PYTHONPATH",
+                triumvir_tests::path("clients/python/client/src"),
+            )
             .env("PYTHONDONTWRITEBYTECODE", "1")
             .kill_on_drop(true);
         Ok(command)

@@ -128,8 +128,8 @@ async fn node() -> anyhow::Result<()> {
     check(&report, "✔ the shared answers", "node")
 }
 
-/// Proves: `triumvir-client` installs from a clone and from a git URL. Its fixture says how to get the program, and
-/// commits once that is in `PATH`.
+/// Proves: `triumvir-client` installs from a clone, from a git URL, and from a copy of its directory, such as pip before
+/// 21.3 makes. Its fixture says how to get the program, and commits once that is in `PATH`.
 #[tokio::test]
 async fn python_client_installs_without_rust() -> anyhow::Result<()> {
     let machine = Machine::with(&["clients/python"]).await?;
@@ -147,7 +147,9 @@ async fn python_client_installs_without_rust() -> anyhow::Result<()> {
         "triumvir-client @ git+file://localhost{}/clone#subdirectory=clients/python/client",
         root.display()
     );
-    for source in ["./clients/python/client", &url] {
+    let copy = ["cp", "-R", "clone/clients/python/client", "copy"];
+    machine.run("", &copy).await?;
+    for source in ["./clients/python/client", &url, "../copy"] {
         let report = machine.run("clone", &["pip", "install", source]).await?;
         let installed = concat!("installed triumvir-client-", env!("CARGO_PKG_VERSION"));
         ensure!(report.contains(installed), "{report}");

@@ -371,7 +371,7 @@ async fn sampled_commits_are_traced() -> anyhow::Result<()> {
     let mut program = Command::new(&line[0]);
     program
         .arg(&line[1])
-        .env("PYTHONPATH", path("clients/python/src"))
+        .env("PYTHONPATH", path("clients/python/client/src"))
         .env("PYTHONDONTWRITEBYTECODE", "1")
         .env("REPLICAS", replicas.join(","));
     let output = program.output()?;

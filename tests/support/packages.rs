@@ -68,7 +68,7 @@ pub fn pytest(args: &[&str]) -> anyhow::Result<Command> {
         ])
         .args(args);
     tests
-        .env("PYTHONPATH", package.join("src"))
+        .env("PYTHONPATH", package.join("client/src"))
         .env("REQUIRE_LIBRARIES", "1")
         .env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1");
     Ok(tests)

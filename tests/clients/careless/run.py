@@ -36,7 +36,7 @@ from collections import Counter
 from pathlib import Path
 from typing import Any
 
-sys.path.append(str(Path(__file__).parents[3] / "clients/python/src"))
+sys.path.append(str(Path(__file__).parents[3] / "clients/python/client/src"))
 
 import psycopg
 import pymysql

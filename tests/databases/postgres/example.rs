@@ -119,7 +119,7 @@ pub(crate) fn application(
         .env("PGPORT", server.port().to_string())
         .env("PGUSER", "app")
         .env("NODE_PATH", path("target/node/usr/share/nodejs"))
-        .env("PYTHONPATH", path("clients/python/src"))
+        .env("PYTHONPATH", path("clients/python/client/src"))
         .env("PYTHONDONTWRITEBYTECODE", "1")
         .kill_on_drop(true);
     command

@@ -9,11 +9,7 @@ use crate::process;
 
 pub(super) fn run(job: &Job<'_>) -> anyhow::Result<()> {
     let tree = job.scratch.join("client");
-    files::copy_sources("clients/python/src", &tree.join("src"))?;
-    files::copy("LICENSE", &tree.join("LICENSE"))?;
-    for file in ["pyproject.toml", "README.md"] {
-        files::copy(format!("clients/python/client/{file}"), &tree.join(file))?;
-    }
+    files::copy_sources("clients/python/client", &tree)?;
     let mut pip = Command::new(wheel::python()?.join("pip"));
     pip.args(["wheel", "--quiet", "--wheel-dir"])
         .arg(job.packed.parent().context("a file has a directory")?);

@@ -53,7 +53,7 @@ pub(super) fn run(job: &Job<'_>) -> anyhow::Result<()> {
 
 fn pack(job: &Job<'_>) -> anyhow::Result<()> {
     let tree = job.scratch.join("wheel");
-    files::copy_sources("clients/python/src", &tree)?;
+    files::copy_sources("clients/python/client/src", &tree)?;
     files::copy(
         job.program,
         &tree.join(format!("triumvir-{VERSION}.data/scripts/triumvir")),
