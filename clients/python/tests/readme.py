@@ -84,6 +84,13 @@ class Clone:
         """Types into the first terminal, which ends if a command fails."""
         print(self.with_own_ports(lines), file=self.terminal.stdin, flush=True)
 
+    def interrupt(self):
+        """Stands for Ctrl-C in the first terminal, while `triumvir` runs in its foreground."""
+        for status in Path("/proc").glob("[0-9]*/stat"):
+            with suppress(OSError):
+                if re.match(rf"\d+ \(triumvir\) . {self.terminal.pid} ", status.read_text()):
+                    os.kill(int(status.parent.name), signal.SIGINT)
+
     def wait_for(self, text):
         until(lambda: text in self.log.read_text() or self.terminal.poll() is not None)
         assert text in self.log.read_text()
@@ -165,6 +172,13 @@ def test_a_service_refuses_the_sixth_payment(clone):
     assert "no-money" in clone.run(order.replace("put:1=", "put:6="), statuses=(3,))
     assert clone.stored("orders") == dict.fromkeys("12345", "book")
     assert until(lambda: paid() == 100)
+
+    # The same lines start both again, with their data.
+    clone.interrupt()
+    clone.type(f"kill $!\nwait\n{start}")
+    assert until(lambda: clone.log.read_text().count("The cluster is ready") == 2 and listens(clone.web_port))
+    assert "no-money" in clone.run(order.replace("put:1=", "put:7="), statuses=(3,))
+    assert clone.stored("orders") == dict.fromkeys("12345", "book")
 
 
 def test_the_orders_of_the_readme_are_in_both_databases():
