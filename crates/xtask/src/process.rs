@@ -18,10 +18,12 @@ pub(crate) const COPIES_LOAD: Program = ("triumvir-benches", "copies-load");
 pub(crate) const KAFKA_LOAD: Program = ("triumvir-benches", "kafka-load");
 pub(crate) const POSTGRES_LOAD: Program = ("triumvir-benches", "postgres-load");
 
-/// The root of the workspace.
+/// The root of the workspace. Cargo names it at each run, and does not compile xtask again in a copied or moved clone.
 pub(crate) fn root() -> PathBuf {
-    let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    here.ancestors()
+    let named = std::env::var_os("CARGO_MANIFEST_DIR");
+    let here = named.unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
+    Path::new(&here)
+        .ancestors()
         .nth(2)
         .expect("crates/xtask is two levels below the root")
         .to_owned()
@@ -128,4 +130,21 @@ pub(crate) fn project_files() -> anyhow::Result<Vec<PathBuf>> {
     ])?;
     let files = listed.split_terminator('\0').map(PathBuf::from);
     Ok(files.filter(|path| root().join(path).exists()).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The test starts itself as cargo would in another clone.
+    #[test]
+    fn a_copied_program_works_on_the_clone_that_starts_it() {
+        if let Some(clone) = std::env::var_os("OTHER_CLONE") {
+            return assert_eq!(root(), Path::new(&clone));
+        }
+        let mut copy = Command::new(std::env::current_exe().unwrap());
+        copy.arg("a_copied_program").env("OTHER_CLONE", "/other");
+        let printed = output(copy.env("CARGO_MANIFEST_DIR", "/other/crates/xtask")).unwrap();
+        assert!(printed.contains("1 passed"), "{printed}");
+    }
 }
