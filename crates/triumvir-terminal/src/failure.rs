@@ -15,7 +15,7 @@ macro_rules! not_built {
         concat!(
             "This program was built without support for ",
             $name,
-            ". To build it with that support:\n  cargo install --path crates/triumvir-cli --features ",
+            ". To build it with that support:\n  cargo install --locked --path crates/triumvir-cli --features ",
             $feature
         )
     };
