@@ -3,14 +3,15 @@
 use std::path::{Path, PathBuf};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../proto");
+    // A relative path stays right in a clone that was copied with its builds.
+    let root = Path::new("../../proto");
     let mut files: Vec<PathBuf> = std::fs::read_dir(root.join("triumvir/v1"))?
         .map(|entry| entry.map(|entry| entry.path()))
         .collect::<Result<_, _>>()?;
     files.sort();
     println!("cargo::rerun-if-changed={}", root.display());
 
-    let descriptors = protox::compile(&files, [&root])?;
+    let descriptors = protox::compile(&files, [root])?;
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     std::fs::write(out.join("descriptors.bin"), {
         use prost::Message as _;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 /// Checks that the file with this `name` contains `text`.
 pub(crate) fn compare(name: &str, text: &str) {
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(format!("testdata/{name}.txt"));
+    let path = PathBuf::from(format!("testdata/{name}.txt"));
     if std::env::var_os("TRIUMVIR_BLESS").is_some_and(|value| value == "1") {
         std::fs::write(&path, text).expect("writable");
     }

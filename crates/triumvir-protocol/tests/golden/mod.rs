@@ -12,7 +12,7 @@ use std::path::PathBuf;
 pub(crate) use stage::Stage;
 
 fn folder() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/testdata")
+    PathBuf::from("tests/testdata")
 }
 
 /// Runs a transcript's commands and returns the transcript with their current output.

@@ -420,7 +420,7 @@ mod tests {
 
     #[test]
     fn every_code_has_a_page_with_the_same_text() {
-        let docs = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/errors");
+        let docs = std::path::PathBuf::from("../../docs/errors");
         let index = std::fs::read_to_string(docs.join("README.md")).unwrap();
         for code in Code::all() {
             let page = std::fs::read_to_string(docs.join(format!("{code}.md"))).unwrap();
