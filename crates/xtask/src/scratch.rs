@@ -38,9 +38,11 @@ impl Scratch {
         Ok(Self(directory))
     }
 
-    /// Makes the tests use this directory.
+    /// Makes the tests use this directory. On a disk it has only the templates, so the logs of a failed test outlast the run.
     pub(crate) fn serve(&self, tests: &mut Command) {
-        tests.env("TMPDIR", self.0.path());
+        if self.0.path().starts_with(MEMORY) {
+            tests.env("TMPDIR", self.0.path());
+        }
         tests.env("TRIUMVIR_TEST_TEMPLATES", self.0.path());
     }
 }
