@@ -119,8 +119,9 @@ impl Scenario {
         let hold = connect(&self.shop.server.url_as("app", "stock")).await?;
         hold.batch_execute("select pg_advisory_lock(42)").await?;
         self.order("book")?;
+        // The view is read before the locks are, so it may show an earlier statement of a session that waits by now.
         let blocked = "select substring(query from '(?i)prepare transaction ''([^'']+)') from pg_stat_activity
-            where pg_backend_pid() = any(pg_blocking_pids(pid))";
+            where query ~* 'prepare transaction' and pg_backend_pid() = any(pg_blocking_pids(pid))";
         let probe = async || Ok(hold.query_opt(blocked, &[]).await?.ok_or("nobody waits"));
         let gid = wait("the order to prepare", probe).await?.try_get(0)?;
         Ok((hold, gid))
