@@ -40,7 +40,7 @@ impl Servers {
     pub(crate) fn mariadb(self) -> anyhow::Result<PathBuf> {
         match self {
             Self::Oldest => extract("bullseye", "mariadb-server-10.5,mariadb-client-10.5"),
-            Self::Newest => extract("trixie", "mariadb-server-core,mariadb-client,galera-4"),
+            Self::Newest => extract("trixie", "mariadb-server,mariadb-client,galera-4"),
         }
     }
 }
@@ -95,9 +95,9 @@ fn extract(release: &str, packages: &str) -> anyhow::Result<PathBuf> {
         .join("target/servers")
         .join(format!("mariadb-{release}"));
     let programs = folder.join("programs");
-    // Only a complete installation has this file.
+    // Only a complete installation has this file, which names its packages.
     let complete = folder.join("complete");
-    if complete.exists() {
+    if fs::read_to_string(&complete).is_ok_and(|installed| installed == packages) {
         return Ok(programs);
     }
     tools::install(&["mmdebstrap", "patchelf"])?;
@@ -131,7 +131,7 @@ fn extract(release: &str, packages: &str) -> anyhow::Result<PathBuf> {
         }
     }
     add_script(&programs, &folder.join("usr/bin/mariadb-install-db"))?;
-    fs::write(complete, "")?;
+    fs::write(complete, packages)?;
     Ok(programs)
 }
 
