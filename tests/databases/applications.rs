@@ -1,15 +1,12 @@
 //! What the answer with a new id offers an application: the identity of each database, and a short wait for work whose
 //! commit request was to follow at once.
 
-use std::time::Duration;
-
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use triumvir_client::{Branch, draw_txn};
-use triumvir_mariadb::Console;
 use triumvir_tests::{FIRST, Setup, Shop, System, gid, wait};
 
-use super::mariadb::depot::{Depot, USER};
+use super::mariadb::depot::{Depot, USER, session};
 
 /// Other work waits for an hour.
 fn setup() -> Setup {
@@ -124,8 +121,7 @@ async fn postgres_has_an_identity_and_a_short_wait() -> anyhow::Result<()> {
 
 async fn run_in_mariadb(depot: &Depot, statements: &[&str]) -> anyhow::Result<()> {
     let url = depot.server.url_as(USER, "stock");
-    let connection = Console::connect(&url, Duration::from_secs(300)).await;
-    let mut connection = connection.map_err(anyhow::Error::msg)?;
+    let mut connection = session(&url).await?;
     for statement in statements {
         connection.rows(statement).await?;
     }

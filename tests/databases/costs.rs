@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use anyhow::bail;
 use triumvir_client::{Branch, Transaction, TxnId, draw_txn, prepared};
-use triumvir_testkit::is_mysql;
+use triumvir_testkit::{Cluster, is_mysql};
 use triumvir_tests::{Setup, Shop, System, orders, wait};
 
 use super::mariadb::application::{order, prepare};
-use super::mariadb::depot::{Depot, USER};
+use super::mariadb::depot::{Depot, USER, session};
 
 /// Some commits meet a periodic check, open a connection, or are slow enough for a second look.
 const TRIES: usize = 100;
@@ -107,17 +107,24 @@ async fn the_statements_of_a_commit_in_mysql() -> anyhow::Result<()> {
         "select argument from mysql.general_log \
          where user_host like '{USER}[%' and command_type in ('Query', 'Execute')"
     );
+    // The log must be emptied and read between two searches for orphans. Starting a client each time can take longer.
+    let mut root = session(&depot.server.url_as("root", "stock")).await?;
     let mut commit = async |txn, is_late| {
         drop(prepare(&depot, "root", txn, Branch::mysql("stock", txn)).await?);
-        depot.server.sql("truncate mysql.general_log").await?;
+        root.rows("truncate mysql.general_log").await?;
         let order = order(&depot, txn);
         decide(&mut depot.system, txn, is_late, order).await?;
         let ended =
             format!("select ended is not null from stock.triumvir_journal where txn = '{txn}'");
-        depot.wait_sql(&ended, "1").await?;
-        let sent = depot.server.sql(&sent).await?;
+        let probe = async |_: &mut Cluster| match root.rows(&ended).await {
+            Ok(found) if found == [["1"]] => Ok(()),
+            found => Err(format!("{found:?}")),
+        };
+        let cluster = &mut depot.system.cluster;
+        cluster.wait_until("the branch to end", probe).await?;
+        let sent = root.rows(&sent).await?.concat();
         // MariaDB logs a whole call as one line. Each call of the journal ends with a beat, and standbys read the beats.
-        let statements = sent.lines().flat_map(|line| line.split_terminator(';'));
+        let statements = sent.iter().flat_map(|line| line.split_terminator(';'));
         let statements = statements.filter(|statement| !statement.contains("/beat/"));
         Ok(statements.map(str::to_owned).collect())
     };

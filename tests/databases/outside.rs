@@ -1,8 +1,6 @@
 //! Adapters finish the branches of outside resources in their databases. The test prepares them as the Java package does,
 //! whose own tests kill real instances.
 
-use std::time::Duration;
-
 use anyhow::ensure;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -12,7 +10,7 @@ use triumvir_testkit::is_mysql;
 use triumvir_tests::{Setup, Shop, System, wait};
 use triumvir_wire::{ids, v1};
 
-use super::mariadb::depot::{Depot, USER};
+use super::mariadb::depot::{Depot, USER, session};
 
 const FORMAT: u32 = 1_414_944_817;
 const NAME: &str = "db@5f3a9c";
@@ -122,8 +120,7 @@ async fn prepare_xa(depot: &Depot, user: &str, txn: TxnId) -> anyhow::Result<Con
         cluster_id(&depot.system).await?,
         depot.server.url_as(user, "stock"),
     );
-    let connection = Console::connect(&url, Duration::from_secs(300)).await;
-    let mut connection = connection.map_err(anyhow::Error::msg)?;
+    let mut connection = session(&url).await?;
     let mut origin = String::new();
     if !is_mysql() {
         let query = "select lower(concat(lpad(conv(connection_id(), 10, 36), 7, '0'), \

@@ -1,14 +1,12 @@
 //! Branches that an application prepares on its own connection.
 
-use std::time::Duration;
-
 use anyhow::ensure;
 use triumvir_client::{Branch, Transaction, TxnId, draw_txn, prepared, put};
 use triumvir_mariadb::Console;
 use triumvir_testkit::is_mysql;
 use triumvir_tests::{Setup, before_commit, stock};
 
-use super::depot::{self, Depot, USER};
+use super::depot::{self, Depot, USER, session};
 
 /// Prepares the stock's part of an order as `user`, with the statements of `branch`. The connection stays open.
 pub(crate) async fn prepare(
@@ -18,8 +16,7 @@ pub(crate) async fn prepare(
     branch: Branch,
 ) -> anyhow::Result<Console> {
     let url = depot.server.url_as(user, "stock");
-    let connection = Console::connect(&url, Duration::from_secs(300)).await;
-    let mut connection = connection.map_err(anyhow::Error::msg)?;
+    let mut connection = session(&url).await?;
     let work = [
         "update stock set n = n - 1".to_owned(),
         format!("insert into taken values ('{txn}', current_date)"),
@@ -159,8 +156,7 @@ async fn a_branch_that_ends_during_a_search_raises_no_alarm() -> anyhow::Result<
          values ('stock', '0198c1f0-7a55-7d2e-9c11-3f5b0a4e6c21', 0)";
     server.sql(old).await?;
     let url = server.url_as(USER, "stock");
-    let locker = Console::connect(&url, Duration::from_secs(300)).await;
-    let mut locker = locker.map_err(anyhow::Error::msg)?;
+    let mut locker = session(&url).await?;
     for statement in [
         "set transaction isolation level read committed",
         "begin",

@@ -1,8 +1,11 @@
 //! A depot: the stock is in a MariaDB database, the orders are in a key-value store.
 
+use std::time::Duration;
+
 use anyhow::ensure;
 use tokio::task::JoinHandle;
 use triumvir_client::{CommitError, Committed, Transaction, TxnId, put, sql};
+use triumvir_mariadb::Console;
 use triumvir_testkit::{Cluster, Mariadb};
 use triumvir_tests::{PARTICIPANTS, Setup, System};
 
@@ -28,6 +31,14 @@ pub(crate) async fn server(settings: &[&str]) -> anyhow::Result<Mariadb> {
     );
     server.sql(&tables).await?;
     Ok(server)
+}
+
+/// Opens a session that keeps its locks while the test waits. The server ends a plain [`Console`] after 20 idle seconds.
+pub(crate) async fn session(url: &str) -> anyhow::Result<Console> {
+    let session = Console::connect(url, Duration::from_secs(300)).await;
+    let mut session = session.map_err(anyhow::Error::msg)?;
+    session.rows("set wait_timeout = 3600").await?;
+    Ok(session)
 }
 
 impl Depot {

@@ -5,13 +5,13 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use futures::future::{select_all, try_join_all};
 use triumvir_client::{CommitError, draw_txn, sql};
-use triumvir_mariadb::{Console, MariadbConfig};
+use triumvir_mariadb::MariadbConfig;
 use triumvir_testkit::{Cluster, is_mysql};
 use triumvir_tests::{
-    DEADLINE, Setup, before_commit, is_hosted, refused_database, refused_start, stock, vote_no,
+    Setup, before_commit, is_hosted, refused_database, refused_start, stock, vote_no,
 };
 
-use super::depot::{Depot, USER, server};
+use super::depot::{Depot, USER, server, session};
 
 /// Between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -265,8 +265,7 @@ async fn a_restarted_server_keeps_the_connections_of_others() -> anyhow::Result<
     depot.server.restart().await?;
     let Depot { system, server } = &mut depot;
     // One connection for all questions. A new one for each could get the adapter's number.
-    let console = Console::connect(&server.url_as("root", "stock"), DEADLINE).await;
-    let mut console = console.map_err(anyhow::Error::msg)?;
+    let mut console = session(&server.url_as("root", "stock")).await?;
     let others = (0..OTHERS).map(|_| Box::pin(server.sql("do sleep(3600)")));
     let others = select_all(others);
     let work = async {

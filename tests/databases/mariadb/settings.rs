@@ -7,7 +7,7 @@ use triumvir_testkit::{Cluster, is_mysql};
 use triumvir_tests::{DEADLINE, Setup, System, path, wait};
 
 use super::application::{order, prepare};
-use super::depot::{Depot, USER, server};
+use super::depot::{Depot, USER, server, session};
 
 /// Takes a book as soon as the participant works.
 async fn take(system: &System) -> anyhow::Result<()> {
@@ -129,8 +129,7 @@ async fn the_lock_of_an_earlier_release_counts_only_in_its_database() -> anyhow:
     let server = server(&[]).await?;
     let staging = format!("create database staging; grant all on staging.* to {USER}");
     server.sql(&staging).await?;
-    let earlier = Console::connect(&server.url_as(USER, "staging"), DEADLINE).await;
-    let mut earlier = earlier.map_err(anyhow::Error::msg)?;
+    let mut earlier = session(&server.url_as(USER, "staging")).await?;
     earlier.rows("do get_lock('triumvir/stock', 0)").await?;
     let url = server.url_as(USER, "stock");
     let mut depot = Depot::open_at(Setup::new().hosted(&["stock"]), server, url).await?;

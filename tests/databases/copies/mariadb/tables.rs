@@ -7,12 +7,12 @@ use futures::future::try_join_all;
 use triumvir_adapter::copies::{JournalServer, Lock};
 use triumvir_adapter::database::Missed;
 use triumvir_client::TxnId;
-use triumvir_mariadb::{Console, Journal, Mariadb as Adapter, MariadbConfig};
+use triumvir_mariadb::{Journal, Mariadb as Adapter, MariadbConfig};
 use triumvir_participant::tables::{BranchRow, Changes, Prune, StateRow, Stored, Wanted};
 use triumvir_testkit::{Mariadb, is_mysql};
 use triumvir_tests::{DEADLINE, wait};
 
-use crate::databases::mariadb::depot::{USER, server};
+use crate::databases::mariadb::depot::{USER, server, session};
 
 /// One copy's connection.
 struct Copy(Journal, <Journal as JournalServer>::Connection);
@@ -216,8 +216,7 @@ async fn only_an_idle_copy_is_ended(server: &Mariadb) -> anyhow::Result<()> {
     };
     let mut holder = Copy::open(Adapter::journal("stock", &config)?).await?;
     let mut standby = Copy::open(Adapter::journal("stock", &config)?).await?;
-    let directory = Console::connect(&config.url, DEADLINE).await;
-    let mut directory = directory.map_err(anyhow::Error::msg)?;
+    let mut directory = session(&config.url).await?;
     directory.rows("do get_lock('triumvir/stock', 0)").await?;
     for _ in 0..3 {
         ensure!(holder.lock().await? == Lock::Directory);
