@@ -3,20 +3,16 @@
 
 use std::process::ExitCode;
 
-use triumvir_client::{Applied, Client, CommitError, add, draw_txn, put};
+use triumvir_client::{Client, CommitError, add, put};
 
 #[tokio::main]
 async fn main() -> anyhow::Result<ExitCode> {
     let client = Client::builder()
         .replicas(std::env::args().skip(1))
         .build()?;
-    // An application that must know the outcome after its own crash stores this id before it
-    // commits.
-    let txn = draw_txn();
     let bought = client
         .transaction()
-        .id(txn)
-        .at("orders", put(format!("order/{txn}"), "two chairs"))
+        .at("orders", put("order/17", "two chairs"))
         .at("inventory", add("chair", -2).min(0))
         .retry_conflicts()
         .commit()
@@ -30,7 +26,7 @@ async fn main() -> anyhow::Result<ExitCode> {
         Err(CommitError::Aborted { cause, .. }) if cause.word() == "minimum" => {
             Ok(ExitCode::from(2)) // Sold out.
         }
-        Err(error) if error.applied() == Applied::Unknown => {
+        Err(CommitError::Unknown { txn, .. }) => {
             // Do not repeat the purchase under a new id. First find out how this transaction ended.
             client.decide(txn).await?;
             Ok(ExitCode::from(3))
