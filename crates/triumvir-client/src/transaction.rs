@@ -156,6 +156,9 @@ impl Transaction {
     /// pass, such as a lock conflict ([`AbortCause::is_retryable`]). Repeats that with short pauses
     /// until the deadline.
     ///
+    /// A transaction with [`Transaction::id`] or [`Transaction::fresh_id`] is not retried, because that id would
+    /// then say *aborted* about work that is committed. Its caller gets the conflict.
+    ///
     /// [`AbortCause::is_retryable`]: crate::AbortCause::is_retryable
     pub fn retry_conflicts(mut self) -> Self {
         self.retry_conflicts = true;
@@ -180,7 +183,7 @@ impl Transaction {
             replaceable: self.replaceable || self.id.is_none(),
             first_attempt: self.first_attempt,
         };
-        let retry = self.retry_conflicts;
+        let retry = self.retry_conflicts && attempt.replaceable;
         let request = self.into_request()?;
         commit::commit(client.replicas(), request, attempt, retry, deadline).await
     }

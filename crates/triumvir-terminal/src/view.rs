@@ -169,7 +169,7 @@ impl From<&AbortCause> for CauseView {
 pub fn after_abort(cause: &AbortCause) -> &'static str {
     match cause {
         cause if cause.is_retryable() => {
-            "retry the same work in a new transaction, or use --retry-conflicts"
+            "retry the same work in a new transaction, or use --retry-conflicts without --id"
         }
         AbortCause::No {
             reason: NoReason::Resource { .. },

@@ -62,7 +62,7 @@ pub(crate) struct Args {
     /// The transaction id, a UUID of version 7 [default: a new one]
     #[arg(long, value_name = "TXN", value_parser = view::parse_txn)]
     id: Option<TxnId>,
-    /// If the transaction is aborted by a conflict with another one, retry it with a new id
+    /// If the transaction is aborted by a conflict with another one, retry it with a new id, unless you have given the id
     #[arg(long)]
     retry_conflicts: bool,
     /// When to return [default: applied]
@@ -110,7 +110,7 @@ pub(crate) async fn run(
         transaction = transaction.retry_conflicts();
     }
     let begin = Instant::now();
-    let ended = commit(transaction, plan.id, retry).await?;
+    let ended = commit(transaction, plan.id, retry && plan.drawn).await?;
     let report = CommitReport::new(&ended, &plan.parts, view::mode(plan.mode), begin.elapsed());
     match ended {
         Ok(_) => {

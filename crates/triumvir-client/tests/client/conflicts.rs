@@ -14,9 +14,13 @@ async fn a_conflict_is_retried_under_a_new_id_with_the_first_age() {
     })
     .await;
     let txn = draw_txn();
-    let committed = commit(purchase(&client(&[&fake])).id(txn).retry_conflicts())
-        .await
-        .unwrap();
+    let committed = commit(
+        purchase(&client(&[&fake]))
+            .suggested_id(txn)
+            .retry_conflicts(),
+    )
+    .await
+    .unwrap();
     let asked = fake.requests();
     assert_eq!((committed.attempts, asked.len()), (4, 4));
     assert_eq!(asked[0].txn, ids::txn_bytes(txn));
@@ -93,4 +97,19 @@ async fn after_the_deadline_the_last_conflict_is_returned() {
     };
     assert_eq!(attempts as usize, fake.requests().len());
     assert!(attempts > 1);
+}
+
+#[tokio::test]
+async fn work_with_the_id_of_its_caller_is_never_committed_under_another() {
+    for with_id in [Transaction::id, Transaction::fresh_id] {
+        let fake = Fake::start(|at, _| match at {
+            0 => Reaction::Abort(no("inventory", "conflict", true)),
+            _ => Reaction::Commit,
+        })
+        .await;
+        let transaction = with_id(purchase(&client(&[&fake])), draw_txn());
+        let error = commit(transaction.retry_conflicts()).await.unwrap_err();
+        assert!(error.is_retryable(), "{error}");
+        assert_eq!(fake.requests().len(), 1);
+    }
 }
