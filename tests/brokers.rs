@@ -47,6 +47,19 @@ async fn commit(make: impl FnOnce(TxnId) -> Transaction) -> Result<TxnId, Commit
     make(txn).commit().await.map(|_| txn)
 }
 
+/// Commits the events of one order together, each to `PREFIX.EVENT`. Returns their ids and contents.
+async fn publish_history(system: &System, prefix: &str) -> anyhow::Result<Vec<nats::Stored>> {
+    let (txn, mut published) = (draw_txn(), Vec::new());
+    let mut transaction = system.client.transaction().id(txn);
+    for (number, event) in (1..).zip(["created", "item", "item", "paid"]) {
+        let message = triumvir_client::publish(format!("{prefix}.{event}"), event);
+        transaction = transaction.at(nats::EVENTS, message);
+        published.push((format!("{txn}/{}/{number}", nats::EVENTS), event.to_owned()));
+    }
+    transaction.commit().await?;
+    Ok(published)
+}
+
 /// Places an order every second until the broker has been away for longer than `time`. `order` gets the data of the
 /// order's message.
 async fn order_for(

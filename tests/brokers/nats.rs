@@ -338,3 +338,11 @@ async fn messages_that_cannot_be_kept_or_delivered_are_refused() -> anyhow::Resu
     shop.wait_stored(&[first_of(one, "one"), first_of(two, &"x".repeat(600))])
         .await
 }
+
+/// Proves: no message passes the second one for a subject that the adapter has not used yet.
+#[tokio::test(flavor = "multi_thread")]
+async fn new_subjects_of_one_stream_keep_their_order() -> anyhow::Result<()> {
+    let mut shop = Shop::open(Setup::new()).await?;
+    let published = super::publish_history(&shop.system, "orders").await?;
+    shop.wait_stored(&published).await
+}

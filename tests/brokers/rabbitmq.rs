@@ -359,3 +359,14 @@ async fn messages_without_a_queue_raise_one_alarm_and_can_be_dropped() -> anyhow
     ensure!((1..10).contains(&lines), "{lines} lines");
     Ok(())
 }
+
+/// Proves: no message passes the second one for a routing key that the adapter has not used yet.
+#[tokio::test(flavor = "multi_thread")]
+async fn new_routing_keys_of_one_queue_keep_their_order() -> anyhow::Result<()> {
+    let mut shop = Shop::open(Setup::new()).await?;
+    bind(&shop.server.url(), "orders.*").await?;
+    let published = super::publish_history(&shop.system, "/exchanges/amq.topic/orders").await?;
+    let received = shop.receive(published.len()).await?;
+    ensure!(received == published, "{received:?}");
+    Ok(())
+}

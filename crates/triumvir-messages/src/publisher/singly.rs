@@ -57,18 +57,10 @@ impl<B: Broker> Publisher<B> {
                 self.wait(connection).await?;
                 continue;
             };
-            let (mut tried, mut tried_keys) = (HashSet::new(), HashSet::new());
-            messages.retain(|one| {
-                let to = &one.message.to;
-                let refused = key(one).filter(|key| known.refused_keys.contains(key));
-                let goes = (known.accepting.contains(to) || tried.insert(to.clone()))
-                    && refused.is_none_or(|key| tried_keys.insert(key));
-                if !goes {
-                    // It follows when the destination has accepted the message before it.
-                    self.cursor.rewind(one.number);
-                }
-                goes
-            });
+            if let Some(first) = known.first_to_wait(&messages) {
+                self.cursor.rewind(messages[first].number);
+                messages.truncate(first);
+            }
             let published = self.publish(connection, &mut known, messages).await;
             if !published.confirmed.is_empty() {
                 shared
@@ -223,6 +215,18 @@ fn holds_back(first: &Record, why: &Failure, later: &Record) -> bool {
 }
 
 impl Known {
+    /// The first of `messages` that must wait for the answer to an earlier one. All later ones wait with it, because
+    /// different destinations can lead to one stream or queue.
+    fn first_to_wait(&self, messages: &[Waiting]) -> Option<usize> {
+        let (mut tried, mut tried_keys) = (HashSet::new(), HashSet::new());
+        messages.iter().position(|one| {
+            let to = &one.message.to;
+            let refused = key(one).filter(|key| self.refused_keys.contains(key));
+            (!self.accepting.contains(to) && !tried.insert(to))
+                || refused.is_some_and(|key| !tried_keys.insert(key))
+        })
+    }
+
     /// Lets later messages for this destination go out together.
     fn accept(&mut self, cursor: &Cursor, to: &str) {
         if !self.accepting.contains(to) && !cursor.is_refused(to) {
