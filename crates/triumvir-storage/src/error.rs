@@ -25,6 +25,9 @@ impl StorageError {
     fn from_redb(error: redb::Error) -> Self {
         match error {
             redb::Error::Corrupted(reason) => Self::Corrupted(reason),
+            redb::Error::Io(error) if error.kind() == io::ErrorKind::InvalidData => {
+                Self::Corrupted(error.to_string())
+            }
             redb::Error::DatabaseClosed => Self::Closed,
             other => Self::Database(Box::new(other)),
         }

@@ -218,3 +218,48 @@ fn a_file_with_a_missing_or_foreign_log_is_corrupted() {
         assert!(matches!(error, OpenError::Corrupted { .. }), "{error:?}");
     }
 }
+
+#[test]
+fn a_row_that_is_damaged_while_the_database_is_open_is_not_returned() {
+    use std::os::unix::fs::FileExt as _;
+    const ROWS: TableDefinition<'_, &str, &str> = TableDefinition::new("rows");
+
+    let folder = tempfile::tempdir().unwrap();
+    let options = Options {
+        cache_bytes: 0,
+        ..Options::default()
+    };
+    let database = Database::open(folder.path(), &options).unwrap();
+    let txn = database.begin_write().unwrap();
+    txn.open_table(ROWS)
+        .unwrap()
+        .insert("pay", "EUR-1000")
+        .unwrap();
+    txn.commit().unwrap();
+    drop(database);
+
+    let database = Database::open(folder.path(), &options).unwrap();
+    let path = folder.path().join(FILE_NAME);
+    let bytes = fs::read(&path).unwrap();
+    let at = bytes
+        .windows(8)
+        .position(|some| some == b"EUR-1000")
+        .unwrap();
+    open_file(&path)
+        .unwrap()
+        .write_all_at(b"9", at as u64 + 4)
+        .unwrap();
+    let read = || -> Result<_, StorageError> {
+        let row = database.read()?.open_table(ROWS)?.get("pay")?;
+        Ok(row.map(|row| row.value().to_owned()))
+    };
+    let found = read();
+    assert!(
+        matches!(found, Err(StorageError::Corrupted(_))),
+        "{found:?}"
+    );
+    assert!(
+        database.begin_write().is_err(),
+        "the process must not go on"
+    );
+}

@@ -10,6 +10,7 @@
 //! - After a crash, recovery replays the records in order.
 
 mod checkpoints;
+mod checksums;
 mod layer;
 mod layers;
 mod log;
@@ -26,6 +27,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use redb::{BackendError, StorageBackend};
 
 use self::checkpoints::Checkpoints;
+use self::checksums::Checksums;
 use self::layer::Layer;
 use self::layers::Layers;
 use self::log::Log;
@@ -46,6 +48,7 @@ struct Shared<B> {
     /// `None` after a failure and after closing.
     log: Mutex<Option<Log<B>>>,
     checkpoints: Checkpoints<B>,
+    checksums: Checksums,
     /// Whether the next force may end later.
     may_end_later: AtomicBool,
     /// The blocks of a force that ends later. Whoever waits for it writes them.
@@ -101,6 +104,7 @@ impl<B: StorageBackend> WalBackend<B> {
             checkpoints: Checkpoints::start(layers.clone(), log.last(), mode)?,
             log: Mutex::new(Some(log)),
             layers,
+            checksums: Checksums::default(),
             may_end_later: AtomicBool::default(),
             unwritten: Mutex::default(),
             waits_for_magic: AtomicBool::default(),
@@ -188,16 +192,20 @@ impl<B: StorageBackend> StorageBackend for WalBackend<B> {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.shared.layers.read(offset, out)
+        self.shared.layers.read(offset, out)?;
+        self.shared.checksums.verify(offset, out)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.shared.layers.set_len(len);
+        self.shared.checksums.truncate(len);
         Ok(())
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.shared.layers.write(offset, data)
+        self.shared.layers.write(offset, data)?;
+        self.shared.checksums.note(offset, data);
+        Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {
