@@ -32,7 +32,7 @@ spec:
           containers:
             - name: triumvir
               image: triumvir
-              args: [backup, save, /backup/cluster.backup]
+              args: [backup, save, /backup/cluster.backup, --keep=2]
               env:
                 - name: TRIUMVIR_REPLICAS
                   value: triumvir-1.triumvir:7401,triumvir-2.triumvir:7401,triumvir-3.triumvir:7401

@@ -2,6 +2,7 @@
 //! promised.
 
 mod decide;
+mod kept;
 mod pipes;
 mod steps;
 

@@ -398,6 +398,17 @@ fn failed(path: &Path) -> impl FnOnce(io::Error) -> RecoveryError {
     move |source| RecoveryError::Io { path, source }
 }
 
+/// The name of the cluster that a backup file belongs to, and its id if it had one.
+///
+/// # Errors
+///
+/// See [`RecoveryError`].
+pub fn cluster_of_backup(file: &Bytes) -> Result<(String, Option<String>), RecoveryError> {
+    let backup = file::decode(file)?;
+    let id = decode_decisions(backup.state, Rules::of_this_process())?.cluster();
+    Ok((backup.cluster, id.map(|id| id.to_string())))
+}
+
 /// The content of a backup file with this state.
 pub(crate) fn backup(cluster: &str, saved: triumvir_wire::v1::Backup) -> Bytes {
     file::encode(&triumvir_wire::v1::Backup {

@@ -42,7 +42,7 @@ spec:
     spec:
       # A job that hangs would keep all later ones from starting.
       activeDeadlineSeconds: 1800
-      {{- include "triumvir.backupJob" (list . (list "backup" "save" "/backup/cluster.backup")) | nindent 6 }}
+      {{- include "triumvir.backupJob" (list . (list "backup" "save" "/backup/cluster.backup" "--keep=2")) | nindent 6 }}
 {{- if not .Values.backup.existingClaim }}
 ---
 apiVersion: v1

@@ -2,6 +2,7 @@
 //! the backups of databases.
 
 mod archive;
+mod earlier;
 pub(crate) mod inspect;
 pub(crate) mod point;
 pub(crate) mod restore;

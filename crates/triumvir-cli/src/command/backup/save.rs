@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use serde::Serialize;
 
+use super::earlier::{Earlier, MODE};
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::globals::Globals;
@@ -16,7 +17,8 @@ of the last transactions. It has no data of transactions, and nothing of your da
 these up as always. If all replicas are lost, `triumvir backup restore` makes a new cluster
 from the file.
 
-An existing file is replaced when the new one is complete.
+An existing file is replaced when the new one is complete. The backup of another cluster is
+never replaced: the command then writes FILE.CLUSTER-ID, and ends with exit status 7.
 
 Examples:
   triumvir backup save /backup/triumvir
@@ -29,6 +31,9 @@ pub(crate) struct Args {
     /// The file or pipe to write. `-` writes to stdout
     #[arg(value_name = "FILE")]
     file: PathBuf,
+    /// Keep this many earlier backups, as FILE.1, FILE.2 and so on
+    #[arg(long, value_name = "COUNT", default_value_t = 0)]
+    keep: u16,
 }
 
 #[derive(Serialize)]
@@ -41,7 +46,7 @@ struct Saved<'a> {
 ///
 /// # Errors
 ///
-/// No replica answers, or the file cannot be written.
+/// No replica answers, or the file cannot be written or belongs to another cluster.
 pub(crate) async fn run(
     args: &Args,
     globals: &Globals,
@@ -51,9 +56,23 @@ pub(crate) async fn run(
     let content = client.backup().await;
     let content = content.map_err(Failure::from)?;
     let file = &args.file;
-    crate::file::write(file, &content, 0o600).map_err(|error| {
-        let message = format!("cannot write {}: {error}", file.display());
-        Failure::new(Exit::Internal, message).next("free or choose another place, and retry")
+    let earlier = Earlier::of(file, &content);
+    if let Earlier::Foreign { why, instead } = &earlier {
+        write(instead, &content)?;
+        let (file, instead) = (file.display(), instead.display());
+        let message = format!("{file} is not replaced: {why}. The new backup is in {instead}");
+        let next = format!(
+            "if the replicas have lost their data, restore the cluster from {file}. Otherwise move that file away"
+        );
+        return Err(Failure::new(Exit::Check, message).next(next).into());
+    }
+    write(file, &content)?;
+    earlier.keep(file, args.keep).map_err(|error| {
+        let message = format!(
+            "{} is saved, but the earlier backups cannot be kept: {error}",
+            file.display()
+        );
+        Failure::new(Exit::Internal, message).next("free some space there, or lower --keep")
     })?;
     if let Err(failure) = client.report_backup().await {
         output.note(format!(
@@ -71,4 +90,11 @@ pub(crate) async fn run(
         )
     })?;
     Ok(Exit::Ok.into())
+}
+
+fn write(file: &Path, content: &[u8]) -> Result<(), Failure> {
+    crate::file::write(file, content, MODE).map_err(|error| {
+        let message = format!("cannot write {}: {error}", file.display());
+        Failure::new(Exit::Internal, message).next("free or choose another place, and retry")
+    })
 }
