@@ -5,7 +5,7 @@ use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use tokio::process::Command;
 use triumvir_client::{Client, Code, Credentials, Part, SagaPlan, SagaState, SagaStep, TxnId};
-use triumvir_client::{add, draw_txn, expect, payload};
+use triumvir_client::{SagaSignal, add, draw_txn, expect, payload};
 use triumvir_testkit::ProcessName;
 use triumvir_tests::{DEADLINE, System, stock};
 use triumvir_transport::Role;
@@ -20,7 +20,7 @@ address, folder, method, path, body = sys.argv[1:]
 context = ssl.create_default_context(cafile=folder + '/ca.crt')
 context.load_cert_chain(folder + '/tls.crt', folder + '/tls.key')
 connection = http.client.HTTPSConnection(address, context=context, timeout=60)
-connection.request(method, '/v1/transactions/' + path, body, {'Content-Type': 'application/json'})
+connection.request(method, '/v1/' + path, body, {'Content-Type': 'application/json'})
 answer = connection.getresponse()
 print(answer.status, answer.read().decode())
 ";
@@ -48,11 +48,22 @@ impl Rig {
     }
 
     async fn https(&self, method: &str, path: &str, body: &Value) -> anyhow::Result<String> {
+        self.https_as(WEB, method, &format!("transactions/{path}"), body)
+            .await
+    }
+
+    async fn https_as(
+        &self,
+        client: &str,
+        method: &str,
+        path: &str,
+        body: &Value,
+    ) -> anyhow::Result<String> {
         let cluster = &self.system.cluster;
         let address = cluster.slot(&self.follower)?.https_address().to_string();
         let mut python = Command::new("python3");
         python.args(["-c", CALL, &address]);
-        python.arg(cluster.issue(Role::Client, WEB)?);
+        python.arg(cluster.issue(Role::Client, client)?);
         let output = python
             .args([method, path, &body.to_string()])
             .output()
@@ -173,4 +184,44 @@ async fn the_id_of_another_client_is_of_no_use() -> anyhow::Result<()> {
     rig.results().await.context("results")?;
     rig.reasons().await.context("reasons")?;
     rig.attempts().await.context("attempts")
+}
+
+/// Proves: it cannot start or signal a saga by committing the transaction to which that is tied, without the owner's parts.
+#[tokio::test(flavor = "multi_thread")]
+async fn it_cannot_commit_the_start_or_the_signal_of_another_client() -> anyhow::Result<()> {
+    let rig = Rig::start().await?;
+    let (client, nothing) = (&rig.system.client, json!({"parts": [], "step": {}}));
+    let sagas = client.sagas();
+    for is_start in [true, false] {
+        let txn = draw_txn();
+        let signal = SagaSignal::new("payroll/1", "approved", true).within(txn);
+        match is_start {
+            true => sagas.start_in(txn, "payroll/1", 1).await?,
+            false => sagas.send(signal).await?,
+        };
+        let answer = rig
+            .https("POST", &format!("{txn}/commit"), &nothing)
+            .await?;
+        ensure!(answer.starts_with("403"), "{answer}");
+        let own = json!([{"add": {"delta": 1, "key": "n"}}]);
+        rig.check_refused(txn, ("orders", &own), true).await?;
+        let owner = client.transaction().id(txn);
+        owner.at("stock", add(txn.to_string(), 1)).commit().await?;
+    }
+    Ok(())
+}
+
+/// Proves: it cannot end a hold at a participant that it may not use.
+#[tokio::test(flavor = "multi_thread")]
+async fn it_cannot_end_the_hold_of_another_client() -> anyhow::Result<()> {
+    let (rig, owner) = (Rig::start().await?, "reports/stock");
+    let body = json!({"participants": ["stock"]});
+    let held = rig.https_as(owner, "POST", "holds", &body).await?;
+    let held: Value = serde_json::from_str(held.split_once(' ').context("no body")?.1)?;
+    let hold = format!("holds/{}", held["id"].as_str().context("no id")?);
+    let answer = rig.https_as(WEB, "DELETE", &hold, &json!({})).await?;
+    ensure!(!answer.starts_with("200"), "{answer}");
+    let answer = rig.https_as(owner, "DELETE", &hold, &json!({})).await?;
+    ensure!(answer.starts_with("200"), "{answer}");
+    Ok(())
 }

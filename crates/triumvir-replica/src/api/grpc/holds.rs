@@ -69,11 +69,14 @@ impl TransactionsService {
     ) -> Result<v1::EndHoldResponse, Failure> {
         let (shared, request) = (&*self.shared, &request);
         let id = ids::number("hold", &request.hold)?;
+        let origin = &call.origin;
         let local = || async move {
             // Another leader knows nothing of the hold, and may have committed already. If so, this replica learns it
             // here, and forgets the hold before it answers.
             let leads = self.still_leads().await;
-            let stood = shared.ask(|reply| Input::EndHold { id, reply }).await?;
+            let origin = origin.clone();
+            let end = |reply| Input::EndHold { id, origin, reply };
+            let stood = shared.ask(end).await?;
             Some(match leads && stood {
                 true => Ok(v1::EndHoldResponse {}),
                 false => Err(Failure::from(Code::HoldEnded)),

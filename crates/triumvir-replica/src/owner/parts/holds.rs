@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 use triumvir_protocol::{Horizon, ParticipantId, Registration};
+use triumvir_transport::Origin;
 use triumvir_wire::{Code, Failure};
 
 use crate::observe::metrics;
@@ -32,6 +33,8 @@ pub(crate) struct Holds {
 
 struct Hold {
     id: u128,
+    /// The names that the caller has given, in their order.
+    names: Vec<String>,
     participants: Vec<ParticipantId>,
     since: Instant,
     until: Instant,
@@ -90,7 +93,9 @@ impl Holds {
         } else {
             match &mut self.current {
                 // The call is repeated.
-                Some(hold) if hold.id == call.id => hold.reply = Some(call.reply),
+                Some(hold) if hold.id == call.id && hold.names == call.participants => {
+                    hold.reply = Some(call.reply)
+                }
                 _ => self.waiting.push_back(call),
             }
             return self.advance(cx);
@@ -98,9 +103,12 @@ impl Holds {
         let _ = call.reply.send(Err(refusal));
     }
 
-    /// The caller ends its hold. Returns whether it stood until now.
-    pub(crate) fn on_end(&mut self, cx: &mut Context<'_>, id: u128) -> bool {
-        let Some(hold) = self.current.take_if(|hold| hold.id == id) else {
+    /// The caller ends its hold. Returns whether it stood until now. A hold that it could not have taken is not its own.
+    pub(crate) fn on_end(&mut self, cx: &mut Context<'_>, id: u128, origin: &Origin) -> bool {
+        let caller = origin.identity();
+        let may_use = |name: &String| caller.iter().all(|one| one.check_use(name).is_ok());
+        let is_own = |hold: &mut Hold| hold.id == id && hold.names.iter().all(may_use);
+        let Some(hold) = self.current.take_if(is_own) else {
             return false;
         };
         let stood = hold.reply.is_none() && Instant::now() < hold.until;
@@ -137,6 +145,7 @@ impl Holds {
         let since = Instant::now();
         self.current = Some(Hold {
             id: call.id,
+            names: call.participants,
             since,
             until: since + call.at_most.min(cx.config.hold_max),
             batch: cx.proposals.hold(participants.clone()),

@@ -8,11 +8,17 @@ use super::Owner;
 use crate::state::sagas::permit;
 
 impl Owner {
-    /// The attempt of a saga needs the permission of its workers. Another client's transaction that is under way needs
-    /// all its participants.
+    /// The attempt of a saga needs the permission of its workers. A transaction that starts or signals sagas needs
+    /// the permission for that. Another client's transaction that is under way needs all its participants.
     pub(super) fn check_access(&self, txn: TxnId, origin: &Origin) -> Result<(), Failure> {
-        if let Some(saga) = self.decisions.sagas().attempts().get(&txn) {
+        let sagas = self.decisions.sagas();
+        if let Some(saga) = sagas.attempts().get(&txn) {
             permit(origin, "worker", saga.kind())?;
+        } else {
+            let tied = [sagas.starts().get(&txn), sagas.signalled().get(&txn)];
+            for saga in tied.into_iter().flatten().flatten() {
+                permit(origin, "saga", saga.kind())?;
+            }
         }
         let is_own = self.limited_clients.get(&txn).map(|uri| &**uri) == origin.limited_client();
         let coordinator = self.role.coordinator();

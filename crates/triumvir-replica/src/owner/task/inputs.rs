@@ -53,7 +53,9 @@ impl Owner {
             Input::DrainParticipant(call) => parts.drains.on_call(cx, call),
             Input::Lost(call) => self.on_lost(call),
             Input::Hold(call) => parts.holds.on_call(cx, call),
-            Input::EndHold { id, reply } => _ = reply.send(parts.holds.on_end(cx, id)),
+            Input::EndHold { id, origin, reply } => {
+                _ = reply.send(parts.holds.on_end(cx, id, &origin))
+            }
             Input::Audit { by, action, reply } => parts.audit.on_call(cx, &by, &action, reply),
             Input::Audited(call) => parts.audit.on_record(cx, *call),
             Input::ListRevocations(reply) => drop(reply.send(cx.decisions.revocations().into())),
