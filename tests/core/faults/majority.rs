@@ -202,3 +202,25 @@ async fn every_command_ends_without_a_majority() -> anyhow::Result<()> {
     }
     Ok(())
 }
+
+/// Proves: participants do not wait for a leader that has lost its majority. The pauses between their inquiries grow so
+/// that their patience with one that answers would outlast the test.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_without_a_majority_keeps_nothing_locked() -> anyhow::Result<()> {
+    let setup = Setup::new()
+        .participants_with(&["--timers-inquire", "9s", "--timers-repeat-max", "1h"])
+        .participants_with(&["--timers-fence", "23s"]);
+    let (mut system, stock) = (System::start_with(setup).await?, triumvir_tests::stock());
+    let (_, followers) = system.roles().await?;
+    system.freeze(&stock).await?;
+    let order = system.begin();
+    system.wait_vote(order.txn, "orders").await?;
+    system.cluster.kill_all(&followers).await?;
+    system.cluster.resume(&stock)?;
+    system.wait_unlocked().await?;
+    system.restart_missing().await?;
+    let order = system.wait_aborted(order).await?;
+    system
+        .check_outcome(order, triumvir_tests::Decision::Abort)
+        .await
+}

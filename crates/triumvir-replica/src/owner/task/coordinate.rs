@@ -226,7 +226,7 @@ impl Owner {
                     self.callers.visible_at(txn, from);
                     self.answer_applied(txn);
                 }
-                Message::Inquiry(inquiry) if leads => {
+                Message::Inquiry(inquiry) if leads && !self.cannot_decide(txn) => {
                     let terms = inquiry.terms.clone();
                     self.coordinate(|coordinator, decisions, out| {
                         coordinator.handle_inquiry(decisions, from, txn, inquiry, out);

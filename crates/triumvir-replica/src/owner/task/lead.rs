@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use triumvir_protocol::{
-    Coordinator, CoordinatorOutputs, CoordinatorTimer, Epoch, Limits, Record, TxnId,
+    Coordinator, CoordinatorOutputs, CoordinatorTimer, Epoch, Limits, Phase, Record, TxnId,
 };
 use triumvir_replication::{Leadership, Outcome, ReplicatedLog};
 
@@ -121,6 +121,20 @@ impl Owner {
         self.election.activations_refused <= FAST_RETRIES
             || self.ticks.is_multiple_of(RETRY_TICKS)
             || last_quorum().is_some_and(|ago| ago < self.config.raft.election_timeout_min)
+    }
+
+    /// Whether `txn` waits for a record that this leader cannot store, because no majority answers it. A reply to an inquiry
+    /// would only keep the participants from finishing the transaction among themselves.
+    pub(super) fn cannot_decide(&self, txn: TxnId) -> bool {
+        let (Some(log), Some(coordinator)) = (&self.log, self.role.coordinator()) else {
+            return false;
+        };
+        let silence = log.status().quorum_ack_millis.map(Duration::from_millis);
+        matches!(
+            coordinator.phase(txn),
+            Some(Phase::Voting | Phase::Proposed)
+        ) && silence.is_some_and(|time| time > 2 * self.config.raft.election_timeout_max)
+            && log.members().voters.len() > 1
     }
 
     fn activate(&mut self, term: u64) {
