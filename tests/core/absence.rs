@@ -340,3 +340,32 @@ async fn wait_failed(system: &mut System, txn: TxnId) -> anyhow::Result<()> {
     let waited_for = "the failure to be listed";
     Ok(system.cluster.wait_until(waited_for, probe).await?)
 }
+
+/// Proves: a commit request that comes after the cluster has given up waiting for it is a failure, and counts once. An id
+/// that nobody asks to commit is none.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commit_request_that_comes_too_late_is_listed_as_failed() -> anyhow::Result<()> {
+    let mut system = System::start().await?;
+    system
+        .wait_level(triumvir_wire::versions::feature_level_max())
+        .await?;
+    let client = &system.client;
+    let [unused, late] = [(); 2].map(|()| triumvir_client::draw_txn());
+    client.decide(unused).await?;
+    client.decide(late).await?;
+    for _ in 0..2 {
+        let order = client.transaction().id(late).at("orders", put("1", "book"));
+        let ended = order.commit().await;
+        ensure!(
+            matches!(ended, Err(CommitError::Aborted { .. })),
+            "{ended:?}"
+        );
+    }
+    wait("the failure to be listed", async || {
+        let failed = client.list_failed(10).await?.transactions;
+        let is_listed =
+            matches!(&failed[..], [one] if one.txn == triumvir_wire::ids::txn_bytes(late));
+        Ok(is_listed.then_some(()).ok_or(failed))
+    })
+    .await
+}

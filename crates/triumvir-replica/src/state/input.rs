@@ -404,7 +404,7 @@ pub(crate) enum Input {
     /// The snapshots are taken. The reply says whether the hold stood until now.
     EndHold {
         id: u128,
-        origin: Origin,
+        by: Origin,
         reply: oneshot::Sender<bool>,
     },
     /// An operator asks for something. The reply is sent after this is recorded in the log.

@@ -74,8 +74,8 @@ impl TransactionsService {
             // Another leader knows nothing of the hold, and may have committed already. If so, this replica learns it
             // here, and forgets the hold before it answers.
             let leads = self.still_leads().await;
-            let origin = origin.clone();
-            let end = |reply| Input::EndHold { id, origin, reply };
+            let by = origin.clone();
+            let end = |reply| Input::EndHold { id, by, reply };
             let stood = shared.ask(end).await?;
             Some(match leads && stood {
                 true => Ok(v1::EndHoldResponse {}),

@@ -1,7 +1,9 @@
 //! The transactions that failed last, for operators. The leader records them in the log, so that every replica knows
 //! them, also after a restart.
 
-use triumvir_protocol::{AbortCause, AbortReason, Decision, Decisions, Failed, Record, TxnId};
+use triumvir_protocol::{
+    AbortCause, AbortReason, Decision, Decisions, Failed, Record, RecordState, TxnId,
+};
 use triumvir_wire::versions::FAILED_LEVEL;
 use triumvir_wire::{ids, v1};
 
@@ -51,6 +53,10 @@ impl Failures {
         // A request that a participant has refused leaves no record, so it runs again if it is resent.
         if cx.history.get(txn).is_some_and(|entry| entry.was_aborted)
             || cx.decisions.failed().iter().any(|failed| failed.txn == txn)
+            || self
+                .unrecorded
+                .iter()
+                .any(|one| matches!(one, Record::Failed(failed) if failed.txn == txn))
         {
             return;
         }
@@ -73,6 +79,16 @@ impl Failures {
             text: Record::cut(&cause.text).into(),
             retryable: cause.retryable,
         }));
+    }
+
+    /// Notes a commit request if it comes too late: the cluster has given up waiting for it, and has aborted `txn`.
+    pub(crate) fn note_if_late(&mut self, cx: &Context<'_>, txn: TxnId) {
+        if let RecordState::Ended(ended) = cx.decisions.record_state(txn)
+            && ended.reason == Some(AbortReason::Decided)
+            && cx.leads()
+        {
+            self.note(cx, txn, Some(&AbortCause::Recorded(AbortReason::Decided)));
+        }
     }
 
     /// Records the failures since the last call.

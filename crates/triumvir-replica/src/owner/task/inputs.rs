@@ -20,6 +20,7 @@ use crate::state::input::{
     Answered, CommitCall, Hello, Input, LostCall, Opened, Parts, QueuedFrame, Report,
     SessionRefused,
 };
+use crate::state::sagas::SagaCall;
 use crate::time::horizon;
 
 /// How many callers may wait at once, as a multiple of `inflight_max`.
@@ -40,7 +41,7 @@ impl Owner {
             Input::Access { txn, origin, reply } => _ = reply.send(self.check_access(txn, &origin)),
             Input::Commit(call) => self.on_commit(call),
             Input::Outside(call) => self.on_outside(*call),
-            Input::Saga(call) => parts.sagas.on_call(cx, &mut parts.abort_notices, *call),
+            Input::Saga(call) => self.on_saga(*call),
             Input::Outcome { txn, decide, reply } => self.on_outcome(txn, decide, reply),
             Input::Abort { txn, tell, reply } => self.on_abort(txn, tell, reply),
             Input::EndedOtherwise {
@@ -53,9 +54,7 @@ impl Owner {
             Input::DrainParticipant(call) => parts.drains.on_call(cx, call),
             Input::Lost(call) => self.on_lost(call),
             Input::Hold(call) => parts.holds.on_call(cx, call),
-            Input::EndHold { id, origin, reply } => {
-                _ = reply.send(parts.holds.on_end(cx, id, &origin))
-            }
+            Input::EndHold { id, by, reply } => _ = reply.send(parts.holds.on_end(cx, id, &by)),
             Input::Audit { by, action, reply } => parts.audit.on_call(cx, &by, &action, reply),
             Input::Audited(call) => parts.audit.on_record(cx, *call),
             Input::ListRevocations(reply) => drop(reply.send(cx.decisions.revocations().into())),
@@ -108,6 +107,14 @@ impl Owner {
         self.election.watch(&log);
         self.log = Some(log);
         self.reconsider_role();
+    }
+
+    fn on_saga(&mut self, call: SagaCall) {
+        let (parts, cx) = &mut self.parts();
+        if let SagaCall::Result(result) = &call {
+            parts.failures.note_if_late(cx, result.txn);
+        }
+        parts.sagas.on_call(cx, &mut parts.abort_notices, call);
     }
 
     fn on_copy(&mut self, call: CopyCall) {
@@ -275,6 +282,8 @@ impl Owner {
         if let Some(trace) = trace {
             self.history.set_trace(txn, trace);
         }
+        let (parts, cx) = &mut self.parts();
+        parts.failures.note_if_late(cx, txn);
     }
 
     /// Counts work that is refused because a participant is away.

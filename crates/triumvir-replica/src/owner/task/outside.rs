@@ -128,6 +128,8 @@ impl Owner {
 
     fn on_claim(&mut self, call: ClaimCall) {
         let (txn, alone) = (call.txn, call.terms.is_none());
+        let (parts, cx) = &mut self.parts();
+        parts.failures.note_if_late(cx, txn);
         let answer = match self.decisions.claim_step(txn, &call.claim, alone) {
             ClaimStep::Begin => Ok(None),
             ClaimStep::Reply(reply) => Ok(Some(Answered::Reply(reply))),
