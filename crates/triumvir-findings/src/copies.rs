@@ -122,10 +122,14 @@ fn is_loss(fault: CopyFault) -> bool {
     matches!(fault, JournalOld | JournalMissing | JournalDamaged)
 }
 
+/// Whether a copy has announced itself as the holder, and has no session.
+pub(crate) fn has_unregistered_holder(copies: &ParticipantCopies) -> bool {
+    copies.troubles.iter().any(|copy| copy.why == NO_SESSION)
+}
+
 /// Whether a copy has a journal that the cluster accepts.
 fn has_journal(copies: &ParticipantCopies) -> bool {
-    let was_holder = copies.troubles.iter().any(|copy| copy.why == NO_SESSION);
-    was_holder || copies.holder.is_some() || !copies.standbys.is_empty()
+    has_unregistered_holder(copies) || copies.holder.is_some() || !copies.standbys.is_empty()
 }
 
 /// Whether the database of a participant that is down may lack commits: no copy finds the journal that the cluster knows.
@@ -328,4 +332,16 @@ pub(crate) fn no_holder(
     };
     let summary = down_text(participant);
     Some(critical("no-holder", &copies.name, &summary, cause, remedy))
+}
+
+/// The finding for a participant whose new holder has no leader to register with.
+pub(crate) fn unregistered(name: &str) -> Finding {
+    critical(
+        "no-holder",
+        name,
+        &format!("{name} has no registered holder. Transactions that need it fail or wait"),
+        "a copy had the lock when it was last heard, and can register only with a leader. Meanwhile it can finish the \
+         transactions on which all have voted",
+        "bring back a majority of the replicas",
+    )
 }

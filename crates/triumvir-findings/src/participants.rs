@@ -54,8 +54,11 @@ pub(crate) fn add(status: &StatusResponse, facts: &Facts, findings: &mut Vec<Fin
             .iter()
             .filter(|one| !one.replaced && !one.removed)
     };
+    let awaits_leader = |copies: &triumvir_wire::v1::ParticipantCopies| {
+        !status.unready.is_empty() && copies::has_unregistered_holder(copies)
+    };
     // These name a cause, so they go before what follows from it.
-    for copies in &status.copies {
+    for copies in status.copies.iter().filter(|one| !awaits_leader(one)) {
         let participant = current().find(|one| one.name == copies.name);
         copies::add(copies, participant, findings);
     }
@@ -72,6 +75,7 @@ pub(crate) fn add(status: &StatusResponse, facts: &Facts, findings: &mut Vec<Fin
             .find(|one| one.name == participant.name);
         let unusable = match copies.filter(|copies| copies.waiting.is_empty()) {
             _ if participant.session => store_down(participant),
+            Some(copies) if awaits_leader(copies) => Some(copies::unregistered(&copies.name)),
             Some(copies) => copies::no_holder(copies, participant),
             None => Some(down(participant)),
         };

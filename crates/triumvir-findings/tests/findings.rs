@@ -411,3 +411,12 @@ fn a_replica_that_refuses_the_asker_is_not_taken_for_lost() {
     assert_eq!(found(&answers), ["replica-no-access"; 2]);
     assert_eq!(found(&answers[..2]), ["replica-no-access"]);
 }
+
+#[test]
+fn a_holder_without_a_leader_is_not_blamed() {
+    let mut status = down(CopyFault::Unspecified, NO_SESSION);
+    status.unready = "no leader is known".into();
+    let findings = of(&status);
+    assert_eq!(kinds(&findings), ["no-leader!", "no-holder!"]);
+    assert_eq!(findings[1].remedy, "bring back a majority of the replicas");
+}
