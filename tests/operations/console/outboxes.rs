@@ -1,10 +1,13 @@
 //! The page of outboxes.
 
 use anyhow::{Context as _, ensure};
+use async_nats::jetstream::stream::DiscardPolicy;
 use reqwest::StatusCode;
 use reqwest::header::ORIGIN;
+use triumvir_tests::Setup;
 
 use super::Browser;
+use crate::brokers::nats::Shop;
 use crate::brokers::outbox::rig::{Rig, Server, insert, message};
 
 const PAGE: &str = "outboxes?database=orders";
@@ -105,4 +108,29 @@ async fn rows_are_shown(rig: &mut Rig, browser: &Browser) -> anyhow::Result<()> 
     let listed = browser.read_with(cluster, &waiting, &words).await?;
     ensure!(!listed.contains("drop-rows"), "{listed}");
     browser.check_screens([format!("{PAGE}&at=events")].into_iter())
+}
+
+/// Proves: messages that their destination refuses are the same warning as in the status. They lock nothing.
+#[tokio::test(flavor = "multi_thread")]
+async fn refused_messages_are_not_shown_as_locks() -> anyhow::Result<()> {
+    let mut shop = Shop::open(Setup::new()).await?;
+    let streams = async_nats::jetstream::new(async_nats::connect(shop.server.url()).await?);
+    let mut full = streams
+        .get_stream("ORDERS")
+        .await?
+        .cached_info()
+        .config
+        .clone();
+    (full.max_messages, full.discard) = (1, DiscardPolicy::New);
+    streams.update_stream(full).await?;
+    shop.order("one").await?;
+    let refused = shop.order("two").await?.to_string();
+    let browser = Browser::open(&shop.system).await?;
+    let cluster = &mut shop.system.cluster;
+    browser.wait(cluster, "waiting", &[&refused]).await?;
+    let page = browser
+        .read_with(cluster, "", &["messages cannot be published"])
+        .await?;
+    ensure!(!page.contains("stays locked"), "{page}");
+    Ok(())
 }

@@ -55,7 +55,7 @@ pub(super) fn for_a_person(look: &Look) -> Vec<Card> {
     let found = look
         .findings
         .iter()
-        .filter(|one| one.kind == "needs-operator");
+        .filter(|one| matches!(&*one.kind, "needs-operator" | "messages-stuck"));
     found.for_each(|one| drop(places.remove(&one.subject)));
     places.into_iter().map(card).collect()
 }
