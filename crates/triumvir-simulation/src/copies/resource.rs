@@ -148,11 +148,15 @@ impl Resource for Adapter {
             self.ids().insert(branch.txn, u64::from_be_bytes(id));
         }
         // No vote of a former holder can follow, so work without a live row is an orphan.
-        let voted = self.ids().clone();
+        let (voted, term) = (self.ids().clone(), self.term);
         let roll_back = move |server: Server, _| async move {
             let prepared = server.lock().prepared.clone();
             for txn in prepared.into_keys().filter(|txn| !voted.contains_key(txn)) {
                 end_work(&server, txn, false).await;
+            }
+            let mut state = server.lock();
+            if state.lock == term {
+                state.cleaned_by = term;
             }
             Ok(())
         };
@@ -162,7 +166,7 @@ impl Resource for Adapter {
     }
 
     async fn prepare(&self, branch: BranchId, work: Payload) -> Result<Prepared, Refusal> {
-        let txn = branch.txn;
+        let (txn, term) = (branch.txn, self.term);
         let prepare = move |server: Server, _| async move {
             // An earlier attempt may have prepared it.
             end_work(&server, txn, false).await;
@@ -171,6 +175,13 @@ impl Resource for Adapter {
                 let mut state = server.lock();
                 let id = state.next_id();
                 state.prepared.insert(txn, id);
+                // A later takeover would hide this from the checks at the end.
+                if term != state.lock && state.cleaned_by == state.lock {
+                    let violation = anyhow!(
+                        "a former holder still locks rows for {txn}, and nobody frees them"
+                    );
+                    server.judge.report(violation);
+                }
                 (prepared, id)
             }))
         };

@@ -81,6 +81,8 @@ pub(super) struct State {
     last_id: u64,
     /// The session that has taken the lock last. It has it for as long as it exists.
     pub(super) lock: u64,
+    /// The latest term that has rolled back the orphans of the terms before it.
+    pub(super) cleaned_by: u64,
     /// What a dump does not take along.
     pub(super) place: &'static str,
     pub(super) tables: Tables,
@@ -156,6 +158,7 @@ impl Server {
             sessions: BTreeMap::new(),
             last_id: 0,
             lock: 0,
+            cleaned_by: 0,
             place: "real",
             tables: Tables::default(),
             standby: Tables::default(),
