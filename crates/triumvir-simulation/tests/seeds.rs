@@ -170,6 +170,7 @@ fn the_rules_of_copies_are_needed() {
     let rules = [
         ("write_without_lock", 22, "does not hold"),
         ("keep_sessions", 22, "still locks"),
+        ("skip_lock_check", 127, "still locks"),
         ("skip_first_write", 37, "rows that the standby lacks"),
         ("ignore_ended_rows", 37, "does not hold"),
         ("loud_while_committing", 47, "answers Decided"),
@@ -182,14 +183,10 @@ fn the_rules_of_copies_are_needed() {
     are_needed_by_copies(&rules, 300);
 }
 
-/// Only one of some hundred seeds needs these rules, and every change of a copy's timing moves it. The model checks both
-/// for every commit.
+/// Few seeds need this rule, and every change of a copy's timing moves them. The model checks it, too.
 #[cfg(feature = "mutants")]
 #[test]
 fn soak_the_rules_of_copies_that_few_seeds_need() {
-    let rules = [
-        ("skip_lock_check", 2807, "have not finished"),
-        ("trust_found_commit", 67, "answers Ack"),
-    ];
+    let rules = [("trust_found_commit", 227, "answers Ack")];
     are_needed_by_copies(&rules, 1000);
 }
