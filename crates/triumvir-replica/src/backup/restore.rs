@@ -403,6 +403,7 @@ fn failed(path: &Path) -> impl FnOnce(io::Error) -> RecoveryError {
 /// # Errors
 ///
 /// See [`RecoveryError`].
+#[doc(hidden)]
 pub fn cluster_of_backup(file: &Bytes) -> Result<(String, Option<String>), RecoveryError> {
     let backup = file::decode(file)?;
     let id = decode_decisions(backup.state, Rules::of_this_process())?.cluster();
