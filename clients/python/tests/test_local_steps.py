@@ -9,7 +9,7 @@ import sys
 import threading
 import time
 import uuid
-from contextlib import ExitStack, nullcontext, suppress
+from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
 from pathlib import Path
 
 import local_worker
@@ -164,6 +164,97 @@ async def test_a_marker_that_the_cluster_refuses_is_stuck_and_has_taken_effect(f
         found = await flow.until(saga := await flow.start(), lambda found: found.error)
     assert re.search(r"duplicate key.*\. The step itself has taken effect$", found.stuck or ""), found.error
     assert written_locally(saga) == ["a"]
+
+
+@contextmanager
+def at_each_commit(code):
+    """Runs PL/pgSQL in each COMMIT that follows an insert into the table of markers."""
+    servers.query(
+        "stock",
+        f"create function noted() returns trigger language plpgsql as $$ begin {code}; return null; end $$; "
+        "create constraint trigger noted after insert on triumvir_step initially deferred "
+        "for each row execute function noted()",
+    )
+    try:
+        yield
+    finally:
+        servers.query("stock", "drop function noted cascade")
+
+
+@pytest.mark.skipif(IS_MYSQL, reason="only PostgreSQL warns")
+@using(LIBRARIES)
+async def test_a_marker_is_not_believed_while_commits_warn(flow):
+    """A cancelled wait for the standby server ends with the same SQLSTATE."""
+    hooks = []
+    flow.local("a", lambda step, stock: step.on_commit(lambda: hooks.append(1)) if step.input else fail(Refused("no")))
+    with at_each_commit("raise warning 'cancelled'"):
+        async with flow.working():
+            good, bad = await flow.start(1, True), await flow.start(2)
+            for saga in good, bad:
+                found = await flow.until(saga, lambda found: len(found.failed) > 1 or found.state in ("done", "undone"))
+                assert (found.state, hooks) == ("running", [])
+                assert "the standby server may lack" in found.failed[1].error
+    async with flow.working():
+        await flow.reaches(good, "done")
+        await flow.reaches(bad, "undone")
+    assert (written_locally(good), written_locally(bad)) == (["a"], [])
+
+
+@pytest.mark.skipif(IS_MYSQL, reason="it is a setting of PostgreSQL")
+@using([THREADS])
+async def test_a_marker_and_its_confirmation_wait_for_the_standby(flow, monkeypatch):
+    monkeypatch.setattr("triumvir.registered.local.CLEAN_SECONDS", -1, raising=False)
+    monkeypatch.setenv("PGOPTIONS", "-c synchronous_commit=local -c default_transaction_isolation=serializable")
+    flow.local("a")
+    settings = "current_setting('synchronous_commit') || ', ' || current_setting('transaction_isolation')"
+    with at_each_commit(f"insert into steps (saga, step) values (new.kind, {settings})"):
+        async with flow.working():
+            await flow.reaches(await flow.start(), "done")
+    found = servers.query("stock", f"select step from steps where saga = '{flow.kind}' order by n")
+    assert found == [("on, serializable",), ("on, read committed",)]
+
+
+@using(LIBRARIES)
+async def test_a_slow_commit_is_confirmed_and_leaves_no_trace(flow, monkeypatch):
+    monkeypatch.setattr("triumvir.registered.local.CLEAN_SECONDS", -1)
+    hooks, session = [], "select concat(@@sql_mode, @@autocommit)" if IS_MYSQL else "show client_min_messages"
+
+    async def work(step, stock):
+        step.on_commit(lambda: hooks.append(1))
+        return await flow.stack.execute(stock, session)
+
+    for name in "abc":
+        flow.local(name, work)
+    async with flow.working(1):
+        found = await flow.reaches(saga := await flow.start(), "done")
+    assert (written_locally(saga), len(found.failed), len(hooks), len({*found.results.values()})) == ([*"abc"], 0, 3, 1)
+    assert servers.query("stock", f"select count(*) from triumvir_step where kind = '{flow.kind}'") == [(3,)]
+
+
+@pytest.mark.skipif(not IS_MYSQL, reason="PostgreSQL has no dirty reads")
+def test_a_marker_is_not_believed_before_its_commit():
+    def connect():
+        dirty = "set session transaction isolation level read uncommitted"
+        mode = "ORACLE" if "MariaDB" in other.get_server_info() else "ANSI"
+        return pymysql.connect(**servers.PYMYSQL, database="stock", init_command=dirty, sql_mode=mode)
+
+    def mark(step, value):
+        other.begin()
+        other.cursor().execute(f"insert into triumvir_step values ('{step.key}', 'k', 1, 's', 'a', false, '{value}')")
+
+    order = Triumvir(databases={"stock": connect}).saga(uuid.uuid4().hex)
+
+    @order.local("stock", timeout=LONG, pause=0.001)
+    def a(step, stock):
+        other.rollback()
+        mark(step, step.failures)
+        if step.failures:
+            other.commit()
+        raise OSError
+
+    with closing(servers.connect("stock")) as other, order.working(1, lease=LONG):
+        assert (saga := order.start(1)).wait(LONG) == "done"
+    assert saga.describe().results == {"a": 1}
 
 
 @pytest.mark.parametrize("end", [Refused("sold out"), OSError(), None], ids=["refuses", "fails", "returns"])
@@ -329,8 +420,9 @@ async def test_a_thread_that_hangs_loses_its_locks(flow):
 
 if stacks.HAS_DJANGO:
 
-    @pytest.mark.parametrize("world", [nullcontext, Fake])
-    def test_a_local_step_with_django(world):
+    @pytest.mark.parametrize(("world", "clean"), [(nullcontext, LONG), (nullcontext, -1), (Fake, LONG)])
+    def test_a_local_step_with_django(world, clean, monkeypatch):
+        monkeypatch.setattr("triumvir.registered.local.CLEAN_SECONDS", clean)
         hooks, order = [], triumvir.django.client().saga(uuid.uuid4().hex)
 
         def write(step, text, alias="stock"):

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import time
 import uuid
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 
-from ..drivers import sql
+from ..drivers import notices, sql
 from ..drivers.branch import ALREADY_OPEN
 from ..drivers.postgres import is_idle
 from ..steps import Steps, result_of
@@ -12,6 +15,8 @@ from .bare import Mysql
 from .held import Held
 
 PIPELINE = "the connection is in a pipeline, where the answer to a COMMIT would come too late"
+# If a commit takes longer, somebody may have cancelled its wait for the standby server.
+CLEAN_SECONDS = 0.1
 
 
 class LocalHeld(Held):
@@ -43,14 +48,16 @@ class LocalHeld(Held):
             yield from self.send(self.watch.guard())
         self.has_started = True
 
-    def commit(self, marker: str) -> Steps[None]:
-        """Runs the statement, commits, and gives the connection back."""
+    def commit(self, marker: str, confirm: Callable[[], Steps[None]]) -> Steps[None]:
+        """Runs the statement, commits, confirms a commit that was not clean, and gives the connection back."""
         yield from self.take_turn()
         try:
             self.watch.check_whole()
             self.has_ended = True
             with self.own_errors(is_ending=True):
-                yield from self.send(self.ending(marker))
+                has_warned, seconds = yield from self.observe(self.ending(marker))
+                if has_warned or seconds > CLEAN_SECONDS:
+                    yield from confirm()
             self.state.phase = "committed"
             # This library has no transaction of its own to end.
             self.is_reset = isinstance(self.driver, Mysql) and not self.watch.has_changed_session
@@ -60,6 +67,21 @@ class LocalHeld(Held):
                 yield from self.give_back()
         finally:
             self.turn.release()
+
+    def observe(self, statements: list[str]) -> Steps[tuple[bool | None, float]]:
+        """Sends them. Returns whether PostgreSQL has warned, if the driver shows that, and the seconds they took."""
+        assert self.driver
+        with notices.collected(self.driver.connection) as warnings:
+            began = time.monotonic()
+            yield from self.send(statements)
+            return None if warnings is None else bool(warnings), time.monotonic() - began
+
+    @contextmanager
+    def changing_session(self) -> Iterator[None]:
+        """After an error in this block, the session ends, because it may have kept a setting."""
+        before, self.watch.has_changed_session = self.watch.has_changed_session, True
+        yield
+        self.watch.has_changed_session = before
 
     def ending(self, marker: str) -> list[str]:
         assert self.driver

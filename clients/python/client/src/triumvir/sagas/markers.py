@@ -21,6 +21,7 @@ from ..registered.local import LocalHeld
 from ..steps import Steps
 from ..transaction import Branches, State
 from ..visit import Terms
+from . import durable
 from .attempt import Attempt
 from .data import word
 from .release import is_unique_violation
@@ -56,10 +57,8 @@ CONTENT = {
     "postgres": "concat(refused::int, encode(convert_to(value, 'UTF8'), 'hex'))",
     "mariadb": "CONCAT(refused, HEX(value))",
 }
-# In PostgreSQL, the marker must be durable even if the session has turned that off.
 IS_FRESH = {
-    "postgres": "extract(epoch FROM clock_timestamp()) * 1000 < {} AND (current_setting('synchronous_commit') <> 'off' "
-    "OR set_config('synchronous_commit', 'on', true) = 'on')",
+    "postgres": "extract(epoch FROM clock_timestamp()) * 1000 < {} AND " + durable.IS_SYNCHRONOUS,
     "mariadb": "UNIX_TIMESTAMP() * 1000 < {}",
 }
 DELETE = {
@@ -119,12 +118,16 @@ class Database:
         # Without an id, the statement fails. So the COMMIT can follow in the same round trip.
         key = f"CASE WHEN {IS_FRESH[self.kind].format(at + DAY_MILLIS)} THEN '{key_of(attempt)}' END"
         step = word("a step's name", claim["step"])
-        insert = (
-            f"INSERT INTO {self.table or 'triumvir_step'} (id, kind, at_millis, saga, step, refused, value) VALUES "
-            f"({key}, '{kind_of(attempt)}', {at}, {saga}, '{step}', {marker.is_refused}, {value})"
-        )
+        table = self.table or "triumvir_step"
+        values = f"{key}, '{kind_of(attempt)}', {at}, {saga}, '{step}', {marker.is_refused}, {value}"
+
+        def confirm() -> Steps[None]:
+            # Behind a pooler, the same connection may lead to another server now.
+            if (yield from self._read(held, table, attempt)) != marker:
+                raise Conflict(f"{self.name}: the database has lost the commit of this step")
+
         try:
-            yield from held.commit(insert)
+            yield from held.commit(durable.insertion(table, values), confirm)
         except Exception as error:
             *_, cause = causes(error)
             # In PostgreSQL, the COMMIT checks the application's deferred constraints.
@@ -145,15 +148,24 @@ class Database:
         return self._alone(attempt, write)
 
     def read(self, attempt: Attempt) -> Steps[Marker | None]:
+        """Returns a marker only if it is durable."""
         table = yield from self.set_up(attempt)
-        query = f"SELECT {CONTENT[self.kind]} FROM {table} WHERE id = '{key_of(attempt)}'"
+
+        def read(held: LocalHeld) -> Steps[Marker | None]:
+            yield from held.take()
+            return (yield from self._read(held, table, attempt))
+
         try:
-            found = yield from self._ask(attempt, lambda: query)
+            return (yield from self._alone(attempt, read))
         except Exception as error:
             if any((mysql_number(one) or sqlstate(one)) in ("42P01", 1146) for one in causes(error)):
                 # It was dropped, or the database is new.
                 self.table = None
             raise
+
+    def _read(self, held: LocalHeld, table: str, attempt: Attempt) -> Steps[Marker | None]:
+        query = f"SELECT {CONTENT[self.kind]} FROM {table} WHERE id = '{key_of(attempt)}'"
+        found = yield from durable.read(held, query, table, kind_of(attempt))
         return Marker(found[0] == "1", bytes.fromhex(found[1:]).decode()) if found else None
 
     def delete_expired(self, attempt: Attempt) -> Steps[bool]:
@@ -184,10 +196,9 @@ class Database:
             if self.kind == "postgres":
                 yield from held.send([sql.timeouts(held.visit), *statements, *held.postgres_commit()])
                 return
-            # At this level, InnoDB locks no gaps, into which the steps insert. After an error, the session must end.
-            held.watch.has_changed_session = True
-            yield from held.send(["SET TRANSACTION ISOLATION LEVEL READ COMMITTED", *statements, "COMMIT"])
-            held.watch.has_changed_session = False
+            # At this level, InnoDB locks no gaps, into which the steps insert.
+            with held.changing_session():
+                yield from held.send([durable.READ_COMMITTED, *statements, "COMMIT"])
 
         return self._alone(attempt, change)
 
