@@ -98,7 +98,7 @@ describe("local steps", () => {
     const stop = working(test, saga, { concurrency: 1 });
     const [, create] = /may not create it.*DELETE on it: (.*)/.exec(await failure(saga.start(1)));
     await query("orders", create);
-    if (!isMysql) await query("orders", "grant select, insert, delete on triumvir_step to narrow");
+    await query("orders", `grant select, insert, delete on triumvir_step to ${isMysql ? "shop" : "narrow"}`);
     assert.equal(await ending(saga.handle(1)), "done");
     void stop().then(() => narrow.end());
   });

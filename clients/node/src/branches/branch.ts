@@ -18,6 +18,13 @@ import type { Statement } from "./statements";
 // The library gets this in place of a result, so that it rolls back.
 const NOT_COMMITTED = new Error("the distributed transaction is not known to be committed");
 
+/** How a COMMIT went. It also succeeds if somebody cancels its wait for the synchronous standby server. */
+export interface Receipt {
+  millis: number;
+  /** It is not set if the server or the driver shows no warnings. */
+  hasWarning?: boolean;
+}
+
 export abstract class Branch {
   readonly gate = new BranchGate(this);
   session!: Session;
@@ -53,8 +60,12 @@ export abstract class Branch {
   abstract begin(): Promise<void>;
   /** Sends the last statements, and gives the connection back. Returns the JSON for `prepared` in the part. */
   abstract prepare(isPrompt: boolean): Promise<string>;
-  /** The end of a local step, and the fake's, in place of `prepare`. It commits only if `statements` succeed. */
-  abstract commit(...statements: string[]): Promise<void>;
+  /** Commits if `statements` succeed, and keeps the connection. */
+  abstract commitAndKeep(...statements: string[]): Promise<Receipt>;
+  /** After a commit, begins a transaction at READ COMMITTED. */
+  abstract beginAgain(): Promise<void>;
+  /** Ends a transaction that has only read, and commits `writes`. Throws unless the standby server has them. */
+  abstract replicate(...writes: string[]): Promise<void>;
   abstract inbox(key: Key): Inbox | undefined;
   abstract parse(sql?: string): Statement[];
   /** What to send for a statement that controls no savepoint. */
@@ -109,6 +120,17 @@ export abstract class Branch {
     await this.gate.seal();
     // The fake sends no PREPARE, which would notice a failed transaction.
     if (this.visit.state.cluster.standIn) await this.ask("SELECT 1");
+  }
+
+  /** Commits in place of `prepare`, if `statements` succeed. */
+  async commit(...statements: string[]): Promise<void> {
+    await this.commitAndKeep(...statements);
+    await this.giveBack();
+  }
+
+  /** Gives the connection back after a commit. */
+  giveBack(): Promise<void> {
+    return this.release(true);
   }
 
   /** Rolls back, or closes the connection so that the server does. */

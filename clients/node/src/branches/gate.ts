@@ -33,6 +33,9 @@ export class BranchGate implements Gate {
   /** The package's own statements, for which those of the application wait. */
   private ahead?: Promise<unknown>;
 
+  /** Rejects when the package has ended the transaction. No statement of the application is sent after it is set. */
+  private ending?: Promise<never>;
+
   constructor(private readonly branch: Branch) {}
 
   get state(): State {
@@ -98,6 +101,7 @@ export class BranchGate implements Gate {
     const call = { at: ++this.clock, task: this.currentTask() };
     this.refuseLate(call);
     this.savepoints.cover(call);
+    if (this.ending) this.note(mistakes.LATE);
     if (this.controls(sql)) this.note(mistakes.UNFOLLOWED);
     this.throwObstacle();
     this.isUsed = this.hasStreams = true;
@@ -168,6 +172,11 @@ export class BranchGate implements Gate {
     if (this.savepoints.open.some(({ isBegin }) => isBegin)) throw this.branch.error(mistakes.BEGUN);
   }
 
+  /** Lets `end` have the connection alone. Statements of blocks that still run get its error. */
+  endWith(end: () => Promise<never>): Promise<never> {
+    return (this.ending = Promise.allSettled(this.pending.values()).then(end));
+  }
+
   close(): void {
     this.isClosed = true;
   }
@@ -202,6 +211,7 @@ export class BranchGate implements Gate {
     send: (replacement?: string) => PromiseLike<R>,
   ): Promise<R> {
     this.refuseLate(call);
+    if (this.ending) return this.ending;
     const statements = this.branch.parse(sql);
     const due = this.mistake || this.failure ? undefined : this.branch.before(statements);
     if (due) this.sendAhead(() => this.branch.ask(...due));

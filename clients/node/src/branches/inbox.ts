@@ -3,11 +3,14 @@
 // The row commits with the transaction. Until then, its *holder* has a lock on it, and other deliveries wait. So only a
 // committed row means `AlreadyDone`. A holder that stays prepared has probably died, and is aborted. That is always safe:
 // the cluster aborts nothing that is committed.
+//
+// A committed row can be visible before the standby server has it. After a failover, its transaction could still be
+// aborted. So a write of our own must reach the standby server before the message counts as done.
 
-import { createHash } from "node:crypto";
+import { createHash, randomUUID } from "node:crypto";
 import { checkedId } from "../checks";
 import { ABORT_PATIENCE } from "../cluster/cluster";
-import { AlreadyDone, Conflict, serverCode } from "../errors";
+import { AlreadyDone, Conflict, serverCode, TriumvirError } from "../errors";
 import type { Key } from "../receiving";
 import { Backoff, ignore } from "../waiting";
 import type { Branch } from "./branch";
@@ -24,10 +27,11 @@ const POSTGRES_TABLE =
 const MYSQL_TABLE =
   "CREATE TABLE IF NOT EXISTS triumvir_received (consumer varchar(255), id varchar(255), txn char(36) NOT NULL, " +
   "at datetime NOT NULL, PRIMARY KEY (consumer, id), INDEX (at)) ENGINE InnoDB CHARSET ascii COLLATE ascii_bin";
+const MYSQL_INSERT = "INSERT INTO triumvir_received (consumer, id, txn, at) VALUES";
 const MAY_NOT_CREATE =
   "the table for `once` is missing, and this user may not create it. Create it, and grant SELECT and INSERT on it: ";
 // The errors of MariaDB and MySQL.
-const [DUPLICATE, DENIED, NO_TABLE, LOCK_TIMEOUT, DEADLOCK] = [1062, 1142, 1146, 1205, 1213];
+const [DUPLICATE, DENIED, NO_TABLE, LOCK_TIMEOUT, DEADLOCK, INTERRUPTED] = [1062, 1142, 1146, 1205, 1213, 1317];
 
 // By message: how often this process has aborted its holder, or was aborted as one.
 const aborts = new Map<string, number>();
@@ -87,6 +91,18 @@ export async function claim(branch: Branch): Promise<void> {
   if (branch.hasLostWork) throw new Conflict(`${participant}: the earlier blocks were rolled back to take the message`);
 }
 
+/** Throws `AlreadyDone` when `replicate` has succeeded. */
+function alreadyDone(branch: Branch, key: Key, replicate: () => Promise<void>): Promise<never> {
+  return branch.gate.endWith(async () => {
+    await replicate().catch((cause) => {
+      if (!(cause instanceof TriumvirError) && Number(serverCode(cause)) !== INTERRUPTED) throw cause;
+      const text = `${branch.visit.participant}: the standby server may lack the row of the message ${key[1]}`;
+      throw new Conflict(text, { answer: {}, cause });
+    });
+    throw new AlreadyDone(...key);
+  });
+}
+
 /**
  * The holder also has an advisory lock: a statement can try that without an error, and `pg_locks` shows it.
  * Another block may be prepared before the one with `once`. So it takes such a lock, too, but writes no row.
@@ -120,8 +136,13 @@ export class PostgresInbox implements Inbox {
       withTable.delete(participant);
       throw new Conflict(`${participant}: the table triumvir_received is gone`);
     });
-    if (!isTaken && (await branch.ask(`SELECT 1 FROM ${rowOf(key)}`))) throw new AlreadyDone(...key);
-    return Boolean(isTaken);
+    if (isTaken || !(await branch.ask(`SELECT 1 FROM ${rowOf(key)}`))) return Boolean(isTaken);
+    return alreadyDone(branch, key, async () => {
+      await branch.rewind();
+      // The user need not have the right to delete. A commit also waits after a write that was rolled back.
+      const write = `INSERT INTO triumvir_received (consumer, id) VALUES ('', '${randomUUID()}')`;
+      await branch.replicate("SAVEPOINT triumvir_write", write, "ROLLBACK TO SAVEPOINT triumvir_write");
+    });
   }
 
   /** A prepared transaction keeps its advisory locks, and has no process. */
@@ -155,10 +176,14 @@ export class MysqlInbox implements Inbox {
   async take(): Promise<boolean> {
     const { branch, key } = this;
     const values = `'${key[0]}', '${key[1]}', '${branch.visit.state.id}', utc_timestamp()`;
-    const insert = `INSERT INTO triumvir_received (consumer, id, txn, at) VALUES (${values})`;
+    const insert = `${MYSQL_INSERT} (${values})`;
     await branch.setLockTimeout(1);
     const failure = await branch.attempt(insert, [DUPLICATE, NO_TABLE, LOCK_TIMEOUT, DEADLOCK]);
-    if (failure === DUPLICATE) throw new AlreadyDone(...key);
+    if (failure === DUPLICATE) {
+      // The user need not have the right to delete. This row belongs to no consumer, and has expired already.
+      const row = `'', '${randomUUID()}', '${branch.visit.state.id}', '2000-01-01'`;
+      return alreadyDone(branch, key, () => branch.replicate(`${MYSQL_INSERT} (${row})`));
+    }
     if (failure) await branch.giveUpWork();
     if (failure === NO_TABLE) {
       await branch.stop();

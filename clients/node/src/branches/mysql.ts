@@ -3,7 +3,7 @@
 import { causes, serverCode } from "../errors";
 import type { Key } from "../receiving";
 import { ignore } from "../waiting";
-import { Branch } from "./branch";
+import { Branch, type Receipt } from "./branch";
 import { checkIdentity, compareIdentity, dueIdentity, type Identity } from "./identity";
 import { MysqlInbox } from "./inbox";
 import { ALREADY_OPEN, DEADLOCK, NOT_IN_XA, TEXT_PROTOCOL } from "./mistakes";
@@ -41,10 +41,11 @@ export class Mysql extends Branch {
   }
 
   async start(isolation = this.visit.isolation ?? this.session.isolation): Promise<void> {
+    const { isDirty } = this;
     // A transaction that somebody has left open in the pool would make every later block fail.
     this.isDirty = true;
     await this.ask(...(isolation ? [`SET TRANSACTION ISOLATION LEVEL ${isolation}`] : []), `XA START ${this.xid}`);
-    [this.hasStarted, this.isDirty] = [true, false];
+    [this.hasStarted, this.isDirty] = [true, isDirty];
   }
 
   async stop(): Promise<void> {
@@ -78,10 +79,35 @@ export class Mysql extends Branch {
     return "true";
   }
 
-  async commit(...statements: string[]): Promise<void> {
+  async commitAndKeep(...statements: string[]): Promise<Receipt> {
     const restore = this.hasTimeout ? [RESTORE] : [];
-    await this.ask(...statements, ...restore, `XA END ${this.xid}`, `XA COMMIT ${this.xid} ONE PHASE`);
-    await this.release(!this.mustClose());
+    await this.ask(...statements, ...restore, `XA END ${this.xid}`);
+    const start = performance.now();
+    await this.ask(`XA COMMIT ${this.xid} ONE PHASE`);
+    this.hasStarted = false;
+    return { millis: performance.now() - start };
+  }
+
+  beginAgain(): Promise<void> {
+    return this.start("read committed");
+  }
+
+  /** MariaDB reports KILL QUERY during the wait only to a later statement of the same block. MySQL ignores it. */
+  async replicate(...writes: string[]): Promise<void> {
+    const traits = (await this.ask("SELECT CONCAT_WS(',', IF(@@autocommit, 'on', 'off'), version(), @@sql_mode)")) ?? "";
+    await this.stop();
+    const block = `BEGIN${/,ORACLE\b/.test(traits) ? "" : " NOT ATOMIC"} ${writes.join("; ")}; DO 0; END`;
+    const isManual = traits.startsWith("off");
+    if (isManual) await this.ask("SET autocommit = 1");
+    try {
+      await this.ask(...(/MariaDB/.test(traits) ? [block] : writes));
+    } finally {
+      if (isManual) await this.ask("SET autocommit = 0").catch(this.gate.lose);
+    }
+  }
+
+  override giveBack(): Promise<void> {
+    return this.release(!this.mustClose());
   }
 
   inbox(key: Key): MysqlInbox | undefined {

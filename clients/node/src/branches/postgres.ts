@@ -5,8 +5,10 @@
 // for the block's own transaction.
 
 import type { NativeSession } from "../drivers/native";
+import { watchWarnings } from "../drivers/pg";
+import { TriumvirError } from "../errors";
 import type { Key } from "../receiving";
-import { Branch } from "./branch";
+import { Branch, type Receipt } from "./branch";
 import { checkIdentity, compareIdentity, dueIdentity, isAllowed } from "./identity";
 import { PostgresInbox } from "./inbox";
 import { Locals } from "./locals";
@@ -24,6 +26,12 @@ const STRONG_LOCKS =
   "SELECT count(*)::text FROM pg_locks WHERE pid = pg_backend_pid() AND locktype = 'relation' " +
   "AND mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')";
 const WEAK_LOCK = / in (access share|row share|row exclusive|share update exclusive) mode /;
+// The commit waits for the disk and for the standby server, and warns if that wait is cancelled.
+export const DURABLE =
+  "(current_setting('synchronous_commit') NOT IN ('off', 'local') OR set_config('synchronous_commit', 'on', true) = 'on') " +
+  "AND set_config('client_min_messages', 'warning', true) = 'warning'";
+// If the driver hides warnings, a COMMIT that takes more milliseconds may have been cancelled.
+const UNWATCHED_MAX = 1000;
 
 export class Postgres extends Branch {
   readonly nothing = "/* nothing */";
@@ -56,12 +64,28 @@ export class Postgres extends Branch {
     const { participant, state } = this.visit;
     await this.checkLocks();
     await this.end(`PREPARE TRANSACTION 'triumvir/${participant}/${state.id}${isPrompt ? "/commit-follows" : ""}'`);
+    await this.release(true);
     return isPrompt ? '["commit-follows"]' : "true";
   }
 
-  async commit(...statements: string[]): Promise<void> {
+  async commitAndKeep(...statements: string[]): Promise<Receipt> {
     if (this.visit.state.step?.database && this.gate.isUsed) await this.checkLocks();
-    await this.end(...statements, "COMMIT");
+    const start = performance.now();
+    const hasWarning = await watchWarnings(this.session.connection, () => this.end(...statements, "COMMIT"));
+    return { millis: performance.now() - start, hasWarning };
+  }
+
+  beginAgain(): Promise<void> {
+    this.visit = { ...this.visit, isolation: "read committed", lock: undefined };
+    return this.start(this.session.isInTransaction ? ["ROLLBACK", "BEGIN"] : ["BEGIN"]);
+  }
+
+  async replicate(...writes: string[]): Promise<void> {
+    await this.ask(...writes, `SELECT (${DURABLE})::text`);
+    const { hasWarning, millis } = await this.commitAndKeep();
+    if (!(hasWarning ?? millis > UNWATCHED_MAX)) return;
+    const sign = hasWarning ? "ended with a warning" : "was slow, and this driver hides warnings";
+    throw new TriumvirError(`${this.visit.participant}: the standby server may lack a commit, which ${sign}`);
   }
 
   /** Commits statements of the package by themselves, and begins again. */
@@ -69,6 +93,11 @@ export class Postgres extends Branch {
     await this.giveUpWork();
     await this.ask("ROLLBACK AND CHAIN", ...this.settings, ...statements);
     await this.start(["COMMIT AND CHAIN"]);
+  }
+
+  /** Rolls back, and stays in a transaction. */
+  async rewind(): Promise<void> {
+    await this.ask(...this.rewound());
   }
 
   inbox(key: Key): PostgresInbox {
@@ -186,7 +215,6 @@ export class Postgres extends Branch {
     // The library still ends its own transaction. Nothing that slips in before that may commit.
     const next = this.session.isInTransaction ? ["BEGIN READ ONLY"] : [];
     await this.ask(...(this.isGuarded ? [`CLOSE ${this.guard}`] : []), ...this.unfence, ...last, ...next);
-    await this.release(true);
   }
 
   private rewound(): string[] {

@@ -1,5 +1,6 @@
 // One attempt at a local step, by the rules of docs/internals/local-steps.md.
 
+import { isDeepStrictEqual } from "node:util";
 import { callHooks, giveUp, runWork } from "../attempt";
 import type { Branch } from "../branches/branch";
 import { Refused, serverCode, shown } from "../errors";
@@ -58,7 +59,11 @@ export class LocalAttempt {
     } catch (error) {
       if (this.expiry.aborted || this.state.leak) throw error;
       if (isDeliberate(error)) return this.refuse(error.message);
-      return (await this.read(error)) ?? Promise.reject(error);
+      const found = await this.read(error);
+      if (!found) throw error;
+      // The commit has succeeded, and only its first confirmation has failed.
+      if (isDeepStrictEqual(found, markers.committed)) this.conclude();
+      return found;
     }
   }
 
@@ -67,21 +72,22 @@ export class LocalAttempt {
     const marker = { isRefusal: false, value: await runWork(state, this.registry, work) };
     const branch = state.holdings.entered()[0].branch as Branch;
     state.decision = markers.commit(branch, marker).then(
-      () => {
-        state.phase = "committed";
-        this.hooks = branch
-          .conclude(true)
-          .then(() => callHooks(state))
-          .catch(ignore);
-      },
+      () => this.conclude(branch),
       async (error) => {
-        state.phase = serverCode(error) ? "aborted" : "unknown";
+        state.phase = serverCode(error) && !markers.committed ? "aborted" : "unknown";
         await branch.abandon();
         throw error;
       },
     );
     await until(this.expiry, state.decision, () => branch);
     return marker;
+  }
+
+  private conclude(branch?: Branch): void {
+    this.state.phase = "committed";
+    this.hooks = Promise.resolve(branch?.conclude(true))
+      .then(() => callHooks(this.state))
+      .catch(ignore);
   }
 
   /** A refusal that undoes the saga must be committed first. Then no paused attempt can commit behind it. */

@@ -1,6 +1,8 @@
 // The table `triumvir_step`. Drivers take no parameters from the package, so texts travel as hexadecimal digits.
 
+import { randomUUID } from "node:crypto";
 import type { Branch } from "../branches/branch";
+import { DURABLE } from "../branches/postgres";
 import type { Source } from "../drivers/sources";
 import { serverCode, shown } from "../errors";
 import type { Claim } from "./claims";
@@ -22,8 +24,8 @@ const POSTGRES_SCHEMA =
   "SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = to_regclass('triumvir_step')";
 const MYSQL_SCHEMA =
   "SELECT HEX(table_schema) FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = 'triumvir_step'";
-const DURABLE =
-  "(current_setting('synchronous_commit') <> 'off' OR set_config('synchronous_commit', 'on', true) = 'on')";
+// After a commit of more milliseconds, somebody may have cancelled the wait without any sign.
+const CLEAN_MAX = 100;
 const BATCH = 500;
 const [DENIED, NO_TABLE, NO_ID] = [/^(42501|1044|1142)$/, /^(42P01|1146)$/, /^(23502|1048)$/];
 
@@ -44,6 +46,8 @@ const has = (error: unknown, codes: RegExp) => codes.test(serverCode(error) ?? "
 export class Markers {
   /** Is set by `findTable`. */
   table?: string;
+  /** The marker whose COMMIT has succeeded in this attempt. It need not be durable. */
+  committed?: Marker;
 
   constructor(
     readonly side: Side,
@@ -69,8 +73,11 @@ export class Markers {
     tables.set(source, this.table);
   }
 
-  /** Inserts the marker, and commits the branch. Without an id, the insert of an old attempt fails before the COMMIT. */
-  commit(branch: Branch, { isRefusal, value }: Marker): Promise<void> {
+  /**
+   * Inserts the marker, commits the branch, and makes sure that this is durable. That uses the branch's connection: a
+   * library with hooks keeps it until the outcome is known, and its pool may have no other.
+   */
+  async commit(branch: Branch, { isRefusal, value }: Marker): Promise<void> {
     const { key, saga, step } = this.claim;
     const at = this.local.at_millis;
     const [isYoung, text] = isPostgres(branch)
@@ -79,13 +86,19 @@ export class Markers {
           (one: string) => `convert_from(decode('${hex(one)}', 'hex'), 'UTF8')`,
         ]
       : [`UNIX_TIMESTAMP() * 1000 < ${at + DAY}`, (one: string) => `_utf8mb4 x'${hex(one)}'`];
+    // Without an id, the insert of an old attempt fails before the COMMIT.
     const id = `CASE WHEN ${isYoung} THEN '${key}' END`;
     const values = [id, `'${this.kind}'`, at, text(saga), text(step), isRefusal, text(value)].join(", ");
-    const insert = `INSERT INTO ${this.table} (id, kind, at_millis, saga, step, refused, value) VALUES (${values})`;
-    return branch.commit(insert).catch((cause) => {
+    const { millis, hasWarning } = await branch.commitAndKeep(this.insert(values)).catch((cause) => {
       if (!has(cause, NO_ID)) throw cause;
       throw new Undecided(`${this.side.name}: by the database's clock, the attempt is more than a day old`, { cause });
     });
+    this.committed = { isRefusal, value };
+    if (hasWarning || millis > CLEAN_MAX) {
+      await branch.beginAgain();
+      if (!(await this.confirmed(branch))) throw new Undecided(`${this.side.name}: the committed marker is gone`);
+    }
+    await branch.giveBack();
   }
 
   /** Commits the marker alone. */
@@ -93,13 +106,15 @@ export class Markers {
     return this.side.run(this.expiry, (branch) => branch.begin().then(() => this.commit(branch, marker)));
   }
 
+  /** Returns the marker if it exists. Throws unless it is durable. */
   async read(): Promise<Marker | undefined> {
-    const select = (isPostgres: boolean) => {
-      const value = isPostgres ? "encode(convert_to(value, 'UTF8'), 'hex')" : "HEX(value)";
-      const both = `concat(CASE WHEN refused THEN 'r' ELSE 'd' END, ${value})`;
-      return [`SELECT ${both} FROM ${this.table} WHERE id = '${this.claim.key}'`];
+    const work = async (branch: Branch) => {
+      await branch.begin();
+      const found = await this.confirmed(branch);
+      if (found !== undefined) await branch.giveBack();
+      return found;
     };
-    const found = await this.side.ask(this.expiry, select).catch((error) => {
+    const found = await this.side.run(this.expiry, work, "read committed").catch((error) => {
       if (has(error, NO_TABLE)) tables.delete(this.side.source);
       throw error;
     });
@@ -122,6 +137,22 @@ export class Markers {
         : [`DELETE FROM ${batch}`, "SELECT ROW_COUNT()"],
     );
     return Number(count) >= BATCH;
+  }
+
+  private insert(values: string): string {
+    return `INSERT INTO ${this.table} (id, kind, at_millis, saga, step, refused, value) VALUES (${values})`;
+  }
+
+  /** Reads the marker. If it exists, a write ends the transaction: a standby server that has this has the marker, too. */
+  private async confirmed(branch: Branch): Promise<string | undefined> {
+    const value = isPostgres(branch) ? "encode(convert_to(value, 'UTF8'), 'hex')" : "HEX(value)";
+    const both = `concat(CASE WHEN refused THEN 'r' ELSE 'd' END, ${value})`;
+    const found = await branch.ask(`SELECT ${both} FROM ${this.table} WHERE id = '${this.claim.key}'`);
+    if (found === undefined) return undefined;
+    const id = `'${randomUUID()}'`;
+    const insert = this.insert(`${id}, '${this.kind}', 0, '-', '-', false, 'null'`);
+    await branch.replicate(insert, `DELETE FROM ${this.table} WHERE id = ${id}`);
+    return found;
   }
 
   /** The value becomes part of a request as it is. */

@@ -1,0 +1,147 @@
+// A row that is visible counts only after a write has followed it. tests/clients/failover.rs has real standby servers.
+
+import assert from "node:assert/strict";
+import { after, before, describe, test } from "node:test";
+import mysql from "mysql2/promise";
+import pg from "pg";
+import { AlreadyDone, guarded } from "triumvir";
+import { LIBRARIES } from "./libraries.mjs";
+import * as shop from "./shop.mjs";
+
+const { assertRows, client, described, ending, gate, ignore, insert, isMariadb, isMysql, newPool } = shop;
+const { nextNumber, query, rowsOf, settings, until, workersStopped, working } = shop;
+const PATIENT = { timeout: 300_000, pauseMax: 100 };
+
+const plant = ({ key }) =>
+  query("orders", `insert into triumvir_step values ('${key}', 'other', 1, 'a/1', 'a', false, '7')`).then(ignore);
+const failure = async (saga) => (await described(saga, ({ error, state }) => error || state === "done")).error;
+
+/** Changes a table until the test ends, or calls the result. */
+async function altered(test, change, back) {
+  await query("orders", change);
+  let restored;
+  const restore = () => (restored ??= query("orders", back));
+  test.after(restore);
+  return restore;
+}
+
+const refusing = (test, table, rows) =>
+  altered(
+    test,
+    `alter table ${table} add constraint refusing check (not (${rows}))`,
+    `alter table ${table} drop constraint refusing`,
+  );
+
+/** PostgreSQL runs `code` during the COMMIT of each marker. */
+const atCommit = (test, code) =>
+  altered(
+    test,
+    `create function at_commit() returns trigger language plpgsql as $$ begin ${code}; return null; end $$;
+     create constraint trigger at_commit after insert on triumvir_step initially deferred
+       for each row execute function at_commit()`,
+    "drop function at_commit cascade",
+  );
+
+describe("what is believed", () => {
+  const opened = [];
+  const closing = (own, close = () => own.end()) => (opened.push(() => close(own)), own);
+  const pool = closing(newPool("orders", "app"));
+  after(() => workersStopped().then(() => Promise.all(opened.map((close) => close()))));
+
+  function started(test, own, write, n = nextNumber()) {
+    const saga = client({ databases: { own } }).saga(`durable-${n}`).local("write", "own", write, PATIENT);
+    working(test, saga, { concurrency: 1 });
+    return saga.start(1, n);
+  }
+  // This creates the table.
+  before(() => ending(started({ after }, pool, ignore)));
+
+  test("a marker that is found counts only after a write, which leaves no row", async (test) => {
+    const n = nextNumber();
+    const allow = await refusing(test, "triumvir_step", `kind = 'durable-${n}' and at_millis = 0`);
+    const saga = await started(test, pool, plant, n);
+    assert.match(await failure(saga), /refusing/);
+    await allow();
+    assert.equal(await ending(saga), "done");
+    assert.deepEqual(await query("orders", `select id from triumvir_step where kind = 'durable-${n}'`), []);
+  });
+
+  test("after a slow commit, each library confirms its marker, and the hooks run once", async (test) => {
+    const [all, hooks, go] = [Object.values(LIBRARIES), [], gate()];
+    const written = new Set();
+    const run = async (library) => {
+      const [n, own] = [nextNumber(), closing(guarded(await library.open("orders", "app")), library.close)];
+      const write = async (step, db) => {
+        step.onCommit(() => hooks.push(n));
+        await library.write(db, n);
+        if (written.add(n).size === all.length) go.open();
+        await go;
+      };
+      assert.equal(await ending(started(test, own, write, n)), "done");
+      await assertRows(n, [n], []);
+    };
+    // Each round trip takes more than 100 ms, until all markers are committed.
+    const stall = async () => {
+      const timer = setInterval(Atomics.wait, 1, new Int32Array(new SharedArrayBuffer(4)), 0, 0, 110);
+      const count = async () => (await query("orders", `select n from t where n in (${[...written]})`)).length;
+      await until(async () => (await count()) === all.length).finally(() => clearInterval(timer));
+    };
+    await Promise.all([...all.map(run), go.then(stall)]);
+    await until(() => hooks.length >= all.length);
+    assert.deepEqual(hooks.sort(), [...written].sort());
+  });
+
+  test("a repeated message is done only after a write, also beside another block", async (test) => {
+    const [n, consumer] = [nextNumber(), client({ databases: { orders: pool } })];
+    const receive = (t) => t.at("orders", ignore, { once: ["durable", n] });
+    await consumer.transact(receive);
+    await query("orders", "delete from triumvir_received where consumer = ''");
+    const allow = await refusing(test, "triumvir_received", "consumer = ''");
+    await assert.rejects(consumer.transact(receive), /refusing/);
+    await allow();
+    const busy = async (db) => {
+      for (;;) await db.query(`delete from t where n = ${n}`).then(() => db.query(insert(n)));
+    };
+    await assert.rejects(
+      consumer.transact((t) => Promise.all([t.at("orders", busy), receive(t)])),
+      AlreadyDone,
+    );
+    await assertRows(n, []);
+  });
+
+  if (isMysql) {
+    test("the write commits in any mode, and the session keeps its settings", async (test) => {
+      const own = closing(mysql.createPool({ ...settings("orders", "app"), connectionLimit: 1 }));
+      await own.query("set session transaction isolation level read uncommitted");
+      await own.query(`set autocommit = 0${isMariadb ? ", sql_mode = oracle" : ""}`);
+      assert.equal(await ending(started(test, own, plant)), "done");
+      assert.deepEqual(rowsOf(await own.query("select @@autocommit as a")), [{ a: 0 }]);
+    });
+    return;
+  }
+
+  test("a commit with a warning is not reported, even if the session hides warnings", async (test) => {
+    const own = closing(new pg.Pool({ database: "orders", options: "-c client_min_messages=error" }));
+    const [n, allow] = [nextNumber(), await atCommit(test, "raise warning 'the wait is cancelled'")];
+    const saga = await started(test, own, (_, db) => db.query(insert(n)).then(ignore));
+    assert.match(await failure(saga), /standby server may lack/);
+    await allow();
+    assert.equal(await ending(saga), "done");
+    await assertRows(n, [n], []);
+  });
+
+  test("if the driver hides warnings, a slow commit is not reported", async (test) => {
+    const { open, close } = LIBRARIES["postgres.js"];
+    const allow = await atCommit(test, "perform pg_sleep(1.05)");
+    const saga = await started(test, closing(open("orders"), close), ignore);
+    assert.match(await failure(saga), /hides warnings/);
+    await allow();
+    assert.equal(await ending(saga), "done");
+  });
+
+  test("commits wait for the standby server, even if the session does not", async (test) => {
+    const own = closing(new pg.Pool({ database: "orders", options: "-c synchronous_commit=local" }));
+    await atCommit(test, "assert current_setting('synchronous_commit') = 'on'");
+    for (const write of [ignore, plant]) assert(!(await failure(await started(test, own, write))));
+  });
+});
