@@ -36,7 +36,7 @@ func (s *Saga) storesOf(steps map[string]declaration) map[string]*store {
 	return stores
 }
 
-// decideLocal is [Transaction.decide] for a local step. Its transaction ends as committed only after its own commit.
+// decideLocal is [Transaction.decide] for a local step. Its transaction ends as committed only if its own commit is durable.
 func (r *run) decideLocal(ctx context.Context, store *store) error {
 	t := r.t
 	// The marker is also read after the end of the attempt, and that can show what the attempt has done.
@@ -83,14 +83,14 @@ func (r *run) settle(ctx context.Context, store *store) (_ *branch.Marker, err e
 	}
 	marker := &branch.Marker{ID: r.claimed.Key, Kind: r.kind, AtMillis: local.AtMillis, Saga: r.claimed.Saga, Step: r.claimed.Step}
 	if r.claimed.Failures > 0 {
-		if found, err := store.Read(ctx, marker.ID); found != nil || err != nil {
+		if found, err := store.Read(ctx, r.kind, marker.ID); found != nil || err != nil {
 			return found, err
 		}
 	}
 	if local.Close != nil {
 		err = Refuse(*local.Close)
-	} else if err = r.commitLocal(ctx, store, marker); err == nil {
-		return marker, nil
+	} else if err = r.workLocal(ctx); err == nil {
+		return r.commitLocal(ctx, store, marker)
 	}
 	if t.refuses(err) && local.RefusalUndoes {
 		marker.IsRefusal, marker.Value = true, reasonOf(err)
@@ -98,25 +98,36 @@ func (r *run) settle(ctx context.Context, store *store) (_ *branch.Marker, err e
 			return marker, nil
 		}
 	}
-	found, failure := store.Read(ctx, marker.ID)
+	return store.readAfter(ctx, marker, err)
+}
+
+// readAfter returns the marker that the table has in the place of this one, or else err.
+func (s *store) readAfter(ctx context.Context, marker *branch.Marker, err error) (*branch.Marker, error) {
+	found, failure := s.Read(ctx, marker.Kind, marker.ID)
 	switch {
 	case failure != nil:
 		// With %v, it is neither a refusal nor fatal.
-		return nil, fmt.Errorf("%v, and the marker cannot be read: %w", err, failure)
+		return nil, fmt.Errorf("%v, and the marker cannot be read or confirmed: %w", err, failure)
 	case found != nil:
 		return found, nil
 	}
 	return nil, err
 }
 
-// commitLocal calls the function, and commits its work with the marker. It rolls back otherwise.
-func (r *run) commitLocal(ctx context.Context, store *store, marker *branch.Marker) error {
-	t, end := r.t, aborted
+// workLocal calls the function. It rolls back unless that succeeds.
+func (r *run) workLocal(ctx context.Context) error {
+	defer func() {
+		if r.t.currentPhase() == open {
+			r.t.end(ctx, aborted, nil)
+		}
+	}()
+	return r.t.do(ctx, r.work)
+}
+
+// commitLocal commits the function's work with the marker. It returns the marker that counts.
+func (r *run) commitLocal(ctx context.Context, store *store, marker *branch.Marker) (_ *branch.Marker, err error) {
+	t, end := r.t, unknown
 	defer func() { t.end(ctx, end, nil) }()
-	err := t.do(ctx, r.work)
-	if err != nil {
-		return err
-	}
 	marker.Value = t.markerValue()
 	if shared := t.branches[t.localAt]; shared != nil {
 		err = shared.CommitWith(ctx, marker)
@@ -125,8 +136,15 @@ func (r *run) commitLocal(ctx context.Context, store *store, marker *branch.Mark
 	}
 	if err == nil {
 		end = committed
+		return marker, nil
 	}
-	return err
+	t.closeBranches(ctx) // The pool may have no other connection.
+	found, failure := store.readAfter(ctx, marker, err)
+	// The time tells the attempts apart.
+	if found != nil && found.AtMillis == marker.AtMillis && found.Value == marker.Value && !branch.IsDuplicate(err) {
+		end = committed
+	}
+	return found, failure
 }
 
 // sweep deletes the expired markers in the background, if that is due.

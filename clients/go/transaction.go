@@ -220,6 +220,11 @@ func (t *Transaction) end(ctx context.Context, as phase, results json.RawMessage
 	t.phase, t.results = as, results
 	close(t.ended)
 	t.mu.Unlock()
+	t.closeBranches(ctx)
+	t.dropDemands()
+}
+
+func (t *Transaction) closeBranches(ctx context.Context) {
 	for _, shared := range t.branches {
 		if shared.Close(ctx) {
 			t.mu.Lock()
@@ -227,7 +232,6 @@ func (t *Transaction) end(ctx context.Context, as phase, results json.RawMessage
 			t.mu.Unlock()
 		}
 	}
-	t.dropDemands()
 }
 
 // isSpoiled reports whether a registered database has ended the attempt for a transient reason. Whatever the work has

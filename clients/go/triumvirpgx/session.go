@@ -40,6 +40,10 @@ func (s session) Pipe(ctx context.Context, before, statement, after string, args
 	return s.conn.SendBatch(ctx, &batch).Close()
 }
 
+// Raw and Conn lead to the connection in the same way as with database/sql.
+func (s session) Raw(f func(any) error) error { return f(s) }
+func (s session) Conn() *pgx.Conn             { return s.conn }
+
 func (s session) Key() any { return s.conn }
 
 func (s session) Release(keep bool) {

@@ -176,8 +176,12 @@ func (b *Branch) release(keep bool) {
 }
 
 func (b *Branch) exec(ctx context.Context, statements ...string) error {
+	return execAll(ctx, b.conn, statements...)
+}
+
+func execAll(ctx context.Context, conn Session, statements ...string) error {
 	for _, statement := range statements {
-		if _, err := b.conn.Exec(ctx, statement); err != nil {
+		if _, err := conn.Exec(ctx, statement); err != nil {
 			return err
 		}
 	}

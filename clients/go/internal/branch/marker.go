@@ -14,8 +14,7 @@ const (
 	insertMarker = "INSERT INTO %s (id, kind, at_millis, saga, step, refused, value) "
 	// For an old attempt, this fails, and does not just insert no row. So COMMIT can follow in the same round trip.
 	postgresInsert = insertMarker + "VALUES (%s, %s, (CASE WHEN date_part('epoch', clock_timestamp()) * 1000 < %s AND " +
-		"(current_setting('synchronous_commit') <> 'off' OR set_config('synchronous_commit', 'on', true) = 'on') " +
-		"THEN %s ELSE '" + tooOld + "' END)::bigint, %s, %s, %v, %s)"
+		postgresDurable + " THEN %s ELSE '" + tooOld + "' END)::bigint, %s, %s, %v, %s)"
 	mysqlInsert = insertMarker + "SELECT %s, %s, %d, %s, %s, %t, %s FROM DUAL WHERE UNIX_TIMESTAMP() * 1000 < %d"
 
 	// A worker that is paused loses its locks with its attempt. In one database, a deadlock needs no timeout.
@@ -39,14 +38,14 @@ type Marker struct {
 // inPostgres inserts the marker after another statement, and commits.
 func (m *Marker) inPostgres(ctx context.Context, conn Session, table, before string) error {
 	at, until, text := fmt.Sprint(m.AtMillis), m.AtMillis+markerAgeMax, postgresText
-	var err error
-	if pipeline, ok := conn.(Pipeline); ok {
-		insert := fmt.Sprintf(postgresInsert, table, "$1", "$2", "$3::bigint", "$4::text", "convert_from($5, 'UTF8')", "$6", "$7", "convert_from($8, 'UTF8')")
-		err = pipeline.Pipe(ctx, before, insert, "COMMIT", m.ID, m.Kind, until, at, []byte(m.Saga), m.Step, m.IsRefusal, []byte(m.Value))
-	} else {
+	err := commitWithin(ctx, cleanWithin, func() error {
+		if pipeline, ok := conn.(Pipeline); ok {
+			insert := fmt.Sprintf(postgresInsert, table, "$1", "$2", "$3::bigint", "$4::text", "convert_from($5, 'UTF8')", "$6", "$7", "convert_from($8, 'UTF8')")
+			return pipeline.Pipe(ctx, before, insert, "COMMIT", m.ID, m.Kind, until, at, []byte(m.Saga), m.Step, m.IsRefusal, []byte(m.Value))
+		}
 		insert := fmt.Sprintf(postgresInsert, table, text(m.ID), text(m.Kind), fmt.Sprint(until), text(at), text(m.Saga), text(m.Step), m.IsRefusal, text(m.Value))
-		_, err = conn.Exec(ctx, before+"; "+insert+"; COMMIT")
-	}
+		return execAll(ctx, conn, before+"; "+insert+"; COMMIT")
+	})
 	if sqlState(err) == "22P02" && strings.Contains(err.Error(), tooOld) {
 		return errTooOld
 	}
@@ -86,7 +85,7 @@ func mysqlText(text string) string {
 	return fmt.Sprintf("_utf8mb4 x'%x'", text)
 }
 
-// CommitWith follows Seal, in the place of Prepare.
+// CommitWith follows Seal, in the place of Prepare. After an error, only [Markers.Read] can tell the outcome.
 func (s *Shared) CommitWith(ctx context.Context, marker *Marker) error {
 	s.turn <- struct{}{}
 	defer s.Yield()
@@ -111,7 +110,7 @@ func (p markedPostgres) prepare(ctx context.Context) error {
 		return err
 	}
 	err := p.marker.inPostgres(ctx, p.session(), p.Database.markers, "CLOSE "+p.guard())
-	if err == nil {
+	if hasCommitted(err) {
 		p.release(true)
 	}
 	return err
@@ -127,8 +126,11 @@ func (m markedMySQL) prepare(ctx context.Context) error {
 	if err := m.marker.inMySQL(ctx, m.conn, m.Database.markers); err != nil {
 		return err
 	}
-	err := m.exec(ctx, m.xa("END"), m.xa("COMMIT")+" ONE PHASE")
-	if err == nil {
+	if err := m.exec(ctx, m.xa("END")); err != nil {
+		return err
+	}
+	err := commitWithin(ctx, cleanWithin, func() error { return m.exec(ctx, m.xa("COMMIT")+" ONE PHASE") })
+	if hasCommitted(err) {
 		m.release(true)
 	}
 	return err

@@ -7,11 +7,16 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strconv"
+	"strings"
 	"sync/atomic"
 )
 
 const (
 	sweptMax = 500
+
+	// The setting completion_type of MariaDB and MySQL could begin another transaction.
+	commit = "COMMIT AND NO CHAIN"
 
 	// Of two workers, the second must fail at once. With IF NOT EXISTS, its CREATE INDEX would wait for running steps, and
 	// block all others.
@@ -56,7 +61,11 @@ func (m *Markers) Open(ctx context.Context) (*Database, error) {
 	if err == nil {
 		database.markers, err = fullName(ctx, conn, database)
 	}
-	if err = leave(ctx, conn, database, "ROLLBACK", err); err != nil {
+	if err == nil && database.Kind != "postgres" {
+		// Even a query may have begun a transaction.
+		err = execAll(ctx, conn, "ROLLBACK AND NO CHAIN")
+	}
+	if conn.Release(err == nil); err != nil {
 		return nil, err
 	}
 	m.database.Store(database)
@@ -96,8 +105,33 @@ func fullName(ctx context.Context, conn Session, database *Database) (name strin
 
 func isMissing(err error) bool { return sqlState(err) == "42P01" || mysqlNumber(err) == myNoTable }
 
-// use gives f a transaction in MariaDB and MySQL. In PostgreSQL, it sends one text.
-func (m *Markers) use(ctx context.Context, f func(conn Session, table string, isPostgres bool) error) error {
+// A table is triumvir_step on one connection.
+type table struct {
+	conn       Session
+	name       string
+	isPostgres bool
+}
+
+func (t table) exec(ctx context.Context, statements ...string) error {
+	return execAll(ctx, t.conn, statements...)
+}
+
+// begin returns the statements for a transaction that neither reads uncommitted rows nor locks gaps, whatever the
+// session's level is. For PostgreSQL, that is one text.
+func (t table) begin() []string {
+	if !t.isPostgres {
+		return []string{"SET TRANSACTION ISOLATION LEVEL READ COMMITTED", "START TRANSACTION"}
+	}
+	begin := "BEGIN ISOLATION LEVEL READ COMMITTED"
+	if _, isNew := t.conn.(Pipeline); !isNew {
+		// It must not commit what somebody has left open.
+		begin += "; SELECT (CASE now() WHEN statement_timestamp() THEN '1' ELSE 'a transaction is open' END)::int"
+	}
+	return []string{begin}
+}
+
+// use gives f a connection. Unless f fails, it ends each transaction that it begins.
+func (m *Markers) use(ctx context.Context, f func(table) error) error {
 	database, err := m.Open(ctx)
 	if err != nil {
 		return err
@@ -106,72 +140,59 @@ func (m *Markers) use(ctx context.Context, f func(conn Session, table string, is
 	if err != nil {
 		return err
 	}
-	isPostgres := database.Kind == "postgres"
-	if !isPostgres {
-		err = beginMySQL(ctx, conn)
-	}
-	if err == nil {
-		err = f(conn, database.markers, isPostgres)
-	}
-	if isMissing(err) {
+	if err = f(table{conn, database.markers, database.Kind == "postgres"}); isMissing(err) {
 		m.database.Store(nil)
 	}
-	return leave(ctx, conn, database, "COMMIT", err)
-}
-
-// leave releases the connection. In MariaDB and MySQL, it first ends the transaction, which even a query may have begun.
-func leave(ctx context.Context, conn Session, database *Database, end string, err error) error {
-	if err == nil && database.Kind != "postgres" {
-		_, err = conn.Exec(ctx, end)
-	}
-	conn.Release(err == nil)
+	conn.Release(hasCommitted(err))
 	return err
 }
 
-// Read returns nil if no marker with this id is committed.
-func (m *Markers) Read(ctx context.Context, id string) (found *Marker, err error) {
+// Read returns nil if no marker with this id is committed. A marker that it returns survives a failover.
+func (m *Markers) Read(ctx context.Context, kind, id string) (*Marker, error) {
 	var text string
-	err = m.use(ctx, func(conn Session, table string, isPostgres bool) (err error) {
+	err := m.use(ctx, func(t table) (err error) {
 		// In hex, the value does not depend on the session's encoding.
-		if isPostgres {
-			text, err = conn.Ask(ctx, "SELECT concat(refused::int, encode(convert_to(value, 'UTF8'), 'hex')) "+
-				"FROM "+table+" WHERE id = "+postgresText(id))
-		} else {
-			text, err = conn.Ask(ctx, "SELECT CONCAT(refused <> 0, HEX(value)) FROM "+table+" WHERE id = "+mysqlText(id))
+		query := "SELECT CONCAT_WS(' ', at_millis, refused <> 0, HEX(value)) FROM " + t.name + " WHERE id = " + mysqlText(id)
+		if t.isPostgres {
+			query = "SELECT concat_ws(' ', at_millis, refused::int, encode(convert_to(value, 'UTF8'), 'hex')) " +
+				"FROM " + t.name + " WHERE id = " + postgresText(id)
 		}
-		return err
+		if err = t.exec(ctx, t.begin()...); err != nil {
+			return err
+		}
+		if text, err = t.conn.Ask(ctx, query); err != nil {
+			return err
+		}
+		if text == "" {
+			return t.exec(ctx, commit)
+		}
+		return t.confirm(ctx, kind)
 	})
 	if err != nil || text == "" {
 		return nil, err
 	}
-	value, err := hex.DecodeString(text[1:])
-	if err != nil {
+	columns := strings.Split(text, " ")
+	at, err1 := strconv.ParseInt(columns[0], 10, 64)
+	value, err2 := hex.DecodeString(columns[2])
+	if err := cmp.Or(err1, err2); err != nil {
 		return nil, err
 	}
-	return &Marker{ID: id, IsRefusal: text[0] == '1', Value: string(value)}, nil
+	return &Marker{ID: id, AtMillis: at, IsRefusal: columns[1] == "1", Value: string(value)}, nil
 }
 
-// beginMySQL begins a transaction that neither reads uncommitted rows nor locks gaps, whatever the session's level is.
-func beginMySQL(ctx context.Context, conn Session) error {
-	_, err := conn.Exec(ctx, "SET TRANSACTION ISOLATION LEVEL READ COMMITTED")
-	if err == nil {
-		_, err = conn.Exec(ctx, "START TRANSACTION")
-	}
-	return err
-}
-
-// Write commits a marker without other work.
+// Write commits a marker without other work. After an error, only Read can tell the outcome.
 func (m *Markers) Write(ctx context.Context, marker *Marker) error {
-	return m.use(ctx, func(conn Session, table string, isPostgres bool) error {
-		if isPostgres {
-			begin := "BEGIN"
-			if _, isNew := conn.(Pipeline); !isNew {
-				// It must not commit what somebody has left open.
-				begin += "; SELECT (CASE now() WHEN statement_timestamp() THEN '1' ELSE 'a transaction is open' END)::int"
-			}
-			return marker.inPostgres(ctx, conn, table, begin)
+	return m.use(ctx, func(t table) error {
+		if t.isPostgres {
+			return marker.inPostgres(ctx, t.conn, t.name, t.begin()[0])
 		}
-		return marker.inMySQL(ctx, conn, table)
+		if err := t.exec(ctx, t.begin()...); err != nil {
+			return err
+		}
+		if err := marker.inMySQL(ctx, t.conn, t.name); err != nil {
+			return err
+		}
+		return commitWithin(ctx, cleanWithin, func() error { return t.exec(ctx, commit) })
 	})
 }
 
@@ -180,13 +201,18 @@ func (m *Markers) Sweep(ctx context.Context, kind string, beforeMillis int64) (h
 	// The name of a kind is plain.
 	expired := fmt.Sprintf(" WHERE kind = '%s' AND at_millis < %d ORDER BY at_millis LIMIT %d", kind, beforeMillis, sweptMax)
 	var rows int64
-	err = m.use(ctx, func(conn Session, table string, isPostgres bool) (err error) {
-		if isPostgres {
-			rows, err = conn.Exec(ctx, "DELETE FROM "+table+" WHERE id = ANY (ARRAY (SELECT id FROM "+table+expired+"))")
-		} else {
-			rows, err = conn.Exec(ctx, "DELETE FROM "+table+expired)
+	err = m.use(ctx, func(t table) (err error) {
+		if t.isPostgres {
+			rows, err = t.conn.Exec(ctx, "DELETE FROM "+t.name+" WHERE id = ANY (ARRAY (SELECT id FROM "+t.name+expired+"))")
+			return err
 		}
-		return err
+		if err = t.exec(ctx, t.begin()...); err != nil {
+			return err
+		}
+		if rows, err = t.conn.Exec(ctx, "DELETE FROM "+t.name+expired); err != nil {
+			return err
+		}
+		return t.exec(ctx, commit)
 	})
 	return err == nil && rows == sweptMax, err
 }
