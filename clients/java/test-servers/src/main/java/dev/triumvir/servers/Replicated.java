@@ -6,10 +6,14 @@ import java.sql.Connection;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
+import java.time.Duration;
 import java.util.List;
 
 /** A primary with a synchronous replica, behind a {@link Router}. */
 public abstract class Replicated implements AutoCloseable {
+    /** How long a statement has waited at least when an operator sees it. */
+    public static final Duration CANCEL_AFTER = Duration.ofMillis(200);
+
     /** The primary at the start. */
     public final Database first;
     /** The replica at the start. */
@@ -41,6 +45,18 @@ public abstract class Replicated implements AutoCloseable {
     /** The first server no longer waits for its replica. */
     public abstract void beAsynchronous() throws SQLException;
 
+    /** The second server receives nothing more. The first one goes on waiting for it. */
+    public abstract void cutOff() throws SQLException;
+
+    /** Undoes {@link #cutOff}. */
+    public abstract void rejoin() throws SQLException;
+
+    /** Returns a statement for each session of the first server that waits for the replica, which cancels that wait. */
+    public abstract List<String> waits() throws SQLException;
+
+    /** The statements that wait for the replica succeed without it. */
+    public abstract void cancelWaits() throws SQLException;
+
     @Override
     public final void close() throws IOException {
         router.close();
@@ -64,10 +80,12 @@ public abstract class Replicated implements AutoCloseable {
 
     private static final class PostgresPair extends Replicated {
         private final Postgres primary;
+        private final String link;
 
         PostgresPair(Postgres primary) throws SQLException {
             super(primary, primary.startStandby());
             this.primary = primary;
+            link = second.query("postgres", "show primary_conninfo").get(0);
             waitFor("*");
             Await.until("the standby", () -> first.query("postgres", "select sync_state from pg_stat_replication")
                     .equals(List.of("sync")));
@@ -93,6 +111,34 @@ public abstract class Replicated implements AutoCloseable {
         @Override
         public void beAsynchronous() throws SQLException {
             waitFor("");
+        }
+
+        @Override
+        public void cutOff() throws SQLException {
+            follow("");
+            Await.until("the cut", () -> first.query("postgres", "select 1 from pg_stat_replication").isEmpty());
+        }
+
+        @Override
+        public void rejoin() throws SQLException {
+            follow(link);
+        }
+
+        private void follow(String to) throws SQLException {
+            second.execute("postgres", "alter system set primary_conninfo = $$" + to + "$$", "select pg_reload_conf()");
+        }
+
+        @Override
+        public List<String> waits() throws SQLException {
+            return first.query(
+                    "postgres",
+                    "select 'select pg_cancel_backend(' || pid || ')' from pg_stat_activity where wait_event = 'SyncRep'"
+                            + " and now() - query_start > interval '" + CANCEL_AFTER.toMillis() + " ms'");
+        }
+
+        @Override
+        public void cancelWaits() throws SQLException {
+            first.execute("postgres", waits().toArray(String[]::new));
         }
     }
 
@@ -152,6 +198,30 @@ public abstract class Replicated implements AutoCloseable {
         @Override
         public void beAsynchronous() throws SQLException {
             first.execute("mysql", "set global " + semiSync + "_enabled = off");
+        }
+
+        @Override
+        public void cutOff() throws SQLException {
+            second.execute("mysql", "stop replica io_thread");
+        }
+
+        @Override
+        public void rejoin() throws SQLException {
+            second.execute("mysql", "start replica io_thread");
+        }
+
+        /** Only for MariaDB, because MySQL lets nobody cancel such a wait. */
+        @Override
+        public List<String> waits() throws SQLException {
+            return first.query(
+                    "mysql",
+                    "select concat('kill query id ', query_id) from information_schema.processlist"
+                            + " where state like 'Waiting for semi-sync ACK%' and time_ms > " + CANCEL_AFTER.toMillis());
+        }
+
+        @Override
+        public void cancelWaits() throws SQLException {
+            first.execute("mysql", waits().toArray(String[]::new));
         }
 
         /** A column of the first row. */

@@ -10,7 +10,6 @@ import dev.triumvir.xa.internal.cluster.Token;
 import dev.triumvir.xa.internal.commit.Coordinator;
 import dev.triumvir.xa.internal.commit.Front;
 import dev.triumvir.xa.internal.commit.Transaction;
-import dev.triumvir.xa.internal.jdbc.SqlLink;
 import dev.triumvir.xa.internal.jdbc.WrappedDataSource;
 import dev.triumvir.xa.internal.support.Log;
 import dev.triumvir.xa.internal.support.Settings;
@@ -95,7 +94,7 @@ public final class Triumvir implements AutoCloseable {
         if (Objects.requireNonNull(source, "source") instanceof WrappedDataSource) {
             throw new IllegalArgumentException(source + " is wrapped already");
         }
-        return new WrappedDataSource(coordinator, coordinator.register(name, null, () -> SqlLink.open(source)), source);
+        return WrappedDataSource.register(coordinator, name, source);
     }
 
     /**

@@ -16,10 +16,12 @@ import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Future;
 import java.util.function.BiFunction;
 import javax.sql.XADataSource;
+import javax.transaction.xa.XAException;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
+import org.mariadb.jdbc.MariaDbDataSource;
 
 /** Kills and pauses the worker of a local step. No step is idempotent: each run inserts a new row. */
 class LocalFaultsTest extends SagaScenario {
@@ -127,6 +129,31 @@ class LocalFaultsTest extends SagaScenario {
         SagaStatus end = saga.await("1", LONG);
         assertThat(end.state()).isEqualTo(State.DONE);
         assertThat(end.results()).containsEntry("take", "1 for me");
+    }
+
+    /** The marker of the first attempt is never committed. That of the second one is, but its answer is lost. */
+    @ParameterizedTest
+    @ValueSource(strings = {"TRADITIONAL", "ORACLE"})
+    void onlyACommittedMarkerCountsAtReadUncommitted(String mode) throws Exception {
+        var victim = new Victim(Shared.mariaDb(), Point.BEFORE_THE_COMMIT);
+        Store store = victim.store;
+        Saga saga = victim.freeze(victim.declare(attempt -> take(victim.pool, store)).timeout(LONG));
+        var driver = new MariaDbDataSource(store.server().url("stock")
+                + "?user=root&transactionIsolation=READ-UNCOMMITTED&initSql=set sql_mode=" + mode);
+        Faults faults = new Faults().on("commit", (real, arguments) -> {
+            real.call();
+            throw new XAException(XAException.XAER_RMFAIL);
+        });
+        Pool pool = closing(new Pool(triumvir.wrap(store.name(), faults.around(XADataSource.class, driver))));
+        work(victim.successor()
+                .local("take", pool.source, attempt -> {
+                    victim.router.close();
+                    take(pool, store);
+                })
+                .timeout(LONG));
+
+        assertThat(saga.await("1", LONG).state()).isEqualTo(State.DONE);
+        assertThat(store.items()).hasSize(1);
     }
 
     @Test

@@ -274,7 +274,7 @@ class RecoveryRulesTest extends Scenario {
                 () -> outside(survivor, store.name()).list("stuck").isEmpty());
     }
 
-    @KeptAndBroken(in = "Recovery", replace = "if (isComplete && !owed.isEmpty())", with = "if (!owed.isEmpty())")
+    @KeptAndBroken(in = "Recovery", replace = "line.disconnect();", with = "if (scan != null) return true;")
     void rule14OnlyACompleteScanShowsWhatIsAbsent(boolean kept) throws Exception {
         Triumvir triumvir = start(owner());
         put("a", connect(triumvir, orders(), failingCommits()), connect(triumvir, stock()));

@@ -1,6 +1,7 @@
 package dev.triumvir.xa.internal.commit;
 
 import dev.triumvir.xa.internal.link.BranchId;
+import dev.triumvir.xa.internal.link.Receipt;
 import dev.triumvir.xa.internal.support.Log;
 import dev.triumvir.xa.internal.support.Worker;
 import java.sql.SQLException;
@@ -73,14 +74,21 @@ final class Branch {
      * Returns false if the branch has only read, and is over. Nothing comes between the two steps: in Derby and
      * Artemis, a branch that has only ended outlives its connection, and no scan lists it.
      */
-    boolean endAndPrepare() throws XAException {
+    boolean endAndPrepare() throws XAException, SQLException {
         end();
+        Receipt receipt = member.link.receipt(false);
         mayBePrepared = true;
         mayBePrepared = member.link.prepare(id);
+        // A prepare can succeed because the timeout has cancelled it.
+        if (!isClaimed.get()) {
+            receipt.require(member.coordinator.settings.commitTimeout());
+        }
         return mayBePrepared;
     }
 
-    void commitInOnePhase() throws XAException {
+    /** Returns its receipt, whose errors prove no rollback. */
+    Receipt commitInOnePhase() throws XAException, SQLException {
+        Receipt receipt = member.link.receipt(true);
         try {
             driver.commit(id, true);
         } catch (XAException e) {
@@ -89,6 +97,7 @@ final class Branch {
             }
             Log.quietly(() -> driver.forget(id));
         }
+        return receipt;
     }
 
     /** Ends the branch in this way, unless another thread has begun to end it. */
@@ -120,9 +129,8 @@ final class Branch {
     /** After a failure, the branch is left to recovery. So is one with a heuristic outcome: scans list it. */
     void commit() {
         try {
-            driver.commit(id, false);
-            mayBePrepared = false;
-        } catch (XAException | RuntimeException e) {
+            conclude(() -> member.link.commit(id, Ending.PATIENCE));
+        } catch (Exception e) {
             Log.warn(id.transaction() + " is committed, but its branch at " + name() + " is left to recovery: "
                     + Log.describe(e));
             abandon();
@@ -135,9 +143,8 @@ final class Branch {
             Log.quietly(() -> driver.end(id, XAResource.TMFAIL));
         }
         try {
-            driver.rollback(id);
-            mayBePrepared = false;
-        } catch (XAException | RuntimeException e) {
+            conclude(() -> driver.rollback(id));
+        } catch (Exception e) {
             Log.info("closing " + member + ", because the rollback of " + id.transaction() + " has failed: "
                     + Log.describe(e));
             abandon();
@@ -145,6 +152,17 @@ final class Branch {
                 member.resource.rollBackUnprepared(id);
             }
         }
+    }
+
+    private void conclude(Log.Step ending) throws Exception {
+        try {
+            ending.run();
+        } catch (XAException e) {
+            if (!mayBePrepared || !member.link.wasEmpty(e)) {
+                throw e;
+            }
+        }
+        mayBePrepared = false;
     }
 
     /** Rolls back at a timeout during the prepares. */

@@ -8,6 +8,7 @@ import dev.triumvir.xa.internal.cluster.Parts;
 import dev.triumvir.xa.internal.link.BranchId;
 import dev.triumvir.xa.internal.link.Failures;
 import dev.triumvir.xa.internal.link.Link;
+import dev.triumvir.xa.internal.link.Receipt;
 import dev.triumvir.xa.internal.support.Log;
 import dev.triumvir.xa.internal.support.Settings;
 import java.sql.SQLException;
@@ -365,11 +366,13 @@ public final class Transaction {
     private void commitInOnePhase(Branch branch) {
         attempt("commit", branch, branch::end);
         passPointOfNoReturn();
+        Receipt receipt = null;
         try {
-            branch.commitInOnePhase();
-        } catch (XAException | RuntimeException e) {
+            receipt = branch.commitInOnePhase();
+            receipt.require(settings.commitTimeout());
+        } catch (XAException | SQLException | RuntimeException e) {
             String reason = "the commit at " + branch.name() + " has failed";
-            if (Failures.isRollback(e) || branch.member.link.provesRollback(e)) {
+            if (receipt == null && (Failures.isRollback(e) || branch.member.link.provesRollback(e))) {
                 branch.abandon();
                 throw new TriumvirException(
                         reason + ": " + Log.describe(e), null, Outcome.ROLLED_BACK, Failures.isTransient(e), e);

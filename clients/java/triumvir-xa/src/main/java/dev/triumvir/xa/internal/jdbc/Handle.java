@@ -25,6 +25,7 @@ final class Handle {
 
     private final WrappedConnection owner;
     private final Member member;
+    private final SqlLink link;
     private final Guard guard;
     private volatile boolean isReturned;
     /** Whether {@code setAutoCommit(true)} may commit the application's own work, which can take any time. */
@@ -33,6 +34,7 @@ final class Handle {
     Handle(WrappedConnection owner, Member member, SqlLink link) {
         this.owner = owner;
         this.member = member;
+        this.link = link;
         guard = link.guard();
         var watched = new Watched(link.handle, null, null);
         InvocationHandler handler = (self, method, arguments) -> {
@@ -104,6 +106,7 @@ final class Handle {
             }
             String text = arguments != null && arguments[0] instanceof String sql ? sql : null;
             List<String> texts = texts(name, text, arguments);
+            texts.forEach(link::sends);
             Transaction transaction = member.transaction();
             boolean isValue = method.getReturnType().isPrimitive() || method.getReturnType() == String.class;
             if (!isValue && isDriversOwn(method)) {

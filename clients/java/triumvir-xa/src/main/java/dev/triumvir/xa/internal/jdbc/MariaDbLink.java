@@ -1,6 +1,8 @@
 package dev.triumvir.xa.internal.jdbc;
 
 import dev.triumvir.xa.internal.link.BranchId;
+import dev.triumvir.xa.internal.link.Failures;
+import dev.triumvir.xa.internal.link.Receipt;
 import dev.triumvir.xa.internal.support.Log;
 import dev.triumvir.xa.internal.support.Worker;
 import java.io.IOException;
@@ -10,11 +12,13 @@ import java.sql.Connection;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
+import java.time.Duration;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.regex.Pattern;
 import javax.sql.XAConnection;
+import javax.transaction.xa.XAException;
 
 /**
  * A connection to MariaDB or MySQL.
@@ -47,8 +51,20 @@ final class MariaDbLink extends SqlLink {
     private final Call number;
     private final Object firstNumber;
 
-    MariaDbLink(XAConnection xa, Connection handle, boolean isMariaDb) throws SQLException {
+    private final boolean isMariaDb;
+    private final SemiSync semiSync;
+    /** As the server was when this connection began. Recovery may still be looking at the former primary. */
+    private final boolean waitedAfterCommit;
+    /** Whether this session of MariaDB gives up each branch when it prepares it. */
+    private volatile boolean detaches;
+
+    private volatile boolean hasForcedAutoCommit;
+
+    MariaDbLink(XAConnection xa, Connection handle, boolean isMariaDb, SemiSync semiSync) throws SQLException {
         super(xa, handle);
+        this.isMariaDb = isMariaDb;
+        this.semiSync = semiSync;
+        waitedAfterCommit = semiSync.look(handle);
         id = isMariaDb ? identify(handle) : "";
         Call ofMariaDb = driverMethod("org.mariadb.jdbc.Connection", "getThreadId");
         number = ofMariaDb == null ? driverMethod("com.mysql.cj.jdbc.JdbcConnection", "getId") : ofMariaDb;
@@ -141,7 +157,54 @@ final class MariaDbLink extends SqlLink {
 
     @Override
     public Optional<String> inspect() throws SQLException {
+        semiSync.look(handle);
         return ServerSettings.ofMariaDb(handle);
+    }
+
+    /**
+     * At the wait point AFTER_COMMIT, MariaDB waits for its replica only when the session's transaction is over. In the
+     * mode in which a binary log is replayed, XA PREPARE detaches the branch, as in MySQL, and so it waits.
+     */
+    @Override
+    public boolean prepare(BranchId branch) throws XAException, SQLException {
+        if (isMariaDb && !detaches && (waitedAfterCommit || semiSync.waitsAfterCommit())) {
+            try (Statement statement = handle.createStatement()) {
+                statement.execute("set session pseudo_slave_mode = 1");
+            }
+            detaches = true;
+        }
+        boolean isPrepared = super.prepare(branch);
+        // The server ends a detached branch only in autocommit mode.
+        if (detaches && !handle.getAutoCommit()) {
+            hasForcedAutoCommit = true;
+            handle.setAutoCommit(true);
+        }
+        return isPrepared;
+    }
+
+    @Override
+    public void released() throws SQLException {
+        super.released();
+        if (hasForcedAutoCommit) {
+            hasForcedAutoCommit = false;
+            handle.setAutoCommit(false);
+        }
+    }
+
+    @Override
+    public boolean wasEmpty(Exception error) {
+        return detaches && Failures.hasCode(error, XAException.XA_RBROLLBACK);
+    }
+
+    @Override
+    public Receipt receipt(boolean isOnePhase) throws SQLException {
+        Receipt receipt = semiSync.receipt(handle);
+        return limit -> receipt.isDurable(limit) && !hasReconnected();
+    }
+
+    @Override
+    public boolean awaitStandby(Duration limit) throws SQLException {
+        return semiSync.catchesUp(handle, limit) && !hasReconnected();
     }
 
     /** KILL says whether the connection is in the process list, also if that does not show it to this user. */

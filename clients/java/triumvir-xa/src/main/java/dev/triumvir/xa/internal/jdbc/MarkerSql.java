@@ -16,7 +16,7 @@ record MarkerSql(String findSchema, String create, String insert, String delete)
             """
             INSERT INTO %s (id, kind, at_millis, saga, step, refused, value) SELECT ?, ?, ?, ?, ?, ?, ?
             WHERE extract(epoch FROM clock_timestamp()) * 1000 < ? + 86400000
-              AND (current_setting('synchronous_commit') <> 'off'
+              AND (current_setting('synchronous_commit') NOT IN ('off', 'local')
                 OR set_config('synchronous_commit', 'on', true) = 'on')""",
             """
             DELETE FROM %1$s WHERE id = ANY (ARRAY(

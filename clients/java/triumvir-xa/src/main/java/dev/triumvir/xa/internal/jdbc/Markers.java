@@ -1,8 +1,10 @@
 package dev.triumvir.xa.internal.jdbc;
 
 import dev.triumvir.xa.internal.cluster.Json;
+import dev.triumvir.xa.internal.jdbc.AutoCommit.Work;
 import dev.triumvir.xa.internal.link.Failures;
 import dev.triumvir.xa.internal.link.Link;
+import dev.triumvir.xa.internal.link.Receipt;
 import dev.triumvir.xa.internal.support.Log;
 import dev.triumvir.xa.internal.support.Worker;
 import java.sql.Connection;
@@ -12,7 +14,9 @@ import java.sql.SQLException;
 import java.sql.SQLFeatureNotSupportedException;
 import java.sql.Statement;
 import java.time.Duration;
+import java.util.Map;
 import java.util.Optional;
+import java.util.UUID;
 import java.util.concurrent.atomic.AtomicLong;
 import javax.sql.DataSource;
 
@@ -28,10 +32,6 @@ public final class Markers {
 
     /** Its name has the schema, because a step may choose another one for its connection. */
     private record Table(MarkerSql sql, String name) {}
-
-    private interface Work<T> {
-        T run(Connection connection) throws SQLException;
-    }
 
     private final DataSource pool;
     private final String kind;
@@ -93,14 +93,21 @@ public final class Markers {
     /** Each statement commits by itself, also if the pool's connections do not. */
     private <T> T alone(Work<T> work) throws SQLException {
         try (Connection connection = pool.getConnection()) {
-            if (connection.getAutoCommit()) {
-                return work.run(connection);
-            }
-            connection.setAutoCommit(true);
-            try {
-                return work.run(connection);
-            } finally {
-                Log.quietly(() -> connection.setAutoCommit(false));
+            return AutoCommit.run(connection, work);
+        }
+    }
+
+    /** Also for MySQL. MariaDB reports that a wait for its replica was cancelled only inside a block. */
+    private static void writeInMariaDb(Connection connection, String insert, String delete) throws SQLException {
+        Map<String, String> settings =
+                ServerSettings.read(connection, "show variables where variable_name in ('version', 'sql_mode')");
+        try (Statement statement = connection.createStatement()) {
+            if (settings.get("version").contains("MariaDB")) {
+                String begin = settings.get("sql_mode").contains("ORACLE") ? "BEGIN " : "BEGIN NOT ATOMIC ";
+                statement.execute(begin + insert + "; " + delete + "; DO 0; END");
+            } else {
+                statement.execute(insert);
+                statement.execute(delete);
             }
         }
     }
@@ -151,25 +158,57 @@ public final class Markers {
             }
         }
 
-        /** Call it outside a transaction. */
+        /** Returns only a marker that would survive a failover. Call it outside a transaction. */
         public Optional<Marker> read() throws SQLException {
-            String sql = "SELECT refused, value FROM " + known.name() + " WHERE id = ?";
+            Work<Optional<Marker>> read = connection -> {
+                if (select(connection).isEmpty()) {
+                    return Optional.empty();
+                }
+                confirm(connection);
+                // A driver or a proxy may have moved the connection to another server.
+                return select(connection);
+            };
             try {
-                return alone(connection -> {
-                    try (PreparedStatement statement = connection.prepareStatement(sql)) {
-                        statement.setQueryTimeout(TIMEOUT_SECONDS);
-                        statement.setString(1, claimed.text("key"));
-                        try (ResultSet row = statement.executeQuery()) {
-                            return row.next()
-                                    ? Optional.of(new Marker(row.getBoolean(1), row.getString(2)))
-                                    : Optional.empty();
-                        }
-                    }
-                });
+                return alone(read);
             } catch (SQLException e) {
                 // The table may have been dropped.
                 table = null;
                 throw e;
+            }
+        }
+
+        private Optional<Marker> select(Connection connection) throws SQLException {
+            String sql = "SELECT refused, value FROM " + known.name() + " WHERE id = ?";
+            try (PreparedStatement statement = connection.prepareStatement(sql)) {
+                statement.setQueryTimeout(TIMEOUT_SECONDS);
+                statement.setString(1, claimed.text("key"));
+                readCommitted(connection);
+                try (ResultSet row = statement.executeQuery()) {
+                    return row.next() ? Optional.of(new Marker(row.getBoolean(1), row.getString(2))) : Optional.empty();
+                }
+            }
+        }
+
+        /** For the next statement. A driver's idea of the level can be stale. PostgreSQL has no lower one. */
+        private void readCommitted(Connection connection) throws SQLException {
+            if (known.sql().equals(MarkerSql.MARIADB)) {
+                try (Statement statement = connection.createStatement()) {
+                    statement.execute("SET TRANSACTION ISOLATION LEVEL READ COMMITTED");
+                }
+            }
+        }
+
+        /** The standby that has this write has all that was visible before. A kind needs no escaping. */
+        private void confirm(Connection connection) throws SQLException {
+            UUID id = UUID.randomUUID();
+            String insert = "INSERT INTO " + known.name() + " (id, kind, at_millis, saga, step, refused, value)"
+                    + " VALUES ('" + id + "', '" + kind + "', 0, '-', '-', false, '-')";
+            String delete = "DELETE FROM " + known.name() + " WHERE id = '" + id + "'";
+            if (known.sql().equals(MarkerSql.MARIADB)) {
+                writeInMariaDb(connection, insert, delete);
+            } else if (!PostgresStandby.acknowledges(
+                    connection, insert + "; " + delete, Duration.ofSeconds(TIMEOUT_SECONDS))) {
+                throw Receipt.unacknowledged();
             }
         }
 

@@ -2,10 +2,13 @@ package dev.triumvir.xa.internal.jdbc;
 
 import dev.triumvir.xa.internal.link.BranchId;
 import dev.triumvir.xa.internal.link.Failures;
+import dev.triumvir.xa.internal.link.Receipt;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.time.Duration;
 import java.util.Base64;
 import java.util.Optional;
+import java.util.regex.Pattern;
 import javax.sql.XAConnection;
 import javax.transaction.xa.XAException;
 
@@ -13,11 +16,34 @@ import javax.transaction.xa.XAException;
 final class PostgresLink extends SqlLink {
     private static final String CONNECTION = "org.postgresql.core.BaseConnection";
     private static final int ALIVE_SECONDS = 5;
+    private static final Pattern SKIPS_STANDBY =
+            Pattern.compile("(?i)synchronous_commit[\\s'\",=]++(?:to[\\s']++)?(?:off|local|false|no|0|\\?)");
 
     private final Call cancel = driverMethod(CONNECTION, "cancelQuery");
+    private final PostgresStandby standby;
+    /** Whether the session may have lowered {@code synchronous_commit}. Recovery sees only its own setting. */
+    private volatile boolean maySkipStandby;
 
-    PostgresLink(XAConnection xa, Connection handle) throws SQLException {
+    PostgresLink(XAConnection xa, Connection handle, PostgresStandby standby) throws SQLException {
         super(xa, handle);
+        this.standby = standby;
+    }
+
+    @Override
+    void sends(String sql) {
+        if (SKIPS_STANDBY.matcher(sql).find()) {
+            maySkipStandby = true;
+        }
+    }
+
+    @Override
+    public Receipt receipt(boolean isOnePhase) throws SQLException {
+        return maySkipStandby && !isOnePhase && standby.isConfigured() ? this::awaitStandby : standby.receipt(handle);
+    }
+
+    @Override
+    public boolean awaitStandby(Duration limit) throws SQLException {
+        return standby.catchesUp(handle, limit);
     }
 
     @Override
@@ -34,6 +60,7 @@ final class PostgresLink extends SqlLink {
 
     @Override
     public Optional<String> inspect() throws SQLException {
+        standby.look(handle);
         return ServerSettings.ofPostgres(handle);
     }
 

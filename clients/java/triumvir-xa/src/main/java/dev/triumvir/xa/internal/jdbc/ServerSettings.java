@@ -82,7 +82,7 @@ final class ServerSettings {
                         + " administrator, who can set it to 0");
     }
 
-    private static Map<String, String> read(Connection connection, String query) throws SQLException {
+    static Map<String, String> read(Connection connection, String query) throws SQLException {
         try (Statement statement = connection.createStatement();
                 ResultSet rows = statement.executeQuery(query)) {
             var settings = new HashMap<String, String>();

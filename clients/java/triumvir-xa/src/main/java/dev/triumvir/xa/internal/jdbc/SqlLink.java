@@ -34,16 +34,18 @@ public class SqlLink implements Link {
         site = info.site();
     }
 
-    public static SqlLink open(XADataSource source) throws SQLException {
+    static SqlLink open(XADataSource source, Standby standby) throws SQLException {
         XAConnection xa = source.getXAConnection();
         try {
             Connection handle = xa.getConnection();
             DatabaseMetaData server = handle.getMetaData();
             String product = server.getDatabaseProductName();
             SqlLink link = switch (product) {
-                case "PostgreSQL" -> new PostgresLink(xa, handle);
-                case "MariaDB", "MySQL" ->
-                    new MariaDbLink(xa, handle, (product + server.getDatabaseProductVersion()).contains("MariaDB"));
+                case "PostgreSQL" -> new PostgresLink(xa, handle, standby.postgres);
+                case "MariaDB", "MySQL" -> {
+                    boolean isMariaDb = (product + server.getDatabaseProductVersion()).contains("MariaDB");
+                    yield new MariaDbLink(xa, handle, isMariaDb, standby.semiSync);
+                }
                 case "Apache Derby" ->
                     new SqlLink(xa, handle) {
                         @Override
@@ -97,6 +99,9 @@ public class SqlLink implements Link {
         return new Guard(false);
     }
 
+    /** The application or its pool sends this text, in a branch or outside. */
+    void sends(String sql) {}
+
     final Guard guard() {
         return guard;
     }
@@ -117,7 +122,7 @@ public class SqlLink implements Link {
     }
 
     @Override
-    public final void released() throws SQLException {
+    public void released() throws SQLException {
         guard.released();
     }
 

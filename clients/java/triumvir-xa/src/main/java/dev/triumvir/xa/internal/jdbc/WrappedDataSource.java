@@ -22,17 +22,23 @@ public final class WrappedDataSource implements XADataSource {
     private final Coordinator coordinator;
     private final Resource resource;
     private final XADataSource source;
+    private final Standby standby;
     /** Zero means no limit. */
     private final Duration loginLimit;
 
-    public WrappedDataSource(Coordinator coordinator, Resource resource, XADataSource source) {
-        this(coordinator, resource, source, Duration.ZERO);
+    /** Also starts the recovery of the resource. */
+    public static XADataSource register(Coordinator coordinator, String name, XADataSource source) {
+        var standby = new Standby();
+        Resource resource = coordinator.register(name, null, () -> SqlLink.open(source, standby));
+        return new WrappedDataSource(coordinator, resource, source, standby, Duration.ZERO);
     }
 
-    private WrappedDataSource(Coordinator coordinator, Resource resource, XADataSource source, Duration loginLimit) {
+    private WrappedDataSource(
+            Coordinator coordinator, Resource resource, XADataSource source, Standby standby, Duration loginLimit) {
         this.coordinator = coordinator;
         this.resource = resource;
         this.source = source;
+        this.standby = standby;
         this.loginLimit = loginLimit;
     }
 
@@ -42,8 +48,8 @@ public final class WrappedDataSource implements XADataSource {
      */
     public XADataSource forPool(Duration acquisitionTimeout) {
         Duration least = acquisitionTimeout.isZero() ? Duration.ZERO : coordinator.settings.commitTimeout();
-        return new WrappedDataSource(
-                coordinator, resource, source, acquisitionTimeout.compareTo(least) > 0 ? acquisitionTimeout : least);
+        Duration limit = acquisitionTimeout.compareTo(least) > 0 ? acquisitionTimeout : least;
+        return new WrappedDataSource(coordinator, resource, source, standby, limit);
     }
 
     @Override
@@ -51,7 +57,7 @@ public final class WrappedDataSource implements XADataSource {
         if (resource.isRemoved()) {
             throw new SQLException("the data source " + resource.name() + " was removed from Triumvir", "08004");
         }
-        SqlLink link = loginLimit.isZero() ? SqlLink.open(source) : openInTime();
+        SqlLink link = loginLimit.isZero() ? SqlLink.open(source, standby) : openInTime();
         try {
             return WrappedConnection.of(coordinator, resource, link);
         } catch (RuntimeException e) {
@@ -65,7 +71,7 @@ public final class WrappedDataSource implements XADataSource {
         var link = new CompletableFuture<SqlLink>();
         Worker.spawn("login-" + resource.name(), () -> {
             try {
-                SqlLink opened = SqlLink.open(source);
+                SqlLink opened = SqlLink.open(source, standby);
                 if (!link.complete(opened)) {
                     opened.close();
                 }

@@ -40,6 +40,19 @@ public final class Failures {
                 || isConflict(error);
     }
 
+    /**
+     * Null if the error is no heuristic outcome. XA_RB* is none: MariaDB answers so for a branch that has only read.
+     */
+    public static String heuristic(Exception error) {
+        return switch (error instanceof XAException xa ? xa.errorCode : 0) {
+            case XAException.XA_HEURCOM -> "heuristic commit";
+            case XAException.XA_HEURRB -> "heuristic rollback";
+            case XAException.XA_HEURMIX -> "heuristic outcome, partly committed";
+            case XAException.XA_HEURHAZ -> "heuristic outcome, perhaps committed";
+            default -> null;
+        };
+    }
+
     /** Whether the work can succeed in a new transaction, after this error has rolled it back. */
     public static boolean isTransient(Exception error) {
         return isConflict(error)

@@ -69,8 +69,30 @@ public interface Link {
     default void checkIntact() throws SQLException {}
 
     /** Prepares the branch. Returns false if it has only read, and is over. */
-    default boolean prepare(BranchId branch) throws XAException {
+    default boolean prepare(BranchId branch) throws XAException, SQLException {
         return driver().prepare(branch) != XAResource.XA_RDONLY;
+    }
+
+    /** Whether this error at the end of the connection's own prepared branch only says that it had no writes. */
+    default boolean wasEmpty(Exception error) {
+        return false;
+    }
+
+    /** For the next prepare or commit. Only in one phase may the application choose not to wait for the standby. */
+    default Receipt receipt(boolean isOnePhase) throws SQLException {
+        return Receipt.NONE;
+    }
+
+    /** Returns whether the synchronous standby, if there is one, gets all that is visible now within this time. */
+    default boolean awaitStandby(Duration limit) throws SQLException {
+        return true;
+    }
+
+    /** Commits a prepared branch. It throws if the standby may still have it prepared. */
+    default void commit(Xid branch, Duration limit) throws XAException, SQLException {
+        Receipt receipt = receipt(false);
+        driver().commit(branch, false);
+        receipt.require(limit);
     }
 
     /** Lets the server roll back the next branch by itself after so long, unless that is prepared. */

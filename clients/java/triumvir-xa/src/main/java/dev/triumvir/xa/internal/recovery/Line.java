@@ -18,6 +18,9 @@ import java.util.concurrent.TimeoutException;
  * runs in another thread, because not all drivers have timeouts: recovery gives up a connection that does not answer.
  */
 final class Line {
+    /** Recovery has other work, and tries again later. */
+    static final Duration STANDBY_PATIENCE = Duration.ofSeconds(2);
+
     private static final int SCANS_PER_CONNECTION = 10;
     private static final Duration PATIENCE_MIN = Duration.ofSeconds(5);
     private static final int DOUBLINGS_MAX = 3;
@@ -87,6 +90,11 @@ final class Line {
         Scan scan = call(() -> Scan.of(used, connected, positions));
         doublings = 0;
         return scan;
+    }
+
+    boolean awaitStandby() throws Exception {
+        Link used = link;
+        return call(() -> used.awaitStandby(STANDBY_PATIENCE));
     }
 
     private <T> T call(Callable<T> work) throws Exception {

@@ -71,6 +71,7 @@ final class Recovery {
     private Set<Key> unsettled;
 
     private Map<String, Set<String>> owedBefore = Map.of();
+    private boolean isStandbyBehind;
     private long owedDue;
     private List<?> introduced = List.of();
     private long introductionDue;
@@ -223,7 +224,7 @@ final class Recovery {
 
     /** Other instances may go on preparing. So only the branches count that were there at the first look. */
     private void settle() {
-        if (error != null) {
+        if (error != null || isStandbyBehind) {
             return;
         }
         if (unsettled == null) {
@@ -246,14 +247,26 @@ final class Recovery {
     private void confirmAbsent(Map<String, Set<String>> owed, boolean isUrgent) throws IOException {
         Map<String, Set<String>> late = isUrgent ? owed : owedBefore;
         owedBefore = owed;
+        isStandbyBehind = false;
         for (String name : owed.keySet()) {
             List<String> absent = owed.get(name).stream()
                     .filter(late.getOrDefault(name, Set.of())::contains)
                     .filter(id -> !prepared.containsKey(new Key(name, id)) && coverage.covers(name, id))
                     .toList();
-            if (!absent.isEmpty() && isSameCluster()) {
+            // A commit shows before the standby has it. After a failover, its branch would be prepared again.
+            isStandbyBehind = isStandbyBehind || (!absent.isEmpty() && !awaitStandby());
+            if (!absent.isEmpty() && !isStandbyBehind && isSameCluster()) {
                 confirm(name, absent, true, null);
             }
+        }
+    }
+
+    private boolean awaitStandby() {
+        try {
+            return line.awaitStandby();
+        } catch (Exception e) {
+            error = "cannot tell whether the standby has the commits: " + Log.describe(e);
+            return false;
         }
     }
 
@@ -340,12 +353,12 @@ final class Recovery {
         for (Listed one : prepared.get(key)) {
             try {
                 if (commits) {
-                    line.run(link -> link.driver().commit(one.xid(), false));
+                    line.run(link -> link.commit(one.xid(), Line.STANDBY_PATIENCE));
                 } else {
                     line.run(link -> link.driver().rollback(one.xid()));
                 }
             } catch (Exception e) {
-                String heuristic = heuristic(e);
+                String heuristic = Failures.heuristic(e);
                 if (heuristic == null) {
                     branchFailed(key, e);
                     hasFailed = true;
@@ -378,19 +391,6 @@ final class Recovery {
 
     private void forget(Xid xid) {
         Log.quietly(() -> line.run(link -> link.driver().forget(xid)));
-    }
-
-    /**
-     * Null if the error is no heuristic outcome. XA_RB* is none: MariaDB answers so for a branch that has only read.
-     */
-    private static String heuristic(Exception error) {
-        return switch (error instanceof XAException xa ? xa.errorCode : 0) {
-            case XAException.XA_HEURCOM -> "heuristic commit";
-            case XAException.XA_HEURRB -> "heuristic rollback";
-            case XAException.XA_HEURMIX -> "heuristic outcome, partly committed";
-            case XAException.XA_HEURHAZ -> "heuristic outcome, perhaps committed";
-            default -> null;
-        };
     }
 
     /** Another instance may have been faster. So only a failure that repeats counts, and only at own places. */

@@ -1,0 +1,222 @@
+package dev.triumvir.xa;
+
+import static org.assertj.core.api.Assertions.assertThat;
+
+import dev.triumvir.junit.internal.Await;
+import dev.triumvir.servers.Replicated;
+import dev.triumvir.xa.SagaStatus.State;
+import java.time.Duration;
+import java.util.List;
+import java.util.UUID;
+import java.util.concurrent.Callable;
+import java.util.concurrent.Future;
+import javax.sql.XADataSource;
+import org.junit.jupiter.api.Tag;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
+import org.junit.jupiter.params.provider.ValueSource;
+
+/** Rules 21 and 22: the synchronous standby is cut off, and an operator cancels the waits for it. */
+class StandbyTest extends SagaScenario {
+    private final Faults faults = new Faults();
+
+    private Replicated pair;
+    private Store store;
+    private Triumvir owner;
+    private XADataSource source;
+    private Session orders;
+
+    /** Takes {@code postgres}, or a wait point of MariaDB. */
+    private void begin(String server) throws Exception {
+        boolean isPostgres = server.equals("postgres");
+        pair = closing(Replicated.start(isPostgres ? server : "mariadb"));
+        if (!isPostgres) {
+            pair.first.execute("mysql", "set global rpl_semi_sync_master_wait_point = " + server);
+        }
+        connect();
+    }
+
+    private void connect() throws Exception {
+        store = new Store("replicated" + number, Shared.create(pair.first, "stock"), "stock");
+        // In MariaDB, a statement that is in doubt waits for all this time.
+        owner = start(owner().commitTimeout(Duration.ofSeconds(10)));
+        source = owner.wrap(store.name(), faults.around(XADataSource.class, pair.router.xaDataSource("stock", "")));
+        orders = connect(owner, orders());
+        awaitHealthy(owner);
+    }
+
+    private void cancelUntil(Callable<Boolean> isOver) {
+        Await.until("the end of the waits", () -> {
+            pair.cancelWaits();
+            return isOver.call();
+        });
+    }
+
+    private <T> T cancelling(Callable<T> work) throws Exception {
+        Future<T> result = Shared.background(work);
+        cancelUntil(result::isDone);
+        return result.get();
+    }
+
+    private Store failOver() throws Exception {
+        pair.first.kill();
+        pair.promote();
+        pair.router.switchTo(pair.second);
+        return new Store(store.name(), pair.second, "stock");
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"postgres", "AFTER_COMMIT", "AFTER_SYNC"})
+    void rule21WhatTheStandbyLacksIsNotCommitted(String server) throws Exception {
+        begin(server);
+        Session first = connect(store, source);
+        Session second = connect(store, source);
+        pair.cutOff();
+
+        Future<Told> single = Shared.background(() -> put("single", second));
+        Told both = cancelling(() -> put("both", orders, first));
+
+        assertThat(both.outcome()).isEqualTo(Outcome.ROLLED_BACK);
+        assertThat(orders().items()).isEmpty();
+        assertThat(cancelling(single::get).outcome()).isEqualTo(Outcome.UNKNOWN);
+    }
+
+    @Test
+    void rule21NoSettingOfTheSessionSkipsTheStandby() throws Exception {
+        begin("postgres");
+        Session session = connect(store, source);
+        session.execute("SET synchronous_commit TO local; SET client_min_messages = error");
+        assertThat(put("before", orders, session).outcome()).isEqualTo(Outcome.COMMITTED);
+        pair.cutOff();
+
+        assertThat(cancelling(() -> put("after", orders, session)).outcome()).isEqualTo(Outcome.ROLLED_BACK);
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"postgres", "AFTER_COMMIT"})
+    void slowCommitsAndReadersKeepTheirConnection(String server) throws Exception {
+        begin(server);
+        commitSlowly();
+    }
+
+    @Test
+    @Tag("long")
+    void soDoTheyInMySql() throws Exception {
+        pair = closing(Replicated.start("mysql"));
+        connect();
+        commitSlowly();
+    }
+
+    private void commitSlowly() throws Exception {
+        Faults.Hook slow = (real, arguments) -> {
+            Thread.sleep(Replicated.CANCEL_AFTER.toMillis());
+            return real.call();
+        };
+        faults.on("prepare", slow).on("commit", slow);
+        Session session = connect(store, source);
+        for (boolean autoCommit : List.of(true, false)) {
+            session.sql().setAutoCommit(autoCommit);
+            Told read = transact(() -> {
+                orders.put("read " + autoCommit);
+                session.enlist();
+                session.execute("select * from items");
+            });
+            assertThat(List.of(read, put("one " + autoCommit, session), put("two " + autoCommit, orders, session)))
+                    .containsOnly(new Told(Outcome.COMMITTED, null));
+            assertThat(session.sql().getAutoCommit()).isEqualTo(autoCommit);
+        }
+        assertThat(failOver().items()).hasSize(4);
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"postgres", "AFTER_COMMIT", "AFTER_SYNC"})
+    void rule22ACommitIsOwedUntilTheStandbyHasIt(String server) throws Exception {
+        String place = commitWithoutStandby(server);
+        assertThat(owed(place)).hasSize(1);
+
+        Store promoted = failOver();
+        recover(survivor(), promoted);
+        assertThat(promoted.items()).containsExactly("a");
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"postgres", "AFTER_COMMIT"})
+    void rule22ItIsConfirmedWhenTheStandbyIsBack(String server) throws Exception {
+        String place = commitWithoutStandby(server);
+        pair.rejoin();
+
+        Await.until("the confirmation", () -> {
+            pair.first.execute("stock", store.insert(UUID.randomUUID().toString()));
+            return owed(place).isEmpty();
+        });
+    }
+
+    @KeptAndBroken(in = "Recovery", replace = "line.awaitStandby()", with = "true")
+    void rule22AScanAloneProvesNothing(boolean kept) throws Exception {
+        assertThat(owed(commitWithoutStandby("postgres"))).hasSize(kept ? 1 : 0);
+    }
+
+    @KeptAndBroken(in = "MariaDbLink", replace = "pseudo_slave_mode = 1", with = "pseudo_slave_mode = 0")
+    void rule21APrepareWaitsAtMariaDbsDefaultWaitPoint(boolean kept) throws Exception {
+        begin("AFTER_COMMIT");
+        Session session = connect(store, source);
+        pair.cutOff();
+        Future<Told> told = Shared.background(() -> put("a", orders, session));
+        Await.until("a wait", () -> !pair.waits().isEmpty());
+
+        Store promoted = failOver();
+        assertThat(told.get().outcome()).isEqualTo(kept ? Outcome.ROLLED_BACK : Outcome.COMMITTED);
+        assertThat(promoted.prepared()).isEmpty();
+    }
+
+    /** The standby has the prepare only. Returns the place, after its owner and recovery could have confirmed. */
+    private String commitWithoutStandby(String server) throws Exception {
+        begin(server);
+        Session session = connect(store, source);
+        faults.freezeBefore("commit");
+        Future<Told> told = Shared.background(() -> put("a", orders, session));
+        faults.awaitFrozen();
+        pair.cutOff();
+        faults.thaw();
+        assertThat(cancelling(told::get).outcome()).isEqualTo(Outcome.COMMITTED);
+        assertThat(store.items()).containsExactly("a");
+        awaitConfirmed(owner);
+        var scans = new Faults();
+        start(confirmer()).wrap(store.name(), scans.around(XADataSource.class, pair.router.xaDataSource("stock", "")));
+        cancelUntil(() -> scans.count("recover") > 4);
+        return place(owner, store.name());
+    }
+
+    @ParameterizedTest
+    @CsvSource({
+        "postgres, select 1",
+        "postgres, set synchronous_commit = local; set client_min_messages = error",
+        "AFTER_COMMIT, do 0",
+        "AFTER_SYNC, do 0"
+    })
+    void aLocalStepThatTheStandbyLacksRunsAgain(String server, String setting) throws Exception {
+        begin(server);
+        Pool pool = closing(new Pool(source));
+        Saga saga = work(owner.saga(kind())
+                .lease(LONG)
+                .local("write", pool.source, attempt -> {
+                    pool.update(setting);
+                    pool.update(store.insert(attempt.sagaKey()));
+                })
+                .timeout(LONG)
+                .pause(SOON)
+                .pauseMax(SOON));
+        run(saga, "1");
+        pair.cutOff();
+        saga.start("2", null);
+        cancelUntil(() -> {
+            SagaStatus now = saga.find("2").orElseThrow();
+            return now.state() == State.DONE || now.failed().size() >= 2;
+        });
+
+        Store promoted = failOver();
+        assertThat(saga.await("2", LONG).state()).isEqualTo(State.DONE);
+        assertThat(promoted.items()).containsExactly("1", "2");
+    }
+}
