@@ -85,7 +85,7 @@ func (c *steppedConn) Exec(ctx Context, text string) (rows int64, err error) {
 	}
 	if rows, err = c.Conn.Exec(ctx, text); err == nil && isCommit {
 		c.reach("after-commit")
-	} else if err == nil && c.isRefusal && (!isMySQL || text == "COMMIT") {
+	} else if err == nil && c.isRefusal && (!isMySQL || strings.HasPrefix(text, "COMMIT")) {
 		c.reach("after-refusal")
 	}
 	return rows, err
