@@ -14,6 +14,21 @@ func innermost(ctx context.Context) *Transaction {
 	return t
 }
 
+// carries reports whether ctx is inside the transaction with this id.
+func carries(ctx context.Context, id string) bool {
+	t := innermost(ctx)
+	for t != nil && t.id != id {
+		t = t.outer
+	}
+	return t != nil
+}
+
+// isOutside reports whether a statement with ctx belongs to no transaction.
+func isOutside(ctx context.Context) bool {
+	t := innermost(ctx)
+	return t == nil || t.isCall || !t.binds(ctx)
+}
+
 // Independent returns ctx without its transaction. What uses it commits by itself, and can wait for that
 // transaction's locks.
 func Independent(ctx context.Context) context.Context {

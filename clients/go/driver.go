@@ -66,6 +66,11 @@ func (t *Transaction) nameOf(d Driver) string {
 // own, and does not call send. It reads the statement's args only to find the name of a setting in set_config. After
 // the Commit or Rollback of its handle, it returns [sql.ErrTxDone].
 func (h *Handle) Run(ctx context.Context, statement string, send func(context.Context, Conn) error, args ...any) error {
+	if !carries(ctx, h.shared.Txn) {
+		if err := CheckOutside(ctx); err != nil {
+			return err
+		}
+	}
 	return h.shared.Run(ctx, h.point, statement, args, func() error { return send(branch.Independent(ctx), h.shared.Plain.Session) })
 }
 

@@ -51,12 +51,11 @@ func (g guarded) Connect(ctx context.Context) (driver.Conn, error) {
 // CheckOutside is the check of [Open], for other pools and clients. If ctx carries a transaction, it returns
 // [ErrNotPrepared], and the transaction fails.
 func CheckOutside(ctx context.Context) error {
-	t := innermost(ctx)
-	if t == nil || t.isCall || !t.binds(ctx) {
+	if isOutside(ctx) {
 		return nil
 	}
-	return t.change("a call of a pool", func() error {
-		return mistakef("a pool is used inside the transaction, and would commit by itself. Register and use " +
-			"the result of Wrap, or use the block's Tx, or triumvir.Independent(ctx)")
+	return innermost(ctx).change("a call of a pool", func() error {
+		return mistakef("a pool is used inside the transaction, and would commit by itself. So would a Tx that was " +
+			"begun before it. Register and use the result of Wrap, or use the block's Tx, or triumvir.Independent(ctx)")
 	})
 }

@@ -16,7 +16,7 @@ const (
 	messagesMax = 1000
 	partMax     = 2 << 20
 
-	insertRow = "INSERT INTO triumvir_outbox (at, part) VALUES "
+	insertRow = "INSERT INTO triumvir_outbox (at, part) "
 )
 
 var brokerPattern = regexp.MustCompile(`^[a-z0-9-]{1,40}$`)
@@ -97,15 +97,41 @@ func (o Outbox) insertSignal(ctx context.Context, tx Execer, kind, key string, s
 }
 
 func (o Outbox) insert(ctx context.Context, tx Execer, at string, part fields) error {
-	text, values := mustEncode(part), "($1, $2)"
+	text, values := mustEncode(part), "VALUES ($1, $2)"
 	if len(text) > partMax {
 		return refusedf("a row of the outbox has %d bytes, and may have %d", len(text), partMax)
 	}
+	if o.MySQL && isPool(tx) && isOutside(ctx) {
+		return insertAlone(ctx, tx, at, string(text))
+	}
 	if o.MySQL {
-		values = "(?, ?)"
+		values = "VALUES (?, ?)"
 	}
 	_, err := tx.ExecContext(ctx, insertRow+values, at, string(text))
 	return err
+}
+
+// insertAlone writes no row that nobody would commit. Only MariaDB and MySQL read its comment.
+func insertAlone(ctx context.Context, pool Execer, at, part string) error {
+	result, err := pool.ExecContext(ctx, insertRow+"SELECT ?, ? /*! FROM DUAL WHERE @@autocommit */", at, part)
+	if err != nil {
+		return err
+	}
+	if rows, err := result.RowsAffected(); rows > 0 || err != nil {
+		return err
+	}
+	return refusedf("the pool has autocommit off, so nothing would commit this row of the outbox. Write it in a transaction")
+}
+
+// isPool knows the pools of database/sql and sqlx, of ent, and of GORM.
+func isPool(tx Execer) bool {
+	switch tx.(type) {
+	case interface{ Commit() error }:
+		return false
+	case interface{ Stats() sql.DBStats }, interface{ DB() *sql.DB }, interface{ GetDBConn() (*sql.DB, error) }:
+		return true
+	}
+	return false
 }
 
 // traced does not change the application's messages.

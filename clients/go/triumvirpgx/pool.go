@@ -129,5 +129,5 @@ func (p *Pool) BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, erro
 	if err != nil {
 		return nil, err
 	}
-	return to.BeginTx(ctx, options)
+	return asOrdinary(to.BeginTx(ctx, options))
 }
