@@ -3,6 +3,7 @@
 
 mod interrupted;
 mod moved;
+mod rights;
 
 use anyhow::ensure;
 use triumvir_testkit::ProcessName;

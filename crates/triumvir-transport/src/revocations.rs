@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use triumvir_wire::v1::revoked::Kind;
 use triumvir_wire::{Code, Failure, v1};
 
-use crate::{Identity, Serial};
+use crate::{Identity, Role, Serial};
 
 /// The copy in a data directory: a message `Revocations`.
 const FILE: &str = "revocations";
@@ -63,14 +63,13 @@ impl Revocations {
         }
     }
 
-    /// Takes `list` if it is newer than the known one. Operators change it rarely, so this may block for the copy.
+    /// Takes each half of `list` that is newer than the known one. Operators change it rarely, so this may block for the copy.
     pub fn learn(&self, list: &v1::Revocations) {
         let directories = self.0.directories.lock();
         let directories = directories.unwrap_or_else(PoisonError::into_inner);
-        if list.version <= self.0.list.borrow().wire.version {
+        let Some(list) = self.0.list.borrow().with(list) else {
             return;
-        }
-        let list = List::new(list);
+        };
         let bytes = list.wire.encode_to_vec();
         self.0.list.send_replace(list);
         for directory in directories.iter() {
@@ -81,11 +80,17 @@ impl Revocations {
         }
     }
 
-    /// The list for participants. `None` if nobody was ever revoked.
+    /// The list for participants. `None` if nobody was ever revoked or removed.
     #[must_use]
     pub fn list(&self) -> Option<v1::Revocations> {
         let list = self.0.list.borrow();
-        (list.wire.version > 0).then(|| list.wire.clone())
+        (list.wire.version > 0 || list.wire.members_version > 0).then(|| list.wire.clone())
+    }
+
+    /// Whether `caller` is a replica that was removed from the cluster.
+    pub(crate) fn is_removed(&self, caller: &Identity) -> bool {
+        let is_listed = |id| self.0.list.borrow().wire.removed_replicas.contains(&id);
+        caller.role() == Role::Replica && caller.name().parse().is_ok_and(is_listed)
     }
 
     /// Checks a caller, and the certificate that it has presented.
@@ -138,6 +143,21 @@ impl Revocations {
 }
 
 impl List {
+    /// The newer revocations with the newer removals. `None` if `other` has neither.
+    fn with(&self, other: &v1::Revocations) -> Option<Self> {
+        let has_revocations = other.version > self.wire.version;
+        let has_removals = other.members_version > self.wire.members_version;
+        let newer = |is_other| if is_other { other } else { &self.wire };
+        (has_revocations || has_removals).then(|| {
+            let (mut list, removals) = (Self::new(newer(has_revocations)), newer(has_removals));
+            list.wire.members_version = removals.members_version;
+            list.wire
+                .removed_replicas
+                .clone_from(&removals.removed_replicas);
+            list
+        })
+    }
+
     /// Leaves out who has revoked whom, and why.
     fn new(full: &v1::Revocations) -> Self {
         let mut list = Self::default();
@@ -203,6 +223,11 @@ mod tests {
         let before = Revocations::default();
         before.keep_in(directory.path());
         before.learn(&list(7, Kind::Certificate("A1".to_owned())));
+        before.learn(&v1::Revocations {
+            members_version: 1,
+            removed_replicas: vec![1],
+            ..Default::default()
+        });
         let after = Revocations::default();
         after.keep_in(directory.path());
         after.learn(&list(6, Kind::Certificate("B2".to_owned())));
@@ -210,5 +235,7 @@ mod tests {
         let refuses = |serial: &str| after.check(&replica, serial.parse().ok().as_ref()).is_err();
         assert!(refuses("A1") && !refuses("B2"));
         assert_eq!(after.list().unwrap().entries[0].because, "");
+        after.learn(&list(8, Kind::Certificate("B2".to_owned())));
+        assert!(refuses("B2") && after.is_removed(&replica));
     }
 }

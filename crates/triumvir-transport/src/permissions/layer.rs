@@ -13,8 +13,8 @@ use tonic::codegen::{Bytes, Service};
 use tower::Layer;
 use triumvir_wire::{Code, Failure};
 
-use super::{EVERYBODY, TABLE, allowed, check_with, origin};
-use crate::{Caller, Gate, NotAdmitted, RELAY_METADATA};
+use super::{CALLER_METADATA, EVERYBODY, TABLE, allowed, check_with, origin};
+use crate::{Caller, Gate, NotAdmitted, RELAY_METADATA, Role};
 
 /// The call whose request goes on for ever. Its answers to what was read are still sent when the caller is lost.
 const COMMITS: &str = "/triumvir.v1.Transactions/CommitMany";
@@ -57,6 +57,7 @@ impl Permissions {
         let nobody = "the connection does not say who the caller is";
         let direct = direct.ok_or_else(|| Failure::new(Code::NotPermitted, nobody))?;
         let direct = self.gate.admit(direct, request.headers()).await?;
+        self.check_membership(&direct, request)?;
         let caller = origin::take_named(direct, request.headers_mut())?;
         self.gate.check(&caller)?;
         if caller.has_token() {
@@ -67,6 +68,27 @@ impl Permissions {
         self.check(request.uri().path(), &caller)?;
         origin::name(&caller, request.headers_mut());
         Ok(caller)
+    }
+
+    /// A removed replica may still read the status, with which `--replica auto` finds its new id. The calls among
+    /// replicas check the membership themselves, and tell it of its removal.
+    fn check_membership(&self, direct: &Caller, request: &Request<Body>) -> Result<(), Failure> {
+        let removed = match direct {
+            Caller::Known { identity, .. } if self.gate.revocations.is_removed(identity) => {
+                identity
+            }
+            _ => return Ok(()),
+        };
+        let code = match allowed(request.uri().path()) {
+            // The original caller is not at fault, and must try another replica.
+            _ if request.headers().contains_key(CALLER_METADATA) => Code::NoLeader,
+            EVERYBODY | [Role::Replica] => return Ok(()),
+            _ => Code::NotPermitted,
+        };
+        Err(Failure::new(
+            code,
+            format!("{removed} was removed from the cluster"),
+        ))
     }
 
     fn check(&self, call: &str, caller: &Caller) -> Result<(), Failure> {

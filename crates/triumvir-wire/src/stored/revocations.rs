@@ -61,6 +61,7 @@ impl From<&Revocations> for v1::Revocations {
                 .iter()
                 .map(|(name, at)| (name.to_string(), *at))
                 .collect(),
+            ..Self::default()
         }
     }
 }

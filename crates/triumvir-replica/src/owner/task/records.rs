@@ -235,13 +235,21 @@ impl Owner {
         }
     }
 
-    /// If the members of the cluster have changed, sends the new list to all participants.
+    /// If the members of the cluster have changed, shuts out the removed ones, and sends the new list to all participants.
     pub(super) fn publish_membership(&mut self) {
         let published = self.replicas.as_ref().map(|replicas| replicas.version);
         let log = self.log.as_ref();
         let Some((version, members)) = log.and_then(|log| log.applied_members(published)) else {
             return;
         };
+        let removed = log.map(|log| log.removed());
+        if let Some(removed_replicas) = removed.filter(|removed| !removed.is_empty()) {
+            self.channels.revocations.learn(&v1::Revocations {
+                removed_replicas,
+                members_version: version,
+                ..v1::Revocations::default()
+            });
+        }
         let members = members.voters.into_iter().chain(members.learners);
         let entries = members.map(|(replica, member)| v1::ReplicaEntry {
             replica,
