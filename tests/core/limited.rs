@@ -7,7 +7,7 @@ use tokio::process::Command;
 use triumvir_client::{Client, Code, Credentials, Part, SagaPlan, SagaState, SagaStep, TxnId};
 use triumvir_client::{SagaSignal, add, draw_txn, expect, payload};
 use triumvir_testkit::ProcessName;
-use triumvir_tests::{DEADLINE, System, stock};
+use triumvir_tests::{DEADLINE, System, orders, stock};
 use triumvir_transport::Role;
 use triumvir_wire::{ids, v1};
 
@@ -223,5 +223,23 @@ async fn it_cannot_end_the_hold_of_another_client() -> anyhow::Result<()> {
     ensure!(!answer.starts_with("200"), "{answer}");
     let answer = rig.https_as(owner, "DELETE", &hold, &json!({})).await?;
     ensure!(answer.starts_with("200"), "{answer}");
+    Ok(())
+}
+
+/// Proves: neither can it do so with a slow commit that it has asked for before the start.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_saga_starts_in_the_commit_of_a_client_without_that_right() -> anyhow::Result<()> {
+    let (mut rig, txn) = (Rig::start().await?, draw_txn());
+    rig.system.freeze(&orders()).await?;
+    let early = rig.web.transaction().id(txn).at("orders", add("n", 1));
+    let early = tokio::spawn(early.commit());
+    rig.system.wait_branch(txn, "orders", "asked").await?;
+    let sagas = rig.system.client.sagas();
+    let refused = sagas.start_in(txn, "payroll/1", 1).await.err();
+    ensure!(refused.map(|one| one.code) == Some(Code::SagaConflict));
+    rig.system.cluster.resume(&orders())?;
+    early.await??;
+    let unknown = sagas.describe("payroll/1").await.err();
+    ensure!(unknown.map(|one| one.code) == Some(Code::UnknownSaga));
     Ok(())
 }

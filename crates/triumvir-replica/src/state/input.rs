@@ -355,7 +355,7 @@ pub(crate) enum Input {
     Access {
         txn: TxnId,
         origin: Origin,
-        reply: oneshot::Sender<Result<(), Failure>>,
+        reply: oneshot::Sender<Result<Arc<()>, Failure>>,
     },
     /// A client wants to commit.
     Commit(CommitCall),

@@ -20,13 +20,17 @@ impl TransactionsService {
         (txn, origin): (TxnId, &Origin),
         act: impl Future<Output = Option<Result<T, Failure>>>,
     ) -> Option<Result<T, Failure>> {
-        if origin.limited_client().is_some() {
-            let origin = origin.clone();
-            let access = |reply| Input::Access { txn, origin, reply };
-            if let Err(failure) = self.shared.ask(access).await? {
-                return Some(Err(failure));
+        let _admitted = match origin.limited_client() {
+            None => None,
+            Some(_) => {
+                let origin = origin.clone();
+                let access = |reply| Input::Access { txn, origin, reply };
+                match self.shared.ask(access).await? {
+                    Ok(admitted) => Some(admitted),
+                    Err(failure) => return Some(Err(failure)),
+                }
             }
-        }
+        };
         act.await
     }
 }

@@ -1,22 +1,59 @@
 //! Whether a client whose certificate is limited may commit, abort or report under an id. The id may be somebody else's.
 
+use std::sync::{Arc, Weak};
+
+use triumvir_protocol::sagas::SagaName;
 use triumvir_protocol::{TxnId, Verdict};
-use triumvir_transport::Origin;
+use triumvir_transport::{Identity, Origin};
 use triumvir_wire::{Code, Failure};
 
 use super::Owner;
 use crate::state::sagas::permit;
 
+/// A call of a limited client that has passed the check, and may not have reached the owner yet.
+pub(super) struct Admitted {
+    txn: TxnId,
+    origin: Origin,
+    call: Weak<()>,
+}
+
 impl Owner {
+    /// Admits a call. The check stays true for as long as the caller keeps the result.
+    pub(super) fn on_access(&mut self, txn: TxnId, origin: Origin) -> Result<Arc<()>, Failure> {
+        self.check_access(txn, &origin)?;
+        let kept = Arc::new(());
+        let call = Arc::downgrade(&kept);
+        self.admitted.retain(|one| one.call.strong_count() > 0);
+        self.admitted.push(Admitted { txn, origin, call });
+        Ok(kept)
+    }
+
+    /// Refuses a start or a signal in a transaction that a client without the permission for `saga` is ending already.
+    pub(super) fn check_tie(&self, txn: TxnId, saga: &SagaName) -> Result<(), Failure> {
+        let admitted = self.admitted.iter();
+        let admitted = admitted.filter(|one| one.txn == txn && one.call.strong_count() > 0);
+        let committing = self.limited_clients.get(&txn).map(|uri| &**uri);
+        let uris = admitted.map(|one| one.origin.uri()).chain(committing);
+        let mut clients = uris.filter_map(|uri| uri.parse::<Identity>().ok());
+        match clients.find(|client| client.check_use(&format!("saga.{}", saga.kind())).is_err()) {
+            Some(client) => {
+                let detail = format!("{saga}: {client} has asked to end the transaction {txn}");
+                Err(Failure::new(Code::SagaConflict, detail))
+            }
+            None => Ok(()),
+        }
+    }
+
     /// The attempt of a saga needs the permission of its workers. A transaction that starts or signals sagas needs
     /// the permission for that. Another client's transaction that is under way needs all its participants.
-    pub(super) fn check_access(&self, txn: TxnId, origin: &Origin) -> Result<(), Failure> {
+    fn check_access(&self, txn: TxnId, origin: &Origin) -> Result<(), Failure> {
         let sagas = self.decisions.sagas();
         if let Some(saga) = sagas.attempts().get(&txn) {
             permit(origin, "worker", saga.kind())?;
         } else {
             let tied = [sagas.starts().get(&txn), sagas.signalled().get(&txn)];
-            for saga in tied.into_iter().flatten().flatten() {
+            let proposed = self.parts.sagas.proposed_in(txn);
+            for saga in tied.into_iter().flatten().flatten().chain(proposed) {
                 permit(origin, "saga", saga.kind())?;
             }
         }

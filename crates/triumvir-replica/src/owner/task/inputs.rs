@@ -38,7 +38,7 @@ impl Owner {
             Input::Started(log) => self.on_started(log),
             // A dropped reply tells the caller that this replica does not lead.
             Input::Access { .. } if !cx.leads() => {}
-            Input::Access { txn, origin, reply } => _ = reply.send(self.check_access(txn, &origin)),
+            Input::Access { txn, origin, reply } => _ = reply.send(self.on_access(txn, origin)),
             Input::Commit(call) => self.on_commit(call),
             Input::Outside(call) => self.on_outside(*call),
             Input::Saga(call) => self.on_saga(*call),
@@ -110,6 +110,14 @@ impl Owner {
     }
 
     fn on_saga(&mut self, call: SagaCall) {
+        let call = match (call.txn(), call) {
+            (Some(txn), SagaCall::Change(change, reply)) => match self.check_tie(txn, &change.name)
+            {
+                Ok(()) => SagaCall::Change(change, reply),
+                Err(failure) => return drop(reply.send(Err(failure))),
+            },
+            (_, call) => call,
+        };
         let (parts, cx) = &mut self.parts();
         if let SagaCall::Result(result) = &call {
             parts.failures.note_if_late(cx, result.txn);
@@ -260,6 +268,9 @@ impl Owner {
             reply,
             ..
         } = call;
+        if client.is_some() && reply.is_closed() {
+            return; // The check of its access has ended with the call.
+        }
         let (txn, terms) = (submission.txn, submission.terms.clone());
         if let Some(refusal) = self.commit_refusal(&submission) {
             if matches!(refusal, Answered::Away { .. }) {

@@ -81,6 +81,8 @@ pub(crate) struct Owner {
     callers: Callers,
     /// The client of each transaction in progress whose certificate names the participants that it may use.
     limited_clients: HashMap<TxnId, Arc<str>>,
+    /// The calls of such clients that are on their way.
+    admitted: Vec<access::Admitted>,
     parts: OwnerParts,
     outside: outside::Outside,
     memory: Memory,
@@ -131,6 +133,7 @@ impl Owner {
             proposals: Proposals::new(&config),
             callers: Callers::new(config.applied_wait),
             limited_clients: HashMap::new(),
+            admitted: Vec::new(),
             parts: OwnerParts::default(),
             outside: outside::Outside::default(),
             sessions: Sessions::new(memory.clone()),

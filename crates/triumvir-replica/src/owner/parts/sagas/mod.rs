@@ -57,7 +57,7 @@ enum Proposed {
     Nobody,
     Tick,
     TakenBack(TxnId),
-    Change(SagaName, Answer<v1::SagaDescription>),
+    Change(SagaName, Option<TxnId>, Answer<v1::SagaDescription>),
     Claim(Assigned),
     /// A plan is declared or withdrawn. An operator may wait for the list of its kind.
     Plan(plans::Key, Option<Answer<v1::SagaPlansResponse>>),
@@ -75,11 +75,12 @@ impl Sagas {
         notices: &mut AbortNotices,
         call: SagaCall,
     ) {
+        let txn = call.txn();
         match call {
             // A dropped reply tells the caller that this replica does not lead.
             _ if !cx.leads() => {}
             SagaCall::Change(change, reply) => match self.admit(cx, &change) {
-                Ok(()) => self.on_change(cx, notices, change, reply),
+                Ok(()) => self.on_change(cx, notices, change, txn, reply),
                 Err(failure) => drop(reply.send(Err(failure))),
             },
             SagaCall::Describe(name, until, reply) => {
@@ -120,6 +121,14 @@ impl Sagas {
         }
     }
 
+    /// The sagas for which a start or a signal in `txn` is proposed, and not applied yet.
+    pub(crate) fn proposed_in(&self, txn: TxnId) -> impl Iterator<Item = &SagaName> {
+        self.proposed.iter().filter_map(move |one| match one {
+            Proposed::Change(name, Some(own), _) if *own == txn => Some(name),
+            _ => None,
+        })
+    }
+
     /// The numbers of each kind.
     pub(crate) fn kinds(&self, cx: &Context<'_>) -> Vec<v1::SagaKind> {
         let (table, now) = (cx.decisions.sagas(), cx.clock.millis());
@@ -139,6 +148,7 @@ impl Sagas {
             record,
             audit,
         }: Change,
+        txn: Option<TxnId>,
         reply: Answer<v1::SagaDescription>,
     ) {
         let out = cx
@@ -150,7 +160,7 @@ impl Sagas {
             tell_databases(cx, notices, attempt.binding.txn);
         }
         let record = audited(cx, record, audit);
-        self.propose(cx, record, Proposed::Change(name, reply));
+        self.propose(cx, record, Proposed::Change(name, txn, reply));
     }
 
     fn on_plans(
@@ -220,7 +230,7 @@ impl Sagas {
             None | Some(Proposed::Nobody) => {}
             Some(Proposed::Tick) => self.ticking -= 1,
             Some(Proposed::TakenBack(txn)) => _ = self.releasing.remove(&txn),
-            Some(Proposed::Change(name, reply)) => {
+            Some(Proposed::Change(name, _, reply)) => {
                 self.starting.remove(&name);
                 let applied = applied.map_err(|refusal| refusals::failure(&name, refusal));
                 let _ =
