@@ -1,9 +1,10 @@
-//! The backups that `triumvir backup save` does not replace.
+//! What a cluster does not do after all its replicas have lost their data.
 
 use std::fs;
 
 use anyhow::{Context as _, ensure};
-use triumvir_tests::{Setup, System, wait};
+use triumvir_client::{Code, draw_txn, prepared};
+use triumvir_tests::{PARTICIPANTS, Setup, Shop, System, replicas, wait};
 
 /// Starts a cluster with the same name as the others, and returns it with its id.
 async fn start() -> anyhow::Result<(System, String)> {
@@ -47,4 +48,38 @@ async fn an_empty_cluster_replaces_no_backup_of_a_lost_one() -> anyhow::Result<(
     }
     ensure!([".1", ".2"].map(read) == saved[1..3]);
     Ok(())
+}
+
+/// Proves: from its first answer on, such a cluster accepts no saga, which the restore would lose.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_cluster_with_foreign_journals_starts_no_saga() -> anyhow::Result<()> {
+    let setup = Setup::new().hosted(&PARTICIPANTS);
+    let (mut shop, txn) = (
+        Shop::open_at(setup, Shop::server(&[]).await?).await?,
+        draw_txn(),
+    );
+    shop.prepare_both(txn).await?;
+    let both = shop.client().transaction().id(txn).at("orders", prepared());
+    both.at("stock", prepared()).commit().await?;
+    let system = &mut shop.system;
+    for replica in replicas() {
+        system.cluster.kill(&replica).await?;
+        system.cluster.wipe(&replica)?;
+    }
+    system.start_missing()?;
+    let refused = system.client.sagas().start("order/1", 1).await;
+    ensure!(
+        refused
+            .as_ref()
+            .is_err_and(|one| one.code == Code::WrongCluster),
+        "{refused:?}"
+    );
+
+    system.wait_trouble("stock", "TV0016").await?;
+    let reset = ["journal", "reset", "stock", "--force"];
+    wait("the reset", async || Ok(system.run_ok(&reset).await)).await?;
+    wait("a start", async || {
+        Ok(system.client.sagas().start("order/1", 1).await.map(drop))
+    })
+    .await
 }

@@ -17,6 +17,8 @@ pub(super) enum Earlier {
     Nothing,
     /// A backup of the same cluster.
     Own(Bytes),
+    /// A backup of an early release, which has no id. Its cluster may have been upgraded, or lost.
+    WithoutId(Bytes),
     /// What may be the last backup of a lost cluster. The new one belongs into the file `instead`.
     Foreign { why: String, instead: PathBuf },
 }
@@ -37,10 +39,8 @@ impl Earlier {
             Err(error) => return foreign(format!("it cannot be read: {error}")),
         };
         match cluster_of_backup(&old) {
-            // A cluster of an early release gets its id in an upgrade.
-            Ok((old_name, old_id)) if old_name == name && (old_id.is_none() || old_id == id) => {
-                Self::Own(old)
-            }
+            Ok((old_name, old_id)) if old_name == name && old_id == id => Self::Own(old),
+            Ok((old_name, None)) if old_name == name => Self::WithoutId(old),
             Ok(_) => foreign("it is the backup of another cluster".to_owned()),
             Err(RecoveryError::File(BackupFileError::Other | BackupFileError::Damaged)) => {
                 Self::Nothing
@@ -57,7 +57,7 @@ impl Earlier {
         };
         for place in (1..=count).map(|number| beside(file, number)) {
             match Self::of(&place, &moving) {
-                Self::Foreign { .. } => {}
+                Self::Foreign { .. } | Self::WithoutId(_) => {}
                 Self::Nothing => return crate::file::write(&place, &moving, MODE),
                 Self::Own(older) => {
                     crate::file::write(&place, &moving, MODE)?;
@@ -69,7 +69,7 @@ impl Earlier {
     }
 }
 
-fn beside(file: &Path, suffix: impl Display) -> PathBuf {
+pub(super) fn beside(file: &Path, suffix: impl Display) -> PathBuf {
     let mut name = file.as_os_str().to_owned();
     name.push(format!(".{suffix}"));
     name.into()

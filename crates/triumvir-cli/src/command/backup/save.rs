@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use serde::Serialize;
 
-use super::earlier::{Earlier, MODE};
+use super::earlier::{Earlier, MODE, beside};
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::globals::Globals;
@@ -65,6 +65,9 @@ pub(crate) async fn run(
             "if the replicas have lost their data, restore the cluster from {file}. Otherwise move that file away"
         );
         return Err(Failure::new(Exit::Check, message).next(next).into());
+    }
+    if let Earlier::WithoutId(old) = &earlier {
+        write(&beside(file, "without-id"), old)?;
     }
     write(file, &content)?;
     earlier.keep(file, args.keep).map_err(|error| {

@@ -24,6 +24,7 @@ impl Sagas {
         if self.proposed.len() >= cx.config.inflight_max {
             return Err(Code::Busy.into());
         }
+        refusals::check_not_lost(cx)?;
         let (start, signal) = match record {
             SagaRecord::Start { txn, .. } => (Some(*txn), None),
             SagaRecord::Signal { wait, .. } => (None, Some(wait)),

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
+use std::time::Instant;
 
-use triumvir_protocol::sagas::{Refusal, Release, SagaName};
-use triumvir_protocol::{AbortCause, NoReason, ParticipantId, TxnId};
+use triumvir_protocol::sagas::{Counts, Kind, Refusal, Release, SagaName};
+use triumvir_protocol::{AbortCause, Horizon, LogMark, NoReason, ParticipantId, TxnId};
 use triumvir_wire::document::prepared::NOT_PREPARED;
 use triumvir_wire::sagas::plain;
 use triumvir_wire::{Code, Failure};
@@ -16,6 +17,31 @@ use crate::owner::context::Context;
 const KINDS_MAX: usize = 256;
 /// How many bytes of data the open sagas may have.
 const BYTES_MAX: usize = 128 << 20;
+
+/// Refuses the first saga of a cluster whose databases all belong to another one. Its replicas have probably lost their
+/// data, and the restore would lose what it accepts. One wrong URL does not stop a cluster that is in use.
+pub(super) fn check_not_lost(cx: &Context<'_>) -> Result<(), Failure> {
+    let decisions = cx.decisions;
+    let is_restored = |mark: LogMark| mark.restored != Horizon::default();
+    let has_sagas = |kind: &Kind| kind.open() > 0 || kind.counts != Counts::default();
+    if !decisions.journals().is_empty()
+        || decisions.sagas().kinds().values().any(has_sagas)
+        || decisions.mark().is_some_and(is_restored)
+    {
+        return Ok(());
+    }
+    let foreign = cx
+        .sessions
+        .copies
+        .foreign(decisions.cluster(), Instant::now());
+    foreign.map_or(Ok(()), |name| {
+        let detail = format!(
+            "this cluster is empty, and the database {name} has the journal of another one. If the replicas have lost \
+             their data, restore the cluster. If the database is a copy, run `triumvir journal reset {name}`"
+        );
+        Err(Failure::new(Code::WrongCluster, detail))
+    })
+}
 
 /// Refuses a new saga at a limit. `starting` more are proposed already. A start in a step has twice the room, because the
 /// sagas that fill it might otherwise never end.
