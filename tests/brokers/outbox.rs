@@ -7,6 +7,7 @@ mod ordinary;
 mod others;
 pub(crate) mod rig;
 mod rust;
+mod twins;
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};

@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 use triumvir_participant::{Database, StorageError, TxnId, Write};
 use triumvir_storage::existing;
 
-use crate::table::Row;
+use crate::table::{Created, Row};
 
 /// Each [`Batch`] as JSON, by transaction.
 const BATCHES: TableDefinition<'_, u128, &[u8]> = TableDefinition::new("outbox_batches");
@@ -25,8 +25,11 @@ pub fn survives(table: &str) -> bool {
 pub(crate) struct Batch {
     pub(crate) at: String,
     pub(crate) ids: Vec<i64>,
-    /// When the newest of them was created. After `TRUNCATE`, later rows can have the same ids.
-    pub(crate) newest: i64,
+    /// When each of them was created. Empty in a batch of revision ebf3a2f2.
+    #[serde(default)]
+    created: Vec<i64>,
+    /// The latest of these times, which is all that revision ebf3a2f2 knows.
+    newest: i64,
     pub(crate) stage: Stage,
 }
 
@@ -50,8 +53,16 @@ impl Batch {
         Self {
             at: at.to_owned(),
             ids: rows.clone().map(|row| row.id).collect(),
+            created: rows.clone().map(|row| row.created).collect(),
             newest: rows.map(|row| row.created).max().unwrap_or_default(),
             stage: Stage::Proposed,
+        }
+    }
+
+    pub(crate) fn created(&self) -> Created<'_> {
+        match self.created.len() == self.ids.len() {
+            true => Created::Exactly(&self.created),
+            false => Created::Until(self.newest),
         }
     }
 

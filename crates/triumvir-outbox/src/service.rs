@@ -8,7 +8,7 @@ use triumvir_wire::v1::outbox_server::Outbox;
 use triumvir_wire::{Applied, Code, Failure, v1};
 
 use crate::shared::{Shared, lock};
-use crate::table::{Answer, FIRST, Range, State, Table};
+use crate::table::{Answer, Created, FIRST, Range, State, Table};
 
 const COUNT_MAX: u64 = 1_000_000;
 const PAGE: usize = 1000;
@@ -104,7 +104,9 @@ impl<T: Table> Operators<T> {
                     false => self.bad_among(at, &request.ids).await?,
                 };
                 if request.drop {
-                    table.delete(at, &[State::Bad], &ids, i64::MAX).await?;
+                    table
+                        .delete(at, &[State::Bad], &ids, Created::Until(i64::MAX))
+                        .await?;
                 } else {
                     let rows: Vec<_> = ids.iter().map(|id| (*id, None)).collect();
                     table.mark(at, (State::Bad, State::Ready), &rows).await?;

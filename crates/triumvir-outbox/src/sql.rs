@@ -7,7 +7,7 @@ use std::str::FromStr;
 use triumvir_adapter::database::{Dialect, Queries, TextRow};
 use triumvir_adapter::outbox::CLAIMS;
 
-use crate::table::{Answer, Entry, Range, Row, State, Table, Tally};
+use crate::table::{Answer, Created, Entry, Range, Row, State, Table, Tally};
 
 /// The definition for PostgreSQL. With a second index on `id`, the planner could read past other destinations' rows.
 pub const POSTGRES: &str = r#"CREATE TABLE triumvir_outbox (
@@ -279,19 +279,36 @@ impl<Q: Queries> Table for SqlTable<Q> {
         for (id, error) in rows {
             by_error.entry(error.as_deref()).or_default().push(*id);
         }
-        let mut statements = Vec::new();
-        for (error, ids) in by_error {
-            let error = error.map_or("null".to_owned(), Self::text);
-            statements.extend(ids.chunks(AT_ONCE).map(|some| {
-                let these = Self::these(at, &[from], some);
-                let (table, to) = (Self::WORDS.by_id, to.word());
-                format!("update {table} set state = '{to}', error = {error} where {these}")
-            }));
+        let (table, to) = (Self::WORDS.by_id, to.word());
+        let updates = |also: &str, only: &str| {
+            let mut statements = Vec::new();
+            for (error, ids) in &by_error {
+                let error = error.map_or("null".to_owned(), Self::text);
+                statements.extend(ids.chunks(AT_ONCE).map(|some| {
+                    let these = Self::these(at, &[from], some);
+                    format!("update {table} set state = '{to}', error = {error}{also} where {these}{only}")
+                }));
+            }
+            statements
+        };
+        let marked = self.change(updates("", "")).await;
+        if marked.is_err() && matches!(Q::DIALECT, Dialect::Postgres) {
+            // The state is a part of the primary key. The next attempt marks the other rows.
+            let has_twin = format!(
+                " and exists (select from triumvir_outbox twin where (twin.at, twin.state, twin.id) = (o.at, '{to}', o.id))"
+            );
+            let _ = self.change(updates(", id = default", &has_twin)).await;
         }
-        self.change(statements).await.map(drop)
+        marked.map(drop)
     }
 
-    async fn delete(&self, at: &str, states: &[State], ids: &[i64], newest: i64) -> Answer<()> {
+    async fn delete(
+        &self,
+        at: &str,
+        states: &[State],
+        ids: &[i64],
+        when: Created<'_>,
+    ) -> Answer<()> {
         let Words {
             delete,
             by_id,
@@ -303,10 +320,18 @@ impl<Q: Queries> Table for SqlTable<Q> {
             Dialect::Mysql => State::ALL.len(),
         };
         let (mut statements, mut checks) = (Vec::new(), Vec::new());
-        for some in ids.chunks(AT_ONCE) {
+        for (number, some) in ids.chunks(AT_ONCE).enumerate() {
+            let same = match when {
+                Created::Until(newest) => format!("{created} <= {newest}"),
+                Created::Exactly(times) => {
+                    let pairs = some.iter().zip(&times[number * AT_ONCE..]);
+                    let pairs: Vec<_> = pairs.map(|(id, time)| format!("'{id} {time}'")).collect();
+                    format!("concat(id, ' ', {created}) in ({})", pairs.join(","))
+                }
+            };
             for states in states.chunks(states_at_once) {
                 let these = Self::these(at, states, some);
-                let rows = format!("from {by_id} where {these} and {created} <= {newest}");
+                let rows = format!("from {by_id} where {these} and {same}");
                 statements.push(format!("{delete} {rows}"));
                 checks.push(format!("select id {rows} limit 1"));
             }

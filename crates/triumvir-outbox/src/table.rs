@@ -85,6 +85,15 @@ pub struct Tally {
     pub sum: i128,
 }
 
+/// Tells rows from others with the same ids. Those exist when the table's sequence has begun again.
+#[derive(Clone, Copy, Debug)]
+pub enum Created<'a> {
+    /// When each of the rows was created.
+    Exactly(&'a [i64]),
+    /// None was created after this time.
+    Until(i64),
+}
+
 /// A result, or the reason for people why there is none. A change that has failed may have taken effect.
 pub type Answer<T> = Result<T, String>;
 
@@ -110,7 +119,8 @@ pub trait Table: Send + Sync + 'static {
     /// Counts the rows of `range`, up to `limit`.
     fn tally(&self, range: Range<'_>, limit: u64) -> impl Future<Output = Answer<Tally>> + Send;
 
-    /// Gives those of the `rows` that have the state `from` the state `to`, each with its error.
+    /// Gives those of the `rows` that have the state `from` the state `to`, each with its error. One whose id is taken
+    /// in that state gets a new id.
     fn mark(
         &self,
         at: &str,
@@ -118,13 +128,13 @@ pub trait Table: Send + Sync + 'static {
         rows: &[(i64, Option<String>)],
     ) -> impl Future<Output = Answer<()>> + Send;
 
-    /// Deletes those of the rows `ids` that have one of the `states`, and were not created after `newest`.
+    /// Deletes those of the rows `ids` that have one of the `states`, and were `created` then.
     fn delete(
         &self,
         at: &str,
         states: &[State],
         ids: &[i64],
-        newest: i64,
+        created: Created<'_>,
     ) -> impl Future<Output = Answer<()>> + Send;
 
     /// Names what may still add rows to `range` with ids `up_to` this one, which was handed out a while ago. Each name

@@ -26,8 +26,8 @@ impl<T: Table> Relay<T> {
                 Stage::Inherited => self.inherit(txn).await?,
                 Stage::Committed => {
                     if reach("outbox::before-delete") {
-                        let (ids, newest) = (&batch.ids, batch.newest);
-                        shared.table.delete(at, &State::ALL, ids, newest).await?;
+                        let (ids, created) = (&batch.ids, batch.created());
+                        shared.table.delete(at, &State::ALL, ids, created).await?;
                     }
                     if reach("outbox::after-delete") {
                         self.check_applied(txn).await?;

@@ -134,11 +134,10 @@ impl<T: Table> Relay<T> {
             signalling.push(shared.client.sagas().send(signal));
         }
         let (sent, failure) = self.sort_out(calls, join_all(signalling).await);
-        let Batch {
-            at, ids, newest, ..
-        } = Batch::of(self.at.name(), sent.into_iter());
-        self.held.mark(&shared.table, &at).await?;
-        shared.table.delete(&at, &State::ALL, &ids, newest).await?;
+        let batch = Batch::of(self.at.name(), sent.into_iter());
+        let (at, ids, created) = (&batch.at, &batch.ids, batch.created());
+        self.held.mark(&shared.table, at).await?;
+        shared.table.delete(at, &State::ALL, ids, created).await?;
         self.count(ids.len());
         failure.map_or(Ok(()), |failure| Err(failure.to_string()))
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::sleep;
-use triumvir_outbox::table::{Answer, Entry, Range, Row, State, Table, Tally};
+use triumvir_outbox::table::{Answer, Created, Entry, Range, Row, State, Table, Tally};
 
 use super::server::{Server, Statement};
 use crate::network::NodeId;
@@ -106,7 +106,7 @@ impl Table for Outbox {
             .await
     }
 
-    async fn delete(&self, _: &str, states: &[State], ids: &[i64], _: i64) -> Answer<()> {
+    async fn delete(&self, _: &str, states: &[State], ids: &[i64], _: Created<'_>) -> Answer<()> {
         let states = states.to_vec();
         self.change(ids.to_vec(), move |rows, id| rows.delete(id, &states))
             .await
