@@ -219,6 +219,10 @@ impl MariadbAdapter {
             NotRun::Refused(refusal) => refusal,
             NotRun::LeftOver => still_prepared(),
         })?;
+        if let Err(error) = self.confirm_prepared(&session).await {
+            self.undo(txn).await?;
+            return Err(refused(&error, None));
+        }
         Ok(Prepared::Yes {
             results: results.into(),
             write: Some(self.branches.vote(txn, &session.facts.store, None)),

@@ -47,6 +47,11 @@ pub trait Store: Send + Sync + 'static {
         decision: Decision,
     ) -> impl Future<Output = anyhow::Result<()>> + Send;
 
+    /// Returns when the synchronous standby servers have all that a scan has seen so far.
+    fn make_durable(&self) -> impl Future<Output = anyhow::Result<()>> + Send {
+        async { Ok(()) }
+    }
+
     /// The statement with which an operator ends a branch.
     fn statement(&self, branch: &Branch, decision: Decision) -> String;
 }
@@ -298,6 +303,12 @@ impl Recovery {
     /// Confirms those commits that the last scan has not found. They must have been `owed` before it began.
     async fn confirm_absent(&self, store: &impl Store, mut owed: Vec<Key>) -> anyhow::Result<()> {
         owed.retain(|key| !self.prepared.contains_key(key));
+        if !owed.is_empty() {
+            // A standby server may still have them prepared, and nobody would commit them after its promotion.
+            store.make_durable().await?;
+            let is_same_server = store.scan().await?.identity == self.identity;
+            anyhow::ensure!(is_same_server, "the server has changed");
+        }
         for (name, txns) in batches(&owed) {
             let request = v1::ConfirmRequest {
                 name: name.to_owned(),

@@ -12,8 +12,8 @@ use tokio::time::timeout;
 use triumvir_adapter::Statement;
 use triumvir_adapter::database;
 
+use crate::connect::semi_sync::SemiSync;
 use crate::vote::params;
-
 use crate::vote::results;
 
 /// Why a statement has no result.
@@ -61,6 +61,7 @@ pub struct Connection {
     pub(crate) slot: Option<String>,
     /// See [`server_start`](Self::server_start).
     pub(super) server_start: Option<i64>,
+    pub(super) semi_sync: SemiSync,
 }
 
 /// Without the driver's options, which may have a password.

@@ -13,6 +13,7 @@ use url::Url;
 
 use crate::connect::connection::{Connection, DatabaseError, explain};
 use crate::connect::encryption::{self, Encryption};
+use crate::connect::semi_sync::SemiSync;
 
 /// Settings of the adapter's sessions: everything that it relies on, because an administrator can change every default.
 ///
@@ -127,6 +128,7 @@ impl Server {
             call_timeout: self.call_timeout,
             slot: None,
             server_start: None,
+            semi_sync: SemiSync::Unknown,
         })
     }
 

@@ -120,6 +120,13 @@ pub(crate) fn insertion(participant: &str, txn: TxnId) -> String {
     )
 }
 
+/// Statements that insert a marker of nobody, and delete it again.
+pub(crate) fn passing() -> String {
+    let txn = triumvir_client::draw_txn();
+    let insertion = insertion("", txn);
+    format!("{insertion}; DELETE FROM {TABLE} WHERE participant = '' AND txn = '{txn}'")
+}
+
 /// The statement that locks the marker of a branch, and so waits until the branch has ended. It locks nothing else.
 pub(crate) fn lock(participant: &str, txn: TxnId) -> String {
     format!(

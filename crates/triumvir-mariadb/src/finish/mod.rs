@@ -166,7 +166,7 @@ impl MariadbAdapter {
     }
 
     /// Asks the server to finish a prepared transaction, unless a statement of `check` fails. Returns what the marker shows
-    /// then, and whether the server's answer has no warning. A commit takes one round trip.
+    /// then, and whether the server's answer proves the end. A commit takes one round trip.
     async fn finish_and_look(
         &self,
         connection: &mut Connection,
@@ -184,7 +184,38 @@ impl MariadbAdapter {
             [committed] if !committed.is_empty() => State::Committed,
             _ => marker::state(connection, participant, txn).await?,
         };
-        Ok((state, batch.warnings == 0))
+        Ok((
+            state,
+            batch.warnings == 0 && connection.is_acknowledged().await?,
+        ))
+    }
+
+    /// Returns when the semi-synchronous replica has all that was seen in `session` so far.
+    pub(crate) async fn confirm(&self, session: &Session) -> Result<(), DatabaseError> {
+        let (mut lent, write) = (self.finisher(session).await?, marker::passing());
+        let confirmed = lent.connection.confirm(&write).await;
+        if let Err(DatabaseError::Lost { connection, .. }) = confirmed {
+            // A session that waits for a replica would outlive its connection.
+            let mut other = self.frame.questioner(session).await?;
+            end(&mut other.connection, connection.into()).await?;
+            other.give_back();
+        }
+        confirmed.map(|()| lent.give_back())
+    }
+
+    /// Makes prepared work durable before a vote in a data directory. By default, `XA PREPARE` waits for no replica in
+    /// MariaDB. A vote in the same database does.
+    pub(crate) async fn confirm_prepared(&self, session: &Session) -> Result<(), DatabaseError> {
+        if self.has_journal() {
+            return Ok(());
+        }
+        let mut lent = self.finisher(session).await?;
+        let is_semi_sync = lent.connection.is_semi_sync().await?;
+        lent.give_back();
+        match is_semi_sync {
+            true => self.confirm(session).await,
+            false => Ok(()),
+        }
     }
 
     /// What the marker of `txn` shows.

@@ -74,6 +74,10 @@ impl Store for MariadbAdapter {
         Ok(())
     }
 
+    async fn make_durable(&self) -> anyhow::Result<()> {
+        Ok(self.confirm(&*self.frame.session()?).await?)
+    }
+
     fn statement(&self, branch: &Branch, decision: Decision) -> String {
         match decision {
             Decision::Commit => format!("XA COMMIT {}", branch.name),

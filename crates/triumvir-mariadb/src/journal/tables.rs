@@ -100,6 +100,9 @@ impl Tables {
         changes: &Changes,
     ) -> Result<(), DatabaseError> {
         let mut statements = self.statements(changes);
+        if statements.is_empty() {
+            return Ok(());
+        }
         if statements.len() > 1 {
             statements.insert(0, "START TRANSACTION;".to_owned());
             statements.push("COMMIT;".to_owned());
@@ -107,7 +110,15 @@ impl Tables {
         for call in join(statements, "") {
             link.call(call).await?;
         }
-        Ok(())
+        if link.connection.is_acknowledged().await? {
+            return Ok(());
+        }
+        let name = &self.name;
+        let write = format!(
+            "INSERT INTO triumvir_participant (name, part, `key`, value) VALUES ({name}, '', '', ''); \
+             DELETE FROM triumvir_participant WHERE name = {name} AND part = '' AND `key` = ''"
+        );
+        link.connection.confirm(&write).await
     }
 
     fn statements(&self, changes: &Changes) -> Vec<String> {

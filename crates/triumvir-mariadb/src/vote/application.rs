@@ -57,6 +57,7 @@ impl MariadbAdapter {
             break match found {
                 Found::Detached(flush, seen) => {
                     flush.check().map_err(unavailable)?;
+                    self.confirm_prepared(&session).await.map_err(unavailable)?;
                     return Ok(Prepared::Yes {
                         results: [].into(),
                         write: Some(self.branches.vote(txn, &session.facts.store, Some(seen))),

@@ -3,7 +3,9 @@
 use std::collections::HashSet;
 
 use futures::future::join_all;
+use redb::TableDefinition;
 use triumvir_client::{Code, Failure, SagaSignal, State as TxnState};
+use triumvir_participant::Write;
 use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
 use triumvir_wire::sagas::Refusal;
 
@@ -11,6 +13,9 @@ use super::Relay;
 use crate::batches::Batch;
 use crate::part::{self, SagaCall};
 use crate::table::{Answer, Range, Row, State, Table};
+
+/// By destination, a text that changes with each write. MySQL does not replicate a write that changes nothing.
+const CONFIRMED: TableDefinition<'_, &str, &str> = TableDefinition::new("outbox_confirmed");
 
 /// How many calls are made at the same time.
 const CALLS_MAX: usize = 100;
@@ -124,7 +129,23 @@ impl<T: Table> Relay<T> {
         failure.or(ended.err().flatten()).map_or(marked, Err)
     }
 
+    /// Returns when the rows that were read are on the standby server, too. For a batch, its vote proves that.
+    async fn confirm(&self) -> Answer<()> {
+        let (at, new) = (
+            self.at.to_string(),
+            self.shared.client.draw_txn().to_string(),
+        );
+        let write = Write::new(at.len() + 64, move |write| {
+            write.insert(CONFIRMED, &*at, &*new)
+        });
+        let written = self.writes.force(write).await;
+        written.map_err(|error| error.to_string())
+    }
+
     async fn signal(&mut self, calls: &[(&Row, SagaCall)]) -> Answer<()> {
+        if !calls.is_empty() {
+            self.confirm().await?;
+        }
         let shared = self.shared.clone();
         let mut signalling = Vec::new();
         for (_, call) in calls {

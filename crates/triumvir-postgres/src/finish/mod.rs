@@ -24,6 +24,10 @@ use crate::vote::prepared::{Found, Look, Seen};
 const RETRY_MIN: Duration = Duration::from_millis(10);
 const RETRY_MAX: Duration = Duration::from_secs(5);
 
+/// A write that needs no table and no right. A transaction that has written nothing does not wait for standby servers.
+const CONFIRM: &str =
+    "select lo_unlink(lo_create(0)) where current_setting('synchronous_standby_names') <> ''";
+
 /// How a database transaction ended that is no longer prepared.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Fate {
@@ -42,6 +46,22 @@ impl PostgresAdapter {
         let look = Look { txn, answer };
         self.looks.send(look).await.map_err(|_| ended())?;
         seen.await.unwrap_or_else(|_| Err(ended()))
+    }
+
+    /// Returns when the synchronous standby servers have all that was seen in `session` so far.
+    pub(crate) async fn confirm(&self, session: &Session) -> Result<(), DatabaseError> {
+        let lent = self.frame.querier().await?;
+        if self.frame.session()?.number != session.number {
+            return Err(DatabaseError::Unreachable(
+                "the connection was lost".to_owned(),
+            ));
+        }
+        let write = lent.connection.client.batch_execute(CONFIRM);
+        let written = lent.connection.run_commit(write).await;
+        // A session that waits for a standby server would outlive its connection.
+        self.after_its_end("", written).await?;
+        lent.give_back();
+        Ok(())
     }
 
     /// Commits or rolls back the prepared transaction `found`, which was seen in `session` under

@@ -61,6 +61,10 @@ impl Store for PostgresAdapter {
         }
     }
 
+    async fn make_durable(&self) -> anyhow::Result<()> {
+        Ok(self.confirm(&*self.frame.session()?).await?)
+    }
+
     fn statement(&self, branch: &Branch, decision: Decision) -> String {
         match decision {
             Decision::Commit => format!("COMMIT PREPARED '{}'", branch.name),

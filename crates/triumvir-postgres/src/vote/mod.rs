@@ -66,6 +66,12 @@ impl PostgresAdapter {
                 Box::pin(self.undo_unlisted(txn, &seen, found)).await;
             }
         }
+        // The PREPARE may not have waited for the standby servers. A vote in the same database does.
+        if seen.has_standbys && !seen.session.facts.has_journal {
+            Box::pin(self.confirm(&seen.session))
+                .await
+                .map_err(unavailable)?;
+        }
         let branch = PostgresBranch {
             pieces,
             system: seen.session.facts.system,

@@ -38,6 +38,8 @@ pub(crate) struct Seen {
     pub(crate) found: Vec<Found>,
     /// A position in the server's log that is after all transactions that were found. 0 with a journal in the database.
     pub(crate) position: u64,
+    /// Whether the server has synchronous standby servers.
+    pub(crate) has_standbys: bool,
 }
 
 /// A request for everything that is prepared for `txn`.
@@ -61,7 +63,8 @@ fn query(facts: &Facts) -> String {
              p.database::text, p.database = current_database(), \
              coalesce(p.owner = session_user or pg_has_role(session_user, p.owner, \
                  case when current_setting('server_version_num')::int < 160000 then 'MEMBER' else 'SET' end), \
-                 current_setting('is_superuser') = 'on') \
+                 current_setting('is_superuser') = 'on'), \
+             current_setting('synchronous_standby_names') <> '' \
          from now left join pg_prepared_xacts p \
              on starts_with(p.gid, $1) and split_part(p.gid, '/', 3) = any($2)"
     )
@@ -120,17 +123,18 @@ pub(crate) async fn serve(
                 if !matches!(seen, Err(DatabaseError::Lost { .. })) {
                     ready = Some(open);
                 }
-                seen.map(|(found, position)| (session, found, position))
+                seen.map(|all| (session, all))
             }
             Err(error) => Err(error),
         };
         for Look { txn, answer } in looks.drain(..) {
             let answered = match &seen {
-                Ok((session, found, position)) => Ok(Seen {
+                Ok((session, (found, position, has_standbys))) => Ok(Seen {
                     session: session.clone(),
                     // Cloned, because several requests may name the same transaction.
                     found: found.get(&txn).cloned().unwrap_or_default(),
                     position: *position,
+                    has_standbys: *has_standbys,
                 }),
                 Err(error) => Err(error.clone()),
             };
@@ -142,7 +146,11 @@ pub(crate) async fn serve(
 
 type ByTxn = HashMap<TxnId, Vec<Found>>;
 
-async fn look(ready: &Ready, names: &Names, looks: &[Look]) -> Result<(ByTxn, u64), DatabaseError> {
+async fn look(
+    ready: &Ready,
+    names: &Names,
+    looks: &[Look],
+) -> Result<(ByTxn, u64, bool), DatabaseError> {
     let Ready {
         connection,
         statement,
@@ -152,14 +160,15 @@ async fn look(ready: &Ready, names: &Names, looks: &[Look]) -> Result<(ByTxn, u6
     let prefix = names.prefix();
     let query = async {
         let rows = connection.client.query(statement, &[&prefix, &ids]).await?;
-        let (mut found, mut position) = (ByTxn::new(), 0);
+        let (mut found, mut position, mut has_standbys) = (ByTxn::new(), 0, false);
         for row in &rows {
             position = row.try_get::<_, i64>(0)?.unsigned_abs();
+            has_standbys = row.try_get(8)?;
             if let Some((txn, one)) = read(row, names)? {
                 found.entry(txn).or_default().push(one);
             }
         }
-        Ok((found, position))
+        Ok((found, position, has_standbys))
     };
     connection.run(query).await
 }
