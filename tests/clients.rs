@@ -1,6 +1,7 @@
 //! Tests the client packages, mostly against real clusters. `clients/java` has most of its tests itself.
 
 mod defaults;
+mod failover;
 mod languages;
 mod patterns;
 mod plain;

@@ -6,6 +6,6 @@ mod costs;
 mod dumps;
 mod half_alive;
 pub(crate) mod hosted;
-mod mariadb;
+pub(crate) mod mariadb;
 mod outside;
 pub(crate) mod postgres;

@@ -1,6 +1,6 @@
 //! Rows of `triumvir_outbox` reach a stream of NATS exactly once and in order.
 
-mod broker;
+pub(crate) mod broker;
 mod crashes;
 mod faults;
 mod ordinary;

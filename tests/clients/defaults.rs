@@ -3,12 +3,14 @@
 //! Each package has a small application in `defaults`. For each line `NUMBER ITEM` of its input, it places an order in
 //! two databases. It answers with the line `order placed`, or with `order failed: ` and the error.
 
-mod application;
+pub(super) mod application;
 mod orders;
 mod scenario;
 
 use std::fs;
+use std::path::PathBuf;
 
+use tempfile::TempDir;
 use tokio::process::Command;
 use triumvir_tests::packages::pass;
 use triumvir_tests::path;
@@ -18,6 +20,8 @@ use super::languages::build_go;
 
 /// A JVM that runs for seconds gains nothing from its optimizing compiler.
 const QUICK_START: &str = "-XX:TieredStopAtLevel=1";
+/// The main class of the example for Spring Boot.
+pub(super) const JAVA_MAIN: &str = "src/main/java/shop/Shop.java";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rust() -> anyhow::Result<()> {
@@ -47,6 +51,15 @@ async fn node() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn java() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
+    let line = build_java(&[("defaults/Shop.java", JAVA_MAIN)], &directory).await?;
+    scenario::run(|shop| Application::process(shop, &line)).await
+}
+
+/// Builds that example, with files of `tests/clients` in the place of its own. Returns its command line.
+pub(super) async fn build_java(
+    files: &[(&str, &str)],
+    directory: &TempDir,
+) -> anyhow::Result<Vec<PathBuf>> {
     let example = directory.path().join("spring-boot");
     let sources = [
         "clients/java",
@@ -60,10 +73,9 @@ async fn java() -> anyhow::Result<()> {
             .arg(directory.path()),
     )
     .await?;
-    fs::copy(
-        path("tests/clients/defaults/Shop.java"),
-        example.join("src/main/java/shop/Shop.java"),
-    )?;
+    for (file, place) in files {
+        fs::copy(path("tests/clients").join(file), example.join(place))?;
+    }
     let mut maven = Command::new("mvn");
     maven.args(["--batch-mode", "--quiet", "package"]).args([
         "-Dquick",
@@ -73,15 +85,14 @@ async fn java() -> anyhow::Result<()> {
     pass(
         maven
             .env("JAVA_TOOL_OPTIONS", QUICK_START)
-            .current_dir(&directory),
+            .current_dir(directory),
     )
     .await?;
 
-    let line = [
+    Ok(vec![
         "java".into(),
         QUICK_START.into(),
         "-jar".into(),
         example.join("target/shop-1.jar"),
-    ];
-    scenario::run(|shop| Application::process(shop, &line)).await
+    ])
 }

@@ -10,7 +10,7 @@ mod connections;
 mod crashes;
 pub(crate) mod depot;
 mod encryption;
-mod failover;
+pub(crate) mod failover;
 mod point;
 mod proxy;
 mod server;

@@ -15,7 +15,7 @@ use crate::brokers::{activemq, rabbitmq};
 /// The subject, topic or queue that each broker has.
 pub(super) const TO: &str = "orders.new";
 
-pub(super) enum Broker {
+pub(crate) enum Broker {
     Nats(Nats),
     Kafka(Box<Judge>, Kafka),
     Rabbit(RabbitMq),
@@ -24,7 +24,7 @@ pub(super) enum Broker {
 
 impl Broker {
     /// Its stream takes all of `orders.>`.
-    pub(super) async fn nats(duplicate_window: Duration) -> anyhow::Result<Self> {
+    pub(crate) async fn nats(duplicate_window: Duration) -> anyhow::Result<Self> {
         let server = Nats::start().await?;
         let config = stream::Config {
             name: "ORDERS".to_owned(),
@@ -58,7 +58,7 @@ impl Broker {
         Ok(Self::Artemis(jms.into(), server))
     }
 
-    pub(super) fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         match self {
             Self::Nats(server) => server.url(),
             Self::Kafka(_, server) => server.url(),

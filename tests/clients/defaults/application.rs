@@ -1,21 +1,22 @@
 //! Starts an application, gives it orders, and kills it.
 
+use std::fmt::Display;
 use std::io::{PipeReader, PipeWriter, Write as _};
 use std::path::PathBuf;
 
 use anyhow::{Context as _, bail};
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
 use tokio::net::unix::pipe::Receiver;
-use tokio::process::Child;
+use tokio::process::{Child, Command};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use triumvir_client::Client;
-use triumvir_tests::{DEADLINE, Shop, remove_variables};
+use triumvir_tests::{DEADLINE, Shop, System, remove_variables};
 
 use super::orders;
 use crate::databases::postgres::example::encrypted;
 
-pub(super) struct Application {
+pub(crate) struct Application {
     running: Running,
     input: PipeWriter,
     output: Lines<BufReader<Receiver>>,
@@ -29,11 +30,15 @@ enum Running {
 impl Application {
     /// Starts a program that is told only the addresses and its certificate.
     pub(super) fn process(shop: &Shop, line: &[PathBuf]) -> anyhow::Result<Self> {
-        let replicas = shop.system.cluster.replicas();
+        Self::command(&shop.system, encrypted(shop, line)?)
+    }
+
+    /// Starts `command` with the addresses of the replicas.
+    pub(crate) fn command(system: &System, mut command: Command) -> anyhow::Result<Self> {
+        let replicas = system.cluster.replicas();
         let replicas: Vec<_> = replicas
             .map(|slot| slot.https_address().to_string())
             .collect();
-        let mut command = encrypted(shop, line)?;
         remove_variables(&mut command);
         command.env("REPLICAS", replicas.join(","));
         Self::start(|input, output| {
@@ -70,12 +75,12 @@ impl Application {
         })
     }
 
-    pub(super) fn order(&mut self, number: u32, item: &str) -> anyhow::Result<()> {
-        Ok(writeln!(self.input, "{number} {item}")?)
+    pub(crate) fn order(&mut self, head: impl Display, item: &str) -> anyhow::Result<()> {
+        Ok(writeln!(self.input, "{head} {item}")?)
     }
 
     /// Waits for the next answer. Other lines are the application's log.
-    pub(super) async fn answer(&mut self) -> anyhow::Result<String> {
+    pub(crate) async fn answer(&mut self) -> anyhow::Result<String> {
         loop {
             let line = timeout(DEADLINE, self.output.next_line()).await;
             let Some(line) = line.context("the application does not answer")?? else {

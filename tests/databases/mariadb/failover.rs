@@ -14,7 +14,9 @@ use triumvir_tests::{Setup, orders, stock};
 use super::depot::{Depot, USER, server, wait_sql};
 
 /// An address that leads to the server in `target`.
-async fn moving_address(target: watch::Receiver<SocketAddr>) -> anyhow::Result<SocketAddr> {
+pub(crate) async fn moving_address(
+    target: watch::Receiver<SocketAddr>,
+) -> anyhow::Result<SocketAddr> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?;
     tokio::spawn(async move {
