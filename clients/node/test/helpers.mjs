@@ -1,9 +1,11 @@
 // These helpers need no server.
 
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { setTimeout } from "node:timers/promises";
+import { promisify } from "node:util";
 import { Triumvir } from "triumvir";
 import { Fake } from "triumvir/testing";
 
@@ -48,6 +50,22 @@ export function working(test, saga, options) {
   // Its last claim takes up to a second, for which the next test need not wait.
   test.after(() => controller.abort());
   return () => (controller.abort(), worker);
+}
+
+/** In another process, ends a saga for each key, whose call blocks for two leases. Returns the key of each run. */
+export async function blockingRuns(options, kind, keys, flags = []) {
+  const program = `
+    const [{ Triumvir }, [options, kind, keys], runs] = [require("triumvir"), JSON.parse(process.argv[1]), []];
+    const render = (call) => (runs.push(call.sagaKey), Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 4000));
+    const [saga, stop] = [new Triumvir(options).saga(kind).call("render", render, { timeout: 60000 }), new AbortController()];
+    Promise.all(keys.map((key) => saga.start(key))).then(async (started) => {
+      saga.work({ signal: stop.signal }).then(() => console.log(JSON.stringify(runs.sort())));
+      await Promise.all(started.map((one) => one.wait()));
+      stop.abort();
+    });`;
+  const args = [...flags, "--eval", program, JSON.stringify([options, kind, keys])];
+  const { stdout } = await promisify(execFile)(process.execPath, args, { cwd: new URL("..", import.meta.url) });
+  return JSON.parse(stdout);
 }
 
 export const workersStopped = () => Promise.all(workers);

@@ -13,7 +13,7 @@ import { setTimeout } from "node:timers/promises";
 import { inspect, promisify } from "node:util";
 import { Refused, Unavailable, Unknown } from "triumvir";
 import { LocalCluster } from "triumvir/testing";
-import { client, ending, ignore, until, working } from "./shop.mjs";
+import { blockingRuns, client, ending, ignore, until, working } from "./shop.mjs";
 
 const CONFIG = `
 [issuer.test]
@@ -91,6 +91,13 @@ describe("credentials that change", () => {
     const web = client({ replicas, credentials, logger: { warn: (line) => logged.push(line) }, ...options });
     return { web, file, count: (text) => logged.filter((line) => line.includes(text)).length };
   }
+
+  test("a call that blocks the event loop keeps its lease, with a certificate or a token", async () => {
+    const [credentials, tokenFile] = [join(cwd, "certs/client-web"), join(cwd, "busy.token")];
+    writeFileSync(tokenFile, token());
+    const runs = [{}, { tokenFile }].map((more, i) => blockingRuns({ replicas, credentials, ...more }, `busy-${i}`, ["a"]));
+    assert.deepEqual(await Promise.all(runs), [["a"], ["a"]]);
+  });
 
   test("a token rotates, and an expired one is refused", async () => {
     const [{ web, file, count }, expired] = [withToken(), token(-3600)];

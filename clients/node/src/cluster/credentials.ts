@@ -15,6 +15,8 @@ export type Settings = Pick<Options, "credentials" | "tokenFile">;
 /** What one request uses. With a token, it always has a context. */
 export interface Access {
   context?: SecureContext;
+  /** What the context is made of: the CA, the certificate and the key, as far as they are given. */
+  files?: Buffer[];
   token?: string;
 }
 
@@ -39,7 +41,8 @@ export class Credentials {
       if (!named && existsSync(token) && !existsSync(cert) && !existsSync(key)) this.#tokenFile = token;
       this.#tlsFiles = this.#tokenFile ? [ca] : [ca, cert, key];
     }
-    if (directory || named) this.#access = { context: this.#readContext(), token: this.#readToken() };
+    if (!directory && !named) return;
+    this.#access = { context: this.#readContext(), files: this.#contents, token: this.#readToken() };
   }
 
   /** What was last usable outlasts a writer that is not atomic. */
@@ -57,7 +60,11 @@ export class Credentials {
       }
     };
     const { context, token } = this.#access;
-    this.#access = { context: tried(() => this.#readContext(), context), token: tried(() => this.#readToken(), token) };
+    this.#access = {
+      context: tried(() => this.#readContext(), context),
+      files: this.#contents,
+      token: tried(() => this.#readToken(), token),
+    };
     const complaint = complaints.join("; ");
     if (complaint && complaint !== this.#complaint) this.#warn(`keeping the last usable credentials: ${complaint}`);
     this.#complaint = complaint;

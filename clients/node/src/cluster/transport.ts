@@ -60,15 +60,18 @@ export class Transport {
    * credentials have never been usable.
    */
   send(replica: string, request: Request): Promise<Reply> {
-    // The environment is read at the first use.
-    const credentials = (this.#credentials ??= this.#open());
-    const used = credentials.current();
+    const used = this.access();
     return this.sendOnce(replica, request, used).then((reply) => {
       if (!("status" in reply && DENIALS.includes(reply.status))) return reply;
-      const fresh = credentials.current({ atOnce: true });
+      const fresh = this.access({ atOnce: true });
       const hasChanged = fresh.context !== used.context || fresh.token !== used.token;
       return hasChanged && isNotApplied(reply.text) ? this.sendOnce(replica, request, fresh) : reply;
     });
+  }
+
+  /** The environment is read at the first use. */
+  access(options?: { atOnce: boolean }): Access {
+    return (this.#credentials ??= this.#open()).current(options);
   }
 
   close(): void {

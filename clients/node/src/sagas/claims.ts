@@ -61,7 +61,7 @@ export class Claims {
   wasAccepted = false;
   private readonly old: string;
   /** The body of a claim, up to its `claim` text. */
-  private readonly head: string;
+  private head: string;
   private oldUntil = -Infinity;
   private notice?: unknown;
   private readonly notices = new Seldom();
@@ -81,6 +81,11 @@ export class Claims {
     if (this.lease < LEASE_MIN) throw new Malformed(`\`lease\` is at least ${LEASE_MIN} milliseconds: ${this.lease}`);
     this.old = JSON.stringify(plan);
     this.head = JSON.stringify({ ...plan, worker, lease_millis: this.lease }).slice(0, -1);
+  }
+
+  /** Asks for leases that outlast every attempt, unless the application has chosen their time. */
+  lengthenLease(): void {
+    this.head = this.head.replace(/\d+$/, String(this.options.lease === undefined ? LEASE_MAX : this.lease));
   }
 
   next(text: string): string {

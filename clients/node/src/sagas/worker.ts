@@ -81,10 +81,20 @@ export class Worker {
   }
 
   async run(): Promise<void> {
+    if (!this.cluster.standIn) await this.keepLeases();
     await Promise.all(Array.from({ length: this.concurrency }, () => this.serve()));
     this.leases.close();
     await this.sweeper.stop();
     if (this.refusal) throw this.refusal;
+  }
+
+  private async keepLeases(): Promise<void> {
+    try {
+      await this.leases.keep((error) => (this.refusal = error));
+    } catch (error) {
+      this.claims.lengthenLease();
+      this.log.warn(`the worker for ${this.kind} has no thread for its leases, so their default is 5 minutes: ${shown(error)}`);
+    }
   }
 
   private get isStopped(): boolean {
@@ -157,6 +167,7 @@ export class Worker {
     const code = this.plan.code.get(claim.step);
     const run = claim.undo ? code?.undo : code?.run;
     if (!code || !run) throw new Error(`${what} is not declared`);
+    if (this.leases.mayHaveLapsed) await this.leases.verify(state.id, expiry);
     const { database, isolation } = code;
     state.isPrompt = !this.slow.has(claim.key) && !claim.failures;
     state.holdings.reserved = this.reserved.get(run) ?? [];
