@@ -2,8 +2,9 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import type { Branch } from "./branches/branch";
-import { STRAY } from "./branches/mistakes";
+import { EARLIER, STRAY } from "./branches/mistakes";
 import type { Task } from "./branches/savepoints";
+import { onlyReads } from "./branches/statements";
 import { shared } from "./shared";
 import type { State } from "./state";
 
@@ -15,6 +16,14 @@ interface Scope {
   isMock?: boolean;
 }
 
+/** A branch that is taking its connection. */
+interface Opening {
+  /** The last one that it has got from a guarded pool. */
+  connection?: object;
+}
+
+/** By the empty list of scopes in which each runs. */
+const openings = shared("openings", () => new WeakMap<object, Opening>());
 const storage = shared("scopes", () => new AsyncLocalStorage<readonly Scope[] | undefined>());
 
 /**
@@ -34,6 +43,29 @@ export function around(): State | undefined {
 export function refuseStray(): void {
   const state = around();
   if (state) throw state.refuse(STRAY);
+}
+
+/** The error for a statement on a connection that the application has taken before the transaction. That may only read. */
+export function earlierWrite(sql: unknown): Error | undefined {
+  const state = around();
+  return state && !onlyReads(sql) ? state.refuse(EARLIER) : undefined;
+}
+
+export function refuseEarlierWrite(sql: unknown): void {
+  const refusal = earlierWrite(sql);
+  if (refusal) throw refusal;
+}
+
+/** As `outside`. Until `work` calls `opened`, the connections that it takes are those of a branch. */
+export function toOpen<R>(work: (opened: () => void) => R): R {
+  const none: Scope[] = [];
+  openings.set(none, {});
+  return storage.run(none, work, () => void openings.delete(none));
+}
+
+export function opening(): Opening | undefined {
+  const store = storage.getStore();
+  return store && openings.get(store);
 }
 
 export function inside<R>(scope: Scope, work: () => R): R {

@@ -153,7 +153,7 @@ export function causes(error: unknown): Failure[] {
 /** The SQLSTATE of an error from PostgreSQL, or the number of one from MariaDB or MySQL. */
 export function codeOf({ code, errno, severity, sqlState, originalCode }: Failure): string | undefined {
   if (errno && errno > 0 && sqlState !== undefined) return String(errno);
-  return originalCode ?? (severity && typeof code === "string" ? code : undefined);
+  return originalCode ?? (severity && typeof code === "string" && code.length === 5 ? code : undefined);
 }
 
 /** The code of the innermost error from a database. */
@@ -161,10 +161,10 @@ export function serverCode(error: unknown): string | undefined {
   return causes(error).map(codeOf).findLast(Boolean);
 }
 
-/** Drizzle wraps every error of a query, and so would hide the name of a mistake. */
+/** Drizzle and Prisma 8 wrap every error of a query, and so would hide the name of a mistake. */
 export function unwrapped(error: unknown): unknown {
   const [outer, inner] = causes(error);
-  return inner instanceof NotPrepared && "query" in outer ? inner : error;
+  return inner instanceof NotPrepared && ("query" in outer || outer.name === "SqlConnectionError") ? inner : error;
 }
 
 /** Any value, for a message. */

@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import mysql from "mysql2/promise";
 import pg from "pg";
-import { AlreadyDone, guarded } from "triumvir";
-import { LIBRARIES } from "./libraries.mjs";
+import { AlreadyDone } from "triumvir";
+import { guarded, LIBRARIES } from "./libraries.mjs";
 import * as shop from "./shop.mjs";
 
 const { assertRows, client, described, ending, gate, ignore, insert, isMariadb, isMysql, newPool } = shop;

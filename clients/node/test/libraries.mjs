@@ -7,7 +7,7 @@ import { Kysely, MysqlDialect, PostgresDialect, sql } from "kysely";
 import mysql from "mysql2";
 import postgres from "postgres";
 import { DataTypes, Sequelize } from "sequelize";
-import { guarded } from "triumvir";
+import * as triumvir from "triumvir";
 import { DataSource, EntitySchema } from "typeorm";
 import { DATABASES, insert, isMysql, newPool, rowsOf, settings } from "./server.mjs";
 
@@ -30,6 +30,17 @@ const PrismaClient = getPrismaClient({
     },
   },
 });
+
+const { default: prisma8 } = isMysql ? {} : await import("@prisma/orm-postgres/runtime");
+const contracts = isMysql ? undefined : await import("@prisma/orm-postgres/contract-builder");
+const contract = contracts?.defineContract(
+  { requiredCapabilities: [...contracts.postgres15, ...contracts.postgresDriver] },
+  ({ field, model, type }) => ({ models: { t: model("t", { fields: { n: field.column(type.Int()).id() } }) } }),
+);
+export const newPrisma8 = (options) => prisma8({ contract, log: { info() {}, warn() {}, error() {} }, ...options });
+
+/** Prisma 8 is guarded by its pool. */
+export const guarded = (db) => (db.contract ? db : triumvir.guarded(db));
 
 export const table = isMysql
   ? core.mysqlTable("t", { n: core.int().primaryKey() })
@@ -147,6 +158,25 @@ export const LIBRARIES = {
     close: destroy,
   },
   ...(!isMysql && {
+    "Prisma 8": {
+      ...builder,
+      open(name, user, options) {
+        const pool = guarded(newPool(name, user));
+        return Object.assign(newPrisma8({ pg: pool, ...options }), { pool });
+      },
+      async run(db, text) {
+        const raw = (text) => db.raw.sql(Object.assign([text], { raw: [text] }));
+        const [, setting] = /^show (\S+)$/.exec(text) ?? [];
+        if (!setting && !/^select [^;]*$/.test(text)) return db.execute(raw(text).affectedCount().build());
+        // Prisma must know the columns.
+        const json = `select to_json(r)::text as json from (${setting ? `select current_setting('${setting}')` : text}) r`;
+        const rows = await db.query(raw(json).returnsRow({ json: "pg/text@1" }).build());
+        return rows.map((row) => JSON.parse(row.json));
+      },
+      rows: same,
+      write: async (db, n) => db.orm.public.t.create({ n }),
+      close: (db) => db.close().then(() => db.pool.end()),
+    },
     "postgres.js": {
       open: newPostgresJs,
       run: (sql, text) => sql.unsafe(text),

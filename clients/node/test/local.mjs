@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
 import mysql from "mysql2/promise";
 import pg from "pg";
-import { guarded, Later, Refused } from "triumvir";
-import { LIBRARIES } from "./libraries.mjs";
+import { Later, Refused } from "triumvir";
+import { guarded, LIBRARIES } from "./libraries.mjs";
 import * as shop from "./shop.mjs";
 
 const { assertRows, behindGateway, client, described, ending, gate, ignore, insert, isMysql, newPool } = shop;

@@ -137,3 +137,15 @@ describe("the outbox", () => {
     assert.equal((await takeRows()).length, 1);
   });
 });
+
+if (isMysql) {
+  test("a row that is written to a pool without autocommit commits alone", async (test) => {
+    const pool = shop.newPool("orders", undefined, 1);
+    test.after(() => pool.end());
+    await pool.query("set autocommit = 0");
+    await takeRows();
+    await writeThree(pool);
+    await pool.query("rollback");
+    assert.deepEqual(await takeRows(), THREE);
+  });
+}

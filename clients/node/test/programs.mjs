@@ -5,7 +5,7 @@ import { execFile } from "node:child_process";
 import { readFile } from "node:fs/promises";
 import { before, describe, test } from "node:test";
 import { promisify } from "node:util";
-import { cluster, ending, isMysql, query, triumvir, until } from "./shop.mjs";
+import { cluster, ending, isMysql, nextNumber, query, setEnvironment, triumvir, until } from "./shop.mjs";
 
 const read = (path) => readFile(new URL(`../../../docs/${path}`, import.meta.url), "utf8");
 
@@ -26,6 +26,34 @@ if (!isMysql) {
   });
 
   describe("the examples of sagas", { concurrency: true }, declare);
+
+  test("the NestJS application has the code of its page, places whole orders, and stops", async (test) => {
+    const [source, page] = await Promise.all([read("examples/node/nestjs/main.ts"), read("use/nestjs.md")]);
+    for (const [, code] of page.matchAll(/```ts\n(.*?)```/gs)) assert(source.includes(code), code);
+    const number = 1000 + nextNumber();
+    const item = `pen ${number}`;
+    await query("orders", "create table if not exists placed_orders (number int primary key, item text)");
+    await query("stock", `create table if not exists items (name text, in_stock int); insert into items values ('${item}', 1)`);
+    const { default: typescript } = await import("typescript");
+    const compilerOptions = { target: "es2022", module: "es2022", experimentalDecorators: true, emitDecoratorMetadata: true };
+    setEnvironment(test, { PORT: "0" });
+    const running = run(typescript.transpileModule(source, { compilerOptions }).outputText);
+    test.after(() => running.child.kill("SIGKILL"));
+    let text = "";
+    running.child.stdout.on("data", (more) => (text += more));
+    const line = /listening at (\S+)\n/;
+    await Promise.race([running, until(() => line.test(text))]);
+    const post = async (number) => {
+      const [headers, body] = [{ "content-type": "application/json" }, JSON.stringify({ number, item })];
+      return (await fetch(`${line.exec(text)[1]}/orders`, { method: "POST", headers, body })).status;
+    };
+    assert.deepEqual([await post(number), await post(number + 1)], [201, 409]);
+    assert.equal(await ending(triumvir.saga("shipping").handle(number)), "done");
+    assert.deepEqual(await query("orders", `select number from placed_orders where item = '${item}'`), [{ number }]);
+    assert.deepEqual(await query("stock", `select in_stock from items where name = '${item}'`), [{ in_stock: 0 }]);
+    running.child.kill("SIGTERM");
+    await assert.rejects(running, { signal: "SIGTERM" });
+  });
 }
 
 function declare() {

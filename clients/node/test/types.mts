@@ -1,5 +1,6 @@
 // Is only compiled: the published types fit those of the drivers.
 
+import type { PostgresClient, PostgresTransactionContext } from "@prisma/orm-postgres/runtime";
 import type { NodePgDatabase } from "drizzle-orm/node-postgres";
 import type { Knex } from "knex";
 import type { Kysely } from "kysely";
@@ -23,6 +24,9 @@ export const blocksGet: [
   Same<ConnectionOf<callbacks.Pool>, callbacks.PoolConnection>,
   Same<ConnectionOf<Knex>, Knex>,
 ] = [true, true, true, true, true, true];
+
+type Contract = Parameters<typeof import("@prisma/orm-postgres/runtime").default>[0]["contract"];
+export const prisma8Gives: Same<HandleOf<PostgresClient<Contract>>, PostgresTransactionContext<Contract>> = true;
 
 type Tables = Kysely<{ t: { n: number } }>;
 type Prisma = { $transaction(work: unknown): Promise<unknown>; t: { count(): Promise<number> } };

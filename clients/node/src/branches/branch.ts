@@ -2,7 +2,7 @@
 
 import type { Visit } from "../block";
 import type { Database } from "../cluster/cluster";
-import { outside } from "../context";
+import { outside, toOpen } from "../context";
 import type { Session } from "../drivers/driver";
 import type { Source } from "../drivers/sources";
 import { NotPrepared, serverCode, shown } from "../errors";
@@ -93,7 +93,14 @@ export abstract class Branch {
       opened.resolve();
       return this.held.promise;
     };
-    const ended = outside(async () => this.source.driver.withSession(work, this.gate)).then(
+    const run = async (taken: () => void) => {
+      try {
+        await this.source.driver.withSession((session) => (taken(), work(session)), this.gate);
+      } finally {
+        taken();
+      }
+    };
+    const ended = toOpen(run).then(
       () => {
         this.hasEnded = true;
         if (!this.session) opened.reject(new TypeError("the driver has not called `work`"));

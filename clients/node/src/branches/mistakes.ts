@@ -42,6 +42,9 @@ export const ALREADY_OPEN =
 export const UNFINISHED = "the block ends before one of its queries, cursors or streams: an `await` is missing";
 export const LATE = "the connection is used after its block has ended: an `await` may be missing";
 export const OUTLIVES = "a statement from `prepare` could outlive the block: use `execute`";
+export const EARLIER =
+  "a write through a connection or a transaction from before this one, such as that of `@Transactional`, would commit " +
+  "by itself. Send it through the handle that `at` gives, or use `independent`";
 export const STRAY =
   "a query outside the block of its database, or past that block's handle, would commit by itself. " +
   "Send it through the handle that `at` gives, or use `independent`";

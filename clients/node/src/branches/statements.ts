@@ -96,3 +96,11 @@ function endOfComment(sql: string, from: number): number {
   }
   return sql.length;
 }
+
+/** Whether the text is known to have only queries. It cannot tell what a function does. */
+export function onlyReads(sql: unknown): boolean {
+  if (typeof sql !== "string") return false;
+  const isQuery = ({ text, start }: Statement) =>
+    /^[\s(]*($|(select|show|fetch|table|values)\b|with\b(?!.*\b(insert|update|delete|merge)\b))/is.test(text.slice(start));
+  return ofPostgres(sql).every(isQuery);
+}

@@ -72,5 +72,8 @@ function textOf(query: Native): string {
     if (Array.isArray(chunk.value)) return chunk.value.join("");
     return typeof chunk.value === "string" ? `"${chunk.value.replaceAll('"', '""')}"` : UNKNOWN;
   };
-  return ofChunk(query.getSQL?.());
+  const template = query.getSQL();
+  if (template.queryChunks) return ofChunk(template);
+  // The gate would not see a COMMIT or a ROLLBACK.
+  throw new TypeError("this version of Drizzle is not supported: the package needs the `queryChunks` of a template");
 }

@@ -10,6 +10,7 @@ import { ignore } from "../waiting";
 import type { Method, Native } from "./driver";
 import { IS_HANDLE, type Lender, type NativeSession, owners, type Wire } from "./native";
 import { pg } from "./pg";
+import { noteTaken } from "./taken";
 
 /** One kind of pool. */
 export interface Pool {
@@ -50,17 +51,21 @@ function blockOn(lender: Lender): { isOpen: boolean; lend(): Native } | undefine
 }
 
 /** Gives the caller the connection of its block, or an error, or outside a transaction whatever `usual` gives. */
-function route(lender: Lender, usual: (callback: Method) => void, callback: Method): void {
+function route(lender: Lender, wire: Wire, usual: (callback: Method) => void, callback: Method): void {
   const [own, state] = [lentBy(lender), around()];
   if (own) return callback(undefined, own, own.release);
-  if (!state) return usual(bound(callback));
+  const take: Method = (error, connection, ...rest) => {
+    if (!error) noteTaken(connection, wire);
+    callback(error, connection, ...rest);
+  };
+  if (!state) return usual(bound(take));
   const block = blockOn(lender);
   if (block?.isOpen) {
     const handle = block.lend();
     callback(undefined, handle, handle.release);
   } else if (state.phase !== "committing" || !state.decision) {
     process.nextTick(callback, state.refuse(STRAY), undefined, ignore);
-  } else state.decision.catch(ignore).then(() => route(lender, usual, callback));
+  } else state.decision.catch(ignore).then(() => route(lender, wire, usual, callback));
 }
 
 /** Kysely and Drizzle have no listener on a connection that they hold, so its loss would end the process. */
@@ -74,9 +79,9 @@ function listen(connection: Native): void {
 
 export const pgPool: Pool = {
   lender: (pool) => ({ acquire: () => pool.connect(), release: (client, isClosed) => client.release(isClosed) }),
-  guard(pool, lender) {
+  guard(pool, lender, wire) {
     const [connect, query] = [pool.connect.bind(pool), pool.query.bind(pool)];
-    const routed = (callback: Method) => route(lender, connect, callback);
+    const routed = (callback: Method) => route(lender, wire, connect, callback);
     const promised = promisify(routed);
     pool.connect = (callback?: Method) => (callback ? routed(callback) : promised());
     pool.query = (...args: unknown[]) => {
@@ -97,9 +102,9 @@ export const mysqlPool: Pool = {
     acquire: promisify((callback: Method) => pool.getConnection(callback)),
     release: (connection, isClosed) => isClosed || connection.release(),
   }),
-  guard(pool, lender) {
+  guard(pool, lender, wire) {
     const [get, release] = [pool.getConnection.bind(pool), pool.releaseConnection.bind(pool)];
-    pool.getConnection = (callback: Method) => route(lender, get, callback);
+    pool.getConnection = (callback: Method) => route(lender, wire, get, callback);
     const query = pool.query.bind(pool);
     // The pool would hide the callback in a command.
     pool.query = (...args: unknown[]) => {
@@ -116,10 +121,10 @@ export const mysqlPool: Pool = {
 export const knexPool: Pool = {
   // Knex drops a connection that is closed.
   lender: (client) => ({ acquire: () => client.acquireConnection(), release: (one) => client.releaseConnection(one) }),
-  guard(client, lender) {
+  guard(client, lender, wire) {
     const [acquire, release] = [client.acquireConnection.bind(client), client.releaseConnection.bind(client)];
     const usual = (callback: Method) => acquire().then((connection: unknown) => callback(null, connection), callback);
-    client.acquireConnection = promisify((callback: Method) => route(lender, usual, callback));
+    client.acquireConnection = promisify((callback: Method) => route(lender, wire, usual, callback));
     client.releaseConnection = async (connection: Native) => connection[IS_HANDLE] || release(connection);
   },
 };

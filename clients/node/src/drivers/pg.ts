@@ -29,7 +29,7 @@ export const pg: Wire = {
   },
   replacement(name, loan) {
     const { gate, lender } = loan;
-    if (name === "query") return (...args) => query(loan, args);
+    if (name === "query") return (...args) => gatedQuery(loan, args);
     if (name === "release" && !lender.isSingle) return (isBroken) => void (isBroken && gate.note(CLOSED));
     if (name !== "end") return undefined;
     return async (callback) => {
@@ -59,7 +59,7 @@ function callbackOf(args: Native[]): Method | undefined {
   return [args[2], args[1], args[0]?.callback].find((one) => typeof one === "function");
 }
 
-function query(loan: Loan, args: Native[]): unknown {
+export function gatedQuery(loan: Pick<Loan, "gate" | "call">, args: Native[]): unknown {
   const [given, values] = args;
   if (given?.submit) {
     // A cursor or a stream.

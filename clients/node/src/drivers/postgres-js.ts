@@ -1,6 +1,6 @@
 // postgres.js. Its queries are lazy, and may be fragments of others. So each passes the gate when it is awaited.
 
-import { refuseStray } from "../context";
+import { opening, refuseEarlierWrite, refuseStray } from "../context";
 import { ignore } from "../waiting";
 import { inTurn, type Library, type Method, type Native } from "./driver";
 import { Level } from "./levels";
@@ -13,7 +13,7 @@ const QUERIES = new Set<unknown>(["unsafe", "file", "batch"]);
 /** What happens when a query starts. */
 interface Hooks {
   run(query: Native, sql?: string, values?: unknown): Promise<unknown>;
-  check(): void;
+  check(sql?: string): void;
 }
 
 export const isGuarded = (sql: Native): boolean => Boolean(sql[IS_GUARDED]);
@@ -31,18 +31,27 @@ export const postgresJs: Library = {
   }),
 
   guard(sql) {
-    const refusing =
-      (name: string) =>
-      async (...args: unknown[]) => (refuseStray(), sql[name](...args));
     const own = {
       [IS_GUARDED]: true,
-      begin: refusing("begin"),
-      reserve: refusing("reserve"),
-      notify: refusing("notify"),
+      begin: async (...args: unknown[]) => (refuseStray(), sql.begin(...(opening() ? args : args.map(withTaken)))),
+      reserve: async (...args: unknown[]) => (refuseStray(), sql.reserve(...args).then(opening() ? undefined : taken)),
+      notify: async (...args: unknown[]) => (refuseStray(), sql.notify(...args)),
     };
     return hooked(sql, { run: async (query) => (refuseStray(), query), check: refuseStray }, own);
   },
 };
+
+/** Guards a transaction or a connection that the application has for itself. */
+function taken(sql: Native): unknown {
+  const run = async (query: Native, text?: string) => (refuseEarlierWrite(text), query);
+  const nested = (name: string) => [name, (...args: unknown[]) => sql[name](...args.map(withTaken))];
+  const own = Object.fromEntries(["begin", "savepoint"].filter((name) => sql[name]).map(nested));
+  return hooked(sql, { run, check: refuseEarlierWrite }, own);
+}
+
+function withTaken(work: unknown): unknown {
+  return typeof work === "function" ? (sql: Native) => work(taken(sql)) : work;
+}
 
 function handleOf(tx: Native, level: Level): unknown {
   const run = (query: Native, sql?: string, values?: unknown) =>
@@ -86,7 +95,7 @@ function lazy(query: Native, hooks: Hooks, text: () => string | undefined, value
       return (...args: unknown[]) => {
         if (PROMISE.has(name)) return started()[name](...args);
         if (name === "execute") return (started().catch(ignore), proxy);
-        if (STREAMS.has(name)) hooks.check();
+        if (STREAMS.has(name)) hooks.check(text());
         const returned = member.apply(query, args);
         return returned === query ? proxy : returned;
       };

@@ -12,6 +12,7 @@ const NESTED_WRITE = /^(create|connect|disconnect|update|upsert|delete|set$)/;
 const READS = /^(find(Unique|First)(OrThrow)?|findMany|count|aggregate|groupBy)$/;
 const WRITES = /^((create|update|delete)(Many(AndReturn)?)?|upsert)$/;
 const RAW = ["$executeRaw", "$executeRawUnsafe", "$queryRaw", "$queryRawUnsafe", "$queryRawTyped"];
+const UNSUPPORTED = "this version of Prisma is not supported: the package needs";
 const GUARD_LAST = "call `guarded` on the result of your last `$extends`, and register what it returns";
 
 /** By the result of `guarded`. */
@@ -45,6 +46,7 @@ export const prisma: Library = {
     guardAncestors(client);
     const $allOperations = async ({ args, query }: Native) => (refuseStray(), query(args));
     const copy = client.$extends({ client: { $triumvirGuard: () => true }, query: { $allOperations } });
+    if (!copy.$parent) throw new TypeError(`${UNSUPPORTED} its \`$parent\``);
     originals.set(copy, client);
     return copy;
   },
@@ -102,6 +104,7 @@ function handleOf(tx: Native, level: Level): unknown {
 
 async function operate(gate: Gate, plain: Native, { model, operation, args, query }: Native): Promise<unknown> {
   const sql = model ? undefined : Array.isArray(args) ? args[0] : (args.sql ?? args.strings?.join("?"));
+  if (!model && sql === undefined) throw new TypeError(`${UNSUPPORTED} the text of ${operation}`);
   const raw = operation.startsWith("$query") ? "$queryRawUnsafe" : "$executeRawUnsafe";
   let harmless: unknown;
   const send = async (replacement?: string) => {

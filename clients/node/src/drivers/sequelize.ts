@@ -1,7 +1,8 @@
 // Sequelize 6. Its methods `query` and `transaction` are wrapped, so that the queries of a branch pass the gate.
 
 import { TEMPORARY_FUNCTION } from "../branches/mistakes";
-import { refuseStray } from "../context";
+import { refuseEarlierWrite, refuseStray } from "../context";
+import { shared } from "../shared";
 import { inTurn, isSelect, type Library, type Method, type Native } from "./driver";
 import { Level } from "./levels";
 import { markUnstored, noteSave, type Save } from "./objects";
@@ -17,12 +18,17 @@ const OPENING = Symbol("opening");
 const ADMITTED = Symbol("admitted");
 /** An option of the statements that begin and roll back a nested transaction: a function that returns their text. */
 const NESTED = Symbol("nested");
+/** An option with the text of its query, which hooks do not get otherwise. */
+const TEXT = Symbol("text");
 // A retry would hide a failure from the gate.
 const ONCE = { [ADMITTED]: true, retry: { max: 1 } };
 // `findOrCreate` catches a duplicate key in this function, with which PostgreSQL prepares no transaction.
 const FUNCTION = /^CREATE OR REPLACE FUNCTION pg_temp\.testfunc\(/;
 const INSERT_IN_FUNCTION =
   /^.*? AS (\$func_\w+\$) BEGIN (INSERT .*) RETURNING \* INTO response; .*? END \1 LANGUAGE plpgsql; SELECT (.*), testfunc\.\w+ FROM /s;
+
+/** The connections that branches have now. */
+const ofBranches = shared("connections of Sequelize", () => new WeakSet<object>());
 
 /** The transaction of a branch, or one inside it. */
 interface Handle {
@@ -66,6 +72,7 @@ export const sequelize: Library = {
         });
         const root: Handle = { level: new Level(gate) };
         handles.set(transaction, root).set(connection, root);
+        ofBranches.add(connection);
         const close = () => (root.closed ??= database.connectionManager.destroyConnection(connection));
         // These would give the connection back, with the open branch.
         const [commit, rollback] = ["commit", "rollback"].map((name) => {
@@ -84,6 +91,7 @@ export const sequelize: Library = {
         unmark();
         root.isEnding = true;
         handles.delete(connection);
+        ofBranches.delete(connection);
         await (failure ? rollback() : commit());
       },
     };
@@ -91,6 +99,12 @@ export const sequelize: Library = {
 
   guard(database) {
     database.addHook("beforePoolAcquire", refuseStray);
+    const send = database.query.bind(database);
+    database.query = (sql: Native, options: Native) => send(sql, { ...options, [TEXT]: sql?.query ?? sql });
+    // Only here is it known which transaction a CLS namespace has given to the query.
+    database.addHook("beforeQuery", (options: Native, { connection }: Native) => {
+      if (!ofBranches.has(connection)) refuseEarlierWrite(options[TEXT]);
+    });
     return database;
   },
 };

@@ -10,6 +10,7 @@ import { lenders, single } from "./lenders";
 import { IS_HANDLE, type Lender, nativeDriver } from "./native";
 import { postgresJs } from "./postgres-js";
 import { prisma } from "./prisma";
+import { prisma8 } from "./prisma8";
 import { sequelize } from "./sequelize";
 import { guardedLender, shapeOf } from "./shapes";
 import { typeorm } from "./typeorm";
@@ -22,7 +23,7 @@ export interface Source {
   kind?: string;
 }
 
-const LIBRARIES: Library[] = [prisma, drizzle, typeorm, sequelize, kysely, postgresJs];
+const LIBRARIES: Library[] = [prisma, prisma8, drizzle, typeorm, sequelize, kysely, postgresJs];
 // These messages do not show the object, which may have a password.
 const UNSUPPORTED =
   "a database is a pool of pg or mysql2, an object of Prisma, TypeORM, Sequelize, Drizzle, Kysely, Knex or postgres.js, " +

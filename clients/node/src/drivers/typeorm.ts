@@ -2,7 +2,7 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import type { BranchGate } from "../branches/gate";
-import { refuseStray } from "../context";
+import { opening, refuseEarlierWrite, refuseStray } from "../context";
 import { deferred, ignore } from "../waiting";
 import type { Library, Native } from "./driver";
 import { Level } from "./levels";
@@ -99,12 +99,20 @@ export const typeorm: Library = {
 
   guard(source) {
     const create = source.createQueryRunner.bind(source);
-    source.createQueryRunner = (...args: unknown[]) => (refuseStray(), create(...args));
+    source.createQueryRunner = (...args: unknown[]) => {
+      refuseStray();
+      const runner = create(...args);
+      for (const name of opening() ? [] : ["query", "stream"]) {
+        const send = runner[name].bind(runner);
+        runner[name] = async (sql: string, ...rest: unknown[]) => (refuseEarlierWrite(sql), send(sql, ...rest));
+      }
+      return runner;
+    };
     return source;
   },
 };
 
-/** Makes the manager's `transaction` a savepoint, whose work gets a manager of its own. */
+/** Makes the manager's `transaction` a savepoint, whose work gets a manager of its own. Pins its repositories. */
 function withSavepoints(source: Native, runner: Native, manager: Native, level: () => Level): unknown {
   manager.transaction = (...args: Native[]) => {
     const work = (inner: Level) => {
@@ -113,7 +121,21 @@ function withSavepoints(source: Native, runner: Native, manager: Native, level: 
     };
     return level().transaction(work, args.length > 1 ? args[0] : undefined);
   };
+  for (const name of ["getRepository", "getTreeRepository", "withRepository"]) {
+    const get = manager[name].bind(manager);
+    manager[name] = (...args: unknown[]) => pinned(get(...args), manager);
+  }
   return manager;
+}
+
+/** typeorm-transactional gives every repository the manager of its own transaction. That of a handle keeps the handle. */
+function pinned(repository: Native, manager: Native): unknown {
+  const { extend } = Object.getPrototypeOf(repository);
+  const changeable = { configurable: true, writable: true };
+  return Object.defineProperties(repository, {
+    manager: { ...changeable, value: manager },
+    extend: { ...changeable, value: (methods: unknown) => pinned(extend.call(repository, methods), manager) },
+  });
 }
 
 /** The same runner, as an inner transaction uses it. */

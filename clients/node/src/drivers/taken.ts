@@ -1,0 +1,32 @@
+// Guards the connections that the application has taken from a pool for itself. A library may keep one in its own
+// context, and send the writes of a distributed transaction to it.
+
+import { bound, earlierWrite, opening } from "../context";
+import { shared } from "../shared";
+import type { Native } from "./driver";
+import { owners, type Wire } from "./native";
+
+/** By the connections whose methods are wrapped: whether the application was the last to take it, and not a branch. */
+const isTaken = shared("taken connections", () => new WeakMap<object, boolean>());
+
+/** The caller has got `connection` from a guarded pool. */
+export function noteTaken(connection: Native, wire: Wire): void {
+  const branch = opening();
+  if (branch) branch.connection = connection;
+  if (!isTaken.has(connection)) {
+    if (branch) return;
+    for (const name of wire.methods) if (connection[name]) guard(connection, name, wire);
+  }
+  isTaken.set(connection, !branch);
+}
+
+function guard(connection: Native, name: string, wire: Wire): void {
+  const method = connection[name];
+  connection[name] = function (...args: Native[]) {
+    if (!isTaken.get(connection) || owners.has(connection)) return method.apply(this, args);
+    const [given] = args;
+    const refusal = earlierWrite(given?.text ?? given?.sql ?? given?.cursor?.text ?? given);
+    if (refusal) return wire.fail(args, refusal);
+    return method.call(this, ...args.map((one) => (typeof one === "function" ? bound(one) : one)));
+  };
+}
