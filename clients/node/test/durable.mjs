@@ -8,7 +8,7 @@ import { AlreadyDone } from "triumvir";
 import { guarded, LIBRARIES } from "./libraries.mjs";
 import * as shop from "./shop.mjs";
 
-const { assertRows, client, described, ending, gate, ignore, insert, isMariadb, isMysql, newPool } = shop;
+const { assertRows, client, described, ending, ignore, insert, isMariadb, isMysql, newPool } = shop;
 const { nextNumber, query, rowsOf, settings, until, workersStopped, working } = shop;
 const PATIENT = { timeout: 300_000, pauseMax: 100 };
 
@@ -66,31 +66,6 @@ describe("what is believed", () => {
     assert.deepEqual(await query("orders", `select id from triumvir_step where kind = 'durable-${n}'`), []);
   });
 
-  test("after a slow commit, each library confirms its marker, and the hooks run once", async (test) => {
-    const [all, hooks, go] = [Object.values(LIBRARIES), [], gate()];
-    const written = new Set();
-    const run = async (library) => {
-      const [n, own] = [nextNumber(), closing(guarded(await library.open("orders", "app")), library.close)];
-      const write = async (step, db) => {
-        step.onCommit(() => hooks.push(n));
-        await library.write(db, n);
-        if (written.add(n).size === all.length) go.open();
-        await go;
-      };
-      assert.equal(await ending(started(test, own, write, n)), "done");
-      await assertRows(n, [n], []);
-    };
-    // Each round trip takes more than 100 ms, until all markers are committed.
-    const stall = async () => {
-      const timer = setInterval(Atomics.wait, 1, new Int32Array(new SharedArrayBuffer(4)), 0, 0, 110);
-      const count = async () => (await query("orders", `select n from t where n in (${[...written]})`)).length;
-      await until(async () => (await count()) === all.length).finally(() => clearInterval(timer));
-    };
-    await Promise.all([...all.map(run), go.then(stall)]);
-    await until(() => hooks.length >= all.length);
-    assert.deepEqual(hooks.sort(), [...written].sort());
-  });
-
   test("a repeated message is done only after a write, also beside another block", async (test) => {
     const [n, consumer] = [nextNumber(), client({ databases: { orders: pool } })];
     const receive = (t) => t.at("orders", ignore, { once: ["durable", n] });
@@ -120,6 +95,37 @@ describe("what is believed", () => {
     return;
   }
 
+  test("after a doubtful commit, each library confirms its marker, and the hooks run once", async (test) => {
+    const [numbers, hooks] = [[], []];
+    await atCommit(test, "if new.at_millis > 0 then raise warning 'cancelled'; perform pg_sleep(0.11); end if");
+    const run = async (library) => {
+      const [n, own] = [nextNumber(), closing(guarded(await library.open("orders", "app")), library.close)];
+      numbers.push(n);
+      const write = async (step, db) => {
+        step.onCommit(() => hooks.push(n));
+        await library.write(db, n);
+      };
+      assert.equal(await ending(started(test, own, write, n)), "done");
+      await assertRows(n, [n], []);
+    };
+    await Promise.all(Object.values(LIBRARIES).map(run));
+    await until(() => hooks.length >= numbers.length);
+    assert.deepEqual(hooks.sort(), numbers.sort());
+  });
+
+  test("each library on pg sees the warning of a commit", async (test) => {
+    const allow = await atCommit(test, "raise warning 'the wait is cancelled'");
+    const failed = async (name) => {
+      const { open, close } = LIBRARIES[name];
+      const saga = await started(test, closing(guarded(await open("orders")), close), ignore);
+      assert.match(await failure(saga), /standby server may lack/, name);
+      return saga;
+    };
+    const sagas = await Promise.all(["TypeORM", "Sequelize", "Drizzle", "Kysely", "Knex", "Prisma 8"].map(failed));
+    await allow();
+    for (const saga of sagas) assert.equal(await ending(saga), "done");
+  });
+
   test("a commit with a warning is not reported, even if the session hides warnings", async (test) => {
     const own = closing(new pg.Pool({ database: "orders", options: "-c client_min_messages=error" }));
     const [n, allow] = [nextNumber(), await atCommit(test, "raise warning 'the wait is cancelled'")];
@@ -134,7 +140,7 @@ describe("what is believed", () => {
     const { open, close } = LIBRARIES["postgres.js"];
     const allow = await atCommit(test, "perform pg_sleep(1.05)");
     const saga = await started(test, closing(open("orders"), close), ignore);
-    assert.match(await failure(saga), /hides warnings/);
+    assert.match(await failure(saga), /standby server may lack/);
     await allow();
     assert.equal(await ending(saga), "done");
   });

@@ -2,7 +2,7 @@
 
 import type { Visit } from "../block";
 import type { Database } from "../cluster/cluster";
-import { outside, toOpen } from "../context";
+import { opening, outside, toOpen } from "../context";
 import type { Session } from "../drivers/driver";
 import type { Source } from "../drivers/sources";
 import { NotPrepared, serverCode, shown } from "../errors";
@@ -18,16 +18,11 @@ import type { Statement } from "./statements";
 // The library gets this in place of a result, so that it rolls back.
 const NOT_COMMITTED = new Error("the distributed transaction is not known to be committed");
 
-/** How a COMMIT went. It also succeeds if somebody cancels its wait for the synchronous standby server. */
-export interface Receipt {
-  millis: number;
-  /** It is not set if the server or the driver shows no warnings. */
-  hasWarning?: boolean;
-}
-
 export abstract class Branch {
   readonly gate = new BranchGate(this);
   session!: Session;
+  /** The connection below the session's library, if that has it from a guarded pool. */
+  protected taken?: object;
   /** The isolation level that the branch is known to have, at least. */
   isolation = "read committed";
   /** Whether its work was rolled back, so that the transaction must be retried. */
@@ -60,12 +55,15 @@ export abstract class Branch {
   abstract begin(): Promise<void>;
   /** Sends the last statements, and gives the connection back. Returns the JSON for `prepared` in the part. */
   abstract prepare(isPrompt: boolean): Promise<string>;
-  /** Commits if `statements` succeed, and keeps the connection. */
-  abstract commitAndKeep(...statements: string[]): Promise<Receipt>;
+  /**
+   * Commits if `statements` succeed, and keeps the connection. Returns whether the commit is *clean*: it also succeeds if
+   * somebody cancels its wait for the synchronous standby server.
+   */
+  abstract commitAndKeep(...statements: string[]): Promise<boolean>;
   /** After a commit, begins a transaction at READ COMMITTED. */
   abstract beginAgain(): Promise<void>;
-  /** Ends a transaction that has only read, and commits `writes`. Throws unless the standby server has them. */
-  abstract replicate(...writes: string[]): Promise<void>;
+  /** As `commitAndKeep`, for writes whose only purpose is to follow what the branch has seen to the standby server. */
+  abstract confirm(...writes: string[]): Promise<boolean>;
   abstract inbox(key: Key): Inbox | undefined;
   abstract parse(sql?: string): Statement[];
   /** What to send for a statement that controls no savepoint. */
@@ -93,11 +91,18 @@ export abstract class Branch {
       opened.resolve();
       return this.held.promise;
     };
-    const run = async (taken: () => void) => {
+    const run = async (stopOpening: () => void) => {
+      const own = opening();
+      const begun = (session: Session) => {
+        stopOpening();
+        // A driver of the application, which is its own origin, may have used another pool on the way.
+        if (this.source.driver !== this.source.origin) this.taken = own?.connection;
+        return work(session);
+      };
       try {
-        await this.source.driver.withSession((session) => (taken(), work(session)), this.gate);
+        await this.source.driver.withSession(begun, this.gate);
       } finally {
-        taken();
+        stopOpening();
       }
     };
     const ended = toOpen(run).then(

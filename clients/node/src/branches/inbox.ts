@@ -10,7 +10,7 @@
 import { createHash, randomUUID } from "node:crypto";
 import { checkedId } from "../checks";
 import { ABORT_PATIENCE } from "../cluster/cluster";
-import { AlreadyDone, Conflict, serverCode, TriumvirError } from "../errors";
+import { AlreadyDone, Conflict, serverCode } from "../errors";
 import type { Key } from "../receiving";
 import { Backoff, ignore } from "../waiting";
 import type { Branch } from "./branch";
@@ -31,7 +31,7 @@ const MYSQL_INSERT = "INSERT INTO triumvir_received (consumer, id, txn, at) VALU
 const MAY_NOT_CREATE =
   "the table for `once` is missing, and this user may not create it. Create it, and grant SELECT and INSERT on it: ";
 // The errors of MariaDB and MySQL.
-const [DUPLICATE, DENIED, NO_TABLE, LOCK_TIMEOUT, DEADLOCK, INTERRUPTED] = [1062, 1142, 1146, 1205, 1213, 1317];
+const [DUPLICATE, DENIED, NO_TABLE, LOCK_TIMEOUT, DEADLOCK] = [1062, 1142, 1146, 1205, 1213];
 
 // By message: how often this process has aborted its holder, or was aborted as one.
 const aborts = new Map<string, number>();
@@ -91,15 +91,12 @@ export async function claim(branch: Branch): Promise<void> {
   if (branch.hasLostWork) throw new Conflict(`${participant}: the earlier blocks were rolled back to take the message`);
 }
 
-/** Throws `AlreadyDone` when `replicate` has succeeded. */
-function alreadyDone(branch: Branch, key: Key, replicate: () => Promise<void>): Promise<never> {
+/** Throws `AlreadyDone` if `confirm` has had a clean commit. */
+function alreadyDone(branch: Branch, key: Key, confirm: () => Promise<boolean>): Promise<never> {
   return branch.gate.endWith(async () => {
-    await replicate().catch((cause) => {
-      if (!(cause instanceof TriumvirError) && Number(serverCode(cause)) !== INTERRUPTED) throw cause;
-      const text = `${branch.visit.participant}: the standby server may lack the row of the message ${key[1]}`;
-      throw new Conflict(text, { answer: {}, cause });
-    });
-    throw new AlreadyDone(...key);
+    if (await confirm()) throw new AlreadyDone(...key);
+    const text = `${branch.visit.participant}: the standby server may lack the row of the message ${key[1]}`;
+    throw new Conflict(text, { answer: {} });
   });
 }
 
@@ -141,7 +138,7 @@ export class PostgresInbox implements Inbox {
       await branch.rewind();
       // The user need not have the right to delete. A commit also waits after a write that was rolled back.
       const write = `INSERT INTO triumvir_received (consumer, id) VALUES ('', '${randomUUID()}')`;
-      await branch.replicate("SAVEPOINT triumvir_write", write, "ROLLBACK TO SAVEPOINT triumvir_write");
+      return branch.confirm("SAVEPOINT triumvir_write", write, "ROLLBACK TO SAVEPOINT triumvir_write");
     });
   }
 
@@ -182,7 +179,11 @@ export class MysqlInbox implements Inbox {
     if (failure === DUPLICATE) {
       // The user need not have the right to delete. This row belongs to no consumer, and has expired already.
       const row = `'', '${randomUUID()}', '${branch.visit.state.id}', '2000-01-01'`;
-      return alreadyDone(branch, key, () => branch.replicate(`${MYSQL_INSERT} (${row})`));
+      return alreadyDone(branch, key, async () => {
+        await branch.stop();
+        await branch.start();
+        return branch.confirm(`${MYSQL_INSERT} (${row})`);
+      });
     }
     if (failure) await branch.giveUpWork();
     if (failure === NO_TABLE) {

@@ -3,10 +3,11 @@
 import { causes, serverCode } from "../errors";
 import type { Key } from "../receiving";
 import { ignore } from "../waiting";
-import { Branch, type Receipt } from "./branch";
+import { Branch } from "./branch";
 import { checkIdentity, compareIdentity, dueIdentity, type Identity } from "./identity";
 import { MysqlInbox } from "./inbox";
 import { ALREADY_OPEN, DEADLOCK, NOT_IN_XA, TEXT_PROTOCOL } from "./mistakes";
+import { isAcknowledged, look } from "./semisync";
 import { ofMysql, type Statement } from "./statements";
 
 const XA_FORMAT = 1414943281;
@@ -79,31 +80,21 @@ export class Mysql extends Branch {
     return "true";
   }
 
-  async commitAndKeep(...statements: string[]): Promise<Receipt> {
+  commitAndKeep(...statements: string[]): Promise<boolean> {
     const restore = this.hasTimeout ? [RESTORE] : [];
-    await this.ask(...statements, ...restore, `XA END ${this.xid}`);
-    const start = performance.now();
-    await this.ask(`XA COMMIT ${this.xid} ONE PHASE`);
-    this.hasStarted = false;
-    return { millis: performance.now() - start };
+    return isAcknowledged(this, async () => {
+      await this.ask(...statements, ...restore, `XA END ${this.xid}`, `XA COMMIT ${this.xid} ONE PHASE`);
+      this.hasStarted = false;
+    });
   }
 
   beginAgain(): Promise<void> {
     return this.start("read committed");
   }
 
-  /** MariaDB reports KILL QUERY during the wait only to a later statement of the same block. MySQL ignores it. */
-  async replicate(...writes: string[]): Promise<void> {
-    const traits = (await this.ask("SELECT CONCAT_WS(',', IF(@@autocommit, 'on', 'off'), version(), @@sql_mode)")) ?? "";
-    await this.stop();
-    const block = `BEGIN${/,ORACLE\b/.test(traits) ? "" : " NOT ATOMIC"} ${writes.join("; ")}; DO 0; END`;
-    const isManual = traits.startsWith("off");
-    if (isManual) await this.ask("SET autocommit = 1");
-    try {
-      await this.ask(...(/MariaDB/.test(traits) ? [block] : writes));
-    } finally {
-      if (isManual) await this.ask("SET autocommit = 0").catch(this.gate.lose);
-    }
+  async confirm(...writes: string[]): Promise<boolean> {
+    await look(this);
+    return this.commitAndKeep(...writes);
   }
 
   override giveBack(): Promise<void> {

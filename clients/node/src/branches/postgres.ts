@@ -6,9 +6,8 @@
 
 import type { NativeSession } from "../drivers/native";
 import { watchWarnings } from "../drivers/pg";
-import { TriumvirError } from "../errors";
 import type { Key } from "../receiving";
-import { Branch, type Receipt } from "./branch";
+import { Branch } from "./branch";
 import { checkIdentity, compareIdentity, dueIdentity, isAllowed } from "./identity";
 import { PostgresInbox } from "./inbox";
 import { Locals } from "./locals";
@@ -30,8 +29,9 @@ const WEAK_LOCK = / in (access share|row share|row exclusive|share update exclus
 export const DURABLE =
   "(current_setting('synchronous_commit') NOT IN ('off', 'local') OR set_config('synchronous_commit', 'on', true) = 'on') " +
   "AND set_config('client_min_messages', 'warning', true) = 'warning'";
-// If the driver hides warnings, a COMMIT that takes more milliseconds may have been cancelled.
-const UNWATCHED_MAX = 1000;
+// If the driver hides warnings, a COMMIT of more milliseconds may have been cancelled. A confirmation has more time,
+// because a distant standby server must not fail every one.
+const [QUICK, QUICK_CONFIRMATION] = [100, 1000];
 
 export class Postgres extends Branch {
   readonly nothing = "/* nothing */";
@@ -68,11 +68,9 @@ export class Postgres extends Branch {
     return isPrompt ? '["commit-follows"]' : "true";
   }
 
-  async commitAndKeep(...statements: string[]): Promise<Receipt> {
+  async commitAndKeep(...statements: string[]): Promise<boolean> {
     if (this.visit.state.step?.database && this.gate.isUsed) await this.checkLocks();
-    const start = performance.now();
-    const hasWarning = await watchWarnings(this.session.connection, () => this.end(...statements, "COMMIT"));
-    return { millis: performance.now() - start, hasWarning };
+    return this.commitWatched(statements, QUICK);
   }
 
   beginAgain(): Promise<void> {
@@ -80,12 +78,9 @@ export class Postgres extends Branch {
     return this.start(this.session.isInTransaction ? ["ROLLBACK", "BEGIN"] : ["BEGIN"]);
   }
 
-  async replicate(...writes: string[]): Promise<void> {
+  async confirm(...writes: string[]): Promise<boolean> {
     await this.ask(...writes, `SELECT (${DURABLE})::text`);
-    const { hasWarning, millis } = await this.commitAndKeep();
-    if (!(hasWarning ?? millis > UNWATCHED_MAX)) return;
-    const sign = hasWarning ? "ended with a warning" : "was slow, and this driver hides warnings";
-    throw new TriumvirError(`${this.visit.participant}: the standby server may lack a commit, which ${sign}`);
+    return this.commitWatched([], QUICK_CONFIRMATION);
   }
 
   /** Commits statements of the package by themselves, and begins again. */
@@ -209,6 +204,12 @@ export class Postgres extends Branch {
 
   private async checkLocks(): Promise<void> {
     if (this.hidesLocks() && (await this.ask(STRONG_LOCKS)) !== this.strongLocks) throw this.error(LATE_LOCK);
+  }
+
+  private async commitWatched(statements: string[], quick: number): Promise<boolean> {
+    const start = performance.now();
+    const hasWarning = await watchWarnings(this.taken ?? this.session.connection, () => this.end(...statements, "COMMIT"));
+    return !(hasWarning ?? performance.now() - start > quick);
   }
 
   private async end(...last: string[]): Promise<void> {

@@ -24,8 +24,6 @@ const POSTGRES_SCHEMA =
   "SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = to_regclass('triumvir_step')";
 const MYSQL_SCHEMA =
   "SELECT HEX(table_schema) FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = 'triumvir_step'";
-// After a commit of more milliseconds, somebody may have cancelled the wait without any sign.
-const CLEAN_MAX = 100;
 const BATCH = 500;
 const [DENIED, NO_TABLE, NO_ID] = [/^(42501|1044|1142)$/, /^(42P01|1146)$/, /^(23502|1048)$/];
 
@@ -89,12 +87,12 @@ export class Markers {
     // Without an id, the insert of an old attempt fails before the COMMIT.
     const id = `CASE WHEN ${isYoung} THEN '${key}' END`;
     const values = [id, `'${this.kind}'`, at, text(saga), text(step), isRefusal, text(value)].join(", ");
-    const { millis, hasWarning } = await branch.commitAndKeep(this.insert(values)).catch((cause) => {
+    const isClean = await branch.commitAndKeep(this.insert(values)).catch((cause) => {
       if (!has(cause, NO_ID)) throw cause;
       throw new Undecided(`${this.side.name}: by the database's clock, the attempt is more than a day old`, { cause });
     });
     this.committed = { isRefusal, value };
-    if (hasWarning || millis > CLEAN_MAX) {
+    if (!isClean) {
       await branch.beginAgain();
       if (!(await this.confirmed(branch))) throw new Undecided(`${this.side.name}: the committed marker is gone`);
     }
@@ -151,8 +149,8 @@ export class Markers {
     if (found === undefined) return undefined;
     const id = `'${randomUUID()}'`;
     const insert = this.insert(`${id}, '${this.kind}', 0, '-', '-', false, 'null'`);
-    await branch.replicate(insert, `DELETE FROM ${this.table} WHERE id = ${id}`);
-    return found;
+    if (await branch.confirm(insert, `DELETE FROM ${this.table} WHERE id = ${id}`)) return found;
+    throw new Undecided(`${this.side.name}: the standby server may lack the marker: the wait for it was cancelled or slow`);
   }
 
   /** The value becomes part of a request as it is. */
