@@ -23,8 +23,10 @@ export type HandleOf<D> = 0 extends 1 & D
       ? M
       : D extends Record<"getQueryInterface", unknown> & Record<"transaction", (options?: Native) => Promise<infer T>>
         ? T
-        : D extends Record<"orm", unknown> & Record<"transaction", (work: (tx: infer T) => Native) => Native>
-          ? T
+        : D extends Record<"orm", unknown> & Record<"transaction", (work: infer W) => Native>
+          ? W extends (tx: infer T) => Native
+            ? T
+            : never
           : ConnectionOf<D>;
 
 /** The registered databases of a client, by the names of their participants, if their types are not known. */
