@@ -1,6 +1,7 @@
 """Plans, retry policies, leases, and functions that hang."""
 
 import asyncio
+import ctypes
 import datetime
 import logging
 import subprocess
@@ -281,3 +282,34 @@ def test_a_step_keeps_its_prepared_work_for_longer_than_an_orphan(kind, triumvir
         finally:
             adapter.kill()
     assert saga.describe().results == {"a": 0}
+
+
+def test_a_call_that_holds_the_interpreter_runs_once(kind):
+    report, runs = Triumvir().saga(kind), []
+
+    @report.call(timeout=LONG)
+    def render(call):
+        runs.append(call)
+        if len(runs) == 1:
+            # Unlike `CDLL`, it keeps the interpreter's lock.
+            ctypes.PyDLL(None).sleep(9)
+
+    with report.working(1, lease=6):
+        assert report.start(1).wait(LONG) == "done"
+    assert len(runs) == 1
+
+
+def test_a_call_whose_lease_has_lapsed_before_its_start_is_not_made(kind, triumvir_cluster):
+    def delay(path, answer):
+        if "/claims/" in path and "id" in answer[1] and not late:
+            late.append(answer[1]["id"])
+            servers.until(lambda: saga.describe().failed)
+        return answer
+
+    saga, late, runs = Triumvir().saga(kind).start(1), [], []
+    with gateway(triumvir_cluster.replicas[0], delay) as (address, _):
+        report = Triumvir([address]).saga(kind)
+        report.call(name="render", timeout=LONG)(lambda call: runs.append(call.failures))
+        with report.working(1, lease=0.5):
+            assert saga.wait(LONG) == "done"
+    assert 0 not in runs

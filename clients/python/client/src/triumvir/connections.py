@@ -67,7 +67,7 @@ class Connections:
     """Connections that all threads, tasks and forked processes may use."""
 
     def __init__(self, credentials: Credentials) -> None:
-        self._credentials = credentials
+        self.credentials = credentials
         self._process = os.getpid()
         self._idle: dict[str, list[Kept]] = {}
 
@@ -75,7 +75,7 @@ class Connections:
         """The caller may be blocked for `wait` seconds. That spares the hand-over to another thread."""
         if not wait or len(request.body) > SMALL_BODY:
             return background.submit(lambda: self.send(request))
-        access = self._credentials.current()
+        access = self.credentials.current()
         if not (connection := self._reuse(request.replica, access)):
             return background.submit(lambda: self.send(request))
         future: Future[Answer] = Future()
@@ -98,14 +98,14 @@ class Connections:
 
     def send(self, request: Request) -> Answer:
         """Raises `NoAnswer` if the answer does not arrive."""
-        access = self._credentials.current()
+        access = self.credentials.current()
         return self._finish(self._send_once(request, access), request, access)
 
     def _finish(self, answer: Answer, request: Request, used: Access) -> Answer:
         """After a refusal of the caller, it sends the request once more if the files have changed."""
         if answer.status not in DENIALS:
             return answer
-        access = self._credentials.current(at_once=True)
+        access = self.credentials.current(at_once=True)
         return self._send_once(request, access) if access != used and is_not_applied(answer) else answer
 
     def _send_once(self, request: Request, access: Access) -> Answer:

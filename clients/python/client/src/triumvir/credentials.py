@@ -115,6 +115,10 @@ class Credentials:
         if token_file or not os.environ.get(TOKEN_VARIABLE):
             self.current()
 
+    def paths(self) -> list[str | None]:
+        """The two settings, for another process with the same environment."""
+        return [os.path.abspath(path) if path else None for path in (self._directory, self._token_file)]
+
     def current(self, *, at_once: bool = False) -> Access:
         """Raises `ValueError` as long as the files have never been usable."""
         variables = [os.environ.get(name) for name in VARIABLES]

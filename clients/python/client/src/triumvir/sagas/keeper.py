@@ -10,11 +10,12 @@ import math
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 
 from ..base import Client
 from ..errors import Error
-from ..steps import run
+from ..steps import Steps, run
+from . import deputy
 from .attempt import Attempt
 from .claims import WARN_EVERY, new_text
 
@@ -23,6 +24,9 @@ log = logging.getLogger("triumvir")
 TICK = 0.1
 # After this share of a lease, the next tick renews it.
 RENEW_AFTER = 0.2
+# If the answer to a claim is read after this share of a lease, the lease may have lapsed.
+STALE_AFTER = 0.75
+TAKEN_BACK = "the cluster has taken the attempt back"
 RENEWED_MAX = 10_000
 # How many runs a worker abandons at most, for each of its slots.
 ABANDONED_PER_SLOT = 8
@@ -40,6 +44,8 @@ class Slot:
         """That of its next claim."""
         self.is_text_out = False
         """Whether a commit request has had it. A copy of that may get an attempt, which only this text finds."""
+        self.asked = -math.inf
+        """When it has sent its last claim."""
         self.interrupted = math.inf
         self.hanging: Attempt | None = None
         """The last attempt that has hung here."""
@@ -59,11 +65,13 @@ class Slot:
 
 
 class Keeper:
-    def __init__(self, client: Client, kind: str, size: int, lease: float) -> None:
+    def __init__(self, client: Client, kind: str, size: int, lease: float, needs_deputy: bool) -> None:
         self.slots: list[Slot] = []
         self._client, self._kind, self._lease = client, kind, lease
         self._abandoned_max = ABANDONED_PER_SLOT * size
         self._warned = -math.inf
+        self._needs_deputy = needs_deputy
+        self._tell_deputy: Callable[[], None] = lambda: None
 
     def is_busy(self) -> bool:
         return not all(slot.hangs() for slot in [*self.slots])
@@ -79,16 +87,31 @@ class Keeper:
             while not is_over.wait(min(TICK, self._lease / 20)):
                 try:
                     self._renew()
+                    self._tell_deputy()
                     for slot in [*self.slots]:
                         self._watch(slot, add_slot)
                 except Exception:
                     log.exception("the worker for %s could not look after its attempts", self._kind)
 
-        threading.Thread(target=keep, name=f"triumvir-{self._kind}-keeper", daemon=True).start()
-        try:
+        with ExitStack() as stack:
+            if self._needs_deputy:
+                running = deputy.running(self._client, self._kind, self._lease, self._calls)
+                self._tell_deputy = stack.enter_context(running)
+            threading.Thread(target=keep, name=f"triumvir-{self._kind}-keeper", daemon=True).start()
+            stack.callback(is_over.set)
             yield
-        finally:
-            is_over.set()
+
+    def before_call(self, slot: Slot, attempt: Attempt) -> Steps[None]:
+        """While another function has blocked the worker, the attempt may have come and lost its lease."""
+        self._tell_deputy()
+        if attempt.state.has_lease and time.monotonic() - slot.asked > self._lease * STALE_AFTER:
+            with suppress(Error):
+                if (yield from self._client._sagas.renew(self._kind, [attempt.transaction.id]))["lost"]:
+                    attempt.is_lost, attempt.overdue = True, TAKEN_BACK
+
+    def _calls(self) -> dict[str, float]:
+        running = (slot.attempt for slot in [*self.slots])
+        return {one.transaction.id: one.deadline for one in running if one and one.is_call and one.state.has_lease}
 
     def _renew(self) -> None:
         now, running = time.monotonic(), (slot.attempt for slot in [*self.slots])
@@ -130,9 +153,7 @@ class Keeper:
 
     def _interrupt(self, slot: Slot, attempt: Attempt) -> None:
         has_time = time.monotonic() < attempt.deadline
-        attempt.overdue = why = (
-            "the cluster has taken the attempt back" if has_time else "the attempt's time has passed"
-        )
+        attempt.overdue = why = TAKEN_BACK if has_time else "the attempt's time has passed"
         log.warning("%s still runs, but %s. It is here:\n%s", attempt, why, slot.stack())
         if not attempt.is_call:
             attempt.work._state.doom(why)

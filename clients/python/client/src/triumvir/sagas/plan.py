@@ -31,6 +31,8 @@ LIMIT_MAX = 100_000
 OLDER_FIELDS = {"steps", "within_millis", "name", "kind", "undo", "pivot", "retired", "timeout_millis", "otherwise"}
 # The default of `otherwise`, because `None` is a value.
 REFUSE: Any = object()
+# The cluster's default.
+TIMEOUT_MILLIS = 10_000
 
 
 class Options(TypedDict, total=False):
@@ -158,6 +160,11 @@ class Plan:
             raise Malformed(f"the saga {self.kind} has no steps: import the module that declares them")
         self._is_sealed = True
         return {"steps": list(self.steps.values()), **self._fields}
+
+    def longest_call(self) -> float:
+        """The longest timeout of a call in seconds, or 0 without any."""
+        calls = (step for step in self.steps.values() if step["kind"] == "call")
+        return max((float(call.get("timeout_millis", TIMEOUT_MILLIS)) / 1000 for call in calls), default=0)
 
     def suits_older_replicas(self) -> bool:
         """Those of 634e3262."""

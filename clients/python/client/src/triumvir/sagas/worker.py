@@ -44,7 +44,7 @@ class Worker:
         self.size, self.is_stopping = size, False
         self.databases = {name: local.database(client, name, plan.is_async) for name in plan.databases.values()}
         self._client, self._plan, self._claims = client, plan, Claims(client, plan, name, lease)
-        self.keeper = Keeper(client, plan.kind, size, self._claims.lease)
+        self.keeper = Keeper(client, plan.kind, size, self._claims.lease, self._claims.needs_deputy)
         self._was_accepted = False
         self._refusal: Exception | None = None
         self._warned = -math.inf
@@ -52,6 +52,7 @@ class Worker:
         self._sweeps: dict[str, Future[None]] = {}
 
     def claim(self, slot: Slot, wait: float) -> Steps[Attempt | None]:
+        slot.asked = time.monotonic()
         answer = yield from self._claims.send(slot.text, wait)
         self._was_accepted = True
         if not slot.is_text_out:
@@ -69,12 +70,15 @@ class Worker:
                 self._note(error)
                 yield Pause(pause * random.uniform(0.5, 1))
                 pause = min(2 * pause, PAUSE_MAX)
+        if slot.attempt and slot.attempt.is_call:
+            yield from self.keeper.before_call(slot, slot.attempt)
         return slot.attempt
 
     def ask_for_next(self, slot: Slot, attempt: Attempt) -> None:
         """Before the commit request."""
         if attempt.state.has_lease and not (self.is_stopping or slot.is_abandoned):
             attempt.state.next_claim, slot.is_text_out = self._claims.for_commit(slot.text), True
+            slot.asked = time.monotonic()
 
     def finish(self, slot: Slot, attempt: Attempt) -> None:
         """After the answer to the commit or the abort."""
