@@ -529,7 +529,7 @@ def test_12_the_commit_is_interrupted(stack, triumvir_cluster, caplog):
         raise Timeout
 
     def interrupt(path, answer):
-        if path.endswith("/commit"):
+        if path.endswith("/commit") and not has_asked.is_set():
             if stack.is_async:
                 stack.loop.call_soon_threadsafe(tasks[0].cancel)
             else:

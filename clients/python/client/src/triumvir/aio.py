@@ -127,7 +127,7 @@ class AsyncTriumvir(Client):
         function = Work(work, is_async=True)
 
         async def transacted(*args: Any, **kwargs: Any) -> Any:
-            return await self.transact(function.bind(args, kwargs, databases))
+            return await self.transact(function.bind(args, kwargs, databases), *args, *kwargs.values())
 
         return function.wraps(transacted)
 
@@ -143,7 +143,7 @@ class AsyncTriumvir(Client):
         if await self._run(self._outer(can_wait=True)):
             async with self.begin() as transaction:
                 return await awaited(work(transaction, *args, **kwargs))
-        attempts = self._attempts()
+        attempts = self._attempts(work, *args, *kwargs.values())
         while True:
             try:
                 async with self._attempt(attempts.first) as transaction:
@@ -152,7 +152,6 @@ class AsyncTriumvir(Client):
             except Exception as error:
                 await self._run(attempts.wait_after(error))
             else:
-                await run_async(self._call_hooks(transaction))
                 return result
 
     @asynccontextmanager
@@ -168,7 +167,6 @@ class AsyncTriumvir(Client):
         async with self._attempt(first_attempt) as transaction:
             transaction._state.expected |= named(databases)
             yield transaction
-        await run_async(self._call_hooks(transaction))
 
     def saga(
         self,
@@ -206,8 +204,18 @@ class AsyncTriumvir(Client):
     @asynccontextmanager
     async def _attempt(self, first_attempt: str | None) -> AsyncIterator[AsyncTransaction]:
         transaction = AsyncTransaction(self, await self._run(self._new(first_attempt)))
-        async with self._committing(transaction):
+        async with self._calling_hooks(transaction), self._committing(transaction):
             yield transaction
+
+    @asynccontextmanager
+    async def _calling_hooks(self, transaction: Branches) -> AsyncIterator[None]:
+        try:
+            yield
+            await run_async(self._call_hooks(transaction))
+        except BaseException as error:
+            if transaction._state.due_hooks() and not isinstance(error, GeneratorExit):
+                await clean_up(run_async(self._call_left_hooks(transaction)), error, self._cluster.patience)
+            raise
 
     @asynccontextmanager
     async def _committing(self, transaction: Branches) -> AsyncIterator[None]:

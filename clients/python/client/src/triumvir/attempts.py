@@ -9,6 +9,7 @@ import time
 import traceback
 from collections.abc import Iterator, Sequence
 
+from .arguments import Arguments
 from .errors import AlreadyDone, Conflict, Unavailable, Unknown
 from .exchange import PAUSE, PAUSE_MAX, Cluster
 from .steps import Pause, Steps
@@ -35,9 +36,9 @@ HOPELESS = re.compile(
 class Attempts:
     """The attempts at the same work."""
 
-    def __init__(self, cluster: Cluster, retry_on: Sequence[type[Exception]]) -> None:
+    def __init__(self, cluster: Cluster, retry_on: Sequence[type[Exception]], arguments: Arguments) -> None:
         self.last: Branches | None = None
-        self._cluster = cluster
+        self._cluster, self._arguments = cluster, arguments
         self._until = time.monotonic() + cluster.patience
         self._retry_on = tuple(retry_on)
         self._pause = PAUSE
@@ -68,8 +69,8 @@ class Attempts:
         has_time = state.is_late or time.monotonic() <= self._until
         if not has_time or not (isinstance(error, self._retry_on) or state.conflict or may_pass(error, state)):
             raise error
-        if state.lasting:
-            log.warning("not doing the work again: %s", state.lasting)
+        if why := state.lasting or (self.last and self._arguments.restore()):
+            log.warning("not doing the work again: %s", why)
             raise error
         log.warning("doing the work again: %s", error)
         away = [name for cause in causes(error) if isinstance(cause, Unavailable) for name in cause.participants]

@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
 from typing import Any
 
+from .arguments import Arguments
 from .attempts import Attempts
 from .connections import Connections
 from .context import Entry, around, check_joins
@@ -76,8 +77,8 @@ class Client:
         """Closes the connections to the cluster. The next call opens new ones."""
         self._cluster.connections.close()
 
-    def _attempts(self) -> Attempts:
-        return Attempts(self._cluster, self._retry_on)
+    def _attempts(self, work: object, *arguments: object) -> Attempts:
+        return Attempts(self._cluster, self._retry_on, Arguments(work, arguments))
 
     def _outer(self, *, can_wait: bool) -> Steps[Branches | None]:
         """The transaction to join. A task that starts while that commits learns its outcome first."""
@@ -194,6 +195,9 @@ class Client:
             with suppress(Error):
                 if state.phase == "committing":
                     state.phase = PHASES[(yield from self._abort(transaction, error))]
+                    if state.phase == "committed" and state.hooks and not state.step_millis:
+                        # The hooks need the results, and rows that are visible. Only this answer waits for those.
+                        yield from self._cluster.commit(transaction, ABORT_PATIENCE)
         finally:
             if state.phase == "committing":
                 state.phase = "unknown"
@@ -201,10 +205,10 @@ class Client:
 
     def _call_hooks(self, transaction: Branches) -> Steps[None]:
         """Calls all of them, and then raises the first error."""
-        errors = []
-        for hook in transaction._state.hooks:
+        state, errors = transaction._state, []
+        while hooks := state.due_hooks():
             try:
-                yield hook()
+                yield hooks.pop(0)()
             except BaseException as error:
                 tell(error, transaction, "a function for on_commit has failed")
                 if not isinstance(error, Exception):
@@ -214,6 +218,13 @@ class Client:
             log.warning("another function for on_commit has failed", exc_info=later)
         if errors:
             raise errors[0]
+
+    def _call_left_hooks(self, transaction: Branches) -> Steps[None]:
+        """After an error, which stays the one that is raised. It may have interrupted the commit or a hook."""
+        try:
+            yield from self._call_hooks(transaction)
+        except Exception as error:
+            log.warning("a function for on_commit has failed after another error", exc_info=error)
 
     def _abort(self, transaction: Branches, error: BaseException) -> Steps[str]:
         state = transaction._state

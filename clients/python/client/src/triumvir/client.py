@@ -132,7 +132,11 @@ class Triumvir(Client):
 
     def _decorate(self, work: Callable[..., Any], databases: set[str]) -> Callable[..., Any]:
         function = Work(work, is_async=False)
-        return function.wraps(lambda *args, **kwargs: self.transact(function.bind(args, kwargs, databases)))
+
+        def transacted(*args: Any, **kwargs: Any) -> Any:
+            return self.transact(function.bind(args, kwargs, databases), *args, *kwargs.values())
+
+        return function.wraps(transacted)
 
     def transact(self, work: Callable[Concatenate[Transaction, P], R], *args: P.args, **kwargs: P.kwargs) -> R:
         """Calls `work` with a new transaction, and commits what it has done: everywhere, or nowhere.
@@ -144,7 +148,7 @@ class Triumvir(Client):
         if self._run(self._outer(can_wait=False)):
             with self.begin() as transaction:
                 return finished(work(transaction, *args, **kwargs))
-        attempts = self._attempts()
+        attempts = self._attempts(work, *args, *kwargs.values())
         while True:
             try:
                 with self._attempt(attempts.first) as transaction:
@@ -153,7 +157,6 @@ class Triumvir(Client):
             except Exception as error:
                 self._run(attempts.wait_after(error))
             else:
-                run(self._call_hooks(transaction))
                 return result
 
     @contextmanager
@@ -167,7 +170,6 @@ class Triumvir(Client):
         with self._attempt(first_attempt) as transaction:
             transaction._state.expected |= named(databases)
             yield transaction
-        run(self._call_hooks(transaction))
 
     def saga(
         self,
@@ -205,8 +207,17 @@ class Triumvir(Client):
     @contextmanager
     def _attempt(self, first_attempt: str | None) -> Iterator[Transaction]:
         transaction = Transaction(self, self._run(self._new(first_attempt)))
-        with self._committing(transaction):
+        with self._calling_hooks(transaction), self._committing(transaction):
             yield transaction
+
+    @contextmanager
+    def _calling_hooks(self, transaction: Branches) -> Iterator[None]:
+        try:
+            yield
+            run(self._call_hooks(transaction))
+        except BaseException:
+            run(self._call_left_hooks(transaction))
+            raise
 
     @contextmanager
     def _committing(self, transaction: Branches) -> Iterator[None]:

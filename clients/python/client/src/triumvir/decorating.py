@@ -48,10 +48,13 @@ class Work:
         names = list(self._signature.parameters) if self._signature else []
         self._place = 1 if names[:1] in (["self"], ["cls"]) else 0
 
-    def bind(self, args: tuple[Any, ...], kwargs: dict[str, Any], databases: set[str]) -> Callable[[Any], Any]:
-        def work(transaction: Any) -> Any:
+    def bind(self, args: tuple[Any, ...], kwargs: dict[str, Any], databases: set[str]) -> Callable[..., Any]:
+        """The result ignores further arguments. `transact` gets them only to restore them before a retry."""
+        function, place = self._function, self._place
+
+        def work(transaction: Any, *_: object) -> Any:
             transaction._state.expected |= databases
-            return self._function(*args[: self._place], transaction, *args[self._place :], **kwargs)
+            return function(*args[:place], transaction, *args[place:], **kwargs)
 
         return work
 

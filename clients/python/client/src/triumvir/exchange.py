@@ -116,7 +116,7 @@ class Cluster:
             raise
         return True
 
-    def commit(self, work: Branches) -> Steps[None]:
+    def commit(self, work: Branches, patience: float | None = None) -> Steps[None]:
         """Commits all parts, or none."""
         report = work._state.report
         if not (work.parts or report):
@@ -125,7 +125,7 @@ class Cluster:
         claim = f',"next":{work._state.next_claim}' if work._state.next_claim else ""
         step = f',"step":{report[:-1]}{claim}}}' if report else ""
         body = f'{{"parts":[{parts}],"first_attempt":{json.dumps(work.first_attempt)}{step}}}'
-        exchange = Exchange("commit", work.id, body, self.patience, holds_locks=bool(work.prepared()))
+        exchange = Exchange("commit", work.id, body, patience or self.patience, holds_locks=bool(work.prepared()))
         status, answer = yield from self.send(exchange)
         if answer.get("code") == AWAY:
             self._databases.clear()

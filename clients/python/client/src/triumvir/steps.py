@@ -159,9 +159,9 @@ async def run_async(steps: Steps[T]) -> T:
         return value
 
 
-async def clean_up(work: Awaitable[None], error: BaseException) -> None:
+async def clean_up(work: Awaitable[None], error: BaseException, seconds: float = 0) -> None:
     """Does the work that follows `error` to its end, however often this task is cancelled meanwhile."""
-    task = asyncio.ensure_future(asyncio.wait_for(work, SHIELD_SECONDS))
+    task = asyncio.ensure_future(asyncio.wait_for(work, max(seconds, SHIELD_SECONDS)))
     cancelled = None
     while not task.done():
         try:

@@ -128,6 +128,8 @@ class State:
     lasting: str | None = None
     """Why the work must not be done again."""
     hooks: list[Callable[[], object]] = field(default_factory=list)
+    endings: list[Callable[[], object]] = field(default_factory=list)
+    """They are called before the hooks, whatever the outcome is."""
     fates: list[Fate] = field(default_factory=list)
     process: int = field(default_factory=os.getpid)
     runner: Runner = field(default_factory=runner)
@@ -139,6 +141,10 @@ class State:
         """The work has failed."""
         if self.phase == "open":
             self.phase = "aborted"
+
+    def due_hooks(self) -> list[Callable[[], object]]:
+        """After the end, the list that has the next function to call."""
+        return self.endings or (self.hooks if self.phase == "committed" else [])
 
     def is_open_at(self, participant: str) -> bool:
         return f"the block at {participant}" in self.running

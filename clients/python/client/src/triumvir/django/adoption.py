@@ -19,6 +19,7 @@ from ..errors import NotPrepared
 from ..registered.independent import has_left, is_independent
 from ..visit import Visit
 from .engines import is_ours, redirect, usual, wrapping
+from .errors import make_database_error
 from .scope import RolledBack, Scope, block
 from .settings import client, is_always_prompt
 from .testcase import in_own_block
@@ -87,8 +88,20 @@ class Adopted(Scope):
         with self._ending():
             self._abort()
             if is_silent and self._host.alias not in self._asked:
-                raise NotPrepared(BROKEN) from failure
+                self._fail_at_end(failure)
             usual(self._host, "rollback")()
+
+    def _fail_at_end(self, failure: Exception | None) -> None:
+        """Django would swallow a `DatabaseError` from the rollback. It switches autocommit on after that."""
+        changes = ExitStack()
+
+        def set_autocommit(autocommit: bool) -> None:
+            changes.close()
+            self._host.set_autocommit(autocommit)
+            make_database_error(error := NotPrepared(BROKEN))
+            raise error from failure
+
+        redirect(changes, self._host, set_autocommit=set_autocommit)
 
     def savepoint_rollback(self, connection: Any, sid: str) -> None:
         key = connection.alias, sid
@@ -138,7 +151,9 @@ class Adopted(Scope):
         self._host.validate_no_atomic_block()
         try:
             yield
-        except BaseException:
+        except BaseException as error:
+            if self.transaction._state.phase != "committed":
+                make_database_error(error)
             # Django does this only after its own errors. It also drops the functions for `on_commit`.
             try:
                 usual(self._host, "rollback")()

@@ -100,13 +100,14 @@ class atomic:
             once = (message_of(*args, **kwargs) or ("", "")) if message_of else None
             host, refusal = self._find_host(once)
 
-            def attempt(transaction: Transaction, /, retries: Retries) -> None:
+            def attempt(transaction: Transaction, /, retries: Retries, *_: object) -> None:
                 with self._outermost(transaction, once, refusal, is_prompt=True) as scope, retries.attempt(scope):
                     results.append(finished(work(*args, **kwargs)))
 
             if self._retry and not (host or scope_to_join()):
                 with self._around():
-                    client().transact(attempt, Retries([*args, *kwargs.values()]))
+                    given = [*args, *kwargs.values()]
+                    client().transact(attempt, Retries(given), *given)
             else:
                 with self._without_retry(once):
                     results.append(finished(work(*args, **kwargs)))

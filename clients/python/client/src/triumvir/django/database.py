@@ -18,6 +18,7 @@ from ..steps import run
 from ..visit import Visit
 from . import hooks
 from .engines import end_session, enter, keep_session, present, redirect
+from .spans import until_decision
 from .testcase import in_own_block
 
 NESTED = (
@@ -55,7 +56,7 @@ def visiting(connection: Any, opening: Any, visit: Visit, client: Any, wrap: Cal
 
 @contextmanager
 def opened(connection: Any, atomic: Any, visit: Visit, refusal: str | None) -> Iterator[Any]:
-    """The driver's connection in a block of Django's `atomic`, which ends before the decision."""
+    """The driver's connection in a block of Django's `atomic`. For other libraries, it ends after the decision."""
     is_nested = connection.in_atomic_block
     why = f"{connection.alias}: {NESTED.format(refusal or NOT_COVERED)}"
     if is_nested and not visit.is_fake:
@@ -66,12 +67,16 @@ def opened(connection: Any, atomic: Any, visit: Visit, refusal: str | None) -> I
     if not is_nested and not connection.get_autocommit():
         raise TransactionManagementError("triumvir.django.atomic needs autocommit, which is off for this connection")
     with ExitStack() as stack:
+        if not visit.is_fake:
+            stack.enter_context(until_decision(connection, visit.state))
+        changes = stack.enter_context(ExitStack())
         enter(stack, connection, atomic)
         yield connection.connection
         if not is_nested:
             visit.transaction._state.hooks.insert(0, hooks.take(connection))
         if getattr(connection, "mysql_is_mariadb", False) and not visit.is_fake:
-            end_session(connection)
+            # A connection that is closed inside the block would look like a rollback.
+            redirect(changes, connection, commit=lambda: end_session(connection), set_autocommit=lambda _: None)
 
 
 def shown(snapshot: Snapshot, execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: Any) -> Any:

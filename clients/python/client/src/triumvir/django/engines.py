@@ -77,10 +77,8 @@ def wrapping(connection: Any, wrapper: Callable[..., Any]) -> Iterator[None]:
 
 def test_blocks(connection: Any) -> list[Any]:
     """The open blocks of a TestCase, the outermost first."""
-    if not is_ours(connection):
-        return [block for block in connection.atomic_blocks if block._from_testcase]
-    connection._triumvir.note_test_block(connection.alias)
-    return [block for block in connection.atomic_blocks if block in connection._triumvir.test_blocks]
+    # Only a durable block that fails would tell that, too. Query caches would count it as open for ever.
+    return [block for block in connection.atomic_blocks if block._from_testcase]
 
 
 def is_ours(connection: Any) -> bool:

@@ -18,11 +18,13 @@ from ..registered.bare import Bare, driver_for
 from ..registered.block import Block
 from ..registered.driver import Driver
 from ..registered.held import Held
-from ..steps import Steps
+from ..registered.local import LocalHeld
+from ..steps import Steps, raise_first
 from ..transaction import State
+from . import hooks
 from .atomic import _thread
 from .autocommit import WRITE, check_not_independent, is_inside
-from .engines import enter, keep_session, wrapping
+from .engines import enter, keep_session, redirect, wrapping
 from .scope import Scope
 from .settings import client, participants
 
@@ -56,6 +58,7 @@ class Django(Driver):
         if not (held.visit.is_fake or transaction.get_autocommit(self.alias)):
             raise NotPrepared(f"{self.alias}: a local step needs autocommit, which is off for this connection")
         self.atomic, self.watching, self.is_committed = ExitStack(), ExitStack(), False
+        self.is_outermost = not self.wrapper.in_atomic_block
         # A project may have put the package's `atomic` in place of Django's.
         enter(self.atomic, self.wrapper, transaction.Atomic(self.alias, True, False))
         # Django's cursor would refuse the package's statements after an error.
@@ -78,6 +81,10 @@ class Django(Driver):
             check_not_independent(self.held.state, self.alias, text)
             return block.execute(text, lambda instead: execute(sql if instead is text else instead, params, *more))
 
+        def on_commit(func: Callable[[], object], robust: bool = False) -> None:
+            hooks.add(self.wrapper, func, robust, [], waits=self.is_outermost)
+
+        redirect(self.watching, self.wrapper, on_commit=on_commit)
         self.watching.enter_context(wrapping(self.wrapper, shown))
         keep_session(self.watching, self.wrapper, self.held.watch.refuse)
         _thread.scope = LocalScope(Transaction(client(), self.held.visit.transaction), self.wrapper)
@@ -98,9 +105,13 @@ class Django(Driver):
     def release(self, close: bool) -> None:
         self.watching.close()
         state = self.held.state
-        if state.local and (self.is_committed or state.phase == "committed"):
-            # At the end of its block, Django calls the functions for `on_commit`. The report must not wait for them.
-            state.hooks.insert(0, functools.partial(self.end, close))
+        if state.local and (self.is_committed or (isinstance(self.held, LocalHeld) and self.held.is_visible)):
+            # Caches must invalidate before the next step. But the report must not wait for the application's hooks.
+            state.hooks.insert(0, hooks.take(self.wrapper))
+            try:
+                self.end(close)
+            except Exception as error:
+                state.endings.append(functools.partial(raise_first, [error]))
         else:
             transaction.set_rollback(True, self.alias)
             self.end(close)

@@ -4,13 +4,10 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Callable
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from types import SimpleNamespace
 from typing import Any
 from weakref import WeakSet
-
-from django.db import connections
-from django.db.transaction import atomic
 
 from ..drivers.subclasses import checking
 
@@ -23,7 +20,6 @@ class Extension:
         """The methods that the open block has put in place of Django's."""
         self.wrappers: list[Callable[..., Any]] = []
         """Like those of `execute_wrapper`, which would remove one that a tracer has added meanwhile."""
-        self.test_blocks: WeakSet[Any] = WeakSet()
         self.ended: WeakSet[Any] = WeakSet()
         """The connections to MariaDB whose sessions a PREPARE has ended."""
         self.lifetime = ExitStack()
@@ -32,13 +28,6 @@ class Extension:
         for wrapper in self.wrappers:
             execute = functools.partial(wrapper, execute)
         return execute(*args)
-
-    def note_test_block(self, alias: str) -> None:
-        """Django allows a durable block only directly inside that of a TestCase. This one sends no statement."""
-        if alias in connections and (blocks := connections[alias].atomic_blocks):
-            innermost = blocks[-1]
-            with suppress(RuntimeError), atomic(alias, savepoint=False, durable=True):
-                self.test_blocks.add(innermost)
 
 
 def overridable(name: str) -> Callable[..., Any]:
@@ -71,10 +60,7 @@ class BackendMixin:
         create = functools.partial(super().create_cursor, name)  # type: ignore[misc]
         return Cursor(self, create) if self.vendor == "mysql" else create()
 
-    def savepoint(self: Any) -> Any:
-        self._triumvir.note_test_block(self.alias)
-        return self._triumvir_method("savepoint")()
-
+    savepoint = overridable("savepoint")
     savepoint_commit = overridable("savepoint_commit")
     savepoint_rollback = overridable("savepoint_rollback")
     get_rollback = overridable("get_rollback")
@@ -83,6 +69,7 @@ class BackendMixin:
     on_commit = overridable("on_commit")
     commit = overridable("commit")
     rollback = overridable("rollback")
+    set_autocommit = overridable("set_autocommit")
     connect = overridable("connect")
     close = overridable("close")
 

@@ -8,6 +8,7 @@ from typing import Any
 
 from asgiref.sync import iscoroutinefunction
 from django.apps import AppConfig
+from django.core.exceptions import ImproperlyConfigured
 from django.core.handlers.base import BaseHandler
 from django.db import transaction
 
@@ -23,6 +24,8 @@ class AtomicRequests(AppConfig):  # type: ignore[misc]
     label = "triumvir"
 
     def ready(self) -> None:
+        if not hasattr(BaseHandler, "make_view_atomic"):
+            raise ImproperlyConfigured('this version of Django needs "triumvir.django.AtomicRequestsMiddleware"')
         BaseHandler.make_view_atomic = make_view_atomic
 
 

@@ -6,7 +6,7 @@ import functools
 import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from django.db import DEFAULT_DB_ALIAS, connections
@@ -24,6 +24,7 @@ from .autocommit import NOT_INDEPENDENT, check_not_independent
 from .database import NOT_COVERED, opened, visiting
 from .engines import present, redirect, usual
 from .settings import participant
+from .spans import Span
 
 log = logging.getLogger("triumvir")
 
@@ -48,6 +49,15 @@ class Savepoint:
     starts: int
     signals: int
     is_ours: bool = False
+    spans: list[Span] = field(default_factory=list)
+
+    def begin_spans(self) -> None:
+        """Gives one to each other connection that has none."""
+        self.spans += [Span(other) for other, _ in self.others[len(self.spans) :]]
+
+    def end_spans(self, *, keep: bool) -> None:
+        while self.spans:
+            self.spans.pop().end(keep=keep)
 
 
 class Scope:
@@ -155,14 +165,21 @@ class Scope:
             self._stack.enter_context(self._wrapping(connection, self._execute))
             if visit.branch and not visit.is_fake:
                 self._branches.append((connection, visit.branch))
+            self._stack.callback(self._end_spans)
             for point in self._savepoints.values():
                 point.others.append(savepoint_of(connection))
+                point.begin_spans()
             self._connections.append(connection)
             self._old_errors.append(connection.rollback_exc)
             methods = (self.savepoint, self.savepoint_commit, self.savepoint_rollback, self.set_rollback)
             bound = {method.__name__: functools.partial(method, connection) for method in methods}
             bound["validate_no_broken_transaction"] = functools.partial(self._validate, connection)
             redirect(self._stack, connection, get_rollback=self.get_rollback, on_commit=on_commit, **bound)
+
+    def _end_spans(self) -> None:
+        """The work of savepoints that nobody has released has the fate of the whole block."""
+        for point in reversed(self._savepoints.values()):
+            point.end_spans(keep=True)
 
     def _opened(self, connection: Any, visit: Visit) -> AbstractContextManager[Any]:
         return opened(connection, block(connection, True, self._durable, self._from_testcase), visit, self.refusal)
@@ -174,9 +191,10 @@ class Scope:
         sid = usual(connection, "savepoint")()
         others = [savepoint_of(one) for one in self._connections if one is not connection and not one.needs_rollback]
         state = self.transaction._state
-        self._savepoints[connection.alias, sid] = Savepoint(
+        self._savepoints[connection.alias, sid] = point = Savepoint(
             others, {**self.transaction.parts}, len(state.hooks), len(state.starts), len(state.signals)
         )
+        point.begin_spans()
         return sid
 
     def savepoint_commit(self, connection: Any, sid: str) -> None:
@@ -196,7 +214,7 @@ class Scope:
         usual(connection, "savepoint_commit")(sid)
         if point:
             self._forget_after(connection, sid)
-            del self._savepoints[connection.alias, sid]
+            self._savepoints.pop((connection.alias, sid)).end_spans(keep=True)
             for other, own in point.others:
                 if not other.needs_rollback:
                     usual(other, "savepoint_commit")(own)
@@ -212,6 +230,8 @@ class Scope:
         if not point:
             return
         self._rolled_back.update(self._forget_after(connection, sid))
+        point.end_spans(keep=False)
+        point.begin_spans()
         for other, own in point.others:
             if other.closed_in_transaction or not self._covers(point, other):
                 continue
@@ -253,8 +273,8 @@ class Scope:
     def _forget_after(self, connection: Any, sid: str) -> list[tuple[str, str]]:
         keys = list(self._savepoints)
         later = keys[keys.index((connection.alias, sid)) + 1 :]
-        for key in later:
-            del self._savepoints[key]
+        for key in reversed(later):
+            self._savepoints.pop(key).end_spans(keep=True)
         self._dropped.update(later)
         return later
 

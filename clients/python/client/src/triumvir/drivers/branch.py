@@ -37,6 +37,7 @@ LATE_ISOLATION = (
     "the isolation level cannot be changed any more, because the transaction has begun. Give it to the option "
     "`isolation` of the first block at this database, whose connection must have no open transaction"
 )
+UNGUARDED = "the package cannot guard the methods of a {}. Register the database, and pass no connection to `at`"
 
 # The errors of MariaDB and MySQL that show these mistakes.
 MYSQL_MISTAKES = {1399: NOT_IN_XA, 1400: ALREADY_OPEN, 1568: LATE_ISOLATION}
@@ -249,8 +250,9 @@ def first_value(row: Any) -> str | None:
 
 
 def override(changes: ExitStack, target: Any, **methods: Callable[..., Any]) -> None:
-    """Replaces methods of one object until `changes` is closed. The object of a C extension stays as it is."""
-    own = getattr(target, "__dict__", {})
+    """Replaces methods of one object until `changes` is closed."""
+    if not isinstance(own := getattr(target, "__dict__", None), dict):
+        raise TypeError(UNGUARDED.format(type(target).__name__))
     before = {name: own[name] for name in methods if name in own}
 
     def undo() -> None:

@@ -53,3 +53,50 @@ def catch_up(session: Any, fate: Fate, *, can_load: bool) -> bool:
     if not changed:
         session.expire_all()
     return not (stale and changed)
+
+
+def values_of(instance: Any) -> dict[str, Any]:
+    """Those of the columns and relationships that are loaded."""
+    state = inspect(instance, raiseerr=False)
+    return {key: copied(state.dict[key]) for key in keys_of(state) if key in state.dict}
+
+
+def restore(instance: Any, values: dict[str, Any]) -> bool:
+    """Takes back what an attempt has changed in an object from outside. No rollback does that after `merge`."""
+    state = inspect(instance, raiseerr=False)
+    # The next block refuses or expires a stale object.
+    if not state or is_stale(instance):
+        return True
+    for key in filter(state.dict.__contains__, keys_of(state)):
+        now, history = state.dict[key], state.attrs[key].history
+        is_document = isinstance(now, (dict, list)) and key not in state.mapper.relationships
+        may_be_changed = history.has_changes() or is_document
+        if key in values:
+            if now is values[key] or (now == values[key]) is True:
+                continue
+            if state.has_identity and not may_be_changed:
+                # Its own session has flushed or refreshed it.
+                return False
+            setattr(instance, key, copied(values[key]))
+        elif may_be_changed and state.persistent:
+            state.session.expire(instance, [key])
+        elif history.deleted and state.has_identity:
+            return False
+        elif history.added and isinstance(now, (dict, list, set)) and not is_document:
+            if state.has_identity:
+                return False
+            now.clear()
+    return True
+
+
+def keys_of(state: Any) -> list[str]:
+    return [*state.mapper.column_attrs.keys(), *state.mapper.relationships.keys()] if state else []
+
+
+def copied(value: Any) -> Any:
+    """A collection can be changed in place."""
+    if isinstance(value, dict):
+        return {key: copied(one) for key, one in value.items()}
+    if isinstance(value, list):
+        return [copied(one) for one in value]
+    return {*value} if isinstance(value, set) else value

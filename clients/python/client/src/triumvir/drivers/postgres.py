@@ -16,7 +16,7 @@ from ..attempts import sqlstate
 from ..steps import Pause, Steps, run, run_async
 from ..visit import Visit
 from . import sql
-from .branch import CLOSED, COMMITTED, ROLLED_BACK, Branch, first_value, override
+from .branch import CLOSED, COMMITTED, ROLLED_BACK, UNGUARDED, Branch, first_value, override
 from .snapshot import Snapshot
 from .subclasses import checking, is_async, is_checking
 
@@ -195,6 +195,19 @@ class Psycopg(Postgres):
         super().intercept()
         if isinstance(self.connection.cursor_factory, type):
             self.check_cursors(self.connection.cursor_factory)
+        elif not self.is_fenced:
+            self.check_made_cursors(self.connection.cursor_factory)
+
+    def check_made_cursors(self, make: Callable[..., Any]) -> None:
+        """For a `cursor_factory` that is a function."""
+
+        def checked(*args: Any, **kwargs: Any) -> Any:
+            cursor = make(*args, **kwargs)
+            cursor.__class__ = checking(cursor.__class__)
+            return cursor
+
+        self.changes.callback(setattr, self.connection, "cursor_factory", make)
+        self.connection.cursor_factory = checked
 
     def showing(self, usual: Callable[..., Any]) -> Callable[..., Any]:
         """The method `transaction`, whose savepoints pass no cursor."""
@@ -304,10 +317,17 @@ class Asyncpg(Postgres):
 
         A query logger is called only when the next statement is sent, and the application can go past a proxy.
         """
-        usual = type(self.connection)
-        if not self.is_fenced and self.connection.__class__ is usual:
-            self.changes.callback(setattr, self.connection, "__class__", usual)
-            self.connection.__class__ = checking(usual)
+        if self.is_fenced:
+            return
+        connection = self.connection
+        # The proxy of a tracer claims the class of what it wraps.
+        while connection.__class__ is not type(connection):
+            if not hasattr(connection, "__wrapped__"):
+                raise TypeError(UNGUARDED.format(type(connection).__name__))
+            self.own(connection := connection.__wrapped__)
+        usual: type = type(connection)
+        self.changes.callback(setattr, connection, "__class__", usual)
+        connection.__class__ = checking(usual)
 
     def hand_over(self) -> None:
         super().hand_over()

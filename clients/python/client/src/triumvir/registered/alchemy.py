@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import functools
+import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
@@ -32,6 +33,11 @@ if TYPE_CHECKING:
 OWN = {"triumvir": True, "no_parameters": True}
 INTERRUPTED = "a statement was interrupted, for example by a timeout, and SQLAlchemy then closes its connection"
 READING = ("SELECT", "SAVEPOINT", "RELEASE", "ROLLBACK")
+WRITE = re.compile(r"\s*(with\b.*?[()]\s*)?(insert|update|delete|replace|merge|truncate|call)\s", re.I | re.S)
+ELSEWHERE = (
+    "the session has chosen another connection than that of its block, so this write would not be part of the "
+    "transaction. Let its `get_bind` return `self.bind`, and give each database its own block"
+)
 
 # The participants under which each engine is registered.
 names: WeakKeyDictionary[Engine, set[str]] = WeakKeyDictionary()
@@ -182,7 +188,19 @@ def held_session(usual: type[Session]) -> type[HeldSession]:
     made: type[HeldSession] = type(usual.__name__, (usual, HeldSession) if usual is not Session else (HeldSession,), {})
     event.listen(made, "after_flush", lambda session, _: objects.note_flush(session, session.driver.held.visit.fate))
     event.listen(made, "before_attach", refuse_stale)
+    event.listen(made, "after_begin", watch_other)
     return made
+
+
+def watch_other(session: HeldSession, transaction: Any, connection: Connection) -> None:
+    """A session with its own `get_bind` may read elsewhere, for example from a standby server."""
+
+    def check(_: object, __: object, text: str, *___: object) -> None:
+        if session.get_transaction() is transaction and WRITE.match(text):
+            session.driver.watch.refuse(ELSEWHERE)
+
+    if not (transaction.parent or driver_of(connection)):
+        event.listen(connection, "before_cursor_execute", check)
 
 
 def refuse_stale(session: HeldSession, instance: Any) -> None:

@@ -20,6 +20,9 @@ CLEAN_SECONDS = 0.1
 
 
 class LocalHeld(Held):
+    is_visible = False
+    """Whether the COMMIT has succeeded. The standby server may still lack it."""
+
     def take(self) -> Steps[None]:
         """Takes the connection. In PostgreSQL, it also begins the library's transaction."""
         self.driver = driver = yield from self.connect(self)
@@ -56,6 +59,7 @@ class LocalHeld(Held):
             self.has_ended = True
             with self.own_errors(is_ending=True):
                 has_warned, seconds = yield from self.observe(self.ending(marker))
+                self.is_visible = True
                 if has_warned or seconds > CLEAN_SECONDS:
                     yield from confirm()
             self.state.phase = "committed"

@@ -175,18 +175,17 @@ class AsyncSaga(BaseSaga[AsyncTriumvir]):
                 attempt.returned(await awaited(attempt.call(AsyncStep(client, attempt), handle)))
 
         try:
-            try:
-                async with client._committing(attempt.transaction):
-                    if attempt.database is not None:
-                        await run_async(local.perform(worker.databases[attempt.database], attempt, work_locally))
-                    else:
-                        given = AsyncCall(client._sagas, attempt) if attempt.is_call else AsyncStep(client, attempt)
-                        attempt.returned(await awaited(attempt.call(given)))
-                    worker.ask_for_next(slot, attempt)
-            finally:
-                worker.finish(slot, attempt)
-                if attempt.work._state.phase == "committed":
-                    await run_async(client._call_hooks(attempt.work))
+            async with client._calling_hooks(attempt.work):
+                try:
+                    async with client._committing(attempt.transaction):
+                        if attempt.database is not None:
+                            await run_async(local.perform(worker.databases[attempt.database], attempt, work_locally))
+                        else:
+                            given = AsyncCall(client._sagas, attempt) if attempt.is_call else AsyncStep(client, attempt)
+                            attempt.returned(await awaited(attempt.call(given)))
+                        worker.ask_for_next(slot, attempt)
+                finally:
+                    worker.finish(slot, attempt)
         except (KeyboardInterrupt, GeneratorExit):
             raise
         except BaseException as error:

@@ -192,19 +192,18 @@ class Saga(BaseSaga[Triumvir]):
             with block._entered() as handle, watching_django(attempt, handle):
                 attempt.returned(finished(attempt.call(Step(client, attempt), handle)))
 
-        try:
-            with client._committing(attempt.transaction):
-                if attempt.database is not None:
-                    run(local.perform(worker.databases[attempt.database], attempt, work_locally))
-                else:
-                    with watching_django(attempt):
-                        given = Call(client._sagas, attempt) if attempt.is_call else Step(client, attempt)
-                        attempt.returned(finished(attempt.call(given)))
-                worker.ask_for_next(slot, attempt)
-        finally:
-            worker.finish(slot, attempt)
-            if attempt.work._state.phase == "committed":
-                run(client._call_hooks(attempt.work))
+        with client._calling_hooks(attempt.work):
+            try:
+                with client._committing(attempt.transaction):
+                    if attempt.database is not None:
+                        run(local.perform(worker.databases[attempt.database], attempt, work_locally))
+                    else:
+                        with watching_django(attempt):
+                            given = Call(client._sagas, attempt) if attempt.is_call else Step(client, attempt)
+                            attempt.returned(finished(attempt.call(given)))
+                    worker.ask_for_next(slot, attempt)
+            finally:
+                worker.finish(slot, attempt)
 
 
 class ThreadSlot(Slot):

@@ -16,6 +16,7 @@ from contextlib import (
     ExitStack,
     asynccontextmanager,
     contextmanager,
+    nullcontext,
     suppress,
 )
 from dataclasses import dataclass
@@ -170,12 +171,13 @@ class Fake:
             patches.enter_context(mock.patch.multiple(Requests, **calls))
             patches.enter_context(mock.patch.object(BaseOutbox, "_insert", self._relay.beside(BaseOutbox._insert)))
             patches.enter_context(mock.patch("triumvir.sagas.heartbeats.EVERY", 0))
+            patches.enter_context(mock.patch("triumvir.sagas.deputy.running", lambda *_: nullcontext(lambda: None)))
             database = functools.partial(FakeDatabase, self._markers, self._reach_prepare)
             patches.enter_context(mock.patch("triumvir.sagas.local.Database", database))
             patches.enter_context(mock.patch.object(Triumvir, "_branch", self._branch))
             patches.enter_context(mock.patch.object(AsyncTriumvir, "_branch", self._async_branch))
             # The `with` block of a held connection must end in the task in which it has begun.
-            patches.enter_context(mock.patch("triumvir.aio.clean_up", lambda work, error: work))
+            patches.enter_context(mock.patch("triumvir.aio.clean_up", lambda work, *_: work))
             patches.enter_context(mock.patch.object(Fake, "active", Fake.active + 1))
             self._patches = patches.pop_all()
         return self
@@ -281,7 +283,9 @@ class Fake:
         yield from ()
         return True
 
-    def _commit(self, transaction: Branches) -> Steps[None]:
+    def _commit(self, transaction: Branches, patience: float | None = None) -> Steps[None]:
+        if transaction._state.phase == "committed":
+            return
         try:
             self._check(transaction)
             self._sagas.admit(transaction)

@@ -32,7 +32,9 @@ class Plain(Branch):
             with closing(self.connection.cursor()) as cursor:
                 yield cursor.execute("BEGIN")
         refuse, note = (lambda: self.refuse(COMMITTED)), (lambda: self.note(ROLLED_BACK))
-        override(self.changes, self.connection, commit=refuse, rollback=note)
+        # A test may pass any stand-in, such as `None`.
+        if isinstance(getattr(self.connection, "__dict__", None), dict):
+            override(self.changes, self.connection, commit=refuse, rollback=note)
 
     def prepare(self) -> Steps[None]:
         yield from ()

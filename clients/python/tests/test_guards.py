@@ -1,0 +1,88 @@
+"""Connections and sessions that another library has changed are guarded or refused."""
+
+import asyncio
+import functools
+from contextlib import nullcontext
+
+import asyncpg
+import project  # noqa: F401
+import psycopg
+import pytest
+from django.core.exceptions import ImproperlyConfigured
+from django.core.handlers.base import BaseHandler
+from sqlalchemy.orm import Session, sessionmaker
+from test_sqlalchemy import Item, Order, engines  # noqa: F401
+
+from triumvir import AsyncTriumvir, NotPrepared, Triumvir
+from triumvir.django import AtomicRequests
+
+pytestmark = pytest.mark.usefixtures("triumvir_cluster")
+STRAY = ["rollback", "insert into placed_orders values (1, 'book')", "commit"]
+
+
+def test_a_session_that_chooses_another_engine_only_reads_there(shop, engines):  # noqa: F811
+    class Routing(Session):
+        def get_bind(self, mapper=None, **_):
+            return engines["stock"] if mapper is Item.__mapper__ else self.bind
+
+    @Triumvir(databases={"orders": sessionmaker(engines["orders"], class_=Routing)}).transaction
+    def order(transaction, number, taken):
+        with transaction.at("orders") as session:
+            session.add(Order(number=number, item="book"))
+            session.get(Item, "book").in_stock -= taken
+
+    order(1, 0)
+    with pytest.raises(NotPrepared, match="get_bind"):
+        order(2, 1)
+    assert (shop.orders(), shop.books()) == ([1], 10)
+
+
+def test_a_connection_without_room_for_the_guards_is_refused(shop):
+    class Compiled:
+        __slots__ = ("commit", "cursor", "rollback")
+
+    with psycopg.connect(dbname="orders") as real, pytest.raises(TypeError, match="cannot guard"):
+        given = Compiled()
+        given.commit, given.cursor, given.rollback = real.commit, real.cursor, real.rollback
+        with Triumvir().begin() as transaction, transaction.at("orders", nullcontext(given)):
+            pass
+
+
+def test_the_cursors_of_a_function_are_guarded(shop):
+    connection = psycopg.connect(dbname="orders", cursor_factory=functools.partial(psycopg.Cursor))
+    connection.execute("select 1")
+    with pytest.raises(NotPrepared), Triumvir().begin() as transaction, transaction.at("orders", connection):
+        for statement in STRAY:
+            connection.execute(statement)
+    assert shop.orders() == []
+
+
+def test_asyncpg_is_guarded_behind_the_proxy_of_a_tracer(shop):
+    class Traced:
+        __class__ = asyncpg.Connection
+
+        def __getattr__(self, name):
+            return getattr(self.__wrapped__, name)
+
+        async def __aenter__(self):
+            self.__wrapped__ = await asyncpg.connect(database="orders")
+            await self.execute("begin")
+            return self
+
+        async def __aexit__(self, *_):
+            await self.close()
+
+    async def work(transaction):
+        async with transaction.at("orders", Traced()) as orders:
+            for statement in STRAY:
+                await orders.execute(statement)
+
+    with pytest.raises(NotPrepared):
+        asyncio.run(AsyncTriumvir().transact(work))
+    assert shop.orders() == []
+
+
+def test_atomic_requests_stop_the_start_without_the_method_that_they_replace(monkeypatch):
+    monkeypatch.delattr(BaseHandler, "make_view_atomic")
+    with pytest.raises(ImproperlyConfigured):
+        AtomicRequests.ready(None)
