@@ -1,7 +1,5 @@
 """Tests both services together, with a cluster and with the fake: pytest. It replaces the shop's tables."""
 
-import os
-
 import httpx
 import orders_service
 import psycopg
@@ -10,12 +8,6 @@ import stock_service
 from fastapi.testclient import TestClient
 
 from triumvir import Conflict
-
-
-@pytest.fixture(scope="session")
-def triumvir_participants():
-    server = f"{os.environ.get('PGHOST', 'localhost')}:{os.environ.get('PGPORT', '5432')}"
-    return {name: f"postgres://{server}/{name}" for name in ("orders", "stock")}
 
 
 def sql(database, statement):
