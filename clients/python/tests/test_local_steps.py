@@ -166,6 +166,14 @@ async def test_a_marker_that_the_cluster_refuses_is_stuck_and_has_taken_effect(f
     assert written_locally(saga) == ["a"]
 
 
+def doubt_each_commit(monkeypatch):
+    def commit(self, session, steps):
+        yield from steps
+        return False
+
+    monkeypatch.setattr("triumvir.drivers.standby.Standby.commit", commit)
+
+
 @contextmanager
 def at_each_commit(code):
     """Runs PL/pgSQL in each COMMIT that follows an insert into the table of markers."""
@@ -203,7 +211,7 @@ async def test_a_marker_is_not_believed_while_commits_warn(flow):
 @pytest.mark.skipif(IS_MYSQL, reason="it is a setting of PostgreSQL")
 @using([THREADS])
 async def test_a_marker_and_its_confirmation_wait_for_the_standby(flow, monkeypatch):
-    monkeypatch.setattr("triumvir.registered.local.CLEAN_SECONDS", -1, raising=False)
+    doubt_each_commit(monkeypatch)
     monkeypatch.setenv("PGOPTIONS", "-c synchronous_commit=local -c default_transaction_isolation=serializable")
     flow.local("a")
     settings = "current_setting('synchronous_commit') || ', ' || current_setting('transaction_isolation')"
@@ -215,8 +223,8 @@ async def test_a_marker_and_its_confirmation_wait_for_the_standby(flow, monkeypa
 
 
 @using(LIBRARIES)
-async def test_a_slow_commit_is_confirmed_and_leaves_no_trace(flow, monkeypatch):
-    monkeypatch.setattr("triumvir.registered.local.CLEAN_SECONDS", -1)
+async def test_a_doubtful_commit_is_confirmed_and_leaves_no_trace(flow, monkeypatch):
+    doubt_each_commit(monkeypatch)
     hooks, session = [], "select concat(@@sql_mode, @@autocommit)" if IS_MYSQL else "show client_min_messages"
 
     async def work(step, stock):
@@ -420,9 +428,10 @@ async def test_a_thread_that_hangs_loses_its_locks(flow):
 
 if stacks.HAS_DJANGO:
 
-    @pytest.mark.parametrize(("world", "clean"), [(nullcontext, LONG), (nullcontext, -1), (Fake, LONG)])
+    @pytest.mark.parametrize(("world", "clean"), [(nullcontext, True), (nullcontext, False), (Fake, True)])
     def test_a_local_step_with_django(world, clean, monkeypatch):
-        monkeypatch.setattr("triumvir.registered.local.CLEAN_SECONDS", clean)
+        if not clean:
+            doubt_each_commit(monkeypatch)
         hooks, order = [], triumvir.django.client().saga(uuid.uuid4().hex)
 
         def write(step, text, alias="stock"):

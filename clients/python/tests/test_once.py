@@ -21,7 +21,7 @@ from test_contract import Order, OutOfStock, every, few_and_django, few_with_blo
 
 import triumvir.django
 from triumvir import AlreadyDone, Conflict, NotPrepared, Triumvir
-from triumvir.drivers import inbox
+from triumvir.drivers import inbox, standby
 from triumvir.ids import new_id
 
 pytestmark = pytest.mark.usefixtures("triumvir_cluster", "table")
@@ -116,6 +116,23 @@ def test_only_the_first_delivery_that_commits_counts(stack, request, fake):
     other.place()
     assert failed.is_nowhere() and first.is_placed() and second.is_nowhere() and other.is_placed()
     assert second.calls <= 1
+
+
+@every
+def test_with_a_standby_a_message_is_done_only_after_a_clean_write(stack, monkeypatch):
+    def confirm(*arguments):
+        verdicts.append((yield from usual(*arguments)))
+        return len(verdicts) > 1
+
+    usual, verdicts, key = standby.Standby.confirm, [], new_key()
+    monkeypatch.setattr(standby, "EXISTS", dict.fromkeys(standby.EXISTS, "SELECT 1"))
+    monkeypatch.setattr(standby.Standby, "confirm", confirm)
+    first, second, other = Delivery(stack, key), Delivery(stack, key), Delivery(stack, new_key())
+    first.place()
+    with pytest.raises(AlreadyDone):
+        second.place()
+    other.place()
+    assert verdicts == [True, True] and first.is_placed() and second.is_nowhere() and other.is_placed()
 
 
 @few_with_blocks

@@ -57,6 +57,9 @@ class Alchemy(Branch):
         result = yield (self.connection or self.session.connection()).exec_driver_sql(statement)
         return first_value(result.first() if result.returns_rows else None)
 
+    def driver_connection(self) -> Any:
+        return self.pooled.driver_connection
+
     def identify(self) -> Steps[None]:
         """`start` does it, because a session has no connection yet."""
         yield from ()

@@ -76,6 +76,9 @@ class Branch:
             yield cursor.execute(statement)
             return first_value(cursor.fetchone() if cursor.description else None)
 
+    def driver_connection(self) -> Any:
+        return self.connection
+
     def has_row(self, statement: str) -> Steps[bool]:
         return (yield from self.ask(statement)) is not None
 

@@ -10,8 +10,9 @@ from __future__ import annotations
 import hashlib
 import logging
 import time
+import uuid
 from contextlib import suppress
-from typing import Protocol
+from typing import NoReturn, Protocol
 
 from ..attempts import causes, mysql_number, sqlstate
 from ..errors import AlreadyDone, Conflict, Error, NotPrepared
@@ -20,7 +21,7 @@ from ..ids import checked_id
 from ..receiving import Key
 from ..steps import Pause, Steps
 from ..visit import Terms
-from . import sql
+from . import sql, standby
 from .mysql import NOTHING_LEFT
 from .sql import Sql
 
@@ -57,18 +58,15 @@ ABORTS_MAX = 10_000
 with_table: set[str] = set()
 
 
-class Branch(Protocol):
+class Branch(standby.Session, Protocol):
     """A branch that has begun, and has no work yet."""
 
-    kind: str | None
     sql: Sql
     was_idle: bool
     has_started: bool
 
     @property
     def visit(self) -> Terms: ...
-
-    def ask(self, statement: str) -> Steps[str | None]: ...
 
     def has_row(self, statement: str) -> Steps[bool]: ...
 
@@ -122,6 +120,17 @@ class Inbox:
         """The id of the holder's transaction, if it is prepared."""
         raise NotImplementedError
 
+    def write(self) -> Steps[None]:
+        """Rolls back the branch, and commits a write that belongs to no consumer. It needs no right to DELETE."""
+        raise NotImplementedError
+
+    def already_done(self) -> Steps[NoReturn]:
+        """The row can be visible before the standby server has it."""
+        has_standby = yield from self.branch.has_row(standby.EXISTS[self.branch.kind or ""])
+        if has_standby and not (yield from standby.Standby().confirm(self.branch, self.write())):
+            raise Conflict(f"{self.participant}: the standby server may lack the row of the message {self.key.id}")
+        raise AlreadyDone(*self.key)
+
     def no_table(self, why: str, statement: str) -> NotPrepared:
         return NotPrepared(
             f"{self.participant}: the table for `once` is missing, and {why}. Create it, and grant SELECT and INSERT "
@@ -159,8 +168,15 @@ class PostgresInbox(Inbox):
             with_table.discard(self.participant)
             raise Conflict(f"{self.participant}: the table triumvir_received is gone") from error
         if not is_taken and (yield from branch.has_row(f"SELECT 1 FROM {self.row}")):
-            raise AlreadyDone(*key)
+            yield from self.already_done()
         return is_taken
+
+    def write(self) -> Steps[None]:
+        # The commit also waits after a write that was rolled back.
+        insert = f"INSERT INTO triumvir_received (consumer, id) VALUES ('', '{uuid.uuid4()}')"
+        write = ("SAVEPOINT triumvir", insert, "ROLLBACK TO SAVEPOINT triumvir")
+        for statement in ("ROLLBACK AND CHAIN", f"SELECT {standby.WAITS}", *write, "COMMIT AND CHAIN"):
+            yield from self.branch.ask(statement)
 
     def prepared_holder(self) -> Steps[str | None]:
         return self.branch.ask(POSTGRES_HOLDER.format(*divmod(self.lock, 2**32)))
@@ -194,7 +210,7 @@ class MysqlInbox(Inbox):
         insert = f"INSERT INTO triumvir_received (consumer, id, txn, at) VALUES ({values})"
         failure = yield from self.attempt(insert, DUPLICATE, NO_TABLE, LOCK_TIMEOUT, DEADLOCK)
         if failure == DUPLICATE:
-            raise AlreadyDone(*key)
+            yield from self.already_done()
         if failure == NO_TABLE:
             yield from self.end()
             if (yield from self.attempt(MYSQL_TABLE, DENIED)):
@@ -204,6 +220,17 @@ class MysqlInbox(Inbox):
         if not failure:
             yield from self.branch.ask(sql.MYSQL_TIMEOUT_AFTER_ONCE)
         return not failure
+
+    def write(self) -> Steps[None]:
+        # The job that deletes old rows takes this one at its next run.
+        values = f"'', '{uuid.uuid4()}', '{self.branch.visit.txn}', '2000-01-01'"
+        insert = f"INSERT INTO triumvir_received (consumer, id, txn, at) VALUES ({values})"
+        yield from self.end()
+        yield from self.start()
+        xid = sql.xid_of(self.branch.visit)
+        for statement in (insert, f"XA END {xid}", f"XA COMMIT {xid} ONE PHASE"):
+            yield from self.branch.ask(statement)
+        self.branch.has_started = False
 
     def prepared_holder(self) -> Steps[str | None]:
         yield from self.end()

@@ -119,9 +119,13 @@ def timeouts(visit: Terms) -> str:
     )
 
 
+def xid_of(visit: Terms) -> str:
+    return f"'{visit.txn}','{visit.participant}',{XA_FORMAT}"
+
+
 def mysql(visit: Terms) -> Sql:
     """The server itself refuses COMMIT and ROLLBACK in an XA transaction."""
-    xid = f"'{visit.txn}','{visit.participant}',{XA_FORMAT}"
+    xid = xid_of(visit)
     if visit.lock:
         raise ValueError("`lock` is for PostgreSQL: MariaDB and MySQL allow no LOCK TABLES in an XA transaction")
     # The column has 40 characters.

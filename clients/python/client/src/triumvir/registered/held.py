@@ -114,6 +114,9 @@ class Held:
         found = yield from result_of(self.driver.execute(statement))
         return None if found is None else found.decode() if isinstance(found, bytes) else str(found)
 
+    def driver_connection(self) -> Any:
+        return self.driver and self.driver.connection
+
     def has_row(self, statement: str) -> Steps[bool]:
         return (yield from self.ask(statement)) is not None
 

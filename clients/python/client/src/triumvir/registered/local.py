@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-import time
 import uuid
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from ..drivers import notices, sql
+from ..drivers import sql
 from ..drivers.branch import ALREADY_OPEN
 from ..drivers.postgres import is_idle
+from ..drivers.standby import Standby
 from ..steps import Steps, result_of
 from .bare import Mysql
 from .held import Held
 
 PIPELINE = "the connection is in a pipeline, where the answer to a COMMIT would come too late"
-# If a commit takes longer, somebody may have cancelled its wait for the standby server.
-CLEAN_SECONDS = 0.1
 
 
 class LocalHeld(Held):
@@ -51,16 +49,16 @@ class LocalHeld(Held):
             yield from self.send(self.watch.guard())
         self.has_started = True
 
-    def commit(self, marker: str, confirm: Callable[[], Steps[None]]) -> Steps[None]:
+    def commit(self, marker: str, standby: Standby, confirm: Callable[[], Steps[None]]) -> Steps[None]:
         """Runs the statement, commits, confirms a commit that was not clean, and gives the connection back."""
         yield from self.take_turn()
         try:
             self.watch.check_whole()
             self.has_ended = True
             with self.own_errors(is_ending=True):
-                has_warned, seconds = yield from self.observe(self.ending(marker))
+                is_clean = yield from standby.commit(self, self.send(self.ending(marker)))
                 self.is_visible = True
-                if has_warned or seconds > CLEAN_SECONDS:
+                if not is_clean:
                     yield from confirm()
             self.state.phase = "committed"
             # This library has no transaction of its own to end.
@@ -71,14 +69,6 @@ class LocalHeld(Held):
                 yield from self.give_back()
         finally:
             self.turn.release()
-
-    def observe(self, statements: list[str]) -> Steps[tuple[bool | None, float]]:
-        """Sends them. Returns whether PostgreSQL has warned, if the driver shows that, and the seconds they took."""
-        assert self.driver
-        with notices.collected(self.driver.connection) as warnings:
-            began = time.monotonic()
-            yield from self.send(statements)
-            return None if warnings is None else bool(warnings), time.monotonic() - began
 
     @contextmanager
     def changing_session(self) -> Iterator[None]:

@@ -7,13 +7,14 @@ from __future__ import annotations
 
 import uuid
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypeVar
 
 from ..attempts import causes, mysql_number, sqlstate
 from ..drivers import sql
 from ..drivers.identity import is_denied
-from ..errors import Conflict, NotPrepared
+from ..drivers.standby import WAITS, Standby
+from ..errors import Conflict, NotPrepared, Unknown
 from ..exchange import Cluster
 from ..registered.driver import Driver
 from ..registered.held import Held
@@ -21,7 +22,6 @@ from ..registered.local import LocalHeld
 from ..steps import Steps
 from ..transaction import Branches, State
 from ..visit import Terms
-from . import durable
 from .attempt import Attempt
 from .data import word
 from .release import is_unique_violation
@@ -58,13 +58,15 @@ CONTENT = {
     "mariadb": "CONCAT(refused, HEX(value))",
 }
 IS_FRESH = {
-    "postgres": "extract(epoch FROM clock_timestamp()) * 1000 < {} AND " + durable.IS_SYNCHRONOUS,
+    "postgres": "extract(epoch FROM clock_timestamp()) * 1000 < {} AND " + WAITS,
     "mariadb": "UNIX_TIMESTAMP() * 1000 < {}",
 }
 DELETE = {
     "postgres": "DELETE FROM {table} WHERE id IN (SELECT id FROM {table} WHERE {expired} ORDER BY at_millis LIMIT {n})",
     "mariadb": "DELETE FROM {table} WHERE {expired} ORDER BY at_millis LIMIT {n}",
 }
+INSERT = "INSERT INTO {} (id, kind, at_millis, saga, step, refused, value) VALUES ({})"
+READ_COMMITTED = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED"
 NOT_NULL = ("23502", 1048)
 TAKEN = "another attempt has written the marker of this step"
 
@@ -87,6 +89,7 @@ class Database:
     kind: str = ""
     table: str | None = None
     """Its full name, once it was seen."""
+    standby: Standby = field(default_factory=Standby)
 
     def hold(self, terms: Terms) -> Held:
         held = LocalHeld(terms, self.source, self.connect)
@@ -127,7 +130,7 @@ class Database:
                 raise Conflict(f"{self.name}: the database has lost the commit of this step")
 
         try:
-            yield from held.commit(durable.insertion(table, values), confirm)
+            yield from held.commit(INSERT.format(table, values), self.standby, confirm)
         except Exception as error:
             *_, cause = causes(error)
             # In PostgreSQL, the COMMIT checks the application's deferred constraints.
@@ -165,8 +168,34 @@ class Database:
 
     def _read(self, held: LocalHeld, table: str, attempt: Attempt) -> Steps[Marker | None]:
         query = f"SELECT {CONTENT[self.kind]} FROM {table} WHERE id = '{key_of(attempt)}'"
-        found = yield from durable.read(held, query, table, kind_of(attempt))
-        return Marker(found[0] == "1", bytes.fromhex(found[1:]).decode()) if found else None
+        if self.kind == "postgres":
+            # The other levels behave alike here. A listener of the application may have taken the snapshot already.
+            if (yield from held.ask("SHOW transaction_isolation")) == "serializable":
+                yield from held.send(["ROLLBACK AND CHAIN", READ_COMMITTED])
+            found = yield from held.ask(query)
+        else:
+            with held.changing_session():
+                yield from held.ask(READ_COMMITTED)
+                found = yield from held.ask(query)
+                # With a binary log of statements, InnoDB refuses writes at this level.
+                yield from held.ask("ROLLBACK AND NO CHAIN")
+        if not found:
+            return None
+        yield from self._confirm(held, table, attempt)
+        return Marker(found[0] == "1", bytes.fromhex(found[1:]).decode())
+
+    def _confirm(self, held: LocalHeld, table: str, attempt: Attempt) -> Steps[None]:
+        key = uuid.uuid4()
+        row = f"'{key}', '{kind_of(attempt)}', 0, '-', '-', false, '-'"
+        write = [INSERT.format(table, row), f"DELETE FROM {table} WHERE id = '{key}'"]
+        if self.kind == "postgres":
+            write = [f"SELECT {WAITS}", *write, *held.postgres_commit()]
+        else:
+            write = ["START TRANSACTION", *write, "COMMIT AND NO CHAIN"]
+        with held.changing_session():
+            is_clean = yield from self.standby.confirm(held, held.send(write))
+        if not is_clean:
+            raise Unknown(f"{self.name}: the standby server may lack the marker of this step")
 
     def delete_expired(self, attempt: Attempt) -> Steps[bool]:
         """Deletes a batch of the markers of this kind. Returns whether there were any."""
@@ -198,7 +227,7 @@ class Database:
                 return
             # At this level, InnoDB locks no gaps, into which the steps insert.
             with held.changing_session():
-                yield from held.send([durable.READ_COMMITTED, *statements, "COMMIT"])
+                yield from held.send([READ_COMMITTED, *statements, "COMMIT"])
 
         return self._alone(attempt, change)
 
