@@ -1,6 +1,7 @@
 package triumvir
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -42,6 +43,9 @@ func (t *Transaction) claim(ctx context.Context, b *branch.Branch) error {
 		isTaken, err := b.Take(ctx)
 		if errors.Is(err, ErrAlreadyDone) {
 			return t.change("Once", func() error { t.alreadyDone = err; return err })
+		}
+		if errors.Is(err, branch.ErrUnconfirmed) {
+			return cmp.Or(ctx.Err(), conflictf("%s: the message %s has a row, but %v", b.Participant, b.Message.ID, err))
 		}
 		if isTaken || err != nil {
 			return err

@@ -8,6 +8,7 @@ import (
 	"database/sql/driver"
 	"io"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -163,7 +164,9 @@ func startDisturbed(t *testing.T, answer func() error, r row, then func(*Attempt
 	return must(order.Start(ctx, "1", nil))
 }
 
+// The connector hides pgx, and so its warnings.
 func TestASlowCommitOfAMarkerCountsOnlyAfterAWrite(t *testing.T) {
+	onlyWithPostgres(t)
 	for end, result := range map[string]error{"done": nil, "undone": triumvir.Refuse("no")} {
 		t.Run(end, func(t *testing.T) {
 			changeMarkers(t, forbidConfirming)
@@ -184,5 +187,19 @@ func TestHooksRunIfTheMarkerShowsTheirCommit(t *testing.T) {
 			until(t, "the hook has run", func() bool { return hooks.Load() == 1 })
 			r.isIn(t, "orders")
 		})
+	}
+}
+
+func TestMarkersWithAndWithoutPreparedStatements(t *testing.T) {
+	onlyWithPostgres(t)
+	pgx := libraries.All[slices.IndexFunc(libraries.All, func(l libraries.Library) bool { return l.Name == "pgx" })]
+	for _, mode := range []string{"cache_statement", "simple_protocol"} {
+		orders, config := ordersWith(t, pgx, dsn("orders")+" default_query_exec_mode="+mode)
+		ctx, order := workingWith(t, losingOneReport(t, config), local(func(ctx Context, _ *Attempt) (any, error) {
+			return `it's \ é`, orders.Exec(ctx, "deallocate all")
+		}))
+		for _, key := range []string{"1", "2"} {
+			equal(t, string(reaches(t, must(order.Start(ctx, key, nil)), "done").Results["place"]), `"it's \\ é"`)
+		}
 	}
 }

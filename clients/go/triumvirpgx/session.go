@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgproto3"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"triumvir.dev/triumvir/internal/branch"
@@ -31,13 +32,32 @@ func (s session) Ask(ctx context.Context, statement string) (string, error) {
 	return text.String, err
 }
 
-// Pipe implements [branch.Pipeline]. The pool closes a connection that comes back with an open transaction.
-func (s session) Pipe(ctx context.Context, before, statement, after string, args ...any) error {
-	var batch pgx.Batch
-	batch.Queue(before)
-	batch.Queue(statement, args...)
-	batch.Queue(after)
-	return s.conn.SendBatch(ctx, &batch).Close()
+// Queue implements [branch.Pipeline]. The pool closes a connection that comes back with an open transaction.
+func (s session) Queue(ctx context.Context, before, statement, after string, args ...string) error {
+	var bind pgproto3.Bind
+	for _, arg := range args {
+		bind.Parameters = append(bind.Parameters, []byte(arg))
+	}
+	if s.conn.Config().DefaultQueryExecMode == pgx.QueryExecModeCacheStatement {
+		prepared, err := s.conn.Prepare(ctx, statement, statement) // once for each connection
+		if err != nil {
+			return err
+		}
+		bind.PreparedStatement = prepared.Name
+	}
+	buffer := s.conn.PgConn().Frontend()
+	queue := func(text string, bind pgproto3.Bind) {
+		if bind.PreparedStatement == "" {
+			buffer.SendParse(&pgproto3.Parse{Query: text})
+		}
+		buffer.SendBind(&bind)
+		buffer.SendExecute(&pgproto3.Execute{})
+	}
+	queue(before, pgproto3.Bind{})
+	queue(statement, bind)
+	queue(after, pgproto3.Bind{})
+	buffer.SendSync(&pgproto3.Sync{})
+	return nil
 }
 
 // Raw and Conn lead to the connection in the same way as with database/sql.

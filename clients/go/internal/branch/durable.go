@@ -1,65 +1,77 @@
 package branch
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"time"
 )
 
-// A commit also succeeds, and is visible, if somebody cancels its wait for the synchronous standby server. The rules
-// are in docs/internals/local-steps.md.
-const (
-	cleanWithin     = 100 * time.Millisecond
-	confirmedWithin = time.Second
+// A commit also succeeds, and is visible, if somebody cancels its wait for the synchronous standby server. What a
+// session has seen is durable after a write with a clean commit. The rules are in docs/internals/durability.md.
 
-	postgresDurable = "(current_setting('synchronous_commit') NOT IN ('off', 'local') OR " +
-		"set_config('synchronous_commit', 'on', true) = 'on')"
+// ErrUnconfirmed is the error of a commit that has succeeded, but was not clean.
+var ErrUnconfirmed = errors.New("the standby server may lack a commit")
 
-	// Modes such as ORACLE and EMPTY_STRING_IS_NULL change how a statement is read.
-	mariadbPlain   = "SET @triumvir_autocommit = @@autocommit, @triumvir_mode = @@sql_mode, autocommit = 1, sql_mode = 0"
-	mariadbRestore = "SET autocommit = @triumvir_autocommit, sql_mode = @triumvir_mode"
-)
+// hasCommitted reports whether the result of a commit leaves its connection without a transaction.
+func hasCommitted(err error) bool { return err == nil || errors.Is(err, ErrUnconfirmed) }
 
-var errUnconfirmed = errors.New("triumvir: the standby server may lack the step's marker")
-
-// commitWithin calls commit, and fails if that has waited for so long that somebody may have cancelled the wait.
-func commitWithin(ctx context.Context, limit time.Duration, commit func() error) error {
-	began := time.Now()
-	if err := commit(); err != nil {
-		return err
-	}
-	// At the end of ctx, some drivers cancel the wait, and report a success.
-	if took := time.Since(began); took > limit || ctx.Err() != nil {
-		return fmt.Errorf("%w: a commit has taken %v", errUnconfirmed, took.Round(time.Millisecond))
+// uninterrupted follows a commit. At the end of ctx, some drivers cancel the wait, and report a success.
+func uninterrupted(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return fmt.Errorf("%w: %w", ErrUnconfirmed, err)
 	}
 	return nil
 }
 
-// hasCommitted reports whether the result of a commit leaves its connection without a transaction.
-func hasCommitted(err error) bool { return err == nil || errors.Is(err, errUnconfirmed) }
+func randomID() string { return fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64()) }
 
-// confirm ends the transaction that has seen a marker with a write. A standby server that has that has the marker, too.
+// confirm ends the transaction that has seen a marker.
 func (t table) confirm(ctx context.Context, kind string) error {
-	// The name of a kind is plain. If the row stays behind, it is expired.
-	id := fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64())
-	insert := fmt.Sprintf(insertMarker+"SELECT '%s', '%s', 0, '', '', false, ''", t.name, id, kind)
+	// The name of a kind is plain.
+	id := randomID()
+	insert := fmt.Sprintf(insertMarker+"SELECT '%s', '%s', 0, '-', '-', false, '-'", t.name, id, kind)
 	remove := fmt.Sprintf("DELETE FROM %s WHERE id = '%s'", t.name, id)
 	if t.isPostgres {
-		err := t.exec(ctx, "SET LOCAL client_min_messages = warning; "+insert+" WHERE "+postgresDurable+"; "+remove)
-		if err != nil {
-			return err
-		}
-		return cmp.Or(commitUnwarned(ctx, t.conn), ctx.Err())
+		return commitUnwarned(ctx, t.conn, blindConfirmation, insert+" WHERE "+postgresDurable+"; "+remove+"; "+commit)
 	}
-	switch server, err := t.conn.Ask(ctx, "SELECT "+mysqlServer); {
-	case err != nil:
+	if _, err := t.semiSync.ask(ctx, t.conn); err != nil {
 		return err
-	case server == "mysql":
-		return t.exec(ctx, insert, remove, commit)
 	}
-	// Only in this form does KILL QUERY cause an error.
-	return t.exec(ctx, commit, mariadbPlain, "BEGIN NOT ATOMIC "+insert+"; "+remove+"; DO 0; END", mariadbRestore)
+	return t.semiSync.commit(ctx, t.conn, insert, remove, commit)
+}
+
+// confirm gives up the branch that has seen the row of its message. It leaves an empty transaction for rollBack.
+func (p postgres) confirm(ctx context.Context) error {
+	// The user need not have the right to delete. A commit also waits after a write that was rolled back.
+	return commitUnwarned(ctx, p.session(), blindConfirmation, "ROLLBACK; BEGIN ISOLATION LEVEL READ COMMITTED, READ WRITE; "+
+		postgresTimeout+", "+postgresDurable+"; SAVEPOINT triumvir_write; "+
+		"INSERT INTO triumvir_received (consumer, id) VALUES ('', '"+randomID()+"'); ROLLBACK TO triumvir_write; COMMIT AND CHAIN")
+}
+
+// confirm gives up the branch that has seen the row of its message.
+func (m *mysql) confirm(ctx context.Context) error {
+	semiSync := &m.Database.semiSync
+	if status, err := semiSync.ask(ctx, m.conn); err != nil || status.isOff() {
+		return err
+	}
+	if err := m.restart(ctx, m.Isolation); err != nil {
+		return err
+	}
+	// Without the right to delete, the row stays. It has expired already, and no consumer's name is spelled like this.
+	own := Message{"~", randomID()}
+	if err := m.exec(ctx, fmt.Sprintf(mysqlReceive, own.Consumer, own.ID, m.Txn, "'2000-01-01'")); err != nil {
+		return err
+	}
+	if err := m.exec(ctx, "DELETE FROM "+own.row()); err != nil && mysqlNumber(err) != myDenied {
+		return err
+	}
+	return m.commitAlone(ctx)
+}
+
+// commitAlone commits without the cluster.
+func (m *mysql) commitAlone(ctx context.Context) error {
+	err := m.Database.semiSync.commit(ctx, m.conn, m.xa("END"), m.xa("COMMIT")+" ONE PHASE")
+	m.hasStarted = !hasCommitted(err)
+	return err
 }

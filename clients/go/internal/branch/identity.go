@@ -26,6 +26,8 @@ type Database struct {
 	// For local steps: the full name of triumvir_step.
 	markers string
 
+	semiSync semiSync
+
 	// Whether the last connection that was checked led to it, in MariaDB and with autocommit.
 	isUsual atomic.Bool
 	// See [Shared.Spare].

@@ -21,10 +21,10 @@ const (
 	localTimeout = "SET LOCAL idle_in_transaction_session_timeout = %d"
 )
 
-// A Pipeline is a [Session] of PostgreSQL that never comes with an open transaction, and keeps statements prepared.
+// A Pipeline is a [Session] of pgx that never comes with an open transaction, and keeps statements prepared.
 type Pipeline interface {
-	// Pipe sends three statements in one round trip. After one has failed, the others do not run.
-	Pipe(ctx context.Context, before, statement, after string, args ...any) error
+	// Queue puts three statements into the connection's buffer. After one has failed, the others do not run.
+	Queue(ctx context.Context, before, statement, after string, args ...string) error
 }
 
 // A Marker is a row of triumvir_step.
@@ -36,16 +36,18 @@ type Marker struct {
 }
 
 // inPostgres inserts the marker after another statement, and commits.
-func (m *Marker) inPostgres(ctx context.Context, conn Session, table, before string) error {
-	at, until, text := fmt.Sprint(m.AtMillis), m.AtMillis+markerAgeMax, postgresText
-	err := commitWithin(ctx, cleanWithin, func() error {
-		if pipeline, ok := conn.(Pipeline); ok {
-			insert := fmt.Sprintf(postgresInsert, table, "$1", "$2", "$3::bigint", "$4::text", "convert_from($5, 'UTF8')", "$6", "$7", "convert_from($8, 'UTF8')")
-			return pipeline.Pipe(ctx, before, insert, "COMMIT", m.ID, m.Kind, until, at, []byte(m.Saga), m.Step, m.IsRefusal, []byte(m.Value))
-		}
-		insert := fmt.Sprintf(postgresInsert, table, text(m.ID), text(m.Kind), fmt.Sprint(until), text(at), text(m.Saga), text(m.Step), m.IsRefusal, text(m.Value))
-		return execAll(ctx, conn, before+"; "+insert+"; COMMIT")
-	})
+func (m *Marker) inPostgres(ctx context.Context, conn Session, table, before string) (err error) {
+	at, until, text := fmt.Sprint(m.AtMillis), fmt.Sprint(m.AtMillis+markerAgeMax), postgresText
+	if pipeline, ok := conn.(Pipeline); ok {
+		insert := fmt.Sprintf(postgresInsert, table, "$1", "$2", "$3::bigint", "$4::text", "convert_from($5, 'UTF8')", "$6", "$7", "convert_from($8, 'UTF8')")
+		saga, value := fmt.Sprintf(`\x%x`, m.Saga), fmt.Sprintf(`\x%x`, m.Value)
+		err = wireOf(conn).commit(ctx, func() error {
+			return pipeline.Queue(ctx, before, insert, "COMMIT", m.ID, m.Kind, until, at, saga, m.Step, fmt.Sprint(m.IsRefusal), value)
+		})
+	} else {
+		insert := fmt.Sprintf(postgresInsert, table, text(m.ID), text(m.Kind), until, text(at), text(m.Saga), text(m.Step), m.IsRefusal, text(m.Value))
+		err = commitUnwarned(ctx, conn, blindCommit, before+"; "+insert+"; COMMIT")
+	}
 	if sqlState(err) == "22P02" && strings.Contains(err.Error(), tooOld) {
 		return errTooOld
 	}
@@ -96,8 +98,6 @@ func (s *Shared) CommitWith(ctx context.Context, marker *Marker) error {
 // markedPostgres is the transaction of a local step. Its prepare commits.
 type markedPostgres struct{ postgres }
 
-func (p markedPostgres) session() Session { return p.conn.(*Plain).Session }
-
 func (p markedPostgres) begin(ctx context.Context) error {
 	if _, isNew := p.session().(Pipeline); isNew {
 		return p.exec(ctx, "BEGIN; "+strings.Join(p.first(), "; "))
@@ -110,6 +110,8 @@ func (p markedPostgres) prepare(ctx context.Context) error {
 		return err
 	}
 	err := p.marker.inPostgres(ctx, p.session(), p.Database.markers, "CLOSE "+p.guard())
+	// The application has deallocated the insert, and the driver does not know that.
+	p.isChanged = p.isChanged || sqlState(err) == "26000"
 	if hasCommitted(err) {
 		p.release(true)
 	}
@@ -126,10 +128,7 @@ func (m markedMySQL) prepare(ctx context.Context) error {
 	if err := m.marker.inMySQL(ctx, m.conn, m.Database.markers); err != nil {
 		return err
 	}
-	if err := m.exec(ctx, m.xa("END")); err != nil {
-		return err
-	}
-	err := commitWithin(ctx, cleanWithin, func() error { return m.exec(ctx, m.xa("COMMIT")+" ONE PHASE") })
+	err := m.commitAlone(ctx)
 	if hasCommitted(err) {
 		m.release(true)
 	}

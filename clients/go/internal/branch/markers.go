@@ -110,6 +110,7 @@ type table struct {
 	conn       Session
 	name       string
 	isPostgres bool
+	semiSync   *semiSync
 }
 
 func (t table) exec(ctx context.Context, statements ...string) error {
@@ -140,7 +141,7 @@ func (m *Markers) use(ctx context.Context, f func(table) error) error {
 	if err != nil {
 		return err
 	}
-	if err = f(table{conn, database.markers, database.Kind == "postgres"}); isMissing(err) {
+	if err = f(table{conn, database.markers, database.Kind == "postgres", &database.semiSync}); isMissing(err) {
 		m.database.Store(nil)
 	}
 	conn.Release(hasCommitted(err))
@@ -192,7 +193,7 @@ func (m *Markers) Write(ctx context.Context, marker *Marker) error {
 		if err := marker.inMySQL(ctx, t.conn, t.name); err != nil {
 			return err
 		}
-		return commitWithin(ctx, cleanWithin, func() error { return t.exec(ctx, commit) })
+		return t.semiSync.commit(ctx, t.conn, commit)
 	})
 }
 

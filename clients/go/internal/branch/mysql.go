@@ -1,6 +1,7 @@
 package branch
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -21,6 +22,8 @@ const (
 
 	// Only MariaDB reads this comment.
 	mysqlServer = "COALESCE(/*M! 'mariadb', */ 'mysql')"
+
+	mysqlReceive = "INSERT INTO triumvir_received (consumer, id, txn, at) VALUES ('%s', '%s', '%s', %s)"
 
 	mysqlTable = "CREATE TABLE IF NOT EXISTS triumvir_received (consumer varchar(255), id varchar(255), " +
 		"txn char(36) NOT NULL, at datetime NOT NULL, PRIMARY KEY (consumer, id), INDEX (at)) " +
@@ -184,11 +187,10 @@ func (m *mysql) Take(ctx context.Context) (bool, error) {
 	if !m.HasOnce {
 		return true, nil
 	}
-	err := m.exec(ctx, fmt.Sprintf("INSERT INTO triumvir_received (consumer, id, txn, at) "+
-		"VALUES ('%s', '%s', '%s', utc_timestamp())", m.Message.Consumer, m.Message.ID, m.Txn), mysqlAfterOnce)
+	err := m.exec(ctx, fmt.Sprintf(mysqlReceive, m.Message.Consumer, m.Message.ID, m.Txn, "utc_timestamp()"), mysqlAfterOnce)
 	switch mysqlNumber(err) {
 	case myDuplicate:
-		return false, m.Message.AlreadyDone()
+		return false, cmp.Or(m.confirm(ctx), m.Message.AlreadyDone())
 	case myLockTimeout, myDeadlock:
 		return false, nil
 	case myNoTable:

@@ -27,6 +27,8 @@ func (p *Plain) Acquire(ctx context.Context, b *Branch) (err error) {
 	return err
 }
 
+func (p *Plain) session() Session { return p.Session }
+
 func (p *Plain) Begin(ctx context.Context, first []string) error {
 	if first == nil {
 		_, err := p.Exec(ctx, "BEGIN")

@@ -34,10 +34,18 @@ const (
 
 type postgres struct{ *Branch }
 
+// session returns the connection with the methods of its driver.
+func (p postgres) session() Session {
+	if plain, ok := p.conn.(interface{ session() Session }); ok {
+		return plain.session()
+	}
+	return p.conn
+}
+
 // guard names a holdable cursor that fails when COMMIT evaluates it. After any end of the transaction, CLOSE fails.
 func (p postgres) guard() string {
 	if p.IsLocal {
-		return "triumvir_guard" // so that its CLOSE can stay prepared
+		return "triumvir_guard" // so that its CLOSE is always the same statement
 	}
 	return "triumvir_" + strings.ReplaceAll(p.Txn, "-", "")
 }
@@ -125,8 +133,8 @@ func (p postgres) Take(ctx context.Context) (bool, error) {
 		return isTaken, err
 	}
 	isDone, err := p.hasRow(ctx, "SELECT 1 FROM "+p.Message.row())
-	if isDone {
-		return false, cmp.Or(err, p.Message.AlreadyDone())
+	if isDone && err == nil {
+		return false, cmp.Or(p.confirm(ctx), p.Message.AlreadyDone())
 	}
 	return false, err
 }

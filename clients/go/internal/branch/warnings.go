@@ -3,38 +3,71 @@ package branch
 import (
 	"cmp"
 	"context"
+	"database/sql"
 	"fmt"
+	"net"
 	"reflect"
+	"time"
 
 	"triumvir.dev/triumvir/internal/sqlwatch"
 )
 
-// commitUnwarned commits in PostgreSQL, where only a warning shows that the wait for the standby server was cancelled.
-// If the driver hides warnings, the time decides.
-func commitUnwarned(ctx context.Context, conn Session) error {
+// In PostgreSQL, only a warning shows that the wait for the standby server was cancelled.
+const (
+	warning = "01000"
+
+	// It is true. Whatever the session has set, the commit then waits, and can warn.
+	postgresDurable = "(current_setting('synchronous_commit') NOT IN ('off', 'local') OR " +
+		"set_config('synchronous_commit', 'on', true) = 'on') AND set_config('client_min_messages', 'warning', true) = 'warning'"
+
+	// With a driver that hides warnings, a commit or a confirmation that takes longer counts as cancelled.
+	blindCommit, blindConfirmation = 100 * time.Millisecond, time.Second
+)
+
+// commitUnwarned sends a text that ends with a commit, and fails unless that is clean.
+func commitUnwarned(ctx context.Context, conn Session, blindLimit time.Duration, text string) error {
 	if below, ok := conn.(interface{ Raw(func(any) error) error }); ok {
 		var wire *pgxWire
 		err := below.Raw(func(raw any) error {
 			if wire = wireOf(raw); wire == nil {
 				return nil
 			}
-			return wire.commit(ctx)
+			return wire.commit(ctx, func() error { wire.queue(text); return nil })
 		})
 		if wire != nil || err != nil {
 			return err
 		}
 	}
-	return commitWithin(ctx, confirmedWithin, func() error { return execAll(ctx, conn, commit) })
+	began := time.Now()
+	if err := execAll(ctx, conn, text); err != nil {
+		return err
+	}
+	if took := time.Since(began); took > blindLimit {
+		return fmt.Errorf("%w: it has taken %v", ErrUnconfirmed, took.Round(time.Millisecond))
+	}
+	return uninterrupted(ctx)
 }
 
 // pgxWire has the public methods with which pgx 5 sends and receives single messages. Its handler for warnings can
 // only be set before it connects, and this module imports no driver.
 type pgxWire struct {
 	sendQuery, flush, receive reflect.Value
-	conn                      canceller
+	conn                      pgConn
 }
 
-type canceller interface{ CancelRequest(context.Context) error }
+type pgConn interface {
+	CancelRequest(context.Context) error
+	Close(context.Context) error
+	Conn() net.Conn
+	IsBusy() bool
+	IsClosed() bool
+}
+
+// A serverError reads like that of pgx.
+type serverError struct{ state, message string }
+
+func (e serverError) Error() string    { return "ERROR: " + e.message + " (SQLSTATE " + e.state + ")" }
+func (e serverError) SQLState() string { return e.state }
 
 // wireOf takes a connection of pgx's stdlib, or one that gives its pgx.Conn in the same way. For others it returns nil.
 func wireOf(raw any) *pgxWire {
@@ -49,31 +82,55 @@ func wireOf(raw any) *pgxWire {
 	frontend := conn.MethodByName("Frontend").Call(nil)[0]
 	return &pgxWire{
 		sendQuery: frontend.MethodByName("SendQuery"), flush: frontend.MethodByName("Flush"),
-		receive: conn.MethodByName("ReceiveMessage"), conn: conn.Interface().(canceller),
+		receive: conn.MethodByName("ReceiveMessage"), conn: conn.Interface().(pgConn),
 	}
 }
 
-func (w *pgxWire) commit(ctx context.Context) (failure error) {
+func (w *pgxWire) queue(text string) {
 	query := reflect.New(w.sendQuery.Type().In(0).Elem())
-	query.Elem().FieldByName("String").SetString(commit)
+	query.Elem().FieldByName("String").SetString(text)
 	w.sendQuery.Call([]reflect.Value{query})
-	if err, hasFailed := w.flush.Call(nil)[0].Interface().(error); hasFailed {
+}
+
+// commit sends what queue puts into the connection's buffer, and reads the answers.
+func (w *pgxWire) commit(ctx context.Context, queue func() error) error {
+	if ctx.Err() != nil || w.conn.IsClosed() || w.conn.IsBusy() {
+		return cmp.Or(ctx.Err(), sql.ErrConnDone)
+	}
+	if err := queue(); err != nil {
 		return err
 	}
-	for {
+	stop := context.AfterFunc(ctx, func() { _ = w.conn.Conn().Close() })
+	err, _ := w.flush.Call(nil)[0].Interface().(error)
+	stop()
+	var failure, warned error
+	for err == nil {
 		results := w.receive.Call([]reflect.Value{reflect.ValueOf(ctx)})
-		if err, hasFailed := results[1].Interface().(error); hasFailed {
-			// As pgx does. Otherwise each attempt would leave a session behind that waits.
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), CleanUp)
-			defer cancel()
-			_ = w.conn.CancelRequest(ctx)
-			return err
+		if err, _ = results[1].Interface().(error); err != nil {
+			break
 		}
 		switch message := results[0].Elem().Elem(); message.Type().Name() {
-		case "NoticeResponse", "ErrorResponse":
-			failure = cmp.Or(failure, fmt.Errorf("%w: %v", errUnconfirmed, message.FieldByName("Message")))
+		case "NoticeResponse":
+			if message.FieldByName("Code").String() == warning {
+				warned = fmt.Errorf("%w: %v", ErrUnconfirmed, message.FieldByName("Message"))
+			}
+		case "ErrorResponse":
+			failure = serverError{message.FieldByName("Code").String(), message.FieldByName("Message").String()}
 		case "ReadyForQuery":
-			return failure
+			return cmp.Or(failure, warned)
 		}
 	}
+	w.abandon(ctx)
+	return err
+}
+
+// abandon does what pgx does. Otherwise the session would go on waiting, and the next statement would get its answers.
+func (w *pgxWire) abandon(ctx context.Context) {
+	if w.conn.IsClosed() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), CleanUp)
+	defer cancel()
+	_ = w.conn.CancelRequest(ctx)
+	_ = w.conn.Close(ctx)
 }

@@ -1,0 +1,194 @@
+package tests
+
+// These tests have a server of their own. Its standby server never answers, and each wait for it is cancelled at once.
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"triumvir.dev/triumvir"
+	"triumvir.dev/triumvir/tests/internal/libraries"
+)
+
+// A primary has the database orders. The user narrow has only the rights that the manual asks for.
+type primary struct {
+	*sql.DB
+	owner, narrow string // the DSNs
+}
+
+// serverProgram does not run as root, which PostgreSQL refuses.
+func serverProgram(dir, name string, args ...string) *exec.Cmd {
+	path, err := exec.LookPath(name)
+	if err != nil {
+		places := append([]string{"/usr/sbin/" + name}, must(filepath.Glob("/usr/lib/postgresql/*/bin/"+name))...)
+		path = places[len(places)-1]
+	}
+	program := exec.Command(path, args...)
+	if program.Dir = dir; os.Getuid() == 0 && !isMySQL {
+		const nobody = 65534
+		must(0, os.Chown(dir, nobody, nobody))
+		program.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
+	}
+	return program
+}
+
+func startPrimary(t *testing.T) *primary {
+	dir := must(os.MkdirTemp("", "primary"))
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	data := filepath.Join(dir, "data")
+	mariadb := []string{"--no-defaults", "--datadir=" + data, "--tmpdir=" + dir, "--innodb-log-file-size=4M", "--innodb-flush-method=nosync"}
+	install := either(serverProgram(dir, "initdb", "--no-sync", "--auth=trust", "--username=root", data),
+		serverProgram(dir, "mariadb-install-db", append(mariadb, "--skip-test-db", "--auth-root-authentication-method=normal")...))
+	if output, err := install.CombinedOutput(); err != nil {
+		t.Fatal(err, string(output))
+	}
+	free := must(net.Listen("tcp", "127.0.0.1:0"))
+	port := fmt.Sprint(free.Addr().(*net.TCPAddr).Port)
+	free.Close()
+	server := either(serverProgram(dir, "postgres", "-F", "-D", data, "-h", "127.0.0.1", "-p", port, "-k", ""),
+		serverProgram(dir, "mariadbd", append(mariadb, "--user=root", "--bind-address=127.0.0.1", "--port="+port, "--socket=socket",
+			"--log-bin", "--rpl-semi-sync-master-timeout=3600000")...))
+	ok(t, server.Start())
+	t.Cleanup(func() { server.Process.Signal(either(syscall.SIGQUIT, syscall.SIGKILL)); server.Wait() })
+	as := func(user, database string) string {
+		return fmt.Sprintf(either("user=%s host=127.0.0.1 port=%s dbname=%s sslmode=disable", "%s@tcp(127.0.0.1:%s)/%s"), user, port, database)
+	}
+	first := must(sql.Open(either("pgx", "mysql"), as("root", either("postgres", "mysql"))))
+	defer first.Close()
+	until(t, "the server runs", func() bool { return first.Ping() == nil })
+	must(first.Exec("create database orders"))
+	must(first.Exec("create user narrow"))
+	p := &primary{owner: as("root", "orders")}
+	p.narrow = as("narrow", "orders") + either(" client_min_messages=error synchronous_commit=local", "?autocommit=0")
+	p.DB = must(sql.Open(either("pgx", "mysql"), p.owner))
+	t.Cleanup(func() { p.Close() })
+	must(p.Exec("create table t (n int primary key)"))
+	return p
+}
+
+// cancelWaits lets commits wait, and cancels each wait, until stop is called.
+func (p *primary) cancelWaits(t *testing.T) (stop func()) {
+	set := func(value string) {
+		must(p.Exec(either("alter system set synchronous_standby_names = ", "set global rpl_semi_sync_master_enabled = ") + value))
+		must(p.Exec(either("select pg_reload_conf()", "do 0")))
+	}
+	waiting := either("select pid from pg_stat_activity where wait_event = 'SyncRep'",
+		"select query_id from information_schema.processlist where state like 'Waiting for semi-sync%'")
+	ctx, cancel := context.WithCancel(t.Context())
+	hasWaited, noteWait := context.WithCancel(context.Background())
+	var canceller sync.WaitGroup
+	canceller.Go(func() {
+		for id := 0; ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {
+			if p.QueryRow(waiting).Scan(&id) == nil {
+				noteWait()
+				p.Exec(fmt.Sprintf(either("select pg_cancel_backend(%d)", "kill query id %d"), id))
+			}
+		}
+	})
+	stop = sync.OnceFunc(func() { cancel(); canceller.Wait(); set(either("''", "off")) })
+	t.Cleanup(stop)
+	set(either("'nobody'", "on"))
+	until(t, "commits wait", func() bool { p.Exec(newRow().insert()); return hasWaited.Err() != nil })
+	return stop
+}
+
+func TestWaitsThatAreCancelledAtOnce(t *testing.T) {
+	if isMySQL && !isMariaDB() {
+		t.Skip("MySQL goes on waiting")
+	}
+	p := startPrimary(t)
+	t.Run("local steps", p.localSteps)
+	t.Run("Once", p.once)
+}
+
+// eachWarned has each way to a driver that shows a cancelled wait. lib/pq does not.
+func eachWarned(t *testing.T, test func(*testing.T, libraries.Library)) {
+	for _, library := range libraries.All {
+		if name := library.Name; name == "sql" || name == "pgx" || name == "gorm" {
+			t.Run(library.Name, func(t *testing.T) { test(t, library) })
+		}
+	}
+}
+
+func (p *primary) localSteps(t *testing.T) {
+	_, config := ordersWith(t, libraries.All[0], p.owner)
+	ctx, order := workingWith(t, must(triumvir.New(config)), local(returning(nil, nil)))
+	reaches(t, must(order.Start(ctx, "creates the table", nil)), "done")
+	must(p.Exec("grant select, insert, delete on triumvir_step to narrow"))
+	must(p.Exec("grant select, insert on t to narrow"))
+	eachWarned(t, func(t *testing.T, library libraries.Library) {
+		for end, result := range map[string]error{"done": nil, "undone": triumvir.Refuse("no")} {
+			stop, r := p.cancelWaits(t), newRow()
+			orders, config := ordersWith(t, library, p.narrow)
+			ctx, order := workingWith(t, must(triumvir.New(config)), local(func(ctx Context, _ *Attempt) (any, error) {
+				return nil, cmp.Or(orders.Write(ctx, r.n()), result)
+			}))
+			saga := must(order.Start(ctx, "1", nil))
+			staysUnconfirmed(t, saga, "standby server may lack")
+			stop()
+			reaches(t, saga, end)
+			equal(t, p.QueryRow(r.query()).Scan(new(int)) == nil, result == nil)
+		}
+	})
+}
+
+// client takes this server for the participant orders. Its transactions prepare nothing.
+func (p *primary) client(t *testing.T, config triumvir.Config) *triumvir.Client {
+	return throughGateway(t, config, func(p passage) (int, string) {
+		status, body := p.forward()
+		return status, strings.ReplaceAll(body, `"identity"`, `"hidden"`)
+	})
+}
+
+func (p *primary) once(t *testing.T) {
+	once := triumvir.Once("packer", "1")
+	inBlock := func(t *testing.T, s *stack, dsn string) func() error {
+		own, pool := p.client(t, triumvir.Config{}), s.open(dsn)
+		t.Cleanup(pool.stop)
+		return func() error {
+			return own.Begin(t.Context(), "", func(ctx Context, txn *Transaction) error { return pool.at(ctx, txn, "orders", outOfStock, once) })
+		}
+	}
+	fails(t, inBlock(t, stacks[0], p.owner)(), errOutOfStock, "") // It creates the table.
+	must(p.Exec("grant select, insert on triumvir_received to narrow"))
+	must(p.Exec("insert into triumvir_received values ('packer', '1', " + either("now())", "'', now())")))
+	confirms := func(t *testing.T, deliver func() error) {
+		stop := p.cancelWaits(t)
+		// A cancel that comes late can hit another statement.
+		until(t, "the confirmation has failed", func() bool {
+			err := deliver()
+			if errors.Is(err, triumvir.ErrAlreadyDone) {
+				t.Fatal("the row was believed")
+			}
+			return errors.Is(err, triumvir.ErrConflict) && strings.Contains(err.Error(), "standby server may lack")
+		})
+		stop()
+		fails(t, deliver(), triumvir.ErrAlreadyDone, "packer")
+	}
+	for _, s := range stacks {
+		if s.name != "pq" {
+			t.Run("At with "+s.name, func(t *testing.T) { confirms(t, inBlock(t, s, p.narrow)) })
+		}
+	}
+	eachWarned(t, func(t *testing.T, library libraries.Library) {
+		_, config := ordersWith(t, library, p.narrow)
+		own := p.client(t, config)
+		confirms(t, func() error {
+			return own.Begin(t.Context(), "", func(ctx Context, txn *Transaction) error {
+				return txn.In(ctx, "orders", func(Context) error { return errOutOfStock }, once)
+			})
+		})
+	})
+}
