@@ -8,7 +8,7 @@ use anyhow::{Context as _, ensure};
 use crate::process::{self, root};
 
 /// The programs outside the module.
-const OTHERS: [&str; 13] = [
+const OTHERS: [&str; 14] = [
     "../../benches/go/commits.go",
     "../../benches/go/order.go",
     "../../docs/examples/go/client/main.go",
@@ -18,6 +18,7 @@ const OTHERS: [&str; 13] = [
     "../../docs/examples/sagas/go/polling/main.go",
     "../../docs/examples/sagas/go/transfer/main.go",
     "../../tests/clients/defaults/orders.go",
+    "../../tests/clients/failover/app.go",
     "../../tests/clients/languages/go/main.go",
     "../../tests/clients/languages/go/parts/main.go",
     "../../tests/released/634e3262/order.go",

@@ -4,7 +4,7 @@ use crate::process::{self, root};
 use crate::tools;
 
 /// What is checked beside the package.
-const OTHERS: [&str; 17] = [
+const OTHERS: [&str; 18] = [
     "../../docs/examples/python/client",
     "../../docs/examples/python/django_tests",
     "../../docs/examples/python/fastapi",
@@ -13,6 +13,7 @@ const OTHERS: [&str; 17] = [
     "../../benches/python",
     "../../tests/clients/careless",
     "../../tests/clients/defaults",
+    "../../tests/clients/failover",
     "../../tests/clients/languages",
     "../../tests/conftest.py",
     "../../tests/brokers/receiving",
