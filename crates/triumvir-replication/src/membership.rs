@@ -23,6 +23,14 @@ type ChangeLock = OwnedMutexGuard<()>;
 type ChangeError = RaftError<TypeConfig, ClientWriteError<TypeConfig>>;
 
 impl ReplicatedLog {
+    /// All replicas for which [`ReplicatedLog::is_removed`] holds.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn removed(&self) -> Vec<u64> {
+        let used = self.applied_members.used().into_iter();
+        used.filter(|replica| self.is_removed(*replica)).collect()
+    }
+
     /// Adds `replica` as a learner and starts to replicate to it. Does not wait until it has caught
     /// up. Adding a member again with the same address changes nothing.
     ///

@@ -262,14 +262,6 @@ impl ReplicatedLog {
         self.applied_members.is_removed(replica)
     }
 
-    /// All replicas for which [`ReplicatedLog::is_removed`] holds.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn removed(&self) -> Vec<u64> {
-        let used = self.applied_members.used().into_iter();
-        used.filter(|replica| self.is_removed(*replica)).collect()
-    }
-
     /// Waits until this replica has stopped, and returns the reason: it was shut down, its disk
     /// failed, or the owner of its state has ended. In the last two cases the process should exit.
     pub async fn stopped(&self) -> Stopped {
