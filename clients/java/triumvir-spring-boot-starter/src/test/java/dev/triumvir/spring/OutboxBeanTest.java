@@ -4,6 +4,8 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import com.zaxxer.hikari.HikariDataSource;
+import dev.triumvir.junit.internal.Await;
+import dev.triumvir.servers.Replicated;
 import dev.triumvir.xa.Outbox;
 import io.micrometer.tracing.ScopedSpan;
 import io.micrometer.tracing.Tracer;
@@ -13,18 +15,31 @@ import java.sql.SQLException;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.FutureTask;
 import java.util.function.IntConsumer;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
+import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
+import org.springframework.dao.DataAccessResourceFailureException;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.datasource.DataSourceTransactionManager;
+import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import org.springframework.orm.jpa.JpaTransactionManager;
 import org.springframework.orm.jpa.SharedEntityManagerCreator;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.PlatformTransactionManager;
+import org.springframework.transaction.TransactionDefinition;
+import org.springframework.transaction.event.TransactionPhase;
+import org.springframework.transaction.event.TransactionalEventListener;
+import org.springframework.transaction.support.TransactionSynchronization;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
+import org.springframework.transaction.support.TransactionTemplate;
 
 /** The outbox in Spring's transactions, with and without JTA. */
 class OutboxBeanTest {
@@ -92,6 +107,10 @@ class OutboxBeanTest {
             other.setMaximumPoolSize(1);
             other.setAutoCommit(false);
             refused(context, () -> Outbox.to(new OutboxWriter(other)).start("order", "1", null));
+            refused(context, () -> {
+                new JdbcTemplate(other).queryForList("select 1");
+                Outbox.to(new OutboxWriter(other)).start("order", "1", null);
+            });
         }
     }
 
@@ -110,6 +129,100 @@ class OutboxBeanTest {
             outbox.publish(at, "orders", "alone");
             assertThat(parts("true")).singleElement().asString().contains("alone");
         }
+    }
+
+    static class Listener {
+        @TransactionalEventListener(phase = TransactionPhase.AFTER_COMPLETION)
+        void on(Runnable work) {
+            work.run();
+        }
+    }
+
+    @ParameterizedTest
+    @CsvSource({"jdbc, false", "jdbc, true", "jpa, false", "jpa, true", "jta, true"})
+    void aRowFromACallbackIsCommitted(String manager, boolean autoCommit) throws Exception {
+        Shop.Builder builder = manager.equals("jta")
+                ? Shop.builder()
+                : onlyOutbox().set("spring.datasource.hikari.auto-commit", autoCommit);
+        builder = manager.equals("jdbc") ? builder : builder.with(Shop.Library.HIBERNATE);
+        try (ConfigurableApplicationContext context = builder.with(Listener.class).run()) {
+            Shop.Transactions transactions = context.getBean(Shop.Transactions.class);
+            Runnable publish = () -> context.getBean(Outbox.class).publish(at, "orders", "late");
+            Runnable cancelled = () -> {
+                publish.run();
+                throw new Shop.Cancelled();
+            };
+            int rows = 0;
+            for (Runnable callback : List.<Runnable>of(
+                    publish,
+                    () -> transactions.required(publish),
+                    () -> transactions.requiresNew(publish),
+                    () -> {
+                        transactions.required(() -> {});
+                        assertThatThrownBy(() -> transactions.requiresNew(cancelled)).isInstanceOf(Shop.Cancelled.class);
+                        publish.run();
+                    })) {
+                transactions.required(() -> context.publishEvent(callback));
+                assertThat(parts("true")).hasSize(++rows);
+                transactions.required(() -> afterCommit(callback));
+                assertThat(parts("true")).hasSize(++rows);
+            }
+            rollBack(context, () -> context.publishEvent(publish));
+            assertThat(parts("true")).hasSize(rows + 1);
+        }
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void anotherManagerCommitsNothingOfAnOpenTransaction(boolean autoCommit) throws Exception {
+        try (ConfigurableApplicationContext context =
+                onlyOutbox().set("spring.datasource.hikari.auto-commit", autoCommit).run()) {
+            var stock = new DriverManagerDataSource(Servers.stock().url("stock"), Servers.stock().user(), "");
+            var other = new TransactionTemplate(new DataSourceTransactionManager(stock));
+            Runnable publish = () -> context.getBean(Outbox.class).publish(at, "orders", "beside");
+            Runnable late = () -> other.executeWithoutResult(status -> afterCommit(publish));
+            if (autoCommit) {
+                rollBack(context, late);
+            } else {
+                refused(context, late);
+                Runnable joined = () -> context.getBean(Shop.Transactions.class).required(publish);
+                other.executeWithoutResult(status -> refused(context, () -> afterCommit(joined)));
+            }
+            other.executeWithoutResult(
+                    status -> afterCommit(() -> context.getBean(Shop.Transactions.class).requiresNew(publish)));
+            other.setPropagationBehavior(TransactionDefinition.PROPAGATION_SUPPORTS);
+            rollBack(context, () -> other.executeWithoutResult(status -> publish.run()));
+            assertThat(parts("true")).hasSize(1);
+        }
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"postgres", "mariadb"})
+    void aRowThatTheStandbyLacksIsNotReportedAsWritten(String server) throws Exception {
+        try (Replicated pair = Replicated.start(server)) {
+            pair.first.create("shop");
+            pair.first.execute("shop", "create table triumvir_outbox (at text, part text)");
+            var source = new DriverManagerDataSource(pair.first.url("shop"), pair.first.user(), "");
+            Outbox outbox = Outbox.to(new OutboxWriter(source));
+            outbox.publish(at, "orders", "kept");
+            pair.cutOff();
+            var write = new FutureTask<Void>(() -> outbox.publish(at, "orders", "in doubt"), null);
+            new Thread(write).start();
+            Await.until("the write", () -> {
+                pair.cancelWaits();
+                return write.isDone();
+            });
+            assertThatThrownBy(write::get).hasCauseInstanceOf(DataAccessResourceFailureException.class);
+        }
+    }
+
+    private static void afterCommit(Runnable work) {
+        TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+            @Override
+            public void afterCommit() {
+                work.run();
+            }
+        });
     }
 
     static class Collecting {

@@ -1,5 +1,6 @@
 package dev.triumvir.quarkus.app;
 
+import dev.triumvir.xa.Outbox;
 import dev.triumvir.xa.Triumvir;
 import io.quarkus.agroal.runtime.AgroalDataSourceUtil;
 import io.quarkus.hibernate.orm.PersistenceUnit;
@@ -49,6 +50,9 @@ class Orders {
     @Inject
     Event<String> placed;
 
+    @Inject
+    Event<DataSource> written;
+
     @ConfigProperty(name = "shop.user")
     String shop;
 
@@ -64,6 +68,12 @@ class Orders {
 
     void succeeded(@Observes(during = TransactionPhase.AFTER_SUCCESS) String attempt) {
         System.out.println("## observed " + attempt);
+    }
+
+    void publish(@Observes(during = TransactionPhase.AFTER_SUCCESS) DataSource source) throws SQLException {
+        try (Connection connection = source.getConnection()) {
+            Outbox.on(connection).publish("events", "orders", "late");
+        }
     }
 
     private void act(String attempt, String action) throws Exception {
@@ -93,6 +103,7 @@ class Orders {
                 Beans.TENANT.set(action.substring("tenant-".length()));
                 tenants.persist(entity(row));
             }
+            case "outbox-plain", "outbox-local" -> written.fire(named(action.substring("outbox-".length())));
             case "jms" -> broker.createContext();
             case "settings" -> execute(
                     named("plain").getConnection(),

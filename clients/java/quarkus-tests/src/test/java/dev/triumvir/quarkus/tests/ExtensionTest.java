@@ -56,6 +56,21 @@ class ExtensionTest {
     }
 
     @Test
+    void anObserversOutboxRowIsCommitted() throws Exception {
+        try (var shop = new Shop("observed", SERVERS)) {
+            String table = "create table triumvir_outbox (at text, part text)";
+            SERVERS.postgres().execute("observed", table, "grant insert on triumvir_outbox to observed");
+            Pod pod = shop.start().ready();
+
+            assertThat(pod.get("/order/a/plain,stock,outbox-plain")).isEqualTo("committed");
+            assertThat(pod.get("/order/b/local,outbox-local")).isEqualTo("committed");
+            assertThat(SERVERS.postgres().query("observed", "select at from triumvir_outbox"))
+                    .withFailMessage(pod.process()::log)
+                    .hasSize(2);
+        }
+    }
+
+    @Test
     @Tag("long")
     void theStartCheckNamesAllThatWouldStayOutside() throws Exception {
         try (var shop = new Shop("outside", SERVERS)) {
