@@ -8,8 +8,6 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.function.BooleanSupplier;
-import org.apache.commons.logging.Log;
-import org.apache.commons.logging.LogFactory;
 import org.springframework.transaction.TransactionExecution;
 import org.springframework.transaction.TransactionExecutionListener;
 import org.springframework.transaction.jta.JtaTransactionManager;
@@ -22,8 +20,6 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  * it. Spring has no callback for that, so this check replaces the thread's map of bindings.
  */
 final class BindingCheck implements TransactionExecutionListener {
-    private static final Log LOG = LogFactory.getLog(BindingCheck.class);
-
     private final ThreadLocal<Map<Object, Object>> bindings;
     private final Sources sources;
 
@@ -42,7 +38,10 @@ final class BindingCheck implements TransactionExecutionListener {
             listeners.add(new BindingCheck(bindings, sources));
             manager.setTransactionExecutionListeners(listeners);
         } catch (ReflectiveOperationException | RuntimeException e) {
-            LOG.warn("With this version of Spring, pools without XA that appear after the start get no guard: " + e);
+            throw new SetupException(
+                    "With this version of Spring, pools without XA that appear after the start would get no guard: "
+                            + e + ".",
+                    "Use a version of Spring Boot that the starter supports, or upgrade the starter.");
         }
     }
 

@@ -43,8 +43,15 @@ final class Guards {
         outsiders.stream()
                 .filter(it -> isUnit(it) ? !guardWithin(it) : covered.stream().noneMatch(other -> other == it))
                 .forEach(open::add);
-        open.addAll(Replacement.apply(root, substitutes, isBorder.or(this::isUnit)));
-        open.removeIf(it -> sources.kindOf(it).isPresent() && (sources.needsNoGuard(it) || guardWithin(it)));
+        List<Object> left = new ArrayList<>(Replacement.apply(root, substitutes, isBorder.or(this::isUnit)));
+        Predicate<Object> isGuarded =
+                it -> sources.kindOf(it).isPresent() && (sources.needsNoGuard(it) || guardWithin(it));
+        open.removeIf(isGuarded);
+        left.removeIf(isGuarded);
+        if (!left.isEmpty()) {
+            substitutes.keySet().removeIf(it -> left.stream().noneMatch(other -> other == it));
+            open.addAll(Replacement.force(root, substitutes, isBorder.or(this::isUnit)));
+        }
         return open;
     }
 

@@ -10,8 +10,6 @@ import jakarta.jms.JMSException;
 import java.util.function.BooleanSupplier;
 import java.util.function.Predicate;
 import java.util.stream.Stream;
-import org.apache.commons.logging.Log;
-import org.apache.commons.logging.LogFactory;
 import org.springframework.beans.BeansException;
 import org.springframework.beans.DirectFieldAccessor;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
@@ -34,8 +32,6 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
 @Configuration(proxyBeanMethods = false)
 @ConditionalOnClass({XAConnectionFactoryWrapper.class, ConnectionFactory.class, JmsTemplate.class})
 class JmsConfiguration {
-    private static final Log LOG = LogFactory.getLog(JmsConfiguration.class);
-
     @Bean
     XAConnectionFactoryWrapper xaConnectionFactoryWrapper(
             Triumvir triumvir,
@@ -103,9 +99,10 @@ class JmsConfiguration {
                     && enlists.test(factory)
                     && Narayana.isBehind(fields.getPropertyValue("transactionManager"));
         } catch (BeansException e) {
-            LOG.warn("With this version of Spring, it is not checked whether a " + bean.getClass().getName()
-                    + " receives inside the transaction: " + e.getMessage());
-            return true;
+            throw new SetupException(
+                    "With this version of Spring, the starter cannot check whether a " + bean.getClass().getName()
+                            + " receives inside the transaction: " + e.getMessage() + ".",
+                    "Use a version of Spring Boot that the starter supports, or upgrade the starter.");
         }
     }
 

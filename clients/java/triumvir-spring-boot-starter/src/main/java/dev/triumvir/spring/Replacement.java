@@ -24,8 +24,10 @@ final class Replacement {
 
     private final Object root;
     private final IdentityHashMap<Object, Object> substitutes;
+    private final boolean setsConstants;
 
-    private Replacement(Object root, IdentityHashMap<Object, Object> substitutes) {
+    private Replacement(Object root, IdentityHashMap<Object, Object> substitutes, boolean setsConstants) {
+        this.setsConstants = setsConstants;
         this.root = root;
         this.substitutes = new IdentityHashMap<>(substitutes);
         this.substitutes.entrySet().removeIf(it -> it.getKey() == it.getValue());
@@ -33,7 +35,17 @@ final class Replacement {
 
     /** Returns the keys of {@code substitutes} that {@code root} still holds afterwards. */
     static List<Object> apply(Object root, IdentityHashMap<Object, Object> substitutes, Predicate<Object> isBorder) {
-        Replacement replacement = new Replacement(root, substitutes);
+        return run(new Replacement(root, substitutes, false), substitutes, isBorder);
+    }
+
+    /** The same as a last resort, also in {@code static final} fields. */
+    static List<Object> force(Object root, IdentityHashMap<Object, Object> substitutes, Predicate<Object> isBorder) {
+        return run(new Replacement(root, substitutes, true), substitutes, isBorder);
+    }
+
+    private static List<Object> run(
+            Replacement replacement, IdentityHashMap<Object, Object> substitutes, Predicate<Object> isBorder) {
+        Object root = replacement.root;
         Predicate<Object> isOld = it -> substitutes.getOrDefault(it, it) != it;
         // A view needs no copy once its collection has changed, and a copy can have holders at several depths.
         for (boolean mayCopy : List.of(false, true, true)) {
@@ -64,12 +76,20 @@ final class Replacement {
         for (Field field : Holdings.fields(holder, holder == root)) {
             Object old = Holdings.read(field, holder);
             if (substitutes.containsKey(old)) {
-                attempt(() -> field.set(holder, substitutes.get(old)));
+                attempt(() -> set(field, holder, substitutes.get(old)));
             }
         }
         attempt(() -> changeElements(holder));
         if (mayCopy && holder != root && holdsOld(holder)) {
             attempt(() -> copy(holder).ifPresent(copy -> substitutes.put(holder, copy)));
+        }
+    }
+
+    private void set(Field field, Object holder, Object value) throws ReflectiveOperationException {
+        if (setsConstants && Modifier.isStatic(field.getModifiers())) {
+            Constants.set(field, value);
+        } else {
+            field.set(holder, value);
         }
     }
 

@@ -1,7 +1,7 @@
 package dev.triumvir.spring;
 
 import static java.nio.charset.StandardCharsets.ISO_8859_1;
-import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import dev.triumvir.junit.internal.Child;
 import dev.triumvir.junit.internal.Port;
@@ -13,15 +13,14 @@ import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
 import org.junit.jupiter.api.Tag;
-import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 import org.springframework.core.io.ClassPathResource;
 
-/** Starts an application with a Spring that has renamed a private field which the start check reads. */
+/** Starts an application with a library that has renamed a private field which a protection needs. */
 @Tag("long")
 class PrivateFieldsTest {
-    private static final String FACTORY = "org/springframework/jms/config/DefaultJmsListenerContainerFactory.class";
-
     @TempDir
     Path directory;
 
@@ -41,18 +40,25 @@ class PrivateFieldsTest {
         }
     }
 
-    @Test
-    void theStartWarnsAndGoesOn() throws IOException {
-        String code = new ClassPathResource(FACTORY).getContentAsString(ISO_8859_1);
-        Files.createDirectories(directory.resolve(FACTORY).getParent());
-        Files.writeString(directory.resolve(FACTORY), code.replace("cacheLevelName", "cacheLevelText"), ISO_8859_1);
+    @ParameterizedTest
+    @CsvSource({
+        "org/springframework/jms/config/DefaultJmsListenerContainerFactory.class, cacheLevelName, Spring",
+        "org/springframework/transaction/support/TransactionSynchronizationManager.class, resources, Spring",
+        "com/arjuna/ats/internal/jta/resources/arjunacore/SynchronizationImple.class, _theSynch, Narayana"
+    })
+    void theStartStops(String file, String field, String library) throws IOException {
+        String code = new ClassPathResource(file).getContentAsString(ISO_8859_1);
+        Files.createDirectories(directory.resolve(file).getParent());
+        Files.writeString(directory.resolve(file), code.replace(field, "x".repeat(field.length())), ISO_8859_1);
 
         try (Port port = Port.reserve()) {
             List<String> command = new ArrayList<>(Programs.java());
             command.add("-Dboot.major=" + System.getProperty("boot.major", "4"));
             command.addAll(List.of("-cp", directory + File.pathSeparator + System.getProperty("java.class.path")));
             command.addAll(List.of(Starting.class.getName(), port.address()));
-            assertThat(Child.run(command, directory)).contains("it is not checked");
+            assertThatThrownBy(() -> Child.run(command, directory))
+                    .hasMessageContaining("this version of " + library)
+                    .hasMessageContaining(field);
         }
     }
 }

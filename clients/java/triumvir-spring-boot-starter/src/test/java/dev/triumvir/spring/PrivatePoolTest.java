@@ -28,6 +28,7 @@ import org.springframework.jdbc.BadSqlGrammarException;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.DelegatingDataSource;
+import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
 import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import org.springframework.transaction.UnexpectedRollbackException;
@@ -35,6 +36,7 @@ import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionTemplate;
 import org.springframework.util.ClassUtils;
+import org.springframework.util.function.ThrowingConsumer;
 
 /** A bean may keep a pool without XA. Inside a transaction, it can only read from it. */
 class PrivatePoolTest {
@@ -204,6 +206,31 @@ class PrivatePoolTest {
     static void refused(Shop shop, Runnable work) {
         assertThat(getMostSpecificCause(assertThatThrownBy(() -> shop.transactions.required(work)).actual()))
                 .hasMessageFindingMatch("(?i)read.only transaction|may only read");
+    }
+
+    static class Constant {
+        private static final DriverManagerDataSource POOL = plain();
+        private static final List<DataSource> MORE = List.of(plain());
+
+        private static DriverManagerDataSource plain() {
+            return new DriverManagerDataSource(Servers.orders().url("orders"), Servers.orders().user(), "");
+        }
+    }
+
+    @Test
+    void aPoolInAStaticFinalFieldOnlyReads() throws SQLException {
+        try (Shop shop = Shop.builder().with(Constant.class).start()) {
+            for (DataSource pool : List.of(Constant.POOL, Constant.MORE.get(0))) {
+                ThrowingConsumer<String> run = sql -> {
+                    try (Connection connection = pool.getConnection();
+                            Statement statement = connection.createStatement()) {
+                        statement.execute(sql);
+                    }
+                };
+                shop.transactions.required(() -> run.accept("select * from orders"));
+                refused(shop, () -> run.accept("insert into orders values (" + Servers.nextNumber() + ")"));
+            }
+        }
     }
 
     static class OwnTransactions {

@@ -19,13 +19,10 @@ import java.util.function.Supplier;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.extension.ExtendWith;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.beans.factory.annotation.Qualifier;
 import org.springframework.boot.jdbc.XADataSourceWrapper;
-import org.springframework.boot.test.system.CapturedOutput;
-import org.springframework.boot.test.system.OutputCaptureExtension;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Lazy;
@@ -579,10 +576,9 @@ class WithoutXaTest {
     }
 
     @Test
-    @ExtendWith(OutputCaptureExtension.class)
-    void aListenerWhoseFieldsCannotBeReadIsAWarning(CapturedOutput output) {
-        assertThat(JmsConfiguration.fieldsFit(new Object(), factory -> false)).isTrue();
-        assertThat(output.getAll()).contains("it is not checked");
+    void aListenerWhoseFieldsCannotBeReadStopsTheStart() {
+        assertThatThrownBy(() -> JmsConfiguration.fieldsFit(new Object(), factory -> false))
+                .isInstanceOf(SetupException.class);
     }
 
     /** A router whose target no search can find. */

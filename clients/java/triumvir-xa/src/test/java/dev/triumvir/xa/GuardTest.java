@@ -23,6 +23,8 @@ import org.postgresql.PGResultSetMetaData;
 import org.postgresql.PGStatement;
 import org.postgresql.core.BaseConnection;
 import org.postgresql.jdbc.PgConnection;
+import org.postgresql.jdbc.PgDatabaseMetaData;
+import org.postgresql.jdbc.PgResultSet;
 
 /** No way of ending a branch gives success without the rows, or half a commit. */
 class GuardTest extends Scenario {
@@ -139,7 +141,10 @@ class GuardTest extends Scenario {
     /** Without the tap, the server's guard fails the transaction, but cannot keep later work from committing. */
     @KeptAndBroken(in = "PostgresTap", replace = "\"queryExecutor\"", with = "\"renamed\"")
     void theDriversOwnConnectionCommitsNothing(boolean kept) throws Exception {
-        Session orders = connect(start(owner()), orders());
+        Triumvir triumvir = start(owner());
+        Session orders = connect(triumvir, orders());
+        assertThat(row(orders.sql(), "select 1") instanceof PgResultSet).isEqualTo(kept);
+        awaitHealthy(triumvir);
 
         Told first = transact(() -> {
             orders.put("before");
@@ -156,6 +161,7 @@ class GuardTest extends Scenario {
 
         assertThat(List.of(first.outcome(), second.outcome())).containsOnly(ROLLED_BACK);
         assertThat(orders().items()).isEqualTo(kept ? List.of() : List.of("after a rollback"));
+        assertThat(status(triumvir, orders().name()).error().isEmpty()).isEqualTo(kept);
     }
 
     @Test
@@ -212,6 +218,9 @@ class GuardTest extends Scenario {
         ((PGStatement) prepared).setPrepareThreshold(1);
         assertThat(prepared.getConnection()).isSameAs(postgres).isInstanceOf(PGConnection.class);
         assertThat(prepared.executeQuery().getMetaData()).isInstanceOf(PGResultSetMetaData.class);
+        assertThat(prepared.executeQuery()).isInstanceOf(PgResultSet.class);
+        assertThat(postgres.getMetaData()).isInstanceOf(PgDatabaseMetaData.class);
+        assertThat(postgres.unwrap(Connection.class)).isInstanceOf(PgConnection.class);
 
         assertThat(mariaDb.prepareStatement("select 1")).isInstanceOf(org.mariadb.jdbc.BasePreparedStatement.class);
         assertThat(row(mariaDb, "select 1")).isInstanceOf(org.mariadb.jdbc.client.result.Result.class);

@@ -120,7 +120,7 @@ class StandbyTest extends SagaScenario {
             Told read = transact(() -> {
                 orders.put("read " + autoCommit);
                 session.enlist();
-                session.execute("select * from items");
+                session.sql().createStatement().executeQuery("select * from items").close();
             });
             assertThat(List.of(read, put("one " + autoCommit, session), put("two " + autoCommit, orders, session)))
                     .containsOnly(new Told(Outcome.COMMITTED, null));

@@ -122,6 +122,11 @@ public final class Coordinator {
         if (isClosed) {
             throw Failures.refusal(XAException.XAER_RMFAIL, "Triumvir is closed", false);
         }
+        try {
+            Synchronizations.check(outer.getClass());
+        } catch (IllegalStateException e) {
+            throw Failures.refusal(XAException.XAER_RMFAIL, e.getMessage(), false);
+        }
         Transaction transaction = open.get(key);
         if (transaction != null) {
             try {
@@ -149,6 +154,15 @@ public final class Coordinator {
         } else {
             throw Failures.refusal(
                     XAException.XA_RBTIMEOUT, "the transaction has ended, perhaps by its timeout", false);
+        }
+    }
+
+    void tellUnknown(Xid outer) {
+        try {
+            Synchronizations.tellUnknown(outer);
+        } catch (ReflectiveOperationException | RuntimeException e) {
+            String gap = "Narayana tells synchronizations of a commit although the outcome is unknown: " + e;
+            resources.forEach(resource -> resource.fitness.unprotected(gap));
         }
     }
 

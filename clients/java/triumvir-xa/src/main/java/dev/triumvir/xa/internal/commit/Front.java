@@ -66,7 +66,7 @@ public abstract class Front implements XAResource {
                     .commit();
         } catch (XAException e) {
             if (e.errorCode != XAException.XA_RBROLLBACK) {
-                Synchronizations.tellUnknown(outer);
+                coordinator.tellUnknown(outer);
             }
             throw e;
         }

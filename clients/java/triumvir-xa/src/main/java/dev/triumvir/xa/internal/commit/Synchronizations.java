@@ -1,8 +1,8 @@
 package dev.triumvir.xa.internal.commit;
 
-import dev.triumvir.xa.internal.support.Log;
 import dev.triumvir.xa.internal.support.Proxies;
 import java.lang.reflect.Field;
+import java.lang.reflect.Method;
 import java.lang.reflect.Proxy;
 import java.util.Collection;
 import java.util.List;
@@ -14,41 +14,64 @@ import javax.transaction.xa.Xid;
  * <p>Narayana turns each XA error of a commit into either a rollback or {@code STATUS_COMMITTED}, and has no hook for
  * that. So this class replaces the synchronizations in its private fields, only in such a transaction.
  */
-final class Synchronizations {
+public final class Synchronizations {
     private static final String XID = "com.arjuna.ats.jta.xa.XidImple";
     private static final String COORDINATOR = "com.arjuna.ats.arjuna.coordinator.";
+    private static final String RECORD = "com.arjuna.ats.internal.jta.resources.arjunacore.SynchronizationImple";
     private static final int STATUS_ROLLEDBACK = 4;
     private static final int STATUS_UNKNOWN = 5;
 
-    private Synchronizations() {}
-
-    /** Call it inside the commit. It does nothing with another transaction manager. */
-    static void tellUnknown(Xid outer) {
-        if (outer == null || !outer.getClass().getName().equals(XID)) {
-            return;
+    /** By Narayana's class of Xids. */
+    private static final ClassValue<Internals> INTERNALS = new ClassValue<>() {
+        @Override
+        protected Internals computeValue(Class<?> xid) {
+            try {
+                return Internals.of(xid);
+            } catch (ReflectiveOperationException | RuntimeException e) {
+                throw new IllegalStateException("this version of Narayana would tell synchronizations that a transaction"
+                        + " is committed while its outcome is unknown. Use one that Triumvir supports: " + e, e);
+            }
         }
-        try {
-            for (Object record : records(outer)) {
-                if (record.getClass().getSimpleName().equals("SynchronizationImple")) {
-                    Field field = field(record.getClass(), "_theSynch");
-                    field.set(record, corrected(field.getType(), field.get(record)));
+    };
+
+    /** The way from an Xid to the synchronizations of its transaction. */
+    private record Internals(Method uid, Method manager, Method action, Field records, Field synchronization) {
+        static Internals of(Class<?> xid) throws ReflectiveOperationException {
+            ClassLoader narayana = xid.getClassLoader();
+            Method uid = xid.getMethod("getTransactionUid");
+            Class<?> actions = narayana.loadClass(COORDINATOR + "ActionManager");
+            return new Internals(
+                    uid,
+                    actions.getMethod("manager"),
+                    actions.getMethod("get", uid.getReturnType()),
+                    field(narayana.loadClass(COORDINATOR + "TwoPhaseCoordinator"), "_synchs"),
+                    field(narayana.loadClass(RECORD), "_theSynch"));
+        }
+
+        void correct(Xid outer) throws ReflectiveOperationException {
+            Object all = records.get(action.invoke(manager.invoke(null), uid.invoke(outer)));
+            for (Object record : all == null ? List.of() : (Collection<?>) all) {
+                if (synchronization.getDeclaringClass().isInstance(record)) {
+                    synchronization.set(record, corrected(synchronization.getType(), synchronization.get(record)));
                 }
             }
-        } catch (ReflectiveOperationException | RuntimeException e) {
-            Log.error("this version of Narayana tells synchronizations that a transaction is committed, although its"
-                    + " outcome is unknown: " + e);
         }
     }
 
-    private static Collection<?> records(Xid outer) throws ReflectiveOperationException {
-        ClassLoader narayana = outer.getClass().getClassLoader();
-        Object uid = outer.getClass().getMethod("getTransactionUid").invoke(outer);
-        Class<?> actions = narayana.loadClass(COORDINATOR + "ActionManager");
-        Object action = actions.getMethod("get", uid.getClass())
-                .invoke(actions.getMethod("manager").invoke(null), uid);
-        Object records = field(narayana.loadClass(COORDINATOR + "TwoPhaseCoordinator"), "_synchs")
-                .get(action);
-        return records == null ? List.of() : (Collection<?>) records;
+    private Synchronizations() {}
+
+    /** Throws {@link IllegalStateException} if these are the Xids of a Narayana that cannot be corrected. */
+    public static void check(Class<? extends Xid> xid) {
+        if (xid.getName().equals(XID)) {
+            var unused = INTERNALS.get(xid);
+        }
+    }
+
+    /** Call it inside the commit. It does nothing with another transaction manager. */
+    static void tellUnknown(Xid outer) throws ReflectiveOperationException {
+        if (outer != null && outer.getClass().getName().equals(XID)) {
+            INTERNALS.get(outer.getClass()).correct(outer);
+        }
     }
 
     private static Field field(Class<?> type, String name) throws NoSuchFieldException {

@@ -26,7 +26,7 @@ class Guard {
         this.mayReconnect = mayReconnect;
     }
 
-    /** Whether the server would obey a COMMIT or ROLLBACK. Then everything is a proxy that can be one. */
+    /** Whether the server would obey a COMMIT or ROLLBACK. Then it needs proxies, unless it {@link #mayExpose}. */
     boolean isNeeded() {
         return false;
     }
@@ -68,8 +68,10 @@ class Guard {
     /** After a statement of the branch has succeeded. */
     void after(String sql) throws SQLException {}
 
-    /** Before a call whose result may be {@link #exposed}. */
-    void mayExpose(boolean isInBranch) {}
+    /** Before a call whose result may be {@link #exposed}. Returns whether the driver's own objects are guarded. */
+    boolean mayExpose(boolean isInBranch) {
+        return false;
+    }
 
     /** The application gets an object of the driver, through which it can reach the server unseen. */
     void exposed(Object object, boolean isInBranch) {}

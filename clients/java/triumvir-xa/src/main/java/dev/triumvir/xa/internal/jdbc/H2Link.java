@@ -9,6 +9,8 @@ import javax.sql.XAConnection;
 
 /** A connection to H2. */
 final class H2Link extends SqlLink {
+    private final Call session = driverMethod("org.h2.jdbc.JdbcConnection", "getSession");
+
     /** H2 forgets its write delay at a restart. So each new connection turns that off, before its first branch. */
     H2Link(XAConnection xa, Connection handle) throws SQLException {
         super(xa, handle);
@@ -22,6 +24,9 @@ final class H2Link extends SqlLink {
 
     @Override
     public Optional<String> inspect() throws SQLException {
+        if (session == null) {
+            return Optional.of("this driver of H2 would roll back a prepared branch when its connection is closed");
+        }
         if (ServerSettings.ofH2(handle).isEmpty()) {
             return Optional.empty();
         }
@@ -35,7 +40,6 @@ final class H2Link extends SqlLink {
     /** H2's close rolls back a prepared branch, unless the session has ended before. */
     @Override
     public void destroy() {
-        Call session = driverMethod("org.h2.jdbc.JdbcConnection", "getSession");
         Log.quietly(() -> ((AutoCloseable) session.run()).close());
         super.destroy();
     }

@@ -216,6 +216,11 @@ final class Handle {
                     || result instanceof ResultSet
                     || result instanceof DatabaseMetaData
                     || result instanceof Connection;
+            // The statements of a pooled connection are the driver's proxies anyway, and must lead back to this one.
+            boolean isCastable = isUnwrap || !(result instanceof Statement);
+            if (leadsToServer && isCastable && guard.mayExpose(member.transaction() != null)) {
+                return result;
+            }
             if (leadsToServer && (wanted.isInterface() || wanted == Object.class)) {
                 String sql = name.startsWith("prepare") ? (String) arguments[0] : isUnwrap ? prepared : null;
                 return Proxies.like(result, new Watched(result, isUnwrap ? parent : self, sql));

@@ -5,7 +5,6 @@ import dev.triumvir.xa.internal.link.Failures;
 import dev.triumvir.xa.internal.link.Receipt;
 import dev.triumvir.xa.internal.support.Log;
 import dev.triumvir.xa.internal.support.Worker;
-import java.io.IOException;
 import java.lang.reflect.Field;
 import java.net.Socket;
 import java.sql.Connection;
@@ -131,7 +130,11 @@ final class MariaDbLink extends SqlLink {
         var closed = new CompletableFuture<Void>();
         if (client != null) {
             var unused = closed.orTimeout(CLOSE_MILLIS, TimeUnit.MILLISECONDS).exceptionally(timeout -> {
-                Log.quietly(() -> closeSocket(client.run()));
+                try {
+                    closeSocket(client.run());
+                } catch (ReflectiveOperationException | RuntimeException e) {
+                    whenUnprotected.accept("no timeout can free a thread that waits in this MariaDB driver: " + e);
+                }
                 return null;
             });
         }
@@ -140,19 +143,22 @@ final class MariaDbLink extends SqlLink {
     }
 
     /** With several hosts, the driver's client has another one inside. */
-    private static void closeSocket(Object client) throws ReflectiveOperationException, IOException {
+    private static void closeSocket(Object client) throws ReflectiveOperationException {
         for (Class<?> type = client.getClass(); type != null; type = type.getSuperclass()) {
             for (Field field : type.getDeclaredFields()) {
-                if (field.getName().matches("socket|currentClient") && field.trySetAccessible()) {
+                if (field.getName().matches("socket|currentClient")) {
+                    field.setAccessible(true);
                     Object value = field.get(client);
                     if (value instanceof Socket socket) {
-                        socket.close();
+                        Log.quietly(socket::close);
                     } else if (value != null) {
                         closeSocket(value);
                     }
+                    return;
                 }
             }
         }
+        throw new NoSuchFieldException("the socket of " + client.getClass().getName());
     }
 
     @Override

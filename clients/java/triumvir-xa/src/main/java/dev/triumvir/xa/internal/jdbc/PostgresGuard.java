@@ -31,6 +31,7 @@ final class PostgresGuard extends Guard implements PostgresTap.Watcher {
     private static final Pattern DROPS_CURSOR = Pattern.compile("(?i)(?:rollback|close\\s++all)\\b");
     private static final Pattern END_WORD = Pattern.compile("(?i)\\b(?:commit|end|abort|rollback)\\b");
 
+    private final SqlLink link;
     private final Connection driver;
     /** Both are null with another driver than pgJDBC. */
     private final SqlLink.Call state;
@@ -39,7 +40,7 @@ final class PostgresGuard extends Guard implements PostgresTap.Watcher {
     /** Whether the application may have kept the driver's own connection, which has no tap. */
     private volatile boolean isKept;
 
-    private volatile boolean isTapTried;
+    private volatile Exception tapFailure;
     private volatile boolean isTapped;
     /** Whether the SQL that the tap sees is the application's, in a branch. */
     private volatile boolean isWatching;
@@ -67,6 +68,7 @@ final class PostgresGuard extends Guard implements PostgresTap.Watcher {
 
     PostgresGuard(SqlLink link) throws SQLException {
         super(false);
+        this.link = link;
         driver = link.handle.unwrap(Connection.class);
         state = link.driverMethod(CONNECTION, "getTransactionState");
         hasStandardStrings = link.driverMethod(CONNECTION, "getStandardConformingStrings");
@@ -107,6 +109,7 @@ final class PostgresGuard extends Guard implements PostgresTap.Watcher {
 
     @Override
     public void sending(List<String> texts) throws SQLException {
+        texts.forEach(link::sends);
         if (isWatching) {
             if (texts.stream().anyMatch(this::endsBranch)) {
                 throw fail(new SQLException(endings() + REFUSAL, "2D000"));
@@ -148,22 +151,30 @@ final class PostgresGuard extends Guard implements PostgresTap.Watcher {
     }
 
     @Override
-    void mayExpose(boolean isInBranch) {
-        if (!isTapTried) {
-            isTapTried = true;
-            isTapped = state != null && PostgresTap.install(driver, this);
+    boolean mayExpose(boolean isInBranch) {
+        if (!isTapped && tapFailure == null && state != null) {
+            try {
+                PostgresTap.install(driver, this);
+                isTapped = true;
+            } catch (ReflectiveOperationException | SQLException | RuntimeException e) {
+                tapFailure = e;
+            }
             if (isTapped && isInBranch) {
                 orFail(this::leaveAutoCommit);
             }
         }
+        return isTapped;
     }
 
     /** A connection, a statement or a result set can do work of its own at once. An array is only a way to them. */
     @Override
     void exposed(Object object, boolean isInBranch) {
-        mayExpose(isInBranch);
-        if (isTapped) {
+        if (mayExpose(isInBranch)) {
             return;
+        }
+        if (tapFailure != null) {
+            link.whenUnprotected.accept("cannot watch the objects of this PostgreSQL driver, so work on them can commit"
+                    + " by itself after a ROLLBACK: " + tapFailure);
         }
         boolean canWork = object instanceof Wrapper;
         if (canWork) {

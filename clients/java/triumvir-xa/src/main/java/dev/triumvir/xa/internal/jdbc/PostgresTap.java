@@ -1,6 +1,5 @@
 package dev.triumvir.xa.internal.jdbc;
 
-import dev.triumvir.xa.internal.support.Log;
 import dev.triumvir.xa.internal.support.Proxies;
 import java.lang.reflect.Field;
 import java.lang.reflect.Method;
@@ -26,22 +25,15 @@ final class PostgresTap {
 
     private PostgresTap() {}
 
-    /** Returns false if the driver or the JVM does not allow it. */
-    static boolean install(Connection handle, Watcher watcher) {
-        try {
-            ClassLoader loader = handle.getClass().getClassLoader();
-            Class<?> type = Class.forName("org.postgresql.jdbc.PgConnection", false, loader);
-            Method text = Class.forName("org.postgresql.core.Query", false, loader).getMethod("getNativeSql");
-            Field field = type.getDeclaredField("queryExecutor");
-            field.setAccessible(true);
-            Object connection = handle.unwrap(type);
-            field.set(connection, around(field.get(connection), text, watcher));
-            return true;
-        } catch (ReflectiveOperationException | SQLException | RuntimeException e) {
-            Log.warn("cannot watch the objects of this PostgreSQL driver, so work on them can commit by itself after a"
-                    + " ROLLBACK: " + e);
-            return false;
-        }
+    /** Throws if the driver or the JVM does not allow it. */
+    static void install(Connection handle, Watcher watcher) throws ReflectiveOperationException, SQLException {
+        ClassLoader loader = handle.getClass().getClassLoader();
+        Class<?> type = Class.forName("org.postgresql.jdbc.PgConnection", false, loader);
+        Method text = Class.forName("org.postgresql.core.Query", false, loader).getMethod("getNativeSql");
+        Field field = type.getDeclaredField("queryExecutor");
+        field.setAccessible(true);
+        Object connection = handle.unwrap(type);
+        field.set(connection, around(field.get(connection), text, watcher));
     }
 
     private static Object around(Object executor, Method text, Watcher watcher) {

@@ -10,6 +10,7 @@ import java.sql.Connection;
 import java.sql.DatabaseMetaData;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.function.Consumer;
 import javax.sql.XAConnection;
 import javax.sql.XADataSource;
 import javax.transaction.xa.XAResource;
@@ -19,6 +20,9 @@ public class SqlLink implements Link {
     public final XAConnection xa;
     /** The only handle that is taken: with a second one, the drivers of PostgreSQL and H2 roll back the branch. */
     public final Connection handle;
+
+    /** Hears of a protection that is needed and missing. Recovery's connection needs none. */
+    volatile Consumer<String> whenUnprotected = reason -> {};
 
     private Guard guard;
 

@@ -23,6 +23,7 @@ final class WrappedConnection implements XAConnection {
 
     private WrappedConnection(Coordinator coordinator, Resource resource, SqlLink link) {
         this.link = link;
+        link.whenUnprotected = resource.fitness::unprotected;
         member = new Member(coordinator, resource, link, () -> {
             resource.pooled().remove(link);
             link.destroy();

@@ -9,6 +9,7 @@ public final class Fitness {
     private final String resource;
     private volatile Optional<String> problem = Optional.empty();
     private volatile boolean isNeeded;
+    private volatile Optional<String> gap = Optional.empty();
 
     public Fitness(String resource) {
         this.resource = resource;
@@ -28,8 +29,16 @@ public final class Fitness {
         return problem;
     }
 
-    /** The problem for health checks. An application that commits only in one phase has none. */
+    /** A protection was needed, and could not be installed. Health checks show that until the application restarts. */
+    public void unprotected(String reason) {
+        if (gap.isEmpty()) {
+            Log.error(resource + " is unhealthy: " + reason);
+            gap = Optional.of(reason);
+        }
+    }
+
+    /** For health checks. The server's problem is none for an application that commits only in one phase. */
     public Optional<String> error() {
-        return isNeeded ? problem : Optional.empty();
+        return isNeeded && problem.isPresent() ? problem : gap;
     }
 }

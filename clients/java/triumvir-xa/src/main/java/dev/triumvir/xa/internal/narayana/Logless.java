@@ -5,7 +5,9 @@ import com.arjuna.ats.arjuna.common.CoreEnvironmentBean;
 import com.arjuna.ats.arjuna.common.ObjectStoreEnvironmentBean;
 import com.arjuna.ats.internal.arjuna.objectstore.VolatileStore;
 import com.arjuna.ats.internal.arjuna.utils.UuidProcessId;
+import com.arjuna.ats.jta.xa.XidImple;
 import com.arjuna.common.internal.util.propertyservice.BeanPopulator;
+import dev.triumvir.xa.internal.commit.Synchronizations;
 import jakarta.transaction.RollbackException;
 import jakarta.transaction.SystemException;
 import jakarta.transaction.Transaction;
@@ -23,6 +25,7 @@ public final class Logless {
 
     /** Must run before the first transaction. */
     public static void configure() {
+        Synchronizations.check(XidImple.class);
         BeanPopulator.getDefaultInstance(CoreEnvironmentBean.class)
                 .setProcessImplementationClassName(UuidProcessId.class.getName());
 
