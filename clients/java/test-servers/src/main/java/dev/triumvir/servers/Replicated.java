@@ -6,14 +6,10 @@ import java.sql.Connection;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
-import java.time.Duration;
 import java.util.List;
 
 /** A primary with a synchronous replica, behind a {@link Router}. */
 public abstract class Replicated implements AutoCloseable {
-    /** How long a statement has waited at least when an operator sees it. */
-    public static final Duration CANCEL_AFTER = Duration.ofMillis(200);
-
     /** The primary at the start. */
     public final Database first;
     /** The replica at the start. */
@@ -132,8 +128,7 @@ public abstract class Replicated implements AutoCloseable {
         public List<String> waits() throws SQLException {
             return first.query(
                     "postgres",
-                    "select 'select pg_cancel_backend(' || pid || ')' from pg_stat_activity where wait_event = 'SyncRep'"
-                            + " and now() - query_start > interval '" + CANCEL_AFTER.toMillis() + " ms'");
+                    "select 'select pg_cancel_backend(' || pid || ')' from pg_stat_activity where wait_event = 'SyncRep'");
         }
 
         @Override
@@ -216,7 +211,7 @@ public abstract class Replicated implements AutoCloseable {
             return first.query(
                     "mysql",
                     "select concat('kill query id ', query_id) from information_schema.processlist"
-                            + " where state like 'Waiting for semi-sync ACK%' and time_ms > " + CANCEL_AFTER.toMillis());
+                            + " where state like 'Waiting for semi-sync ACK%'");
         }
 
         @Override

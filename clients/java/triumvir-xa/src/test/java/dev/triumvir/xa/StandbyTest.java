@@ -82,22 +82,27 @@ class StandbyTest extends SagaScenario {
         assertThat(cancelling(single::get).outcome()).isEqualTo(Outcome.UNKNOWN);
     }
 
-    @Test
-    void rule21NoSettingOfTheSessionSkipsTheStandby() throws Exception {
+    @ParameterizedTest
+    @ValueSource(strings = {"synchronous_commit = local", "client_min_messages = error"})
+    void rule21NoSettingOfTheSessionSkipsTheStandby(String setting) throws Exception {
         begin("postgres");
+        pair.first.execute("stock", "create procedure configure() language sql as 'set " + setting + "'");
         Session session = connect(store, source);
-        session.execute("SET synchronous_commit TO local; SET client_min_messages = error");
+        session.execute("call configure()");
+        Session quiet = connect(store, source);
+        quiet.execute("set client_min_messages = error");
         assertThat(put("before", orders, session).outcome()).isEqualTo(Outcome.COMMITTED);
         pair.cutOff();
 
         assertThat(cancelling(() -> put("after", orders, session)).outcome()).isEqualTo(Outcome.ROLLED_BACK);
+        assertThat(cancelling(() -> put("single", quiet)).outcome()).isEqualTo(Outcome.UNKNOWN);
     }
 
     @ParameterizedTest
     @ValueSource(strings = {"postgres", "AFTER_COMMIT"})
-    void slowCommitsAndReadersKeepTheirConnection(String server) throws Exception {
+    void checkedCommitsAndReadersKeepTheirConnection(String server) throws Exception {
         begin(server);
-        commitSlowly();
+        commitAndRead();
     }
 
     @Test
@@ -105,15 +110,10 @@ class StandbyTest extends SagaScenario {
     void soDoTheyInMySql() throws Exception {
         pair = closing(Replicated.start("mysql"));
         connect();
-        commitSlowly();
+        commitAndRead();
     }
 
-    private void commitSlowly() throws Exception {
-        Faults.Hook slow = (real, arguments) -> {
-            Thread.sleep(Replicated.CANCEL_AFTER.toMillis());
-            return real.call();
-        };
-        faults.on("prepare", slow).on("commit", slow);
+    private void commitAndRead() throws Exception {
         Session session = connect(store, source);
         for (boolean autoCommit : List.of(true, false)) {
             session.sql().setAutoCommit(autoCommit);

@@ -106,7 +106,6 @@ final class Handle {
             }
             String text = arguments != null && arguments[0] instanceof String sql ? sql : null;
             List<String> texts = texts(name, text, arguments);
-            texts.forEach(link::sends);
             Transaction transaction = member.transaction();
             boolean isValue = method.getReturnType().isPrimitive() || method.getReturnType() == String.class;
             if (!isValue && isDriversOwn(method)) {

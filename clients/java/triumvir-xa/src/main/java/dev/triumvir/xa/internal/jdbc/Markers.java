@@ -14,7 +14,6 @@ import java.sql.SQLException;
 import java.sql.SQLFeatureNotSupportedException;
 import java.sql.Statement;
 import java.time.Duration;
-import java.util.Map;
 import java.util.Optional;
 import java.util.UUID;
 import java.util.concurrent.atomic.AtomicLong;
@@ -94,21 +93,6 @@ public final class Markers {
     private <T> T alone(Work<T> work) throws SQLException {
         try (Connection connection = pool.getConnection()) {
             return AutoCommit.run(connection, work);
-        }
-    }
-
-    /** Also for MySQL. MariaDB reports that a wait for its replica was cancelled only inside a block. */
-    private static void writeInMariaDb(Connection connection, String insert, String delete) throws SQLException {
-        Map<String, String> settings =
-                ServerSettings.read(connection, "show variables where variable_name in ('version', 'sql_mode')");
-        try (Statement statement = connection.createStatement()) {
-            if (settings.get("version").contains("MariaDB")) {
-                String begin = settings.get("sql_mode").contains("ORACLE") ? "BEGIN " : "BEGIN NOT ATOMIC ";
-                statement.execute(begin + insert + "; " + delete + "; DO 0; END");
-            } else {
-                statement.execute(insert);
-                statement.execute(delete);
-            }
         }
     }
 
@@ -204,10 +188,11 @@ public final class Markers {
             String insert = "INSERT INTO " + known.name() + " (id, kind, at_millis, saga, step, refused, value)"
                     + " VALUES ('" + id + "', '" + kind + "', 0, '-', '-', false, '-')";
             String delete = "DELETE FROM " + known.name() + " WHERE id = '" + id + "'";
-            if (known.sql().equals(MarkerSql.MARIADB)) {
-                writeInMariaDb(connection, insert, delete);
-            } else if (!PostgresStandby.acknowledges(
-                    connection, insert + "; " + delete, Duration.ofSeconds(TIMEOUT_SECONDS))) {
+            Duration limit = Duration.ofSeconds(TIMEOUT_SECONDS);
+            boolean isAcknowledged = known.sql().equals(MarkerSql.MARIADB)
+                    ? SemiSync.acknowledges(connection, insert, delete)
+                    : PostgresStandby.acknowledges(connection, insert + "; " + delete, limit);
+            if (!isAcknowledged) {
                 throw Receipt.unacknowledged();
             }
         }

@@ -109,7 +109,6 @@ final class PostgresGuard extends Guard implements PostgresTap.Watcher {
 
     @Override
     public void sending(List<String> texts) throws SQLException {
-        texts.forEach(link::sends);
         if (isWatching) {
             if (texts.stream().anyMatch(this::endsBranch)) {
                 throw fail(new SQLException(endings() + REFUSAL, "2D000"));

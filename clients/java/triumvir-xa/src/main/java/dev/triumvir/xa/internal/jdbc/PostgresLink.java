@@ -4,41 +4,76 @@ import dev.triumvir.xa.internal.link.BranchId;
 import dev.triumvir.xa.internal.link.Failures;
 import dev.triumvir.xa.internal.link.Receipt;
 import java.sql.Connection;
+import java.sql.ResultSet;
 import java.sql.SQLException;
+import java.sql.Statement;
 import java.time.Duration;
+import java.util.Arrays;
 import java.util.Base64;
 import java.util.Optional;
 import java.util.regex.Pattern;
 import javax.sql.XAConnection;
 import javax.transaction.xa.XAException;
+import javax.transaction.xa.Xid;
 
 /** A connection to PostgreSQL. */
 final class PostgresLink extends SqlLink {
     private static final String CONNECTION = "org.postgresql.core.BaseConnection";
     private static final int ALIVE_SECONDS = 5;
-    private static final Pattern SKIPS_STANDBY =
-            Pattern.compile("(?i)synchronous_commit[\\s'\",=]++(?:to[\\s']++)?(?:off|local|false|no|0|\\?)");
+    private static final String WAITS_AND_WARNS = "SELECT current_setting('client_min_messages') <> 'error'"
+            + " AND current_setting('synchronous_commit') NOT IN ('off', 'local')";
+    /** Earlier versions of pgJDBC may drop the warnings of PREPARE TRANSACTION and COMMIT PREPARED. */
+    private static final int[] KEEPS_WARNINGS = {42, 7, 14};
 
     private final Call cancel = driverMethod(CONNECTION, "cancelQuery");
     private final PostgresStandby standby;
-    /** Whether the session may have lowered {@code synchronous_commit}. Recovery sees only its own setting. */
-    private volatile boolean maySkipStandby;
+    /** As the server was when this connection began. Recovery may still be looking at the former primary. */
+    private final boolean hadStandby;
+
+    private final boolean keepsWarnings;
 
     PostgresLink(XAConnection xa, Connection handle, PostgresStandby standby) throws SQLException {
         super(xa, handle);
         this.standby = standby;
+        hadStandby = standby.look(handle);
+        int[] version = Pattern.compile("\\d{1,9}")
+                .matcher(handle.getMetaData().getDriverVersion())
+                .results()
+                .mapToInt(number -> Integer.parseInt(number.group()))
+                .toArray();
+        keepsWarnings = cancel != null && Arrays.compare(version, KEEPS_WARNINGS) >= 0;
     }
 
-    @Override
-    void sends(String sql) {
-        if (SKIPS_STANDBY.matcher(sql).find()) {
-            maySkipStandby = true;
-        }
+    private boolean hasStandby() {
+        return hadStandby || standby.isConfigured();
     }
 
     @Override
     public Receipt receipt(boolean isOnePhase) throws SQLException {
-        return maySkipStandby && !isOnePhase && standby.isConfigured() ? this::awaitStandby : standby.receipt(handle);
+        if (hasStandby()) {
+            try (Statement statement = handle.createStatement()) {
+                if (isOnePhase) {
+                    statement.execute("SET LOCAL client_min_messages = warning");
+                } else if (!keepsWarnings || !waitsAndWarns(statement)) {
+                    return this::awaitStandby;
+                }
+            }
+        }
+        return standby.receipt(handle);
+    }
+
+    private static boolean waitsAndWarns(Statement statement) throws SQLException {
+        try (ResultSet row = statement.executeQuery(WAITS_AND_WARNS)) {
+            return row.next() && row.getBoolean(1);
+        }
+    }
+
+    /** The receipt's query must not begin a transaction, in which COMMIT PREPARED would fail. */
+    @Override
+    public void commit(Xid branch, Duration limit) throws XAException, SQLException {
+        Receipt receipt = hasStandby() ? AutoCommit.run(handle, alone -> receipt(false)) : standby.receipt(handle);
+        driver().commit(branch, false);
+        receipt.require(limit);
     }
 
     @Override

@@ -24,6 +24,7 @@ final class PostgresStandby {
 
     private static final String WARNING = "01000";
 
+    final Absence absence = new Absence();
     private volatile boolean isConfigured;
 
     /** Whether the server had a synchronous standby at the last {@link #look}. */
@@ -39,15 +40,14 @@ final class PostgresStandby {
             }
         });
         isConfigured = found;
+        absence.note(!found);
         return found;
     }
 
-    /** A warning is only a reason to check, because a trigger can raise one, too. The driver may also hide it. */
+    /** A warning is only a reason to check, because a trigger can raise one, too. */
     Receipt receipt(Connection connection) throws SQLException {
         connection.clearWarnings();
-        Receipt check = limit -> catchesUp(connection, limit);
-        Receipt timed = Standby.ifSlow(check);
-        return limit -> (hasWarning(connection.getWarnings()) ? check : timed).isDurable(limit);
+        return limit -> !hasWarning(connection.getWarnings()) || catchesUp(connection, limit);
     }
 
     boolean catchesUp(Connection connection, Duration limit) throws SQLException {

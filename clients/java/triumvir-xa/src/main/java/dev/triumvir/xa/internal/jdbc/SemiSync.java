@@ -3,7 +3,9 @@ package dev.triumvir.xa.internal.jdbc;
 import dev.triumvir.xa.internal.link.Receipt;
 import dev.triumvir.xa.internal.support.Worker;
 import java.sql.Connection;
+import java.sql.DatabaseMetaData;
 import java.sql.SQLException;
+import java.sql.Statement;
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.Locale;
@@ -18,6 +20,7 @@ final class SemiSync {
             + " or variable_name = 'server_id'";
     private static final String STATUS = "show global status where variable_name like 'Rpl_semi_sync%'"
             + " or variable_name = 'Threads_running'";
+    private static final String COUNTERS = "show status like 'Rpl_semi_sync_master_%'";
     private static final long POLL_MILLIS = 100;
 
     /** The variables and counters at one moment, without the prefix in which the two servers differ. */
@@ -28,6 +31,13 @@ final class SemiSync {
             if (reading.is("enabled", "ON")) {
                 reading.add(connection, STATUS);
             }
+            return reading;
+        }
+
+        /** Without the variables. MySQL may have none of these names. */
+        static Reading ofCounters(Connection connection) throws SQLException {
+            var reading = new Reading(new HashMap<>());
+            reading.add(connection, COUNTERS);
             return reading;
         }
 
@@ -44,11 +54,13 @@ final class SemiSync {
             return Long.parseLong(values.getOrDefault(name, "0"));
         }
 
-        /** Whether no wait has ended without an acknowledgement since then. A restart resets the counters. */
         boolean continues(Reading earlier) {
-            return number("server_id") == earlier.number("server_id")
-                    && number("no_tx") == earlier.number("no_tx")
-                    && number("yes_tx") >= earlier.number("yes_tx");
+            return number("server_id") == earlier.number("server_id") && hasNoGapSince(earlier);
+        }
+
+        /** Whether no wait has ended without an acknowledgement since then. A restart resets the counters. */
+        boolean hasNoGapSince(Reading earlier) {
+            return number("no_tx") == earlier.number("no_tx") && number("yes_tx") >= earlier.number("yes_tx");
         }
 
         /** More commits were acknowledged than were under way then. So one is later than all that was visible. */
@@ -62,6 +74,13 @@ final class SemiSync {
     private volatile Reading sinceGap;
 
     private volatile boolean waitsAfterCommit;
+    private final Absence absence = new Absence();
+
+    /** In MySQL, nobody can cancel a wait for the replica. Each of the two drivers works with both servers. */
+    static boolean isMariaDb(Connection connection) throws SQLException {
+        DatabaseMetaData server = connection.getMetaData();
+        return (server.getDatabaseProductName() + server.getDatabaseProductVersion()).contains("MariaDB");
+    }
 
     /** Whether the server had the wait point AFTER_COMMIT at the last look. XA PREPARE does not wait there. */
     boolean waitsAfterCommit() {
@@ -84,12 +103,42 @@ final class SemiSync {
             sinceGap = now;
         }
         waitsAfterCommit = waitsAfterCommit(now);
+        absence.note(!now.is("status", "ON"));
         return now;
     }
 
-    Receipt receipt(Connection connection) throws SQLException {
-        Reading before = sinceGap == null ? read(connection) : sinceGap;
-        return Standby.ifSlow(limit -> read(connection).continues(before) || catchesUp(connection, limit));
+    /** For MariaDB, after a {@link #look}. Recovery keeps the earlier counters up to date. */
+    Receipt receipt(Connection connection) {
+        return receiptSince(sinceGap, connection);
+    }
+
+    /** For MariaDB, where nobody else reads the counters. */
+    Receipt freshReceipt(Connection connection) throws SQLException {
+        return receiptSince(absence.isFresh() ? sinceGap : read(connection), connection);
+    }
+
+    private Receipt receiptSince(Reading before, Connection connection) {
+        return limit -> {
+            if (absence.isFresh()) {
+                return true;
+            }
+            Reading now = Reading.ofCounters(connection);
+            boolean isOff = !now.is("status", "ON");
+            absence.note(isOff);
+            return isOff || now.hasNoGapSince(before) || catchesUp(connection, limit);
+        };
+    }
+
+    /** Commits each statement on a connection in autocommit mode, and returns whether the replica has them. */
+    static boolean acknowledges(Connection connection, String... writes) throws SQLException {
+        Reading before = Reading.ofCounters(connection);
+        try (Statement statement = connection.createStatement()) {
+            for (String write : writes) {
+                statement.execute(write);
+            }
+        }
+        Reading now = Reading.ofCounters(connection);
+        return !now.is("status", "ON") || now.hasNoGapSince(before);
     }
 
     /** A server that replicates asynchronously, also after its own timeout, promises nothing to wait for. */

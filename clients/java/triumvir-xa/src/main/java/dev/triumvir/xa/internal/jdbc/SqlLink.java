@@ -7,7 +7,6 @@ import dev.triumvir.xa.internal.link.Site;
 import dev.triumvir.xa.internal.support.Log;
 import java.lang.reflect.Method;
 import java.sql.Connection;
-import java.sql.DatabaseMetaData;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.function.Consumer;
@@ -42,14 +41,9 @@ public class SqlLink implements Link {
         XAConnection xa = source.getXAConnection();
         try {
             Connection handle = xa.getConnection();
-            DatabaseMetaData server = handle.getMetaData();
-            String product = server.getDatabaseProductName();
-            SqlLink link = switch (product) {
+            SqlLink link = switch (handle.getMetaData().getDatabaseProductName()) {
                 case "PostgreSQL" -> new PostgresLink(xa, handle, standby.postgres);
-                case "MariaDB", "MySQL" -> {
-                    boolean isMariaDb = (product + server.getDatabaseProductVersion()).contains("MariaDB");
-                    yield new MariaDbLink(xa, handle, isMariaDb, standby.semiSync);
-                }
+                case "MariaDB", "MySQL" -> new MariaDbLink(xa, handle, SemiSync.isMariaDb(handle), standby.semiSync);
                 case "Apache Derby" ->
                     new SqlLink(xa, handle) {
                         @Override
@@ -102,9 +96,6 @@ public class SqlLink implements Link {
     Guard newGuard() throws SQLException {
         return new Guard(false);
     }
-
-    /** The application or its pool sends this text, in a branch or outside. */
-    void sends(String sql) {}
 
     final Guard guard() {
         return guard;

@@ -12,7 +12,7 @@ public interface Receipt {
     /** For a server whose answer is all that can be known. */
     Receipt NONE = limit -> true;
 
-    /** Call it just after the statement. Only in doubt does it ask the server, and wait up to {@code limit}. */
+    /** Call it just after the statement. Only in doubt does it wait, for up to {@code limit}. */
     boolean isDurable(Duration limit) throws SQLException;
 
     default void require(Duration limit) throws SQLException {
